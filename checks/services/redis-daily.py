@@ -100,6 +100,20 @@ def refused_writes(scene: Scene) -> None:
     equal(service.redis("h2")("DBSIZE"), 1000, "the keys")
 
 
+def silent_replica(scene: Scene) -> None:
+    """A replica that just fell silent does not count for min-replicas-to-write, though the primary counts it."""
+    service = stacks.redis(scene)
+    service.run("set", "conf.min-replicas-to-write=1", "conf.min-replicas-max-lag=50")
+    service.run("restart", "--on", "h3")
+
+    silent = service.process("h2")
+    os.kill(silent, signal.SIGSTOP)
+    try:
+        service.run("restart", "--on", "h3", "--ready", "1s", state="ROLLED_BACK", says="has only 1 replicas")
+    finally:
+        os.kill(silent, signal.SIGCONT)
+
+
 def settings_and_users(scene: Scene) -> None:
     """Other settings pass through, the port can change, users last, and a package chooses the version."""
     service = stacks.redis(scene)
@@ -241,4 +255,4 @@ def upgrade(scene: Scene) -> None:
 
 if __name__ == "__main__":
     checks = [passwords, missed_password, refused_writes, settings_and_users, death, hung_primary, lost_hosts]
-    main(*checks, backup, upgrade)
+    main(*checks, silent_replica, backup, upgrade)

@@ -68,6 +68,25 @@ def lost_servers(scene: Scene) -> None:
         verify(service, writer)
 
 
+def silent_server(scene: Scene) -> None:
+    """No server leaves if the rest would need one that just fell silent, although the leader still counts that."""
+    service = stacks.zookeeper(scene, "--stack", "zookeeper", "--set", "sync_limit=30")
+    last = leader(service)
+    first, second = sorted(set(service.members("role")) - {last})
+
+    # The first healthy server that stays runs leave.sh, so the silent one must be the last by name.
+    silent, leaving = (second, first) if last < second else (second, last)
+    process = service.process(silent)
+    os.kill(process, signal.SIGSTOP)
+    try:
+        service.run("shrink", "--on", leaving, state="FAILED", says="a quorum needs 2 servers, and 1 of the rest")
+    finally:
+        os.kill(process, signal.SIGCONT)
+
+    service.settle()
+    service.run("shrink", "--on", leaving)
+
+
 def moved_server(scene: Scene) -> None:
     """A new machine with an old name and another address joins, and all ports can change while the service is down."""
     service = stacks.zookeeper(scene)
@@ -130,4 +149,4 @@ def upgrade(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(order, lost_servers, moved_server, backup, upgrade)
+    main(order, lost_servers, silent_server, moved_server, backup, upgrade)

@@ -18,8 +18,32 @@ use_hadoop() {
     export JDK_JAVA_OPTIONS
 }
 
-# Prints an attribute of one of Hadoop's JMX beans: jmx ADDRESS PORT BEAN ATTRIBUTE
+# Prints the body of a daemon's page. Without one it exits, and says why: http_get DAEMON ADDRESS PORT PATH
+http_get() {
+    local place="$1 at $2 port $3" response code reason status=0
+
+    # A datanode refuses a request without Host, even in HTTP/1.0.
+    response=$(ask "$2" "$3" "GET $4 HTTP/1.0\r\nHost: localhost\r\nAccept: application/json\r\n\r\n") || status=$?
+    [ "$status" != 124 ] || timed_out "no response in time from $place"
+    [[ $response == HTTP/* ]] || fail "no response from $place"
+
+    read -r _ code reason <<<"${response%%$'\r'*}"
+    [ "$code" = 200 ] || fail "HTTP $code${reason:+ $reason} from $place"
+
+    echo "${response#*$'\r\n\r\n'}"
+}
+
+# Prints an attribute from a page of JMX on standard input, which has one on each line: jmx_attribute NAME
+jmx_attribute() {
+    sed -n "s/^ *\"$1\" *: *\(.*\)/\1/p" | sed 's/,$//; s/^"//; s/"$//'
+}
+
+# Prints an attribute of one of Hadoop's JMX beans: jmx DAEMON ADDRESS PORT BEAN ATTRIBUTE
 jmx() {
-    { ask "$1" "$2" "GET /jmx?get=Hadoop:$3::$4 HTTP/1.0\r\n\r\n" || true; } |
-        sed -n "s/^ *\"$4\" *: *\(.*\)/\1/p" | sed 's/,$//; s/^"//; s/"$//'
+    http_get "$1" "$2" "$3" "/jmx?get=Hadoop:$4::$5" | jmx_attribute "$5"
+}
+
+# Prints the first value of a key, without its quotes, from compact JSON on standard input: json_value KEY
+json_value() {
+    grep -oE "\"$1\" *: *(\"[^\"]*\"|[^,}]*)" | sed -n '1{s/^[^:]*: *//; s/"//g; p}' || true
 }

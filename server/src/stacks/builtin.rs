@@ -23,13 +23,13 @@ macro_rules! files {
 /// A test compares this list with the folder.
 pub(super) const STACKS: [Files; 5] = [
     files!("hdfs": "datanode/check.sh", "datanode/install.sh", "datanode/run.sh", "datanode/safe.sh", "hadoop.sh",
-        "lib.sh", "namenode/check.sh", "namenode/init.sh", "namenode/install.sh", "namenode/layout.sh",
+        "hdfs.sh", "lib.sh", "namenode/check.sh", "namenode/init.sh", "namenode/install.sh", "namenode/layout.sh",
         "namenode/run.sh", "stack.toml", "templates/core-site.xml.j2", "templates/env.j2", "templates/hdfs-site.xml.j2",
         "templates/log4j.properties.j2"),
-    files!("kafka": "broker/check.sh", "broker/init.sh", "broker/install.sh", "broker/run.sh", "broker/safe.awk",
-        "broker/safe.sh", "controller/check.sh", "controller/init.sh", "controller/install.sh", "controller/leader.sh",
-        "controller/run.sh", "controller/safe.sh", "kafka.sh", "lib.sh", "protocol.awk", "protocol.sh", "stack.toml",
-        "templates/env.j2", "templates/server.properties.j2"),
+    files!("kafka": "broker/check.sh", "broker/init.sh", "broker/install.sh", "broker/minimum.sh", "broker/run.sh",
+        "broker/safe.awk", "broker/safe.sh", "controller/check.sh", "controller/init.sh", "controller/install.sh",
+        "controller/leader.sh", "controller/quorum.sh", "controller/run.sh", "controller/safe.sh", "kafka.sh", "lib.sh",
+        "protocol.awk", "protocol.sh", "stack.toml", "templates/env.j2", "templates/server.properties.j2"),
     files!("redis": "lib.sh", "primary/check.sh", "primary/guard.sh", "primary/install.sh", "primary/leader.sh",
         "primary/promote.sh", "primary/reload.sh", "primary/rotate.sh", "primary/run.sh", "primary/safe.sh", "redis.sh",
         "replica/check.sh", "replica/install.sh", "replica/reload.sh", "replica/rotate.sh", "replica/run.sh",
@@ -43,13 +43,18 @@ pub(super) const STACKS: [Files; 5] = [
         "server/templates/env.j2", "server/templates/zoo.cfg.j2", "stack.toml", "zookeeper.sh"),
 ];
 
-/// The versions of release 0.1.2, which users may still name.
-const RELEASED: [&[u8]; 5] = [
+/// The versions of releases 0.1.2 and 0.1.3, which services may still run and users may still name.
+const RELEASED: [&[u8]; 10] = [
     include_bytes!("../../stacks/compat/hdfs-1.tar.gz"),
     include_bytes!("../../stacks/compat/kafka-1.tar.gz"),
     include_bytes!("../../stacks/compat/redis-1.tar.gz"),
     include_bytes!("../../stacks/compat/yarn-1.tar.gz"),
     include_bytes!("../../stacks/compat/zookeeper-1.tar.gz"),
+    include_bytes!("../../stacks/compat/hdfs-2.tar.gz"),
+    include_bytes!("../../stacks/compat/kafka-2.tar.gz"),
+    include_bytes!("../../stacks/compat/redis-2.tar.gz"),
+    include_bytes!("../../stacks/compat/yarn-2.tar.gz"),
+    include_bytes!("../../stacks/compat/zookeeper-2.tar.gz"),
 ];
 
 /// Returns the stacks with their archives, the earlier versions first.

@@ -118,6 +118,8 @@ fn unpack(archive: impl BufRead) -> io::Result<Files> {
         });
         let name = parts.collect::<io::Result<Vec<_>>>()?.join("/");
         match entry.header().entry_type() {
+            // The tar of macOS keeps the attributes of a file beside it, under a name that still ends with .j2 or .sh.
+            _ if path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"._")) => {}
             EntryType::Regular => {
                 let mut content = Vec::new();
                 entry.read_to_end(&mut content)?;

@@ -93,6 +93,10 @@ fn the_released_versions_keep_their_artifacts() {
     let released =
         ["hdfs=1 cc5fae35", "kafka=1 b6771314", "redis=1 73d274aa", "yarn=1 7aadee92", "zookeeper=1 2ba46122"];
     assert_eq!(builtin::all()[..5].iter().map(name).collect::<Vec<_>>(), released);
+
+    let released =
+        ["hdfs=2 2d9e7a81", "kafka=2 d8280320", "redis=2 f0d12ea9", "yarn=2 3f00a605", "zookeeper=2 ff131de5"];
+    assert_eq!(builtin::all()[5..10].iter().map(name).collect::<Vec<_>>(), released);
 }
 
 #[test]
@@ -174,6 +178,21 @@ fn kafka_has_one_quorum_and_distinct_nodes() {
 }
 
 #[test]
+fn share_consumers_work_with_few_brokers_unless_a_setting_says_otherwise() {
+    let (_, archive) = builtin::all().iter().rfind(|(stack, _)| stack.manifest.name == "kafka").unwrap();
+    let last_value = |settings, key: &str| {
+        let (_, bundle) = render(archive, settings, &[]).unwrap();
+        let prefix = format!("share.coordinator.state.topic.{key}=");
+        bundle.members[3].files["server.properties"].lines().rev().find_map(|it| it.strip_prefix(&prefix)?.parse().ok())
+    };
+
+    assert_eq!(last_value(json!({"replication_factor": 1}), "replication.factor"), Some(1));
+    assert_eq!(last_value(json!({"replication_factor": 1}), "min.isr"), Some(1));
+    assert_eq!(last_value(json!({}), "min.isr"), Some(2));
+    assert_eq!(last_value(json!({"conf.share.coordinator.state.topic.min.isr": 3}), "min.isr"), Some(3));
+}
+
+#[test]
 fn yarn_finds_the_namenode_of_its_hdfs() {
     let (draft, hdfs) = builtin("hdfs", &[]);
     let default = property("fs.defaultFS", "hdfs://192.0.2.1:8020");
@@ -212,6 +231,15 @@ fn files_from_windows_give_the_same_result() {
     let windows = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let archive = web(&[("stack.toml", &windows(MANIFEST)), ("front/templates/a.j2", &windows("{{ host.id }}\n"))]);
     assert_eq!(render(&archive, json!({}), &[]).unwrap().1.members[1].files["a"], "2\n");
+}
+
+#[test]
+fn an_archive_from_macos_gives_the_same_result() {
+    let attributes = "\0\u{5}\u{16}\u{7}Mac OS X\r\n";
+    let files = [("front/._run.sh", attributes), ("templates/._a.j2", attributes), ("templates/a.j2", "text")];
+
+    let (_, bundle) = render(&web(&files), json!({}), &[]).unwrap();
+    assert_eq!(Vec::from_iter(bundle.members[0].files.keys()), ["a"]);
 }
 
 #[test]

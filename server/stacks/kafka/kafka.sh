@@ -43,26 +43,3 @@ tool() {
     [ "$status" != 124 ] || timed_out "kafka-$2.sh did not finish within $1 s"
     [ "$status" = 0 ] || fail "kafka-$2.sh exited with code $status${output:+: ${output%%$'\n'*}}"
 }
-
-# Sets `voters` to the id and the status of each controller that keeps up: its lag is small, and it has fetched within
-# five seconds of the latest one. Only the leader knows that, and it still lists the fetches of a process that has just
-# ended. But a new process names the leader only after it has caught up itself.
-find_voters() {
-    local host port status=0
-    voters=
-    if ask_member describe_cluster; then
-        read -r _ _ host port < <(grep '^leader ' <<<"$response") || return 0
-        voters=$(describe_quorum "$host" "$port") || status=$?
-    else
-        status=1
-    fi
-    if [ "$status" = 1 ]; then
-        tool 20 metadata-quorum --bootstrap-controller "$ENDPOINT" describe --replication
-        voters=$(awk '$1 == "NodeId" { for (i = 1; i <= NF; i++) at[$i] = i; columns = NF }
-            columns && NF == columns && $at["Status"] ~ /^(Leader|Follower)$/ {
-                print $1, tolower($at["Status"]), $at["Lag"], $at["LastFetchTimestamp"]
-            }' <<<"$output")
-    fi
-    voters=$(sort -k4,4nr <<<"$voters" |
-        awk 'NR == 1 { latest = $4 } $4 > 0 && $4 >= latest - 5000 && $3 < 1000 { print $1, $2 }')
-}

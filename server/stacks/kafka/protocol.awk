@@ -5,6 +5,7 @@ BEGIN {
     tags()
     if (decoder == "metadata") metadata()
     if (decoder == "configs") configs()
+    if (decoder == "broker_config") broker_config()
     if (decoder == "cluster") cluster()
     if (decoder == "quorum") quorum()
     tags()
@@ -46,6 +47,24 @@ function configs(    n, m, topic, name, value) {
     }
 }
 
+# Prints "IN_EFFECT IN_FILE" for the one setting that a broker was asked for. The synonyms of a setting are its values
+# from all sources, of which STATIC_BROKER_CONFIG (4) is the file.
+function broker_config(    n, in_effect, in_file, value) {
+    skip(4) # throttle time
+    if (count() != 1 || number(2) != 0) exit 1 # results, error
+    text(); skip(1); text() # message, type, name
+
+    if (count() != 1) exit 1
+    text(); in_effect = text(); skip(3) # name, value, is read-only, source, is sensitive
+
+    for (n = count(); n > 0; n--) {
+        text(); value = text()
+        if (number(1) == 4) in_file = value
+    }
+    if (in_effect !~ /^[0-9]+$/ || in_file !~ /^[0-9]+$/) exit 1
+    print in_effect, in_file
+}
+
 # Prints "cluster ID", and "leader ID HOST PORT" if one is known. Until a controller has loaded the metadata log, it
 # responds with UNSUPPORTED_VERSION (35), which gives "starting".
 function cluster(    error, leader, n, node, host, port) {
@@ -61,18 +80,23 @@ function cluster(    error, leader, n, node, host, port) {
     skip(4) # authorised operations
 }
 
-# Prints "ID leader|follower LAG TIME_OF_LAST_FETCH" for each voter. NOT_LEADER_OR_FOLLOWER (6) comes without voters.
-function quorum(    error, leader, n, m, node, end, fetched) {
+# Prints "ID leader|follower|observer LAG TIME_OF_LAST_FETCH DIRECTORY_ID" for each node that fetches the metadata log.
+# NOT_LEADER_OR_FOLLOWER (6) comes without any.
+function quorum(    error, leader, n, m, node, directory, end, fetched) {
     if (number(2) != 0) exit 1
     text() # message
     if (count() != 1 || text() != "__cluster_metadata" || count() != 1 || number(4) != 0) exit 1
     error = number(2); text(); leader = number(4); skip(12) # error, message, leader, epoch, high watermark
     if (error != 0 && error != 6) exit 1
     for (n = count(); n > 0; n--) {
-        node = number(4); skip(16) # id, directory
+        node = number(4); directory[node] = uuid()
         end[node] = number(8); fetched[node] = number(8); skip(8); tags() # with the time at which it had caught up
     }
-    for (n = count(); n > 0; n--) { skip(44); tags() } # observers
+    for (n = count(); n > 0; n--) {
+        node = number(4)
+        print node, "observer", 0, 0, uuid()
+        skip(24); tags() # An observer's progress does not matter.
+    }
     tags(); tags() # of the partition, and of the topic
     for (n = count(); n > 0; n--) { # nodes with their listeners
         skip(4)
@@ -81,7 +105,7 @@ function quorum(    error, leader, n, m, node, end, fetched) {
     }
     if (leader in end) for (node in fetched) {
         printf "%d %s ", node, (node + 0 == leader ? "leader" : "follower")
-        printf "%.0f %.0f\n", end[leader] - end[node], fetched[node]
+        printf "%.0f %.0f %s\n", end[leader] - end[node], fetched[node], directory[node]
     }
 }
 
@@ -106,6 +130,20 @@ function number(size,    value) {
 function varint(    value, unit, part) {
     for (unit = 1; (part = byte()) > 127; unit *= 128) value += (part - 128) * unit
     return value + part * unit
+}
+
+# A UUID as Kafka writes it: its 128 bits in base64 for URLs, without padding.
+function uuid(    i, bits, value, digit, word) {
+    # Four more bits, which are zero, complete the last digit.
+    for (i = 0; i <= 16; i++) {
+        value = i < 16 ? value * 256 + byte() : value * 16
+        for (bits += (i < 16 ? 8 : 4); bits >= 6; bits -= 6) {
+            digit = int(value / 2 ^ (bits - 6))
+            value -= digit * 2 ^ (bits - 6)
+            word = word substr("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_", digit + 1, 1)
+        }
+    }
+    return word
 }
 
 # The length of an array.

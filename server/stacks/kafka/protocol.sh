@@ -33,6 +33,13 @@ list_minimums() {
     call "$1" "$2" configs '\x00\x20\x00\x01' "$(int32 $(($# - 2)))$topics\x00"
 }
 
+# DescribeConfigs v1 with synonyms, for a broker's own min.insync.replicas: broker_minimum HOST PORT BROKER_ID
+broker_minimum() {
+    local broker
+    broker=$(printf '\\x04\\x00\\x%02x%s' "${#3}" "$3")
+    call "$1" "$2" broker_config '\x00\x20\x00\x01' "$(int32 1)$broker$(int32 1)\x00\x13min.insync.replicas\x01"
+}
+
 # DescribeCluster v1, for controllers. In this request and the next, the header ends with an empty list of tags.
 describe_cluster() { call "$1" "$2" cluster '\x00\x3c\x00\x01' '\x00\x00\x02\x00'; }
 

@@ -40,6 +40,12 @@ members_of_others() {
     return 1
 }
 
+# Returns whether a server serves requests right now: serves ID ADDRESS PORT
+serves() {
+    grep -Eq '^Mode: (leader|follower)$' <<<"$(ask "$2" "$3" srvr)" &&
+        grep -qx "serverId=$1" <<<"$(ask "$2" "$3" conf)"
+}
+
 # Prints the rendered line of a server: rendered ID
 rendered() { grep "^server\.$1=" "$HEARSAY_CONFIG/zoo.cfg"; }
 

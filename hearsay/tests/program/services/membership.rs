@@ -192,10 +192,10 @@ fn logs_and_exports_are_at_hand_and_wrong_requests_start_nothing() {
         .0
         .0
         .write("copy/stack.toml", &cluster.read("copy/stack.toml").replace("\"redis\"\nversion", "\"own\"\nversion"));
-    assert_eq!(cluster.0.print(&["stack", "add", &copy]), "stack own 2\n");
+    assert_eq!(cluster.0.print(&["stack", "add", &copy]), "stack own 3\n");
     cluster.0.0.write("copy/stack.toml", &cluster.read("copy/stack.toml").replace("\"own\"", "\"redis\""));
-    assert!(cluster.0.run(&["stack", "add", &copy]).error.contains("hides the built-in redis 2"));
-    assert_eq!(cluster.0.print(&["stack", "add", &copy]), "stack redis 2\n");
+    assert!(cluster.0.run(&["stack", "add", &copy]).error.contains("hides the built-in redis 3"));
+    assert_eq!(cluster.0.print(&["stack", "add", &copy]), "stack redis 3\n");
     cluster.0.0.write("copy/notes", "");
     for (arguments, expected) in [
         (&["stack", "export", "pair", &copy][..], "is no empty folder"),

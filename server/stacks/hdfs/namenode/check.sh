@@ -1,10 +1,17 @@
 #!/bin/bash
-# Healthy: it is active. It stays in safe mode until the datanodes, which start later, have reported.
+# Healthy: it is active. Safe mode is only a detail, unless an operation has to wait for its end.
 # shellcheck source=/dev/null
-. "$HEARSAY_STACK/hadoop.sh"
-state=$(jmx "${NAMENODE[@]}" service=NameNode,name=NameNodeStatus State)
-[ "$state" = active ] || fail "not active: ${state:-no response}"
-safe_mode=$(jmx "${NAMENODE[@]}" service=NameNode,name=NameNodeInfo Safemode)
+. "$HEARSAY_STACK/hdfs.sh"
+
+state=$(ask_namenode NameNodeStatus State)
+[ "$state" = active ] || fail "not active: ${state:-starting}"
+
+# In `add` and `start`, the datanodes that end the safe mode start only after this check. Theirs waits instead.
+safe_mode=$(ask_namenode NameNodeInfo Safemode)
+case ${HEARSAY_OPERATION:-} in
+restart | set | revert) require_end_of_startup "$safe_mode" ;;
+esac
+
 if [ -n "$safe_mode" ]; then state='safe mode'; fi
 if [ -e "$HEARSAY_STORAGE/name/previous" ]; then state+=', upgrade not finalized'; fi
 echo "$state"

@@ -16,6 +16,7 @@ BEGIN { FS = "\t" }
     # The replicas that a reassignment adds are not missed yet.
     replicas = split(value("Replicas"), list, ",") - split(value("Adding Replicas"), list, ",")
     in_sync = split(value("Isr"), list, ",")
+    if (value("Leader") == "none") offline++
     if (in_sync < replicas) behind++
     if (index("," value("Isr") ",", "," id ",") && (!(topic in fewest) || in_sync < fewest[topic]))
         fewest[topic] = in_sync
@@ -34,6 +35,7 @@ NF { other = $0 }
 END {
     if (!topics && other != "") refuse("kafka-topics.sh described no topic, and printed: " other)
     for (topic in missing) if (missing[topic]) refuse("kafka-topics.sh did not describe all partitions of " topic)
+    if (offline) refuse(offline (offline == 1 ? " partition is" : " partitions are") " offline")
     if (behind) refuse(behind (behind == 1 ? " partition is" : " partitions are") " under-replicated")
     for (topic in fewest) if (fewest[topic] <= minimum[topic] && (!tight++ || topic < first)) first = topic
     if (!tight) exit

@@ -2,7 +2,7 @@
 # Safe: the other servers form a quorum.
 # shellcheck source=/dev/null disable=SC2153
 . "$HEARSAY_STACK/lib.sh" && . "$HEARSAY_CONFIG/env" && . "$HEARSAY_STACK/zookeeper.sh"
-# ZooKeeper itself refuses a removal that would leave no quorum.
+# leave.sh refuses a removal that would leave no quorum. Only its files know a server that has just joined.
 [[ ! ${HEARSAY_OPERATION:-} =~ ^(shrink|replace)$ ]] || exit 0
 voters=$({ members_at "$ADDRESS" "$PORT" || saved_members || rendered '[0-9]*'; } | ids)
 size=$(wc -l <<<"$voters")
@@ -15,7 +15,6 @@ others=$(for config in "$HEARSAY_CONFIG" "$HEARSAY_NEXT_CONFIG"; do
 done | sort -u)
 serving=$(while read -r id address port; do
     grep -qx "$id" <<<"$voters" || continue
-    grep -Eq '^Mode: (leader|follower)$' <<<"$(ask "$address" "$port" srvr)" || continue
-    if grep -qx "serverId=$id" <<<"$(ask "$address" "$port" conf)"; then echo "$id"; fi
+    if serves "$id" "$address" "$port"; then echo "$id"; fi
 done <<<"$others" | sort -u | wc -l)
 [ "$serving" -ge "$needed" ] || fail "a quorum needs $needed servers, and $serving of the others serve requests"

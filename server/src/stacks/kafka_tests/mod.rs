@@ -1,5 +1,8 @@
 //! Runs the scripts of the Kafka stack against stand-ins for Kafka's tools, and responses from its specification.
 
+mod minimum;
+mod voters;
+
 use std::collections::HashMap;
 use std::fs;
 use std::io::{self, Read, Write};
@@ -32,15 +35,16 @@ const QUORUM: &str = "0037 0002 00000001 000768656172736179 00 \
 /// writing while another test forks could not be executed.
 const SETUP: &str = r#"
 mkdir -p config next root storage path package/kafka/bin
-for program in path/{sleep,timeout} \
-    package/kafka/bin/kafka-{server-start,storage,topics,metadata-quorum,broker-api-versions}.sh; do
+for program in path/{java,sleep,timeout} \
+    package/kafka/bin/kafka-{server-start,storage,topics,configs,metadata-quorum,broker-api-versions}.sh; do
     printf '#!/bin/sh\n. "$0.body"\n' >"$program"
     chmod +x "$program"
     echo 'exit 99' >"$program.body"
 done
 echo : >path/sleep.body
 echo 'PATH=${PATH#*:}; exec timeout "$@"' >path/timeout.body
-echo node.id=4 >config/server.properties
+printf '%s\n' node.id=4 min.insync.replicas=2 | tee config/server.properties >next/server.properties
+echo 2 >root/applied-minimum
 "#;
 
 /// By request. The last response to each is repeated.
@@ -109,7 +113,14 @@ impl Member {
     }
 
     fn controller(port: u16, id: i32) -> Self {
-        Self::new("controller", port, &format!("ID={id}\nVOTERS=3"))
+        Self::controller_among([port; 3], id)
+    }
+
+    /// The controllers 1 to 3 have these ports.
+    fn controller_among(ports: [u16; 3], id: i32) -> Self {
+        let [first, second, third] = ports;
+        let controllers = format!("'1 {HOST} {first}' '2 {HOST} {second}' '3 {HOST} {third}'");
+        Self::new("controller", ports[id as usize - 1], &format!("ID={id}\nVOTERS=3\nCONTROLLERS=({controllers})"))
     }
 
     fn path(&self, path: &str) -> PathBuf {
@@ -132,7 +143,14 @@ impl Member {
     /// Runs a script. The last line of its output, or after a failure that of its errors, must end with `end`.
     #[track_caller]
     fn expect(&self, script: &str, code: i32, end: &str) {
+        self.expect_in("", script, code, end);
+    }
+
+    /// The same within an operation of this kind.
+    #[track_caller]
+    fn expect_in(&self, operation: &str, script: &str, code: i32, end: &str) {
         let mut command = Command::new("bash");
+        command.env("HEARSAY_OPERATION", operation).env("HEARSAY_USER", "");
         command.arg(format!("{STACK}/{}/{script}.sh", self.role));
         command.env("PATH", format!("{}:{}", self.path("path").display(), std::env::var("PATH").unwrap()));
         command.env("HEARSAY_STACK", STACK).env("HEARSAY_SERVICE", "k").env("HEARSAY_NEXT_CONFIG", self.path("next"));
@@ -143,6 +161,13 @@ impl Member {
         let text = String::from_utf8_lossy(if code == 0 { &output.stdout } else { &output.stderr });
         assert!(output.status.code() == Some(code) && text.trim_end().ends_with(end), "{code}, {end}: {output:?}");
     }
+}
+
+/// Returns a port at which nothing can listen for as long as the connection is open, since it is that of a client.
+fn closed_port() -> (u16, (TcpStream, TcpListener)) {
+    let listener = TcpListener::bind((HOST, 0)).unwrap();
+    let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    (client.local_addr().unwrap().port(), (client, listener))
 }
 
 fn bytes(message: &str) -> Vec<u8> {
@@ -197,9 +222,21 @@ fn controllers(error: i16, cluster: &str, leader: i32, port: u16) -> String {
 
 /// DescribeQuorum v2 from the leader 2, with voters by id, end of the log and time of the last fetch. 4 observes.
 fn quorum(error: i16, voters: &[(i32, i64, i64)]) -> String {
-    let state =
-        |&(id, end, time): &(i32, i64, i64)| format!("{id:08x} {id:032x} {end:016x} {time:016x} {time:016x} 00");
-    let (voters, observers) = (compact_array(voters, state), compact_array(&[(4, END, NOW)], state));
+    // Voters that come from the files have no directory ids.
+    let voters: Vec<Replica> = voters.iter().map(|&(id, end, time)| (id, 0, end, time)).collect();
+    quorum_with_directories(error, &voters, &[(4, 4, END, NOW)])
+}
+
+/// The id, the directory id, the end of the log, and the time of the last fetch.
+type Replica = (i32, u128, i64, i64);
+
+fn quorum_with_directories(error: i16, voters: &[Replica], observers: &[Replica]) -> String {
+    let state = |&(id, directory, end, time): &Replica| {
+        format!("{id:08x} {directory:032x} {end:016x} {time:016x} {time:016x} 00")
+    };
+    let voters = compact_array(voters, state);
+    let observers = compact_array(observers, state);
+
     let partition = format!("00000000 {error:04x} 01 00000002 00000007 {END:016x} {voters} {observers} 00");
     let node = format!("00000002 02 {} {} 23e9 00 00", compact("CONTROLLER"), compact(HOST));
     format!("00000001 00 0000 01 02 {} 02 {partition} 00 02 {node} 00", compact("__cluster_metadata"))
@@ -268,7 +305,9 @@ fn writes_that_fail_for_lack_of_other_brokers_are_only_a_detail() {
     node.respond(BROKERS, &[&response]);
     node.respond(PARTITIONS, &[&response]);
     node.respond(MINIMUM_OF_A, &[&minimum("2")]);
-    Member::broker(node.port).expect("check", 0, "writes to 2 of its partitions");
+    let detail =
+        "broker; 1 of its partitions is offline; too few replicas are in sync for writes to 1 of its partitions";
+    Member::broker(node.port).expect("check", 0, detail);
 }
 
 #[test]
@@ -280,9 +319,7 @@ fn silence_differs_from_a_closed_port() {
         member.write("path/timeout.body", r#"PATH=${PATH#*:}; shift; exec timeout 0.2 "$@""#);
         member.expect("check", 124, "in time");
     }
-    // Nothing can listen at the port of a client.
-    let client = TcpStream::connect((HOST, node.port)).unwrap();
-    let port = client.local_addr().unwrap().port();
+    let (port, _connection) = closed_port();
     Member::broker(port).expect("check", 1, &format!("cannot connect to {HOST}:{port}"));
 }
 
@@ -301,7 +338,7 @@ fn a_response_that_is_not_understood_is_left_to_the_tools() {
     let controller = Member::controller(node.port, 1);
     let header = "NodeId\tDirectoryId\tLogEndOffset\tLag\tLastFetchTimestamp\tLastCaughtUpTimestamp\tStatus\t\n";
     let rows = [(2, "Leader"), (1, "Follower"), (4, "Observer")];
-    let rows = rows.map(|(id, status)| format!("{id}     \t{CLUSTER}\t9\t0\t{NOW}\t{NOW}\t{status}\t\n")).concat();
+    let rows = rows.map(|(id, status)| format!("{id}     \t{:A<22}\t9\t0\t{NOW}\t{NOW}\t{status}\t\n", "")).concat();
     controller.tool_prints("metadata-quorum", &format!("WARN one\n{header}{rows}WARN two\n"), 0);
     controller.expect("check", 0, "follower");
     controller.expect("safe", 1, "1 others keep up");
@@ -344,7 +381,9 @@ fn a_controller_does_not_pass_on_the_fetches_of_its_last_process() {
 
 #[test]
 fn a_broker_stops_only_if_each_partition_can_spare_it() {
-    let broker = Member::broker(Node::new().port);
+    let node = Node::new();
+    node.respond(BROKERS, &[&metadata(CLUSTER, &[(4, node.port)], &[])]);
+    let broker = Member::broker(node.port);
     let (two, three) = ("min.insync.replicas=2", "cleanup.policy=compact,min.insync.replicas=3,segment.bytes=100");
     let (good, remedy) = (topic("a", two, "4,5,6", "6,4,5"), "add replicas with kafka-reassign-partitions.sh");
     let internal = topic("__consumer_offsets", three, "4,5,6", "4,5,6");
@@ -363,6 +402,7 @@ fn a_broker_stops_only_if_each_partition_can_spare_it() {
         (format!("{good}{internal}"), format!("3 replicas and min.insync.replicas=3: lower that, or {remedy}")),
         (topic("a", "", "4", "4"), format!("a has a partition on this broker alone: {remedy}")),
         (topic("a", two, "5,6,7", "5,6"), "1 partition is under-replicated".to_owned()),
+        (topic("a", two, "5,6", "").replace("Leader: 4", "Leader: none"), "1 partition is offline".to_owned()),
         (good.replace("PartitionCount: 1", "PartitionCount: 2"), "all partitions of a".to_owned()),
         (good.replace("Isr", "InSync"), "all partitions of a".to_owned()),
         ("WARN something\n".to_owned(), "printed: WARN something".to_owned()),
@@ -380,6 +420,9 @@ fn the_minimum_of_the_broker_that_takes_over_counts() {
     let broker = Member::broker(node.port);
     let partitions: [Partition<'_>; 1] = [(4, &[4, 5], &[4, 5])];
     node.respond(PARTITIONS, &[&metadata(CLUSTER, &[(4, node.port), (5, other.port)], &partitions)]);
+    for asked in [&node, &other] {
+        asked.respond(BROKERS, &[&metadata(CLUSTER, &[(4, node.port), (5, other.port)], &[])]);
+    }
     other.respond(MINIMUM_OF_A, &[&minimum("1"), &minimum("2")]);
     broker.tool_prints("topics", &topic("a", "min.insync.replicas=1", "4,5", "4,5"), 0);
     broker.expect("safe", 0, "");
@@ -390,9 +433,34 @@ fn the_minimum_of_the_broker_that_takes_over_counts() {
 
 #[test]
 fn a_single_broker_is_exempt_until_the_service_grows() {
-    let broker = Member::new("broker", Node::new().port, "ID=4\nBROKERS=one");
+    let node = Node::new();
+    node.respond(BROKERS, &[&metadata(CLUSTER, &[(4, node.port)], &[])]);
+    let broker = Member::new("broker", node.port, "ID=4\nBROKERS=one");
     broker.tool_prints("topics", &topic("a", "min.insync.replicas=1", "4", "4"), 0);
     broker.expect("safe", 0, "");
     broker.write("next/env", "BROKERS=several\n");
     broker.expect("safe", 1, "kafka-reassign-partitions.sh");
+}
+
+#[test]
+fn a_broker_does_not_stop_beside_a_dead_one_that_is_still_listed_as_in_sync() {
+    let node = Node::new();
+    let (dead, _connection) = closed_port();
+    let broker = Member::broker(node.port);
+    broker.tool_prints("topics", &topic("a", "min.insync.replicas=2", "4,5,6", "4,5,6"), 0);
+
+    let refusal = format!("the broker 5 at {HOST} port {dead} does not respond");
+    let with_dead = metadata(CLUSTER, &[(4, node.port), (5, dead)], &[]);
+    node.respond(BROKERS, &[&with_dead]);
+    broker.expect("safe", 1, &refusal);
+
+    // The second response follows the run of kafka-topics.sh.
+    node.respond(BROKERS, &[&metadata(CLUSTER, &[(4, node.port)], &[]), &with_dead]);
+    broker.expect("safe", 1, &refusal);
+
+    // A response that is not understood leaves the question to a tool.
+    node.respond(BROKERS, &["00"]);
+    let listed = format!("{HOST}:{dead} (id: 5 rack: null)");
+    broker.tool_prints("broker-api-versions", &format!("{listed} -> ERROR: DisconnectException\n"), 0);
+    broker.expect("safe", 1, &format!("the broker {listed} does not respond"));
 }

@@ -1,15 +1,15 @@
-//! The stacks hdfs and yarn. Hadoop itself does not run: a script stands in for its programs, and the test serves the
-//! pages of JMX.
+//! The stacks hdfs and yarn. Hadoop itself does not run: a script stands in for its programs, and the test serves their
+//! pages.
+
+mod health;
+mod pages;
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 
-use serde_json::{Value, json};
-
+use self::pages::Pages;
 use super::Cluster;
 use crate::jobs::Demo;
 use crate::support::Ended;
@@ -36,46 +36,30 @@ echo "$LAYOUT $*" >>"$AT/$1.starts"
 exec bash -c 'while sleep 0.2; do :; done' java $HADOOP_OPTS
 "#;
 
-/// The page of a daemon that has started. An attribute of JMX is in the file of its name.
-fn page(cluster: &std::path::Path, request: &str) -> String {
-    let Some((_, rest)) = request.split_once("::") else { return r#"{"state":"STARTED","nodeHealthy":true}"#.into() };
-    let name = rest.split(' ').next().unwrap();
-    let Ok(value) = fs::read_to_string(cluster.join(name)) else { return String::new() };
-    format!("{{\n  \"beans\" : [ {{\n    \"name\" : \"Hadoop\",\n    \"{name}\" : {value}\n  }} ]\n}}")
-}
-
 struct Hadoop {
     cluster: Cluster,
-    port: u16,
+    pages: Pages,
 }
 
 impl Hadoop {
     /// Adds the service `fs` with layout -66.
     fn up() -> Self {
-        let (cluster, pages) = (Cluster(Demo::up("2")), TcpListener::bind("127.0.0.1:0").unwrap());
-        let (at, port) = (cluster.0.0.path(""), pages.local_addr().unwrap().port());
-        let this = Self { cluster, port };
+        let this = Self { cluster: Cluster(Demo::up("2")), pages: Pages::serve() };
         this.program("bin/java", "#!/bin/sh\n");
-        this.cluster.0.0.write("env", &format!("AT={0}\nPATH={0}/bin:/usr/bin:/bin\n", at.display()));
-        std::thread::spawn(move || {
-            for mut stream in pages.incoming().flatten() {
-                let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-                let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
-                let _ = write!(stream, "HTTP/1.1 200 OK\r\n\r\n{}", page(&at, &head.concat()));
-            }
-        });
-        for (name, value) in [("State", json!("active")), ("Safemode", json!("")), ("UnderReplicatedBlocks", json!(0))]
-        {
-            this.attribute(name, &value);
-        }
-        this.actor(&json!({ "ActorState": "RUNNING", "LastHeartbeatResponseTime": "1" }));
+        this.cluster.0.0.write("env", &format!("AT={0}\nPATH={0}/bin:/usr/bin:/bin\n", this.cluster.path("")));
+
         this.add("fs", &["--stack", "hdfs"], ["namenode_http_port", "datanode_http_port"]);
         this
     }
 
+    fn add_yarn(&self) {
+        self.add("yarn", &["--stack", "yarn", "--use", "fs"], ["http_port", "node_http_port"]);
+    }
+
     /// Both members get the test's port: that of the second is 10 above its setting.
     fn add(&self, name: &str, flags: &[&str], ports: [&str; 2]) {
-        let [first, second] = [format!("{}={}", ports[0], self.port), format!("{}={}", ports[1], self.port - 10)];
+        let first = format!("{}={}", ports[0], self.pages.port);
+        let second = format!("{}={}", ports[1], self.pages.port - 10);
         let (package, env) = (self.package(-66), self.cluster.path("env"));
         let add = ["add", name, "--on", "all", "--package", &package, "--env-file", &env];
         let all = [&add, flags, &["--set", &first, "--set", &second]].concat();
@@ -99,15 +83,6 @@ impl Hadoop {
         archive
     }
 
-    fn attribute(&self, name: &str, value: &Value) {
-        self.cluster.0.0.write(name, &value.to_string());
-    }
-
-    /// JMX has this list as JSON within a string.
-    fn actor(&self, actor: &Value) {
-        self.attribute("BPServiceActorInfo", &json!([actor]).to_string().into());
-    }
-
     /// Returns a variable with which a daemon has started.
     fn variable(&self, daemon: &str, name: &str) -> String {
         let find = || {
@@ -123,11 +98,17 @@ impl Hadoop {
     }
 
     fn check(&self, role: &str) -> String {
-        let mut check = Command::new("bash");
-        check.envs(["HEARSAY_STACK", "HEARSAY_CONFIG", "HEARSAY_STORAGE"].map(|it| (it, self.variable(role, it))));
-        let ended = Ended::from(
-            check.arg(format!("{}/{role}/check.sh", self.variable(role, "HEARSAY_STACK"))).output().unwrap(),
-        );
+        self.script(role, "check", &[])
+    }
+
+    /// Runs a script of a member that has started. Returns its exit code and its output.
+    fn script(&self, role: &str, name: &str, variables: &[(&str, &str)]) -> String {
+        let mut command = Command::new("bash");
+        command.arg(format!("{}/{role}/{name}.sh", self.variable(role, "HEARSAY_STACK")));
+        command.envs(["HEARSAY_STACK", "HEARSAY_CONFIG", "HEARSAY_STORAGE"].map(|it| (it, self.variable(role, it))));
+        command.envs(variables.iter().copied());
+
+        let ended = Ended::from(command.output().unwrap());
         format!("{} {}{}", ended.code.unwrap(), ended.out, ended.error).trim_end().to_owned()
     }
 }
@@ -135,6 +116,7 @@ impl Hadoop {
 #[test]
 fn the_storage_is_converted_only_on_request_and_never_in_a_change_that_could_roll_back() {
     let hadoop = Hadoop::up();
+    hadoop.pages.set_live_nodes(&[(9876, serde_json::json!({}))]);
     let (cluster, new) = (&hadoop.cluster, hadoop.package(-67));
     let name = PathBuf::from(hadoop.variable("namenode", "HEARSAY_STORAGE")).join("name");
     let refused = |arguments: &[&str], reason: &str| {
@@ -172,35 +154,9 @@ fn the_storage_is_converted_only_on_request_and_never_in_a_change_that_could_rol
 }
 
 #[test]
-fn a_datanode_is_healthy_only_while_the_namenode_responds() {
-    let hadoop = Hadoop::up();
-    let check = |actor: Value| {
-        hadoop.actor(&actor);
-        hadoop.check("datanode")
-    };
-    let aged = |age: &str| json!({ "ActorState": "RUNNING", "LastHeartbeat": "0", "LastHeartbeatResponseTime": age });
-    assert_eq!(check(aged("30")), "0 datanode");
-    assert_eq!(check(aged("31")), "1 no contact with the namenode for 31 s");
-    assert_eq!(check(json!({ "ActorState": "CONNECTING" })), "1 not registered with the namenode");
-
-    // Older releases have only the age of the last attempt.
-    assert_eq!(check(json!({ "ActorState": "RUNNING", "LastHeartbeat": "0" })), "1 the namenode does not respond");
-    for (name, age, verdict) in [
-        ("127.0.0.1:9876", 2, "0 datanode"),
-        ("127.0.0.1:9876", 400, "1 no contact with the namenode for 400 s"),
-        ("127.0.0.1:98760", 2, "1 the namenode does not list it as live"),
-    ] {
-        let node = |age: u32| json!({ "infoAddr": "127.0.0.1:9874", "lastContact": age, "xferaddr": "127.0.0.1:1" });
-        let nodes = json!({ "127.0.0.1:1": node(99), name: node(age), "127.0.0.2:9876": node(0) });
-        hadoop.attribute("LiveNodes", &nodes.to_string().into());
-        assert_eq!(hadoop.check("datanode"), verdict);
-    }
-}
-
-#[test]
 fn all_daemons_and_containers_get_opened_packages_in_a_way_that_java_8_ignores() {
     let hadoop = Hadoop::up();
-    hadoop.add("yarn", &["--stack", "yarn", "--use", "fs"], ["http_port", "node_http_port"]);
+    hadoop.add_yarn();
     for daemon in ["namenode", "datanode", "resourcemanager", "nodemanager"] {
         let options = hadoop.variable(daemon, "JDK_JAVA_OPTIONS");
         assert!(options.split(' ').any(|it| it == "--add-opens=java.base/java.lang=ALL-UNNAMED"), "{options}");

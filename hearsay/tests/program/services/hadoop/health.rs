@@ -1,0 +1,141 @@
+//! When Hadoop's members are healthy, and when they may stop.
+
+use std::fs;
+use std::net::TcpStream;
+
+use serde_json::json;
+
+use super::Hadoop;
+use super::pages::NODE_PATH;
+
+/// The port for data of the service's datanode, which shares its address with the namenode.
+const OWN_PORT: u32 = 9876;
+
+const STARTING: &str = "Safe mode is ON. The reported blocks 34 has reached the threshold 0.9990 of total blocks 34. \
+    In safe mode extension. Safe mode will be turned off automatically in 25 seconds.";
+const MANUAL: &str = "Safe mode is ON. It was turned on manually.";
+
+#[test]
+fn a_datanode_is_healthy_only_while_the_namenode_responds() {
+    let hadoop = Hadoop::up();
+    let check = |changes| {
+        hadoop.pages.set_connection(&changes);
+        hadoop.check("datanode")
+    };
+
+    assert_eq!(check(json!({ "LastHeartbeatResponseTime": "30" })), "0 datanode");
+    assert_eq!(check(json!({ "LastHeartbeatResponseTime": "31" })), "1 no contact with the namenode for 31 s");
+    assert_eq!(check(json!({ "ActorState": "CONNECTING" })), "1 not registered with the namenode");
+
+    // Older releases have only the age of the last attempt.
+    for (port, silence, verdict) in [
+        (OWN_PORT, 2, "0 datanode"),
+        (OWN_PORT, 400, "1 no contact with the namenode for 400 s"),
+        (OWN_PORT * 10, 2, "1 the namenode does not list it as live"),
+    ] {
+        hadoop.pages.set_live_nodes(&[(1, json!({ "lastContact": 99 })), (port, json!({ "lastContact": silence }))]);
+        assert_eq!(check(json!({ "LastHeartbeatResponseTime": null })), verdict);
+    }
+
+    let place = format!("at 127.0.0.1 port {}", hadoop.pages.port);
+    hadoop.pages.remove("NameNodeInfo", "LiveNodes");
+    assert_eq!(hadoop.check("datanode"), format!("1 HTTP 404 Not Found from the namenode {place}"));
+    hadoop.pages.remove("DataNodeInfo", "BPServiceActorInfo");
+    assert_eq!(hadoop.check("datanode"), format!("1 HTTP 404 Not Found from the datanode {place}"));
+}
+
+#[test]
+fn a_datanode_stops_only_if_the_others_live_and_no_block_depends_on_it() {
+    let hadoop = Hadoop::up();
+    let pages = &hadoop.pages;
+
+    // The service has one datanode. These files say that it has grown.
+    let grown = hadoop.cluster.path("grown");
+    fs::create_dir(&grown).unwrap();
+    hadoop.cluster.0.0.write("grown/env", "DATANODES=several\n");
+    let safe = || hadoop.script("datanode", "safe", &[("HEARSAY_NEXT_CONFIG", &grown)]);
+
+    // Nothing can listen at the port of a client.
+    let client = TcpStream::connect(("127.0.0.1", pages.port)).unwrap();
+    client.shutdown(std::net::Shutdown::Write).unwrap();
+    let closed = client.local_addr().unwrap().port();
+    let dead = format!("127.0.0.1:{closed}");
+
+    for (other, verdict) in [
+        (json!({ "lastContact": 6 }), "0".to_owned()),
+        (json!({ "lastContact": 7 }), "1 the datanode 127.0.0.1:9886 has been silent for 7 s".to_owned()),
+        (json!({ "infoAddr": dead }), format!("1 no response from the datanode at 127.0.0.1 port {closed}")),
+        (json!({ "infoAddr": dead, "lastContact": 45, "adminState": "Decommissioned" }), "0".to_owned()),
+    ] {
+        // Its own silence is a reason to restart it.
+        pages.set_live_nodes(&[(OWN_PORT, json!({ "lastContact": 20 })), (9886, other)]);
+        assert_eq!(safe(), verdict);
+    }
+
+    // A MapReduce job wants ten replicas of two files.
+    pages.set("FSNamesystem", "UnderReplicatedBlocks", 2);
+    assert_eq!(safe(), "0");
+
+    pages.set("FSNamesystem", "HighestPriorityLowRedundancyReplicatedBlocks", 3);
+    assert_eq!(safe(), "1 3 blocks have no replica to spare");
+    assert_eq!(hadoop.script("datanode", "safe", &[("HEARSAY_NEXT_CONFIG", "/nonexistent")]), "0");
+
+    pages.remove("FSNamesystem", "HighestPriorityLowRedundancyReplicatedBlocks");
+    assert_eq!(safe(), "1 2 blocks have no replica to spare");
+
+    pages.set("FSNamesystem", "MissingBlocks", 4);
+    assert_eq!(safe(), "1 4 blocks are missing");
+
+    pages.set("NameNodeInfo", "Safemode", MANUAL);
+    assert_eq!(safe(), "1 the namenode is in safe mode");
+}
+
+#[test]
+fn an_operation_that_starts_the_namenode_waits_for_the_end_of_its_safe_mode() {
+    let hadoop = Hadoop::up();
+    let waits = |role, operation| {
+        let verdict = hadoop.script(role, "check", &[("HEARSAY_OPERATION", operation)]);
+        assert!(verdict.starts_with('0') || verdict.contains("still in safe mode"), "{verdict}");
+        !verdict.starts_with('0')
+    };
+
+    hadoop.pages.set("NameNodeInfo", "Safemode", STARTING);
+    assert_eq!(hadoop.check("namenode"), "0 safe mode");
+    assert!(waits("namenode", "restart") && waits("namenode", "set") && !waits("namenode", "start"));
+    assert!(waits("datanode", "start") && waits("datanode", "add") && !waits("datanode", "restart"));
+
+    let ended = hadoop.cluster.ends(&["start", "fs", "--ready", "1s"], 1, "start fs FAILED");
+    assert!(ended.out.contains("still in safe mode"), "{ended:?}");
+
+    hadoop.pages.set("NameNodeInfo", "Safemode", MANUAL);
+    assert!(!waits("namenode", "restart") && !waits("datanode", "start"));
+}
+
+#[test]
+fn yarn_keeps_its_applications_and_a_node_manager_depends_on_the_resource_manager() {
+    let hadoop = Hadoop::up();
+    hadoop.add_yarn();
+
+    let site = hadoop.variable("resourcemanager", "HADOOP_CONF_DIR") + "/yarn-site.xml";
+    let site = fs::read_to_string(site).unwrap();
+    for property in [
+        "recovery.enabled</name><value>true<",
+        "store.class</name><value>org.apache.hadoop.yarn.server.resourcemanager.recovery.FileSystemRMStateStore<",
+        "fs.state-store.uri</name><value>file://${hearsay.storage}/state<",
+    ] {
+        assert!(site.contains(&format!("<name>yarn.resourcemanager.{property}")), "{site}");
+    }
+
+    // With any code but 124, a change would stop the member without asking whether it runs containers.
+    assert_eq!(hadoop.check("nodemanager"), "0 nodemanager");
+    hadoop.pages.set_node_state("LOST");
+    assert_eq!(hadoop.check("nodemanager"), "124 the resource manager lists it as LOST");
+    hadoop.pages.set_document(NODE_PATH, None);
+    let verdict = hadoop.check("nodemanager");
+    assert!(verdict.starts_with("124 not known to be registered: HTTP 404"), "{verdict}");
+
+    hadoop.pages.set("NodeManagerMetrics", "ContainersRunning", 2);
+    let ended = hadoop.cluster.ends(&["restart", "yarn", "--on", "h2", "--ready", "1s"], 1, "restart yarn");
+    assert!(ended.out.contains("not safe to stop: it runs 2 containers"), "{ended:?}");
+    assert_eq!(hadoop.cluster.read("nodemanager.starts").lines().count(), 1);
+}

@@ -1,0 +1,151 @@
+//! A stand-in for the web pages of Hadoop's daemons. The files in `responses/` were recorded from Hadoop 3.5.0.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+use std::sync::{Arc, Mutex};
+use std::thread;
+
+use serde_json::{Value, json};
+
+const DATANODE_ACTORS: &str = include_str!("responses/datanode-actors.json");
+const FILE_SYSTEM: &str = include_str!("responses/namenode-fsnamesystem.json");
+const LIVE_NODES: &str = include_str!("responses/namenode-live-nodes.json");
+const NODE_MANAGER_INFO: &str = include_str!("responses/nodemanager-info.json");
+const RESOURCE_MANAGER_NODE: &str = include_str!("responses/resourcemanager-node.json");
+
+/// The resource manager's page about the recorded node manager.
+pub(super) const NODE_PATH: &str = "/ws/v1/cluster/nodes/10.91.0.2:8041";
+
+/// One port with the pages of all daemons.
+pub(super) struct Pages {
+    pub(super) port: u16,
+    content: Arc<Mutex<Content>>,
+}
+
+#[derive(Default)]
+struct Content {
+    /// The attributes of JMX, by the last part of their bean's name.
+    beans: BTreeMap<String, BTreeMap<String, Value>>,
+    /// Other pages, by path.
+    documents: BTreeMap<String, String>,
+}
+
+impl Pages {
+    /// Serves a healthy cluster. It lists no datanodes, since the recorded ones have addresses of another network.
+    pub(super) fn serve() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let pages = Self { port: listener.local_addr().unwrap().port(), content: Arc::default() };
+
+        for (bean, recorded) in [("DataNodeInfo", DATANODE_ACTORS), ("FSNamesystem", FILE_SYSTEM)] {
+            for (name, value) in recorded_bean(recorded).as_object().unwrap() {
+                pages.set(bean, name, value.clone());
+            }
+        }
+        pages.set("NameNodeStatus", "State", "active");
+        pages.set("NameNodeInfo", "Safemode", "");
+        pages.set("NameNodeInfo", "LiveNodes", "{}");
+
+        pages.set_document("/ws/v1/cluster/info", Some(r#"{"clusterInfo":{"state":"STARTED"}}"#));
+        pages.set_document("/ws/v1/node/info", Some(NODE_MANAGER_INFO));
+        pages.set_node_state("RUNNING");
+
+        let content = Arc::clone(&pages.content);
+        thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+                let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+
+                let (status, body) = content.lock().unwrap().respond(&head);
+                let _ = write!(stream, "HTTP/1.1 {status}\r\nConnection: close\r\n\r\n{body}");
+            }
+        });
+        pages
+    }
+
+    pub(super) fn set(&self, bean: &str, attribute: &str, value: impl Into<Value>) {
+        let mut content = self.content.lock().unwrap();
+        content.beans.entry(bean.to_owned()).or_default().insert(attribute.to_owned(), value.into());
+    }
+
+    pub(super) fn remove(&self, bean: &str, attribute: &str) {
+        self.content.lock().unwrap().beans.get_mut(bean).unwrap().remove(attribute);
+    }
+
+    pub(super) fn set_document(&self, path: &str, document: Option<&str>) {
+        let documents = &mut self.content.lock().unwrap().documents;
+        match document {
+            Some(document) => documents.insert(path.to_owned(), document.to_owned()),
+            None => documents.remove(path),
+        };
+    }
+
+    /// Sets the state in which the resource manager lists the node manager.
+    pub(super) fn set_node_state(&self, state: &str) {
+        self.set_document(NODE_PATH, Some(&RESOURCE_MANAGER_NODE.replace("RUNNING", state)));
+    }
+
+    /// Changes details of the datanode's connection to the namenode. A null removes one.
+    pub(super) fn set_connection(&self, changes: &Value) {
+        let mut connection = nested_json(DATANODE_ACTORS, "BPServiceActorInfo")[0].take();
+        change(&mut connection, changes);
+
+        self.set("DataNodeInfo", "BPServiceActorInfo", json!([connection]).to_string());
+    }
+
+    /// Lists datanodes on loopback, each with its port for data and the details that differ from a recorded one.
+    pub(super) fn set_live_nodes(&self, nodes: &[(u32, Value)]) {
+        let recorded = nested_json(LIVE_NODES, "LiveNodes")["10.91.0.2:9866"].take();
+
+        let mut listed = json!({});
+        for (port, changes) in nodes {
+            let name = format!("127.0.0.1:{port}");
+            let mut node = recorded.clone();
+            change(&mut node, &json!({ "xferaddr": name, "infoAddr": format!("127.0.0.1:{}", self.port) }));
+            change(&mut node, changes);
+            listed[name] = node;
+        }
+        self.set("NameNodeInfo", "LiveNodes", listed.to_string());
+    }
+}
+
+impl Content {
+    /// Returns the status and the body for the head of a request.
+    fn respond(&self, head: &[String]) -> (&'static str, String) {
+        if !head.iter().any(|line| line.starts_with("Host: ")) {
+            return ("400 No Host", String::new());
+        }
+
+        let path = head[0].split(' ').nth(1).unwrap();
+        let body = if path.starts_with("/jmx?") { self.jmx(path) } else { self.documents.get(path).cloned() };
+        body.map_or(("404 Not Found", String::new()), |body| ("200 OK", body))
+    }
+
+    /// Returns a whole bean for `?qry=BEAN`, and one attribute for `?get=BEAN::ATTRIBUTE`.
+    fn jmx(&self, path: &str) -> Option<String> {
+        let (_, wanted) = path.split_once(",name=")?;
+        let (bean, attribute) = wanted.split_once("::").map_or((wanted, None), |(bean, name)| (bean, Some(name)));
+
+        let attributes = self.beans.get(bean)?.iter();
+        let chosen = attributes.filter(|(name, _)| attribute.is_none_or(|attribute| attribute == *name));
+        let lines: Vec<String> = chosen.map(|(name, value)| format!("    \"{name}\" : {value}")).collect();
+
+        (!lines.is_empty()).then(|| format!("{{\n  \"beans\" : [ {{\n{}\n  }} ]\n}}", lines.join(",\n")))
+    }
+}
+
+fn recorded_bean(response: &str) -> Value {
+    serde_json::from_str::<Value>(response).unwrap()["beans"][0].take()
+}
+
+/// JMX has lists and maps as JSON within a string.
+fn nested_json(response: &str, attribute: &str) -> Value {
+    serde_json::from_str(recorded_bean(response)[attribute].as_str().unwrap()).unwrap()
+}
+
+fn change(object: &mut Value, changes: &Value) {
+    let object = object.as_object_mut().unwrap();
+
+    object.extend(changes.as_object().unwrap().clone());
+    object.retain(|_, value| !value.is_null());
+}

@@ -1,0 +1,138 @@
+//! The cluster's default for `min.insync.replicas` follows the brokers' files.
+
+use std::fs;
+
+use super::{BROKERS, CLUSTER, Member, Node, closed_port, metadata, string, topic};
+
+/// Two brokers. The scripts are those of the first, whose files and record say 2.
+struct Pair {
+    broker: Member,
+    own: Node,
+    other: Node,
+}
+
+impl Pair {
+    fn new() -> Self {
+        let own = Node::new();
+        let other = Node::new();
+        for node in [&own, &other] {
+            node.respond(BROKERS, &[&metadata(CLUSTER, &[(4, own.port), (5, other.port)], &[])]);
+        }
+
+        let broker = Member::broker(own.port);
+        broker.tool("configs", r#"echo "$*" >>"$HEARSAY_ROOT/calls""#);
+        Self { broker, own, other }
+    }
+
+    /// Starts the first broker with another value in its files. `in_effect` are the values that it reports in turn.
+    fn start_with(&self, in_file: u32, in_effect: &[u32]) {
+        self.broker.write("config/server.properties", &format!("min.insync.replicas={in_file}\n"));
+        report(&self.own, 4, in_file, in_effect);
+    }
+
+    /// Returns the values to which the default was set since the last call.
+    fn take_updates(&self) -> Vec<u32> {
+        let calls = fs::read_to_string(self.broker.path("root/calls")).unwrap_or_default();
+        self.broker.write("root/calls", "");
+
+        let alter = "--alter --entity-type brokers --entity-default --add-config min.insync.replicas=";
+        calls.lines().map(|call| call.split_once(alter).unwrap().1.parse().unwrap()).collect()
+    }
+}
+
+/// Lets a broker respond to DescribeConfigs v1 for itself. The synonyms are the default, the file and Kafka's own.
+fn report(node: &Node, id: i32, in_file: u32, in_effect: &[u32]) {
+    let key = string("min.insync.replicas");
+    let id = string(&id.to_string());
+    let value = |number: u32| string(&number.to_string());
+
+    let response = |&in_effect: &u32| {
+        let in_effect = value(in_effect);
+        let synonyms = format!("00000003 {key} {in_effect} 03 {key} {} 04 {key} {} 05", value(in_file), value(1));
+        format!("00000001 00000000 00000001 0000 ffff 04 {id} 00000001 {key} {in_effect} 00 03 00 {synonyms}")
+    };
+    let responses: Vec<String> = in_effect.iter().map(response).collect();
+
+    let request = format!("0020 0001 00000001 000768656172736179 00000001 04 {id} 00000001 {key} 01");
+    node.respond(&request, &responses.iter().map(String::as_str).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_higher_minimum_applies_when_the_last_broker_has_it_and_a_rollback_lowers_it_again() {
+    let pair = Pair::new();
+
+    report(&pair.other, 5, 2, &[2]);
+    pair.start_with(3, &[2]);
+    pair.broker.expect_in("set", "check", 0, "broker; min.insync.replicas is 2 in the cluster, and 3 in its files");
+    assert!(pair.take_updates().is_empty());
+
+    // Now it is the last broker to change. It learns of the update only after a moment.
+    pair.broker.write("root/applied-minimum", "2\n");
+    report(&pair.other, 5, 3, &[2]);
+    pair.start_with(3, &[2, 2, 3]);
+    pair.broker.expect_in("set", "check", 0, "broker");
+    assert_eq!(pair.take_updates(), [3]);
+
+    pair.start_with(2, &[3, 2]);
+    pair.broker.expect_in("set", "check", 0, "broker");
+    assert_eq!(pair.take_updates(), [2]);
+}
+
+#[test]
+fn a_broker_whose_files_have_not_changed_leaves_the_default_alone() {
+    let pair = Pair::new();
+
+    pair.start_with(2, &[1]);
+    pair.broker.expect_in("set", "check", 0, "min.insync.replicas is 1 in the cluster, and 2 in its files");
+    assert!(pair.take_updates().is_empty());
+}
+
+#[test]
+fn a_minimum_that_does_not_take_effect_fails_the_operation() {
+    let pair = Pair::new();
+    report(&pair.other, 5, 3, &[1]);
+    pair.start_with(3, &[1]);
+
+    pair.broker.expect_in("set", "check", 124, "is 1 on this broker, although the cluster's default was set to 3");
+    pair.broker.tool_prints("configs", "", 1);
+    pair.broker.expect_in("set", "check", 124, "kafka-configs.sh exited with code 1");
+    pair.broker.expect("check", 0, "is 1 in the cluster, and 3 in its files");
+
+    let (dead, _connection) = closed_port();
+    pair.own.respond(BROKERS, &[&metadata(CLUSTER, &[(4, pair.own.port), (5, dead)], &[])]);
+    pair.broker.expect_in("set", "check", 124, "does not respond");
+}
+
+#[test]
+fn a_lower_minimum_applies_before_the_first_broker_stops_and_ends_if_it_never_does() {
+    let pair = Pair::new();
+    report(&pair.other, 5, 3, &[3]);
+    pair.broker.write("root/applied-minimum", "3\n");
+    pair.broker.tool_prints("topics", &topic("a", "min.insync.replicas=2", "4,5,6", "4,5,6"), 0);
+
+    pair.start_with(3, &[3, 2]);
+    pair.broker.expect_in("set", "safe", 0, "");
+    assert_eq!(pair.take_updates(), [2]);
+
+    // The operation was cancelled before this broker stopped.
+    pair.start_with(3, &[2, 3]);
+    pair.broker.expect("check", 0, "broker");
+    assert_eq!(pair.take_updates(), [3]);
+}
+
+#[test]
+fn the_tool_verifies_the_minimum_if_the_response_is_not_understood() {
+    let pair = Pair::new();
+    pair.broker.write("config/server.properties", "min.insync.replicas=3\n");
+    pair.broker.tool(
+        "configs",
+        r#"case $* in
+        *--alter*) echo "$*" >>"$HEARSAY_ROOT/calls" ;;
+        *) value=$(sed 's/.*=//' "$HEARSAY_ROOT/calls" 2>/dev/null)
+           echo "  min.insync.replicas=${value:-1} sensitive=false synonyms={DEFAULT_CONFIG:min.insync.replicas=1}" ;;
+        esac"#,
+    );
+
+    pair.broker.expect_in("set", "check", 0, "broker");
+    assert_eq!(pair.take_updates(), [3]);
+}

@@ -1,0 +1,93 @@
+//! Controllers beside a dead one, and after `kraft.version=1` has stored the voters in the metadata log.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+
+use super::{
+    CLUSTER, CONTROLLERS, END, Member, NOW, Node, QUORUM, Replica, closed_port, controllers, quorum,
+    quorum_with_directories,
+};
+
+const FORMER_DIRECTORY: u128 = 0xfbef_be01_2345_6789_abcd_ef00_ff10_83ff;
+const NEW_DIRECTORY: u128 = 0x0123_4567_89ab_cdef_0123_4567_89ab_cdef;
+
+/// Returns the controller 1, whose storage has the new directory id, and the port of all controllers.
+fn formatted_controller() -> (Member, Node) {
+    let node = Node::new();
+    node.respond(CONTROLLERS, &[&controllers(0, CLUSTER, 2, node.port)]);
+
+    let controller = Member::controller(node.port, 1);
+    controller.write("storage/kafka/meta.properties", &format!("directory.id={}\n", uuid(NEW_DIRECTORY)));
+    (controller, node)
+}
+
+/// Lets the leader list these nodes beside the voters 2 and 3.
+fn list(node: &Node, voters: &[Replica], observers: &[Replica]) {
+    let voters = [voters, &[(2, 2, END, NOW), (3, 3, END, NOW)]].concat();
+    node.respond(QUORUM, &[&quorum_with_directories(0, &voters, observers)]);
+}
+
+fn uuid(value: u128) -> String {
+    URL_SAFE_NO_PAD.encode(value.to_be_bytes())
+}
+
+#[test]
+fn a_controller_does_not_stop_beside_a_dead_one_whose_last_fetch_is_recent() {
+    let node = Node::new();
+    node.respond(CONTROLLERS, &[&controllers(0, CLUSTER, 2, node.port)]);
+    node.respond(QUORUM, &[&quorum(0, &[(1, END, NOW), (2, END, NOW), (3, END, NOW - 500)])]);
+
+    let (dead, _connection) = closed_port();
+    Member::controller_among([node.port; 3], 1).expect("safe", 0, "");
+    Member::controller_among([node.port, node.port, dead], 1).expect("safe", 1, "1 others keep up");
+}
+
+#[test]
+fn an_emptied_controller_that_only_observes_names_the_steps_of_its_repair() {
+    let (controller, node) = formatted_controller();
+    let add = format!("--command-config {} add-controller", controller.path("root/server.properties").display());
+    let observer = (1, NEW_DIRECTORY, END, NOW);
+
+    list(&node, &[(1, FORMER_DIRECTORY, END, NOW)], &[observer]);
+    let remove = format!("remove-controller -i 1 -d {}", uuid(FORMER_DIRECTORY));
+    controller.expect("check", 1, &format!("BROKER with {remove}, then here with {add}"));
+
+    list(&node, &[], &[observer]);
+    controller.expect("check", 1, &format!("BROKER with {add}"));
+
+    // The leader lists an observer for some minutes after its last fetch.
+    list(&node, &[observer], &[(1, FORMER_DIRECTORY, END, NOW)]);
+    controller.expect("check", 0, "follower");
+}
+
+#[test]
+fn the_port_of_a_controller_cannot_change_once_the_metadata_log_has_it() {
+    let (controller, node) = formatted_controller();
+    controller.write("path/java.body", r#"echo 'openjdk version "17.0.15"'"#);
+
+    let files = std::fs::read_to_string(controller.path("config/env")).unwrap();
+    let install_with_other_port = |code, end: &str| {
+        controller.write("config/env", &format!("{files}PORT=1\n"));
+        controller.expect("install", code, end);
+        controller.write("config/env", &files);
+    };
+
+    node.respond(QUORUM, &[&quorum(0, &[(1, END, NOW), (2, END, NOW), (3, END, NOW)])]);
+    controller.expect("check", 0, "follower");
+    install_with_other_port(0, "");
+
+    // A stopped controller whose checks have not seen the upgrade.
+    let refusal = format!("at port {}, not 1: keep controller_port as it was", node.port);
+    let election = "storage/kafka/__cluster_metadata-0/quorum-state";
+    controller.write("root/server.properties", &format!("listeners=CONTROLLER://[::1]:{}\n", node.port));
+    controller.write(election, r#"{"leaderId":2,"leaderEpoch":8,"votedId":-1,"data_version":1}"#);
+    install_with_other_port(1, &refusal);
+
+    // A running one, before any election.
+    controller.write(election, r#"{"leaderId":2,"leaderEpoch":7,"votedId":-1,"data_version":0}"#);
+    install_with_other_port(0, "");
+    list(&node, &[(1, NEW_DIRECTORY, END, NOW)], &[]);
+    controller.expect("check", 0, "follower");
+    install_with_other_port(1, &refusal);
+    controller.expect("install", 0, "");
+}
