@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use control::model::time::Time;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::batches::{Body, Entry};
 use super::partition::{Fetched, Partition};
@@ -15,6 +15,9 @@ const WAIT: i32 = 500;
 
 /// Pause after a lost position, in case the broker contradicts itself about the oldest one.
 const LOST_PAUSE: Duration = Duration::from_millis(500);
+
+/// Time for which a high watermark may be below the position before the broker is asked whether that is final.
+const WATERMARK_GRACE: Duration = Duration::from_secs(10);
 
 /// The last record that was handled. Its time tells it from another at its offset, in a topic that was made anew.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,13 +33,39 @@ impl Last {
     }
 
     /// Returns whether a fetch from its offset shows another partition than the one that it was in.
-    fn is_lost(self, entries: &[Entry], end: i64) -> bool {
-        end <= self.offset || entries.first().is_some_and(|it| it.offset == self.offset && !self.fits(it))
+    fn is_lost(self, entries: &[Entry]) -> bool {
+        entries.first().is_some_and(|it| it.offset == self.offset && !self.fits(it))
     }
 
     /// Earlier releases have saved the producer's time in any topic, and 0 for records that they could not decode.
     fn fits(self, entry: &Entry) -> bool {
         [entry.time, entry.created_at, Time(0)].contains(&self.time) || matches!(entry.body, Body::Unreadable(_))
+    }
+}
+
+/// Tells the lagging high watermark of a new leader from a shorter topic that was made anew.
+///
+/// Both respond to a fetch beyond the watermark with no records and no error: the leader because it has the records but
+/// does not know yet that they are committed, and a new topic if it ends right there, or if the broker is not Apache's.
+#[derive(Default)]
+struct Watermark {
+    lags_since: Option<Instant>,
+}
+
+impl Watermark {
+    /// Returns whether the partition really ends before `needed`. `end` is the watermark of the latest fetch.
+    async fn is_short(&mut self, partition: &Partition, end: i64, needed: i64) -> Result<bool, Trouble> {
+        if end >= needed {
+            self.lags_since = None;
+            return Ok(false);
+        }
+        if self.lags_since.get_or_insert_with(Instant::now).elapsed() < WATERMARK_GRACE {
+            return Ok(false);
+        }
+
+        // From Kafka 2.2 on, a leader refuses this request until its watermark has caught up (KIP-207).
+        self.lags_since = None;
+        Ok(partition.end().await? < needed)
     }
 }
 
@@ -53,10 +82,20 @@ pub(super) async fn read(inbox: &Inbox, partition: &Partition, part: &Part) -> R
         Some(last) => (last.offset, 0),
         None => (partition.oldest().await?, partition.end().await?),
     };
+    let mut watermark = Watermark::default();
     loop {
         let (fetched, last) = (partition.fetch(next, WAIT).await?, saved.take());
+
+        let needed = last.map_or(next, |last| last.offset + 1);
+        let is_lost = match &fetched {
+            Fetched::Page(page, end) => {
+                last.is_some_and(|it| it.is_lost(&page.entries)) || watermark.is_short(partition, *end, needed).await?
+            }
+            Fetched::OutOfRange => true,
+        };
+
         let page = match fetched {
-            Fetched::Page(page, end) if end >= next && !last.is_some_and(|it| it.is_lost(&page.entries, end)) => page,
+            Fetched::Page(page, _) if !is_lost => page,
             Fetched::Page(..) | Fetched::OutOfRange => {
                 let lost = next;
                 (next, waiting) = (partition.oldest().await?, partition.end().await?);
@@ -107,12 +146,12 @@ mod tests {
     fn a_topic_that_was_made_anew_is_noticed() {
         let last = Last::parse("5 1000").unwrap();
         let entry = |offset, time| [Entry { offset, time: Time(time), created_at: Time(7), body: Body::Hidden }];
-        assert!(!last.is_lost(&entry(5, 1000), 9));
-        assert!(!last.is_lost(&entry(7, 2000), 9), "compaction leaves holes");
-        assert!(last.is_lost(&entry(5, 2000), 9));
-        assert!(last.is_lost(&[], 5));
+        assert!(!last.is_lost(&entry(5, 1000)));
+        assert!(!last.is_lost(&entry(7, 2000)), "compaction leaves holes");
+        assert!(last.is_lost(&entry(5, 2000)));
+        assert!(!last.is_lost(&[]), "a new leader may not serve it yet");
         for earlier in ["5 7", "5 0"] {
-            assert!(!Last::parse(earlier).unwrap().is_lost(&entry(5, 1000), 9), "{earlier}");
+            assert!(!Last::parse(earlier).unwrap().is_lost(&entry(5, 1000)), "{earlier}");
         }
     }
 }

@@ -13,6 +13,8 @@ pub(super) struct Log {
     pub(super) start: i64,
     pub(super) end: i64,
     pub(super) is_compacted: bool,
+    /// Number of the next fetches that get the high watermark 0, as from a new leader whose followers have not fetched.
+    pub(super) lagging_fetches: u32,
     /// The offset of the latest fetch.
     pub(super) fetched: i64,
     /// The first offset of each producer's open transaction.
@@ -59,6 +61,11 @@ impl Log {
         if !(self.start..=self.end).contains(&offset) {
             return PartitionData::default().with_error_code(1).with_high_watermark(-1);
         }
+        if self.lagging_fetches > 0 {
+            self.lagging_fetches -= 1;
+            return PartitionData::default().with_high_watermark(0).with_last_stable_offset(0);
+        }
+
         let end = if is_committed { self.stable_end() } else { self.end };
         let batches = self.batches.range(..end).filter(|&(base, it)| base + i64::from(it.last_delta) >= offset);
         let parts = batches.zip([usize::MAX, usize::MAX, 40]);

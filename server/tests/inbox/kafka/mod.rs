@@ -246,6 +246,26 @@ async fn a_new_leader_a_quota_and_a_new_topic_lose_nothing() {
 }
 
 #[tokio::test]
+async fn the_lagging_watermark_of_a_new_leader_is_no_loss() {
+    let kafka = Kafka::start(KAFKA_4_0, None).await;
+    let (site, data) = kafka.site().await;
+    kafka.send([jobs("a b")]);
+    kafka.answers_up_to("b").await;
+
+    let lag = || kafka.topic("tasks", |log| log.lagging_fetches = 3);
+    lag();
+    kafka.send([jobs("c")]);
+    assert_eq!(kafka.answers_up_to("c").await, "a b c");
+    assert_eq!(site.until_source_is("kafka", "healthy").await["loss"], Value::Null);
+
+    let site = site.restart(data.path(), kafka.options(), lag).await;
+    kafka.send([jobs("d")]);
+    assert_eq!(kafka.answers_up_to("d").await, "a b c d");
+    assert_eq!(site.until_source_is("kafka", "healthy").await["loss"], Value::Null);
+    site.server.end().await;
+}
+
+#[tokio::test]
 async fn an_outage_shows_in_the_health() {
     let kafka = Kafka::start(KAFKA_4_0, None).await;
     let (site, _data) = kafka.site().await;
