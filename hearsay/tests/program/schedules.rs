@@ -101,3 +101,21 @@ fn each_due_time_runs_at_most_once_although_the_server_is_killed() {
     let times = BTreeSet::from_iter(jobs().iter().map(due));
     assert_eq!((times.len(), jobs().len()), (count(), count()));
 }
+
+#[test]
+fn the_skips_that_a_long_run_causes_do_not_hide_its_failure() {
+    let demo = Demo::up("1");
+    let end = demo.0.path("end");
+    let line = format!("until [ -e {} ]; do sleep 0.05; done; false", end.display());
+    let job = demo.0.write("job.toml", &format!("[[stage]]\non = 'h1'\nexec.command = ['sh', '-c', '{line}']\n"));
+    demo.print(&["schedule", "add", "slow", "--job", &job, "--cron", "* * * * * *", "--zone", "UTC"]);
+
+    let await_last = |last: &str| {
+        test_support::until_seen(last, || demo.print(&["schedule", "ls"]), |table| table.trim_end().ends_with(last));
+    };
+    await_last("skipped");
+
+    demo.print(&["schedule", "pause", "slow"]);
+    std::fs::write(end, "").unwrap();
+    await_last("job 1 FAILED");
+}

@@ -180,6 +180,7 @@ pub(super) async fn retry(
     app.check_job(&account, job, Role::Operator).await?;
     // This names a missing key.
     app.read(move |store| store.job(job).and(store.options(job))).await?;
+    let _schedules = app.admit_retry(job).await?;
     let answer = app.ask(|reply| Message::Retry(account.name, job, reply)).await?;
     app.accepted(answer, job).await
 }

@@ -28,7 +28,7 @@ const LastRun = {
   props: { schedule: Object },
   setup: () => ({ KINDS, ago, clean, pageOf }),
   template: `
-    <template v-if="schedule.last_skip?.at > (schedule.last_run?.at ?? 0)">
+    <template v-if="schedule.last_skip?.at > (schedule.last_run?.ended_at ?? schedule.last_run?.at ?? 0)">
       <span class="state WARNING">skipped</span> <span class="quiet">{{ ago(schedule.last_skip.at) }}</span>
       <small class="why">{{ clean(schedule.last_skip.detail) }}</small>
     </template>

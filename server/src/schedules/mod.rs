@@ -73,6 +73,11 @@ impl Default for Scheduler {
 }
 
 impl Schedule {
+    /// Returns whether this is the request key of one of its runs, whether that was due or asked for.
+    pub(crate) fn has_run_with_key(&self, key: &str) -> bool {
+        key.starts_with(&format!("schedule-{}-", self.id))
+    }
+
     /// Returns its calendar, unless it is paused or has none.
     pub(crate) fn calendar(&self) -> Result<Option<CronCalendar>, Problem> {
         self.timing.as_ref().filter(|_| !self.paused).map(|it| CronCalendar::new(&it.cron, &it.zone)).transpose()

@@ -10,6 +10,7 @@ use control::model::time::{Now, Time};
 use control::schedules::{Claim, Outcome, POLL_INTERVAL, Situation};
 use gossip_node::http::Problem;
 use serde::Serialize;
+use tokio::sync::MutexGuard;
 use tokio::time::timeout;
 use tracing::warn;
 
@@ -181,10 +182,27 @@ impl App {
         self.read(move |store| Ok(store.request(&author, &key)?.map(|(job, _)| job))).await
     }
 
-    /// Returns the job of the last run, if that has not ended.
+    /// Returns the job of a run that has not ended.
     async fn open_run(self: &Arc<Self>, schedule: &Schedule) -> Result<Option<JobId>, Problem> {
-        let Some(job) = schedule.progress.last_run().and_then(|run| run.job) else { return Ok(None) };
-        Ok(self.read(move |store| store.state_of_run(job)).await?.filter(|state| state.is_open).map(|_| job))
+        let schedule = schedule.clone();
+        self.read(move |store| store.open_run(&schedule)).await
+    }
+
+    /// Refuses the retry of a schedule's job while another run of that schedule has not ended. No run starts for as
+    /// long as the caller keeps the returned lock.
+    pub(crate) async fn admit_retry(self: &Arc<Self>, job: JobId) -> Result<MutexGuard<'_, ()>, Problem> {
+        let lock = self.scheduler.lock.lock().await;
+        let Some(schedule) = self.read(move |store| store.schedule_of_job(job)).await? else { return Ok(lock) };
+
+        // The engine has better words for a job that is open itself, or that has a retry already.
+        let latest = self.read(move |store| store.latest_attempt(job)).await?;
+        match self.open_run(&schedule).await? {
+            Some(open) if open != latest => {
+                let detail = format!("job {open} of the same schedule has not ended: wait, or cancel it");
+                Err(Problem::new(409, "conflict", detail))
+            }
+            _ => Ok(lock),
+        }
     }
 }
 

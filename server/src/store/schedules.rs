@@ -2,6 +2,7 @@
 
 use control::fleet::Event;
 use control::model::job::JobId;
+use control::model::time::Time;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -32,7 +33,7 @@ pub(crate) enum Change {
 /// The state of a run: that of its update or patch if it is one, and otherwise that of its job.
 pub(crate) struct RunState {
     pub(crate) name: String,
-    pub(crate) is_open: bool,
+    pub(crate) ended_at: Option<Time>,
 }
 
 pub(super) fn write(database: &Database, schedule: &Schedule, change: &Change, events: &[u64]) -> Result<()> {
@@ -108,11 +109,56 @@ impl Store {
         self.all(&sql, params![id, word(limit), account], rows::event)
     }
 
+    /// Returns the schedule that started a job, or the job of which this is a retry, however often repeated.
+    pub(crate) fn schedule_of_job(&self, job: JobId) -> Result<Option<Schedule>> {
+        let Some(key) = self.first_request_key(job)? else { return Ok(None) };
+        Ok(self.schedules()?.into_iter().find(|schedule| schedule.has_run_with_key(&key)))
+    }
+
+    /// Returns a job of a schedule that has not ended: that of its last run, or a retry of any run.
+    pub(crate) fn open_run(&self, schedule: &Schedule) -> Result<Option<JobId>> {
+        if let Some(job) = schedule.progress.last_run().and_then(|run| run.job)
+            && self.state_of_run(job)?.is_some_and(|state| state.ended_at.is_none())
+        {
+            return Ok(Some(job));
+        }
+
+        let open_retries = "SELECT id FROM job WHERE retry_of IS NOT NULL AND ended_at IS NULL";
+        for retry in self.all(open_retries, &[], |row| rows::number(row, 0))? {
+            if self.first_request_key(retry)?.is_some_and(|key| schedule.has_run_with_key(&key)) {
+                return Ok(Some(retry));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the newest job in the series of a job's retries, which is the job itself if it has none.
+    pub(crate) fn latest_attempt(&self, mut job: JobId) -> Result<JobId> {
+        while let Some(retry) = self.retry_of(job)? {
+            job = retry;
+        }
+        Ok(job)
+    }
+
+    /// Returns the key of the request that began a job's series of retries. A retry has no key of its own.
+    fn first_request_key(&self, mut job: JobId) -> Result<Option<String>> {
+        loop {
+            let sql = "SELECT retry_of, request_key FROM job WHERE id = ?1";
+            let read = |row: &Row| Ok((some_number(row, 0)?, row.get(1)?));
+
+            match self.one(sql, params![word(job)], read)? {
+                Some((Some(earlier), _)) => job = earlier,
+                Some((None, key)) => return Ok(key),
+                None => return Ok(None),
+            }
+        }
+    }
+
     /// There is none once the job has been deleted.
     pub(crate) fn state_of_run(&self, job: JobId) -> Result<Option<RunState>> {
         let read = |rows: &str| {
             self.one(&format!("SELECT state, ended_at FROM {rows}"), params![word(job)], |row| {
-                Ok(RunState { name: row.get(0)?, is_open: some_number(row, 1)?.is_none() })
+                Ok(RunState { name: row.get(0)?, ended_at: some_number(row, 1)?.map(Time) })
             })
         };
         read("rollout WHERE id = ?1")?

@@ -211,3 +211,33 @@ async fn saved_work_is_encrypted_and_without_its_key_the_runs_are_skipped() {
     send(&admin, "POST /api/schedules?replace=true", &json!({ "name": "a", "job": job }), 200).await;
     assert_eq!(admin.get("/api/schedules/a").await["job"]["stages"][0]["options"]["script"], "echo script-secret");
 }
+
+#[tokio::test]
+async fn a_retry_is_a_run_of_its_schedule() {
+    let world = World::new().await;
+    let admin = &world.admin;
+    let waiting = json!({ "stage": [{ "on": "h1", "wait": "1h", "exec": { "command": ["true"] } }] });
+    let cancel = async |job: u64| {
+        send(admin, &format!("POST /api/jobs/{job}/cancel"), NULL, 202).await;
+        admin.ended(job).await;
+    };
+    send(admin, "POST /api/schedules", &json!({ "name": "a", "job": waiting }), 201).await;
+
+    send(admin, "POST /api/schedules/a/run", NULL, 202).await;
+    cancel(1).await;
+    send(admin, "POST /api/schedules/a/run", NULL, 202).await;
+    refused(admin, "POST /api/jobs/1/retry", NULL, 409, "job 2 of the same schedule has not ended").await;
+    cancel(2).await;
+
+    // Job 3 repeats the last run, and job 5 the retry of an older one.
+    send(admin, "POST /api/jobs/2/retry", NULL, 202).await;
+    refused(admin, "POST /api/schedules/a/run", NULL, 409, "job 3 of an earlier run has not ended").await;
+    assert_eq!(admin.get("/api/schedules/a").await["last_run"]["job"], 3);
+    cancel(3).await;
+    send(admin, "POST /api/jobs/1/retry", NULL, 202).await;
+    cancel(4).await;
+    send(admin, "POST /api/jobs/4/retry", NULL, 202).await;
+
+    send(admin, "POST /api/schedules?replace=true", &timed("a", EACH_SECOND, &waiting), 200).await;
+    until_skipped(admin, "a", "job 5 of an earlier run has not ended").await;
+}

@@ -190,3 +190,25 @@ async fn the_audit_has_wrong_passwords_and_labels() {
     assert!(!client.get("/api/events").await.to_string().contains("login.failed"), "old clients cannot parse it");
     server.end().await;
 }
+
+#[tokio::test]
+async fn the_alert_about_a_scheduled_job_names_it_and_its_schedule() {
+    let data = tempfile::tempdir().unwrap();
+    let server = start(data.path()).await;
+    let client = Client::login(&server, data.path()).await;
+    Agent::new(client.join_token(json!({})).await, "h1").enrol().await.unwrap();
+
+    let mut receiver = Receiver::start(204).await;
+    let webhook = json!({ "name": "chat", "url": receiver.url, "events": ["job.failed"] });
+    let (_, added) = client.send("POST", "/api/webhooks", &[], &webhook).await;
+
+    let job = json!({ "name": "backup", "stage": [{ "on": "h1", "wait": "0s", "exec": { "command": ["backup"] } }] });
+    assert_eq!(client.send("POST", "/api/schedules", &[], &json!({ "name": "nightly", "job": job })).await.0, 201);
+    assert_eq!(client.send("POST", "/api/schedules/nightly/run", &[], &Value::Null).await.0, 202);
+
+    let body = verify(&added["secret"], &receiver.next("").await);
+    assert_eq!(body["text"], "Job 1 (backup) of admin in the schedule nightly failed on h1");
+    assert_eq!(body["data"]["schedule"], "nightly");
+    assert_eq!(body["data"]["page"], "/#/jobs/1");
+    server.end().await;
+}

@@ -43,6 +43,14 @@ struct Run {
     at: Time,
     job: Option<JobId>,
     state: Option<String>,
+    ended_at: Option<Time>,
+}
+
+impl Run {
+    /// Returns the time of the latest news about it. A run that has made others be skipped ends after those skips.
+    fn changed_at(&self) -> Time {
+        self.ended_at.unwrap_or(self.at)
+    }
 }
 
 #[derive(Deserialize)]
@@ -66,7 +74,7 @@ impl Schedule {
 
     fn last(&self) -> String {
         match (&self.last_run, &self.last_skip) {
-            (run, Some(skip)) if run.as_ref().is_none_or(|run| run.at < skip.at) => "skipped".to_owned(),
+            (run, Some(skip)) if run.as_ref().is_none_or(|run| run.changed_at() < skip.at) => "skipped".to_owned(),
             (Some(Run { job: Some(job), state, .. }), _) => {
                 format!("job {job} {}", state.as_deref().unwrap_or("deleted"))
             }

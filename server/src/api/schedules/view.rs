@@ -50,6 +50,18 @@ struct Run {
     at: Time,
     job: Option<JobId>,
     state: Option<String>,
+    ended_at: Option<Time>,
+}
+
+impl Run {
+    /// `job` is the one that the schedule has started. Its latest retry stands for it.
+    fn read(store: &Store, at: Time, job: Option<JobId>) -> store::Result<Self> {
+        let job = job.map(|job| store.latest_attempt(job)).transpose()?;
+        let state = job.map(|job| store.state_of_run(job)).transpose()?.flatten();
+
+        let ended_at = state.as_ref().and_then(|state| state.ended_at);
+        Ok(Self { at, job, state: state.map(|state| state.name), ended_at })
+    }
 }
 
 #[derive(Serialize)]
@@ -79,9 +91,7 @@ impl View {
         let next = calendar.iter().flat_map(|calendar| {
             progress.upcoming(wall(), calendar).take(count).map(|at| Due { at, local: calendar.local(at) })
         });
-        let state =
-            progress.last_run().and_then(|run| run.job).map(|job| store.state_of_run(job)).transpose()?.flatten();
-        let last_run = progress.last_run().map(|run| Run { at: run.at, job: run.job, state: state.map(|it| it.name) });
+        let last_run = progress.last_run().map(|run| Run::read(store, run.at, run.job)).transpose()?;
         let last_skip = progress.last_skip().map(|skip| Skip { at: skip.at, detail: skip.to_string() });
         let (cron, zone) = timing.map(|timing| (timing.cron, timing.zone)).unzip();
         Ok(Self {

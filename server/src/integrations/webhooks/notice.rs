@@ -17,6 +17,9 @@ use crate::store::{Result, Store};
 const HOSTS_MAX: usize = 100;
 const NAMED_MAX: usize = 5;
 
+/// Length to which clients cut a name that they make from a command.
+const GENERATED_NAME_MAX: usize = 60;
+
 /// The events that a webhook can choose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Kind {
@@ -123,15 +126,16 @@ impl Notice {
 
 fn failed_job(store: &Store, id: JobId) -> Result<(String, Value)> {
     let Some(job) = store.job_row(id)? else { return Ok((format!("Job {id} failed"), json!({ "job": id }))) };
-    // The command line names a job after its command, and may shorten that.
-    let is_own_name = store.first_action(id)?.is_some_and(|action| match action.view() {
-        ActionView::Command(exec) => {
-            let start: String = job.name.chars().filter(char::is_ascii_alphanumeric).take(16).collect();
-            !exec.command.concat().chars().filter(char::is_ascii_alphanumeric).collect::<String>().contains(&start)
-        }
-        ActionView::File(_) | ActionView::Reboot | ActionView::Step(..) => true,
-    });
+
+    // The job of a schedule has its name from a job file or from the API.
+    let schedule = store.schedule_of_job(id)?.map(|schedule| schedule.name);
+    let is_own_name = schedule.is_some()
+        || store.first_action(id)?.is_some_and(|action| match action.view() {
+            ActionView::Command(exec) => !is_made_from_command(&job.name, &exec.command),
+            ActionView::File(_) | ActionView::Reboot | ActionView::Step(..) => true,
+        });
     let name = Some(job.name).filter(|name| is_own_name && !name.is_empty());
+
     let hosts = store.hosts_in_state(id, State::Failed)?;
     let title = name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
     let place = match hosts.split_at_checked(NAMED_MAX) {
@@ -139,9 +143,37 @@ fn failed_job(store: &Store, id: JobId) -> Result<(String, Value)> {
         Some((named, more @ [_, ..])) => format!(" on {} and {} more", named.join(", "), more.len()),
         _ => format!(" on {}", hosts.join(", ")),
     };
-    let text = format!("Job {id}{title} of {} failed{place}", job.author);
-    let (count, hosts) = (hosts.len(), &hosts[..hosts.len().min(HOSTS_MAX)]);
-    Ok((text, json!({ "job": id, "name": name, "author": job.author, "hosts": hosts, "host_count": count })))
+    let origin = schedule.as_ref().map(|name| format!(" in the schedule {name}")).unwrap_or_default();
+    let text = format!("Job {id}{title} of {}{origin} failed{place}", job.author);
+
+    let data = json!({
+        "job": id,
+        "name": name,
+        "schedule": schedule,
+        "author": job.author,
+        "hosts": &hosts[..hosts.len().min(HOSTS_MAX)],
+        "host_count": hosts.len(),
+        "page": format!("/#/jobs/{id}"),
+    });
+    Ok((text, data))
+}
+
+/// Returns whether a job has the name that `hearsay exec` or the web UI makes from a command: its words, or the line
+/// for the shell, or the first line of that, each cut to [`GENERATED_NAME_MAX`].
+fn is_made_from_command(name: &str, command: &[String]) -> bool {
+    let words = command.join(" ");
+    let shell_line = match command {
+        [_, flag, line] if flag == "-c" => line.as_str(),
+        _ => "",
+    };
+    let first_line = shell_line.trim().lines().next().unwrap_or_default();
+
+    // Clients count the length in different units, each of which is at least a byte.
+    let may_be_cut = name.len() >= GENERATED_NAME_MAX;
+    let name = name.trim();
+    let fits = |source: &str| source == name || may_be_cut && source.starts_with(name);
+
+    [words.as_str(), shell_line, first_line].into_iter().map(str::trim).any(fits)
 }
 
 fn rollback(store: &Store, noun: &str, id: JobId, who: &str) -> Result<(String, Value)> {
@@ -188,6 +220,24 @@ mod tests {
             ("host.dead", "", None),
         ] {
             assert_eq!(text(what, detail).as_deref(), expected, "{what} {detail}");
+        }
+    }
+
+    #[test]
+    fn a_name_is_withheld_only_if_a_client_made_it_from_the_command() {
+        let is_made = |name: &str, command: &[&str]| {
+            is_made_from_command(name, &Vec::from_iter(command.iter().map(|&word| word.to_owned())))
+        };
+        let long = format!("curl -u admin:{} http://127.0.0.1/", "я".repeat(80));
+        let cut: String = long.chars().take(GENERATED_NAME_MAX).collect();
+
+        assert!(is_made("mysql -psecret", &["mysql", "-psecret"]));
+        assert!(is_made(" echo secret ", &["sh", "-c", " echo secret "]));
+        assert!(is_made("echo secret", &["sh", "-c", "\necho secret\nfalse"]));
+        assert!(is_made(&cut, &["sh", "-c", &long]) && is_made(&cut, &Vec::from_iter(long.split(' '))));
+
+        for name in ["backup", "Резервная копия", "备份", "💾", "/usr/local/bin"] {
+            assert!(!is_made(name, &["/usr/local/bin/backup.sh"]), "{name}");
         }
     }
 
