@@ -1,5 +1,6 @@
 //! Replaces secrets in output, however that is split into writes.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use aho_corasick::Anchored;
@@ -32,7 +33,7 @@ impl Mask {
             let shortest = if value.trim().contains('\n') { LINE_MIN } else { 1 };
             value.lines().map(str::trim).filter(move |line| line.len() >= shortest)
         };
-        let lines: Vec<&str> = values.into_iter().flat_map(lines).collect();
+        let lines: BTreeSet<String> = values.into_iter().flat_map(lines).flat_map(spellings).collect();
         if lines.is_empty() {
             return None;
         }
@@ -96,6 +97,17 @@ impl Mask {
         }
         output
     }
+}
+
+/// Returns a secret as it is, and as shells quote it in the trace of `set -x`.
+fn spellings(secret: &str) -> [String; 4] {
+    [
+        secret.to_owned(),
+        secret.replace('\'', r"'\''"),
+        secret.replace('\'', r#"'"'"'"#),
+        // Bash writes a value with a control character, such as a line break, as $'…'.
+        secret.replace('\\', r"\\").replace('\'', r"\'").replace('\t', r"\t"),
+    ]
 }
 
 #[cfg(test)]

@@ -42,3 +42,14 @@ fn a_webhook_shows_its_secret_once_and_its_url_never() {
     demo.print(&["webhook", "rm", "chat"]);
     assert_eq!(demo.print(&["webhook", "ls"]).lines().count(), 1);
 }
+
+#[test]
+fn the_trace_of_a_shell_reveals_no_secret_with_an_apostrophe() {
+    let demo = Demo::up("1");
+
+    for secret in ["TOKEN=it's-s3cret", "TOKEN=it's\\\ts3cret"] {
+        let trace = r#"for shell in bash sh; do $shell -xc ': "$TOKEN"'; done"#;
+        let printed = demo.print(&["exec", "--on", "h1", "--secret-env", secret, "--shell", trace]);
+        assert!(printed.matches("***").count() == 2 && !printed.contains("s3cret"), "{printed}");
+    }
+}
