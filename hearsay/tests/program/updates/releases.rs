@@ -16,9 +16,11 @@ fn an_archive_without_hooks_becomes_a_folder_behind_a_link() {
         fs::create_dir_all(&top).unwrap();
         fs::write(top.join("content"), content).unwrap();
         let _ = symlink("/var/log/app", top.join("log"));
+        // The tar of macOS adds such a file.
+        demo.0.write("source/._app-1.0", "");
         let mut tar = Command::new("tar");
         assert!(
-            tar.args(["-czf", "../app.tgz", "--mtime=@1", "app-1.0"])
+            tar.args(["-czf", "../app.tgz", "--mtime=@1", "._app-1.0", "app-1.0"])
                 .current_dir(demo.0.path("source"))
                 .status()
                 .unwrap()

@@ -21,9 +21,6 @@ use super::kind::{Bench, Footprint, Kind, changed, details, findings, short};
 use crate::unpack::{Links, unpack_with};
 pub(super) use plain::Plain;
 
-/// The folder in which the archiver of macOS keeps attributes.
-const ATTRIBUTES: &str = "__MACOSX";
-
 pub(super) struct Archive;
 
 #[derive(Serialize, Deserialize)]
@@ -115,7 +112,7 @@ fn store(
     let unpacked = unpack_with(&file, partial, if release.outside_links { Links::Anywhere } else { Links::Optional });
     let moved = unpacked.and_then(|link_to_top| {
         let names = list(partial).map_err(cannot("read", partial))?;
-        let wrapper = match &Vec::from_iter(names.iter().filter(|name| *name != ATTRIBUTES))[..] {
+        let wrapper = match &Vec::from_iter(names.iter().filter(|name| !is_from_macos(name)))[..] {
             [only] => Some(partial.join(only)).filter(|top| top.is_dir() && !top.is_symlink() && is_wrapper(top)),
             _ => None,
         };
@@ -133,6 +130,12 @@ fn store(
         sync_folder(stored.parent().unwrap_or(stored)).map_err(cannot("create", stored))
     });
     moved.and(delete(partial)).and(delete(&file))
+}
+
+/// Returns whether macOS has added an entry to an archive: its zip keeps attributes in a folder, its tar in a file
+/// beside each entry, and the Finder leaves its settings.
+fn is_from_macos(name: &str) -> bool {
+    name == "__MACOSX" || name.starts_with("._") || name == ".DS_Store"
 }
 
 fn artifact(release: &Release) -> Result<&Digest, String> {

@@ -25,6 +25,10 @@ pub(super) fn offline(arguments: &[&str]) -> Command {
     let options = ["--assumeyes", "--disablerepo=*", "--setopt=clean_requirements_on_remove=0", KEEP_KERNELS];
     let mut command = tool(Frontend::find().name(), &options);
     command.args(arguments);
+
+    // Without a terminal, dnf 5.2 cuts rpm's messages to 80 columns. With a long package name, that would remove the
+    // words by which a failed scriptlet is noticed.
+    command.env("FORCE_COLUMNS", "250");
     command
 }
 
@@ -137,5 +141,21 @@ pub(super) fn run_checked(at: &mut Bench, name: &str, command: &mut Command) -> 
     match failed_script(&ended.out) {
         Some(line) => Err(format!("{name}: {line}")),
         None => ended.success(name).map(drop),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_scriptlet_of_a_long_package_name_survives_the_width_of_dnf_5() {
+        let command = offline(&["install"]);
+        let columns = command.get_envs().find(|(name, _)| *name == "FORCE_COLUMNS").and_then(|(_, value)| value);
+        let columns = columns.map_or(80, |columns| columns.to_str().unwrap().parse().unwrap());
+
+        let message =
+            format!(">>> [RPM] %posttrans({}-1.0-1.fc41.x86_64) scriptlet failed, exit status 1", "a".repeat(150));
+        assert!(failed_script(&message[..message.len().min(columns)]).is_some());
     }
 }
