@@ -105,6 +105,23 @@ unpack_with_dependencies() {
     unpack "$1" "${@:2}" "${packages[@]}"
 }
 
+# The same as `unpack`, from another release of Debian. This machine's lists of packages stay as they are:
+# unpack_from_release RELEASE FOLDER PACKAGE...
+unpack_from_release() {
+    local state options file
+    state=$(mktemp -d -p "$work")
+    mkdir -p "$state/lists/partial" "$state/downloads" "$2"
+    echo "deb ${DEBIAN_MIRROR:-http://deb.debian.org/debian} $1 main" >"$state/sources.list"
+
+    options=(-o "Dir::Etc::SourceList=$state/sources.list" -o Dir::Etc::SourceParts=/dev/null
+        -o "Dir::State::Lists=$state/lists" -o Dir::State::status=/dev/null -o "Dir::Cache=$state")
+    quietly apt-get "${options[@]}" update --error-on=any || fail "cannot read the packages of Debian $1"
+    (cd "$state/downloads" && quietly apt-get "${options[@]}" download "${@:3}") || fail "cannot download ${*:3}"
+
+    for file in "$state"/downloads/*.deb; do dpkg-deb --extract "$file" "$2"; done
+    rm -r "$state"
+}
+
 # Unpacks a package into $CHECK_PACKAGES unless its command exists, and extends the PATH: from_debian COMMAND PACKAGE
 from_debian() {
     # Debian does not put the programs of PostgreSQL's server into the PATH.

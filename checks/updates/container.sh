@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # `hearsay update --container` on three hosts.
 # A host is an agent and a Docker engine with their own /run and processes. They share a network with the server and a
-# registry. This machine's engine is not used.
+# registry. This machine's engine is not used. containerd.sh runs this with CHECK_IMAGE_STORE=containerd.
 # programs: hearsay
 # needs: namespaces apt:jq apt:strip=binutils apt:dockerd=docker.io apt:busybox=busybox-static
 # minutes: 3
@@ -11,16 +11,27 @@
 registry=127.0.0.1:5000
 options=(--restart unless-stopped --network none --volume /run/config:/config --env GREETING='two words')
 
+store=${CHECK_IMAGE_STORE:-classic}
+
 # ---- hosts ----
 
 engine() { docker --host "unix://$work/$1/docker.sock" "${@:2}"; }
 
 start_host() {
+    local socket=unix://$work/$1/docker.sock settings agent_variables=''
     mkdir "$1"
-    # The engine listens at the usual socket too, which tasks use.
-    printf '{"hosts": ["unix:///run/docker.sock", "unix://%s"], "data-root": "%s", "cgroup-parent": "/%s",
+
+    if [ "$store" = containerd ]; then
+        settings='.features["containerd-snapshotter"] = true | .["storage-driver"] = "native"'
+        agent_variables="DOCKER_HOST='$socket'"
+    else
+        # The engine listens at the usual socket too, which tasks use.
+        settings='.hosts += ["unix:///run/docker.sock"]'
+    fi
+
+    printf '{"hosts": ["%s"], "data-root": "%s", "cgroup-parent": "/%s",
         "exec-opts": ["native.cgroupdriver=cgroupfs"], "storage-driver": "vfs", "bridge": "none", "iptables": false}' \
-        "$work/$1/docker.sock" "$work/$1/docker" "$name" >"$1/daemon.json"
+        "$socket" "$work/$1/docker" "$name" | jq "$settings" >"$1/daemon.json"
     tr -d - </proc/sys/kernel/random/uuid >"$1/machine-id"
     cat >"$1/init" <<END
 set -e
@@ -30,14 +41,20 @@ mount -t tmpfs tmpfs /run
 mkdir /run/config
 echo 'edited on $1' >/run/config/settings
 dockerd --config-file $1/daemon.json >$1/docker.log 2>&1 &
-'$program' agent --name $1 --api /run/agent.sock --bind 127.0.0.1${1#h} --data '$work/$1/agent' &
+$agent_variables '$program' agent --name $1 --api /run/agent.sock --bind 127.0.0.1${1#h} --data '$work/$1/agent' &
 wait
 END
     HEARSAY_SERVER=$(join_token "$1") "${inside[@]}" unshare --mount --uts --pid --mount-proc --kill-child \
         bash "$1/init" >"$1.log" 2>&1 &
 }
 
-await_engine() { await vfs engine "$1" info --format '{{.Driver}}'; }
+await_engine() {
+    if [ "$store" = containerd ]; then
+        await_text io.containerd.snapshotter engine "$1" info --format '{{.DriverStatus}}'
+    else
+        await vfs engine "$1" info --format '{{.Driver}}'
+    fi
+}
 
 # The processes of the containers end with their hosts, but their control groups stay.
 remove_hosts() {
@@ -250,6 +267,22 @@ check_inherit() {
     is kept engine h1 exec "$app" busybox cat /data/file
 }
 
+check_nested() {
+    start_equipped
+    engine h1 exec "$app" sh -c 'busybox mkdir /data/db && echo rows >/data/db/file'
+    build 2 'VOLUME /data/db'
+    build 4 'VOLUME /data/cache'
+
+    refused 'would hide the data there' "$app=2" --container --image "$(image 2)" --on h1 --inherit
+    update_h1 2 --inherit --force
+    says 'the new volume at /data/db lies within the inherited /data'
+    roll_back "$id"
+
+    # The old container has no such folder, so nothing is hidden.
+    update_h1 4 --inherit
+    is rows engine h1 exec "$app" busybox cat /data/db/file
+}
+
 # shellcheck disable=SC2016 # Docker expands these.
 check_flags() {
     start_equipped
@@ -315,9 +348,11 @@ start_server 127.0.0.1
 for host in "${hosts[@]}"; do start_host "$host"; done
 each await_engine
 all_connected
-# Tasks must reach the engine of their host, and not that of this machine.
+# Tasks must not reach the engine of this machine.
 for host in "${hosts[@]}"; do
-    quietly hearsay exec --on "$host" --shell "docker info | grep -F '$work/$host/docker'"
+    reaches="docker info | grep -F '$work/$host/docker'"
+    [ "$store" = classic ] || reaches='! docker info'
+    quietly hearsay exec --on "$host" --shell "$reaches"
 done
 checks \
     versions '1 to 2 succeeds, 3 fails its HEALTHCHECK on h3 and all return to 2, rollback brings back 1' \
@@ -327,6 +362,7 @@ checks \
     refused 'a container with --rm is refused before anything stops' \
     copied 'a rollback leaves a container alone that was made from a copy of the new one' \
     inherit 'what a new container would lack is named, --inherit keeps it on the host, and --prune removes old images' \
+    nested "--inherit does not hide data under a volume of the new image, unless it is forced" \
     flags "Docker's joined flags and several networks work" \
     sidecar 'a container that shares the network follows an update and its rollback; one of Compose is named' \
     missing 'an image that the registry lacks is refused before anything stops'

@@ -19,12 +19,19 @@ use rustix::process::{Pid, Signal, WaitOptions, getpid, set_child_subreaper, wai
 use super::account::Account;
 use super::processes::{self, MARK};
 use super::task::{Stop, Task};
+use super::tool_settings;
 
 /// The first time between two looks while processes are ending. It doubles each time.
 const LOOK_ENDING: Duration = Duration::from_millis(10);
 
 /// Time that processes have to end after SIGTERM.
 const GRACE: Duration = Duration::from_secs(10);
+
+/// Time that the processes of an ended command have to close its output, as a daemon does that redirects it.
+const OUTPUT_GRACE: Duration = Duration::from_millis(500);
+
+const OUTPUT_HELD: &str = "a process of the command still has its output open, and may die when it writes there. \
+    Start a daemon with `>LOG 2>&1`, or as a unit";
 
 /// Most bytes of output that are read at once: the usual capacity of a pipe.
 const READ_MAX: usize = 64 << 10;
@@ -72,6 +79,10 @@ impl Launch<'_> {
             running.wait(task.time_left(), task);
             if let Some(status) = running.status {
                 running.read_rest(task);
+                if self.step.is_none() && status.success() && !running.await_end_of_output(task) {
+                    task.warn(OUTPUT_HELD);
+                }
+
                 let signal = status.signal().unwrap_or_default();
                 let how = if self.step.is_some() { "interrupted" } else { "the command was ended" };
                 return status.code().ok_or_else(|| format!("{how} by signal {signal}").into());
@@ -99,7 +110,7 @@ impl Launch<'_> {
         }
         command
             .envs(self.variables.iter().map(|(name, value)| (name, value)))
-            .envs(self.step.iter().flat_map(|_| package_root()))
+            .envs(self.step.iter().flat_map(|_| step_settings()))
             .envs(&task.order.variables)
             .env(MARK, task.folder.path())
             .current_dir(self.cwd.unwrap_or("/"));
@@ -152,9 +163,13 @@ pub(super) fn environment() -> [(&'static str, OsString); 3] {
     ]
 }
 
-/// Returns the agent's own variables that point apt and dpkg at another root. Its runners and steps get them too.
-pub(super) fn package_root() -> impl Iterator<Item = (&'static str, OsString)> {
-    ["APT_CONFIG", "DPKG_ROOT"].into_iter().filter_map(|name| Some((name, std::env::var_os(name)?)))
+/// Returns the agent's own variables that its runners and steps get too: those that point apt and dpkg at another root,
+/// and the [`tool_settings`].
+pub(super) fn step_settings() -> impl Iterator<Item = (String, OsString)> {
+    let package_root = ["APT_CONFIG", "DPKG_ROOT"].into_iter();
+    let package_root = package_root.filter_map(|name| Some((name.to_owned(), std::env::var_os(name)?)));
+
+    package_root.chain(tool_settings::forward())
 }
 
 /// Returns a file without a name. Unlike a pipe it needs no writer that waits for the command.
@@ -193,6 +208,22 @@ impl Running {
             let left = self.pipes[index].as_ref().and_then(|pipe| ioctl_fionread(pipe).ok()).unwrap_or(0);
             if left > 0 {
                 self.read(index, usize::try_from(left).unwrap_or(0), task);
+            }
+        }
+    }
+
+    /// Reads on for a moment after the command has exited. Returns whether all its processes have closed the output.
+    fn await_end_of_output(&mut self, task: &mut Task<'_>) -> bool {
+        let deadline = Instant::now() + OUTPUT_GRACE;
+        loop {
+            let time_left = deadline.saturating_duration_since(Instant::now());
+            if self.pipes.iter().all(Option::is_none) {
+                return true;
+            }
+
+            self.wait(time_left, task);
+            if time_left.is_zero() {
+                return self.pipes.iter().all(Option::is_none);
             }
         }
     }

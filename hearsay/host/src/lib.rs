@@ -42,6 +42,7 @@ mod session;
 pub mod ssh;
 pub mod steps;
 mod task;
+mod tool_settings;
 mod transfer;
 mod unpack;
 mod wake;

@@ -11,7 +11,7 @@ use base::stored;
 use control::host::System;
 use rustix::process::Signal;
 
-use super::command::package_root;
+use super::command::step_settings;
 use super::{facts, log, processes, reboot, runner, wake};
 
 /// This machine.
@@ -101,7 +101,7 @@ impl System for Machine {
         let mut command = Command::new("/proc/self/exe");
         command.arg0("hearsay").arg("runner").arg(folder);
         let output = wake::create_for_agent(folder).map_or_else(|_| Stdio::null(), Stdio::from);
-        command.env_clear().envs(package_root());
+        command.env_clear().envs(step_settings());
         command.current_dir("/").stdin(order).stdout(output).stderr(Stdio::null()).spawn()
     }
 

@@ -4,6 +4,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use control::installer::{Record, Side, current, unfinished};
+use control::model::release::Kind;
 use serde::Deserialize;
 
 use super::cannot;
@@ -11,6 +12,7 @@ use super::component::Component;
 use super::kind::{self, Bench, details};
 use super::neighbours::Neighbours;
 use super::services::{self, Restarts};
+use crate::tool_settings;
 
 /// Time for each part of a health check.
 pub(super) const CHECK_TIME: Duration = Duration::from_secs(10);
@@ -44,6 +46,11 @@ pub(super) fn check(at: &mut Bench, record: &Record, side: Side, is_routine: boo
     let mut command = Command::new("/bin/sh");
     command.args(["-c", "--", check]).current_dir("/");
     command.env("HEARSAY_VERSION", version).env("HEARSAY_ROOT", at.component.root());
+    if release.kind == Kind::Container {
+        // A check with `docker exec` must reach the engine that has the container.
+        command.envs(tool_settings::of_program("docker"));
+    }
+
     at.shell.allow(CHECK_TIME);
     at.shell.probe("the check", &mut command)
 }

@@ -1,6 +1,5 @@
 //! Runs the commands of a step, within a time limit.
 
-use std::fs::File;
 use std::io::{self, PipeReader, Read as _};
 use std::os::fd::AsFd as _;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
@@ -17,6 +16,7 @@ use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process_group, set_
 
 use super::output::{Output, one_line};
 use crate::processes::{self, Process, STEP_MARK};
+use crate::tool_settings;
 
 /// Time between two looks for children that have ended. A hook may wait for one of them to be gone.
 const LOOK: Duration = Duration::from_millis(20);
@@ -38,7 +38,7 @@ pub(super) struct Shell {
     limit: Duration,
     deadline: Instant,
     /// Standard input of the next command.
-    input: Option<File>,
+    input: Option<PipeReader>,
 }
 
 /// The treatment of a command's output.
@@ -89,7 +89,7 @@ impl Shell {
     }
 
     /// Gives the next command a standard input.
-    pub(super) fn feed(&mut self, input: File) {
+    pub(super) fn feed(&mut self, input: PipeReader) {
         self.input = Some(input);
     }
 
@@ -136,6 +136,9 @@ impl Shell {
         let mark = format!("{}{}/", self.mark, self.count);
         // A dead daemon must not look alive to a check.
         reap(None);
+        for name in tool_settings::forwarded_names() {
+            command.env_remove(name);
+        }
         command.stdin(self.input.take().map_or_else(Stdio::null, Stdio::from));
         let (pid, mut streams) =
             spawn(command.env(STEP_MARK, &mark), mode).map_err(|error| format!("cannot run {name}: {error}"))?;
@@ -259,7 +262,7 @@ pub(super) fn kill(mut left: Vec<Process>, find: impl Fn() -> io::Result<Vec<Pro
 /// Returns the command of a system tool, whose messages are not translated.
 pub(super) fn tool(program: &str, arguments: &[&str]) -> Command {
     let mut command = Command::new(program);
-    command.args(arguments).env("LC_ALL", "C").current_dir("/");
+    command.args(arguments).env("LC_ALL", "C").envs(tool_settings::of_program(program)).current_dir("/");
     command
 }
 

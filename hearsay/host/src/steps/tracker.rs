@@ -20,7 +20,7 @@ use super::members::tracker::Members;
 use super::output::one_line;
 use super::site::Site;
 use super::{CHECK, RECOVER, finish, lock, report};
-use crate::command::{environment, package_root};
+use crate::command::{environment, step_settings};
 
 /// Time between two looks at a lock whose holder is no child or order of this agent.
 const LOOK: Duration = Duration::from_secs(1);
@@ -149,7 +149,7 @@ impl Components {
 pub(super) fn spawn(verb: &str, folder: &Path, host: &str) -> std::io::Result<Child> {
     let mut command = Command::new("/proc/self/exe");
     command.arg0("hearsay").args(["step", verb]).arg(folder).current_dir("/");
-    command.env_clear().envs(environment()).envs(package_root()).env("HEARSAY_HOST", host);
+    command.env_clear().envs(environment()).envs(step_settings()).env("HEARSAY_HOST", host);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
 }
 

@@ -2,6 +2,7 @@
 
 mod archives;
 mod interruptions;
+mod tools;
 mod tracker;
 
 use std::fs::{self, Permissions};

@@ -110,11 +110,19 @@ fn a_daemon_lives_on_and_does_not_hold_up_the_end() {
     let begin = Instant::now();
     session.order(1, "sleep 61.61 & echo started");
     let report = session.report(1);
-    assert_eq!((report.text(), report.result.outcome), ("started\n", Outcome::Successful));
+    assert_eq!(report.result.outcome, Outcome::Successful);
     assert!(begin.elapsed() < Duration::from_secs(10));
-    let daemons = processes("sleep 61.61");
-    assert_eq!(daemons.len(), 1);
-    kill_process(daemons[0], Signal::KILL).unwrap();
+
+    // It would die at its next write, unlike one whose output goes elsewhere.
+    let warning = "started\nhearsay: warning: a process of the command still has its output open";
+    assert!(report.text().starts_with(warning), "{}", report.text());
+    session.order(2, "exec >/dev/null 2>&1; sleep 61.61 &");
+    assert_eq!(session.report(2).text(), "");
+
+    test_support::until("both daemons", || processes("sleep 61.61").len() == 2);
+    for daemon in processes("sleep 61.61") {
+        kill_process(daemon, Signal::KILL).unwrap();
+    }
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! The `docker` command.
 
-use std::io::{Seek as _, Write as _};
+use std::io::{self, Write as _};
 use std::process::Command;
+use std::thread;
 
-use rustix::fs::{MemfdFlags, memfd_create};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -155,26 +155,55 @@ pub(in crate::steps) fn ask(shell: &mut Shell, command: &mut Command) -> Result<
     Ok(ended.success(&name)?.trim().to_owned())
 }
 
-/// Sends a request to the engine's API through the command, which knows where the engine is.
+/// Sends a request to the engine's API, and returns the JSON of its response.
 pub(super) fn post(at: &mut Bench, path: &str, body: &Value) -> Result<Value, String> {
-    let body = body.to_string();
-    let head = format!("POST {path} HTTP/1.0\r\nHost: docker\r\nContent-Type: application/json\r\n");
-    let write = || {
-        let mut file = std::fs::File::from(memfd_create("request", MemfdFlags::CLOEXEC)?);
-        write!(file, "{head}Content-Length: {}\r\n\r\n{body}", body.len())?;
-        file.rewind().map(|()| file)
-    };
-    at.shell.feed(write().map_err(|error| format!("cannot write a request for Docker: {error}"))?);
-    let response = ask(&mut at.shell, &mut docker(&["system", "dial-stdio"]))?;
-    let content: Value =
-        response.split_once("\r\n\r\n").and_then(|it| serde_json::from_str(it.1).ok()).unwrap_or_default();
-    match response.split(' ').nth(1) {
-        Some(status) if status.starts_with('2') => Ok(content),
-        _ => Err(format!(
-            "Docker refuses: {}",
-            content["message"].as_str().or(response.lines().next()).unwrap_or_default()
-        )),
+    let response = send(at, "POST", path, &body.to_string())?;
+
+    let content = response.split_once("\r\n\r\n").and_then(|(_, content)| serde_json::from_str(content).ok());
+    let content: Value = content.unwrap_or_default();
+
+    if status(&response).starts_with('2') {
+        return Ok(content);
     }
+    Err(format!("Docker refuses: {}", content["message"].as_str().or(response.lines().next()).unwrap_or_default()))
+}
+
+/// Returns whether a container has a file or folder, also in one of its volumes. It need not run.
+pub(super) fn has_path(at: &mut Bench, id: &str, path: &str) -> Result<bool, String> {
+    let response = send(at, "HEAD", &format!("/containers/{id}/archive?path={}", percent_encode(path)), "")?;
+
+    match status(&response) {
+        "200" => Ok(true),
+        "404" => Ok(false),
+        _ => Err(format!("Docker cannot look for {path}: {}", response.lines().next().unwrap_or_default())),
+    }
+}
+
+/// Makes any text a part of a URL.
+pub(super) fn percent_encode(text: &str) -> String {
+    text.bytes().map(|byte| format!("%{byte:02X}")).collect()
+}
+
+/// Sends a request through the command, which knows where the engine is. Returns the whole response.
+///
+/// At the end of its input the command closes its half of the connection, and an engine with the containerd image store
+/// then cancels the request. So the input stays open. The command exits when the engine has responded.
+fn send(at: &mut Bench, method: &str, path: &str, body: &str) -> Result<String, String> {
+    let head = format!("{method} {path} HTTP/1.0\r\nHost: docker\r\nContent-Type: application/json\r\n");
+    let request = format!("{head}Content-Length: {}\r\n\r\n{body}", body.len());
+
+    let (input, writer) = io::pipe().map_err(|error| format!("cannot write a request for Docker: {error}"))?;
+    at.shell.feed(input);
+
+    thread::scope(|scope| {
+        // A request may be longer than the pipe. If the command does not take it, that reports the failure.
+        scope.spawn(|| (&writer).write_all(request.as_bytes()));
+        ask(&mut at.shell, &mut docker(&["system", "dial-stdio"]))
+    })
+}
+
+fn status(response: &str) -> &str {
+    response.split_whitespace().nth(1).unwrap_or_default()
 }
 
 #[cfg(test)]

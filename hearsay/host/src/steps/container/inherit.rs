@@ -80,7 +80,7 @@ pub(super) struct Comparison<'a> {
     pub(super) is_inheriting: bool,
 }
 
-fn items(value: &Value) -> impl Iterator<Item = &Value> {
+pub(super) fn items(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
@@ -88,7 +88,7 @@ fn fields(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
     value.as_object().into_iter().flatten()
 }
 
-fn text(value: &Value) -> &str {
+pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
@@ -210,7 +210,7 @@ fn is_bind_at(bind: &Value, destination: &Value) -> bool {
     text(bind).split(':').nth(1).is_some_and(|path| std::path::Path::new(path) == text(destination))
 }
 
-fn is_anonymous(container: &Value, mount: &Value) -> bool {
+pub(super) fn is_anonymous(container: &Value, mount: &Value) -> bool {
     let (settings, name) = (&container["HostConfig"], source(mount));
     let is_named = items(&settings["Binds"]).any(|bind| is_bind_at(bind, &mount["Destination"]))
         || items(&settings["Mounts"]).any(|spec| spec["Source"] == name);

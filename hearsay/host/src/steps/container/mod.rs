@@ -1,6 +1,7 @@
 //! The kind `container`. The old container is kept, stopped and under another name, so a restore revives it as it was.
 
 pub(super) mod docker;
+mod hidden;
 mod images;
 mod inherit;
 mod options;
@@ -66,6 +67,10 @@ impl Kind for Containers {
         let previous = old.as_ref().map(|old| ours.map_or(old.image_name(), |it| &it.release.version).to_owned());
         let mut details = Details { image, old: old.as_ref().map(Old::of), blueprint: None, sidecars: Vec::new() };
         if let Some(old) = old.as_ref().filter(|_| !is_identical) {
+            if new.inherit {
+                hidden::check(at, new, old, &trial)?;
+            }
+
             let (blueprint, lacking) = trial::compare(at, ticket, new, [old, &trial])?;
             details.blueprint = (new.inherit && !lacking.is_empty()).then_some(blueprint);
             let tied = sidecars::find(at, old)?;

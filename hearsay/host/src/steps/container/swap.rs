@@ -5,7 +5,7 @@ use control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::docker::{Container, ask, docker, post};
+use super::docker::{Container, ask, docker, percent_encode, post};
 use super::images;
 use super::inherit::Blueprint;
 use super::options::Options;
@@ -87,7 +87,7 @@ pub(super) fn build(at: &mut Bench, blueprint: &Blueprint, name: &str, ticket: &
     let created = post(at, &format!("/containers/create?name={name}"), &body)?;
     let id = created["Id"].as_str().ok_or("Docker has not said which container it created")?.to_owned();
     let connect = |(network, endpoint): &(String, _)| {
-        let network: String = network.bytes().map(|byte| format!("%{byte:02X}")).collect();
+        let network = percent_encode(network);
         post(at, &format!("/networks/{network}/connect"), &json!({ "Container": id, "EndpointConfig": endpoint }))
             .map(drop)
     };

@@ -1,0 +1,85 @@
+//! Finds the volumes of a new container that would cover data in the mounts that it inherits.
+
+use std::path::Path;
+
+use control::model::release::Release;
+use serde_json::Value;
+
+use super::docker::{Container, has_path};
+use super::inherit::{is_anonymous, items, text};
+use crate::steps::kind::Bench;
+
+/// A mount that only the new container has, within one that it inherits.
+struct NestedMount<'a> {
+    path: &'a str,
+    inherited_path: &'a str,
+    /// True if nobody has chosen its source, as for a `VOLUME` of the image. It then begins without the old files.
+    is_anonymous: bool,
+}
+
+/// Warns of each such volume. Fails if one that nobody has asked for would hide something, unless the update is forced.
+pub(super) fn check(at: &mut Bench, new: &Release, old: &Container, trial: &Container) -> Result<(), String> {
+    for NestedMount { path, inherited_path, is_anonymous } in nested_mounts(&old.whole, &trial.whole) {
+        let place = format!("the new volume at {path} lies within the inherited {inherited_path}");
+
+        if is_anonymous && !new.force && has_path(at, &old.id, path)? {
+            return Err(format!(
+                "{place}, and would hide the data there: mount a volume with that data at {path}, or accept this with \
+                 --force"
+            ));
+        }
+        at.warn(&format!("{place}, and hides what that has there"));
+    }
+    Ok(())
+}
+
+/// Takes what `docker inspect` prints of both containers.
+fn nested_mounts<'a>(old: &'a Value, new: &'a Value) -> Vec<NestedMount<'a>> {
+    let destination = |mount: &'a Value| text(&mount["Destination"]);
+    let old_paths: Vec<&str> = items(&old["Mounts"]).map(destination).collect();
+
+    let is_inherited =
+        |path: &str| !items(&new["Mounts"]).any(|mount| destination(mount) == path && !is_anonymous(new, mount));
+
+    let nested = |mount: &'a Value| {
+        let path = destination(mount);
+        let around = old_paths.iter().copied().filter(|outer| Path::new(path).starts_with(outer));
+        let innermost = around.max_by_key(|outer| outer.len())?;
+
+        let found = NestedMount { path, inherited_path: innermost, is_anonymous: is_anonymous(new, mount) };
+        (innermost != path && is_inherited(innermost)).then_some(found)
+    };
+    items(&new["Mounts"]).filter_map(nested).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Takes anonymous volumes as `PATH`, and named ones as `NAME:PATH`.
+    fn container(volumes: &[&str]) -> Value {
+        let anonymous = "a".repeat(64);
+        let mount = |volume: &&str| {
+            let (name, path) = volume.split_once(':').unwrap_or((&anonymous, volume));
+            json!({ "Type": "volume", "Name": name, "Destination": path })
+        };
+        json!({ "Mounts": Vec::from_iter(volumes.iter().map(mount)) })
+    }
+
+    fn nested(old: &[&str], new: &[&str]) -> Vec<String> {
+        let describe = |it: &NestedMount<'_>| format!("{} in {} {}", it.path, it.inherited_path, it.is_anonymous);
+        nested_mounts(&container(old), &container(new)).iter().map(describe).collect()
+    }
+
+    #[test]
+    fn only_a_new_volume_below_an_inherited_one_hides_anything() {
+        assert_eq!(nested(&["/data"], &["/data/db", "/database"]), ["/data/db in /data true"]);
+        assert_eq!(nested(&["/data"], &["/data", "own:/data/db"]), ["/data/db in /data false"]);
+        assert_eq!(nested(&["/data", "/data/db"], &["/data/db", "/data/db/log"]), ["/data/db/log in /data/db true"]);
+
+        assert!(nested(&["/data/db"], &["/data"]).is_empty());
+        assert!(nested(&["/data"], &["other:/data", "/data/db"]).is_empty());
+    }
+}

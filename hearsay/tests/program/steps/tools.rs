@@ -1,0 +1,103 @@
+//! What steps pass to Docker. A script stands in for it; `checks/updates` has real engines.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+
+use control::model::action::Action;
+use control::model::release::{Kind, Release};
+use control::model::step::Step;
+
+use super::{Host, reason};
+use crate::jobs::Demo;
+use crate::support::{Ended, Place, hearsay};
+
+/// An engine with the container `web`, whose volume `/data` has a folder `db`. The new image has `VOLUME /data/db`.
+/// Like an engine with the containerd image store, it cancels a request whose sender has closed its half.
+const DOCKER: &str = r#"#!/bin/bash
+container() {
+    printf '[{"Id":"%s","Name":"/%s","Image":"%s","RestartCount":0,"State":{"Status":"running","ExitCode":0},
+        "Config":{"Image":"app"},"HostConfig":{"AutoRemove":false,"RestartPolicy":{"Name":"no","MaximumRetryCount":0}},
+        "Mounts":[{"Type":"volume","Name":"%064d","Destination":"%s"}]}]' "$1" "$2" "$3" 0 "$4"
+}
+case $* in
+'container inspect web') container old web app:1 /data ;;
+'container inspect trial') container trial "$(cat "$0.name")" app:2 /data/db ;;
+create*) echo "$3" >"$0.name" && echo trial ;;
+*'{{.Id}}'*) echo app:2 ;;
+'system dial-stdio')
+    read -r request
+    timeout 0.1 cat >/dev/null && { printf 'HTTP/1.0 499 \r\n\r\n{"message":"context canceled"}'; exit; }
+    case $request in
+    HEAD*) [ -e "$0.empty" ] && echo 'HTTP/1.0 404 Not Found' || echo 'HTTP/1.0 200 OK' ;;
+    *) printf 'HTTP/1.0 201 Created\r\n\r\n{"Id":"trial"}' ;;
+    esac ;;
+esac
+"#;
+
+impl Host {
+    fn write_tool(&self, name: &str, script: &str) {
+        fs::create_dir_all(self.0.0.path("tools")).unwrap();
+        let path = self.0.0.write(&format!("tools/{name}"), script);
+        fs::set_permissions(path, Permissions::from_mode(0o755)).unwrap();
+    }
+
+    /// Prepares a release with the stand-ins first in `PATH`.
+    fn prepare_with_tools(&self, ticket: u64, release: &Release) -> Ended {
+        let step = Step::Prepare(ticket.into(), Box::new(release.clone()));
+        let Action::Exec(exec) = step.to_action() else { unreachable!() };
+
+        let path = format!("PATH={}:/usr/bin:/bin", self.0.0.path("tools").display());
+        let mut arguments = vec!["exec", "--on", "h1", "--env", &path, "--"];
+        arguments.extend(exec.command.iter().map(String::as_str));
+        self.0.run(&arguments)
+    }
+}
+
+fn container_release() -> Release {
+    let mut release = Release::new("web", "2", Kind::Container);
+    release.image = Some("app:2".to_owned());
+    release
+}
+
+#[test]
+fn only_tools_get_the_agents_docker_engine_and_proxy() {
+    let host = Host(Demo(Place::new(0)));
+    let mut up = hearsay(&["demo", "up", "1"]);
+    up.env("HEARSAY_LOGIN", host.0.0.path("login.toml"));
+    up.env("DOCKER_HOST", "unix:///agents-engine").env("http_proxy", "http://agents-proxy.invalid");
+    assert!(up.output().unwrap().status.success());
+
+    let report = "#!/bin/sh\necho \"got $(env | grep agents- | sort | xargs).\" >&2\nexit 1\n";
+    host.write_tool("docker", report);
+    let failure = reason(&host.prepare_with_tools(1, &container_release()));
+    assert!(failure.ends_with("got DOCKER_HOST=unix:///agents-engine."), "{failure}");
+
+    let first = host.update(2, ["env >seen", "", ""]);
+    host.install(&first);
+    assert!(host.read("root/seen").contains("HEARSAY_VERSION=2") && !host.read("root/seen").contains("agents-"));
+    assert!(!host.0.print(&["exec", "--on", "h1", "--", "env"]).contains("agents-"));
+}
+
+#[test]
+fn inheriting_keeps_its_request_open_and_hides_no_data() {
+    let host = Host::up();
+    host.write_tool("docker", DOCKER);
+
+    let mut release = container_release();
+    release.inherit = true;
+    let place = "the new volume at /data/db lies within the inherited /data";
+    let refusal = reason(&host.prepare_with_tools(1, &release));
+    assert!(refusal.starts_with(place) && refusal.ends_with("--force"), "{refusal}");
+
+    let expect_warning = |ticket, release: &Release| {
+        let ended = host.prepare_with_tools(ticket, release);
+        assert!(ended.code == Some(0) && ended.out.contains(&format!("warning: {place}")), "{ended:?}");
+    };
+
+    release.force = true;
+    expect_warning(2, &release);
+
+    release.force = false;
+    host.0.0.write("tools/docker.empty", "");
+    expect_warning(3, &release);
+}
