@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::absence::{self, MISSED_REPORTS_MAX};
 use super::decode::{Decode, Scale, is_newer};
 use super::limits::Meter;
 use super::reading::{Message, Miss, same};
@@ -48,6 +49,8 @@ enum Contact {
 #[derive(Default)]
 pub(super) struct Memory {
     pub(super) last_number: Option<f64>,
+    /// Number of successive reports of its device that have lacked it.
+    pub(super) missed_reports: u8,
     ignored: Option<Ignored>,
     /// Number of further failures that go without a notice.
     failures_left: u8,
@@ -72,7 +75,11 @@ impl Point {
     }
 
     pub(super) fn is_available(&self) -> bool {
-        self.available && self.contact != Contact::Lost
+        self.available && self.contact != Contact::Lost && !self.is_missing()
+    }
+
+    fn is_missing(&self) -> bool {
+        self.memory.missed_reports >= MISSED_REPORTS_MAX
     }
 
     /// Awaits a sign of life, if the point has signals that can say offline.
@@ -105,6 +112,9 @@ impl Point {
         }
         if let Some(word) = self.unknown_signal.as_ref().filter(|_| !self.available) {
             return Some(format!("The availability {word:?} was ignored: the description has other words for it."));
+        }
+        if self.is_missing() {
+            return Some(format!("{id} is missing from the device's reports: check the sensor and its wiring."));
         }
         Some(match self.memory.ignored.as_ref()? {
             Ignored::Failed(miss) => format!("The reports of {id} cannot be read: {}.", miss.reason()),
@@ -186,8 +196,8 @@ impl<'a, 'm> Delivery<'a, 'm> {
         self.offline.extend((!online).then_some(handle));
         let before = point.is_available();
         point.signal(index, online);
-        if point.available != before {
-            self.changes.push(Change::Available(handle, point.available));
+        if point.is_available() != before {
+            self.changes.push(Change::Available(handle, !before));
         }
     }
 
@@ -228,9 +238,19 @@ impl<'a, 'm> Delivery<'a, 'm> {
             memory.ignored = (!is_expected).then(|| Ignored::Unfit(cut(&part, 40).into()));
             return;
         };
-        if self.fresh && std::mem::replace(&mut point.contact, Contact::Heard) == Contact::Lost {
-            self.changes.push(Change::Available(handle, point.available));
+
+        let is_option_none =
+            matches!((&spec.decode, &value), (Decode::Words(_), Some(Value::Text(_)))) && part == "None";
+        let value = value.filter(|_| !(is_option_none && extract.finds_null(self.message, meter)));
+
+        if self.fresh {
+            let was_missing = std::mem::take(&mut memory.missed_reports) >= MISSED_REPORTS_MAX;
+            let was_lost = std::mem::replace(&mut point.contact, Contact::Heard) == Contact::Lost;
+            if was_missing || was_lost {
+                self.changes.push(Change::Available(handle, point.available));
+            }
         }
+
         if let Some(Value::Number(number)) = value {
             memory.last_number = Some(number);
         } else if matches!(spec.decode, Decode::Versions) {
@@ -247,9 +267,14 @@ impl<'a, 'm> Delivery<'a, 'm> {
     }
 
     pub(super) fn finish(mut self, meter: &mut Meter) {
-        for listener in std::mem::take(&mut self.inputs) {
+        let inputs = std::mem::take(&mut self.inputs);
+        for &listener in &inputs {
             self.read(listener, meter);
         }
+        if self.fresh {
+            absence::count_missing(self.points, &inputs, self.message, meter, self.changes);
+        }
+
         if self.updates.is_empty() && self.requests.is_empty() {
             return;
         }

@@ -3,6 +3,7 @@
 //! Each family (`discovery`, `tasmota`, `shelly`) turns a description into [`spec::Spec`]s, which say where a point's
 //! values come from and how it is set. The `registry` holds them, and applies all other messages to them.
 
+mod absence;
 mod color;
 mod command;
 mod decode;

@@ -14,7 +14,7 @@ pub(super) type Object = Map<String, Json>;
 
 /// Longest text that is tried as a number.
 const NUMBER_BYTES: usize = 64;
-/// Stands for an empty text in [`Extract::finds_empty`].
+/// Stands for an empty text or a null in [`Extract::finds_empty`] and [`Extract::finds_null`].
 const FILLER: &str = "filler";
 
 fn trim(payload: &[u8]) -> &[u8] {
@@ -250,17 +250,27 @@ impl Extract {
 
     /// Tells why the part is empty: true if the payload or a field is, and false if a template found nothing.
     ///
-    /// A template prints both alike, so it runs again on a message in which no text is empty.
+    /// A template prints both alike, so it runs again on a message in which nothing is empty or null.
     pub(super) fn finds_empty(&self, message: &Message<'_>, meter: &mut Meter) -> bool {
         if !self.has_template(|template| template.path().is_none()) {
             return true;
         }
+        self.apply_filled(message, meter).is_some_and(|part| !part.is_empty())
+    }
+
+    /// Tells why the part is `None`: true if a field is null, and false if it has that text.
+    pub(super) fn finds_null(&self, message: &Message<'_>, meter: &mut Meter) -> bool {
+        self.apply_filled(message, meter).is_some_and(|part| part != "None")
+    }
+
+    /// Returns the part of a message whose empty values are all replaced, if it has any.
+    fn apply_filled(&self, message: &Message<'_>, meter: &mut Meter) -> Option<String> {
         meter.spend(message.payload.len());
         let filled = match message.json(meter).cloned() {
             Some(mut json) => fill(&mut json).then(|| json.to_string()),
             None => message.payload.is_empty().then(|| FILLER.to_owned()),
-        };
-        filled.is_some_and(|it| self.apply(&Message::new(it.as_bytes()), meter).is_ok_and(|part| !part.is_empty()))
+        }?;
+        self.apply(&Message::new(filled.as_bytes()), meter).ok().map(Cow::into_owned)
     }
 
     /// Returns the others that it is made of.
@@ -321,11 +331,19 @@ pub(super) fn events(notification: &Json) -> &[Json] {
     notification["params"]["events"].as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Replaces all empty texts. Returns whether there was one.
+/// Replaces all empty texts, empty lists and nulls. Returns whether there was one.
 fn fill(json: &mut Json) -> bool {
     match json {
         Json::String(text) if text.trim().is_empty() => {
             FILLER.clone_into(text);
+            true
+        }
+        Json::Null => {
+            *json = FILLER.into();
+            true
+        }
+        Json::Array(items) if items.is_empty() => {
+            items.push(FILLER.into());
             true
         }
         Json::Array(items) => items.iter_mut().fold(false, |found, item| found | fill(item)),

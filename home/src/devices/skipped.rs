@@ -10,6 +10,9 @@ use super::{Devices, discovery, shelly, tasmota};
 const ZIGBEE: &str =
     "Reports of Tasmota's Zigbee bridge (ZbReceived) are not supported: pair these devices with Zigbee2MQTT.";
 
+const REMOTE_CODES: &str = "Codes that a Tasmota receives by radio or infrared (RfReceived, IrReceived) make no points: \
+    describe each code as a trigger or binary sensor for Home Assistant's discovery.";
+
 impl Devices {
     /// Returns the topics that are not used, wholly or in part, each with the reason.
     pub(crate) fn skipped(&self) -> Vec<(String, String)> {
@@ -57,6 +60,8 @@ impl Devices {
             && message.json(&mut self.meter).is_some_and(|json| json.get("ZbReceived").is_some())
         {
             self.notice(topic, ZIGBEE);
+        } else if topic.ends_with("/RESULT") && message.json(&mut self.meter).is_some_and(has_remote_code) {
+            self.notice(topic, REMOTE_CODES);
         }
     }
 
@@ -66,7 +71,7 @@ impl Devices {
             self.notices.remove(source);
             self.notices.remove(&format!("{prefix}/events/rpc"));
         } else if matches!(tasmota::address(source), Some((_, tasmota::Part::Config))) {
-            self.notices.retain(|_, reason| reason != ZIGBEE);
+            self.notices.retain(|_, reason| reason != ZIGBEE && reason != REMOTE_CODES);
         }
     }
 
@@ -101,4 +106,8 @@ impl Devices {
             format!("The sensor {} reports, but is not described: send SetOption19 0 to the device.", cut(key, 40)),
         ))
     }
+}
+
+fn has_remote_code(result: &serde_json::Value) -> bool {
+    result.get("RfReceived").or(result.get("IrReceived")).is_some()
 }

@@ -66,6 +66,8 @@ pub(super) struct Spec {
     pub(super) origin: Option<Arc<Origin>>,
     /// True if the first release did not make this point of the description.
     pub(super) is_recent: bool,
+    /// True if its first input is a periodic report that lists it for as long as its sensor is there.
+    pub(super) is_listed: bool,
     pub(super) availability: Arc<Availability>,
     pub(super) command: Option<Box<Command>>,
 }
@@ -206,6 +208,7 @@ impl Device {
             passing: Box::default(),
             origin: None,
             is_recent: false,
+            is_listed: false,
             availability,
             command: None,
         }

@@ -284,7 +284,8 @@ impl<'a> Tasmota<'a> {
             words.extend(Some(word).filter(|word| word != "ENERGY" || path.len() == 1));
         }
         let point = self.device.point(id, &readable(&words.join(" ")), Kind::Number);
-        units::classify(point, path, sample).with_inputs(inputs, Decode::Number(Scale::Same))
+        let point = units::classify(point, path, sample).with_inputs(inputs, Decode::Number(Scale::Same));
+        Spec { is_listed: true, ..point }
     }
 
     /// Adds a point for each number within a part of the sample.

@@ -55,7 +55,8 @@ fn a_zigbee_text_is_shortened_and_may_be_missing() {
     let mut home = zigbee("sensor", json!({"value_template": template}));
     assert_eq!(home.after("z/shed", json!({"plan": "p".repeat(900)}), "sensor.x"), "p".repeat(254));
     assert_eq!(home.after("z/shed", json!({"plan": {"days": [1]}}), "sensor.x"), "{'days': [1]}");
-    assert_eq!(home.after("z/shed", json!({"plan": null}), "sensor.x"), "{'days': [1]}");
+    assert_eq!(home.after("z/shed", json!({"other": null}), "sensor.x"), "{'days': [1]}");
+    assert_eq!(home.after("z/shed", json!({"plan": null}), "sensor.x"), "");
 }
 
 #[test]

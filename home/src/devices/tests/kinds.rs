@@ -211,6 +211,30 @@ fn an_empty_field_clears_a_text_and_a_missing_one_does_not() {
 }
 
 #[test]
+fn an_empty_list_or_a_null_clears_a_fault() {
+    let template = "{{ value_json.faults | default('', true) }}";
+    let mut home = Home::with("sensor", json!({"stat_t": "s", "val_tpl": template}));
+
+    for cleared in [json!([]), Json::Null] {
+        let fault = home.after("s", json!({"faults": ["overload"]}), "sensor.x");
+        assert_eq!(fault, "['overload']");
+        assert_eq!(home.after("s", json!({"other": cleared}), "sensor.x"), fault);
+        assert_eq!(home.after("s", json!({"faults": cleared}), "sensor.x"), "");
+    }
+}
+
+#[test]
+fn a_null_does_not_select_the_option_that_is_called_none() {
+    for template in ["{{ value_json.mode }}", "{{ value_json.get('mode') }}"] {
+        let config = json!({"stat_t": "s", "cmd_t": "c", "ops": ["None", "Eco"], "val_tpl": template});
+        let mut home = Home::with("select", config);
+
+        assert_eq!(home.after("s", json!({"mode": "None", "other": null}), "select.x"), "None");
+        assert_eq!(home.after("s", json!({"mode": null}), "select.x"), Json::Null, "{template}");
+    }
+}
+
+#[test]
 fn neither_a_repeat_nor_a_new_description_takes_a_placeholder() {
     let config = |default: u8| {
         json!({"stat_t": "s", "unit_of_meas": "K", "val_tpl": format!("{{{{ value_json.t | default({default}) }}}}"),

@@ -72,6 +72,10 @@ fn the_troubles_of_tasmotas_are_listed() {
     home.send(&sensors, json!({"sn": {"Meter": {"Power": 1}}}));
     home.send("tele/own/SENSOR", json!({"ZbReceived": {"0x1234": {"Power": 1}}}));
     assert!(home.reason("tele/own/SENSOR").contains("ZbReceived"));
+    for receiver in ["RfReceived", "IrReceived"] {
+        home.send(&format!("tele/{receiver}/RESULT"), json!({receiver: {"Data": "A1B2C3"}}));
+        assert!(home.reason(&format!("tele/{receiver}/RESULT")).contains(receiver));
+    }
     home.send(&second, "");
     assert_eq!(home.devices.skipped(), []);
 }

@@ -197,3 +197,39 @@ fn a_detached_button_has_an_event_for_each_kind_of_press() {
     home.send("stat/strip/RESULT", json!({"Button2": {"Action": "LANG"}}));
     assert_eq!(["button.2.hold", "button.2.single"].map(|id| home.point(id).fresh.len()), [1, 0]);
 }
+
+#[test]
+fn a_probe_that_vanishes_from_the_reports_is_unavailable_until_it_returns() {
+    let [first, second] = ["sensor.DS18B20-1.Temperature", "sensor.DS18B20-2.Temperature"];
+    let both = json!({"DS18B20-1": {"Temperature": 4}, "DS18B20-2": {"Temperature": 18}});
+    let mut home = home(&json!({}));
+    home.send(SENSORS, json!({"sn": both}));
+    home.send("tele/strip/LWT", "Online");
+
+    for rest in [json!({"DS18B20-1": {"Temperature": 4}}), json!({"DS18B20-1": {"Temperature": 4}, "DS18B20-2": {}})] {
+        for _ in 0..3 {
+            assert!(home.point(second).available);
+            home.send("tele/strip/SENSOR", rest.clone());
+        }
+        home.send("tele/strip/LWT", "Online");
+        assert!(home.point(first).available && !home.point(second).available);
+        assert!(home.reason(SENSORS).contains("DS18B20-2.Temperature is missing"));
+
+        home.send("tele/strip/SENSOR", both.clone());
+        assert!(home.point(second).available && home.devices.skipped().is_empty());
+    }
+}
+
+#[test]
+fn messages_between_the_reports_of_all_sensors_make_none_of_them_missing() {
+    let mut home = home(&json!({}));
+    home.send(SENSORS, json!({"sn": {"DS18B20": {"Temperature": 4}, "SML": {"Power": 1, "Total": 2, "Export": 3}}}));
+    home.send("tele/strip/LWT", "Online");
+
+    for _ in 0..5 {
+        home.send("tele/strip/SENSOR", json!({"SML": {"Power": 7}}));
+        home.send("tele/strip/SENSOR", json!({"ZbReceived": {"0x1234": {"Power": 1}}}));
+        home.send("tele/strip/SENSOR", json!({"PN532": {"UID": "94D8FC5F"}}));
+    }
+    assert!(home.points.values().all(|point| point.available));
+}

@@ -1,0 +1,82 @@
+//! Notices a sensor that has vanished from the reports in which its device lists all of them, as a Tasmota does.
+
+use serde_json::Value as Json;
+
+use super::delivery::Point;
+use super::limits::Meter;
+use super::reading::{Extract, Message, Object, Step};
+use super::spec::Spec;
+use super::topics::Listener;
+use super::{Change, Handle};
+
+/// Number of successive reports without a sensor after which it is unavailable. A bus may miss a single reading.
+pub(super) const MISSED_REPORTS_MAX: u8 = 3;
+
+/// What a report has about one described value.
+struct Mention {
+    point: Handle,
+    /// True if the report has any value of its sensor.
+    has_sensor: bool,
+    has_value: bool,
+}
+
+/// Counts a fresh message against the listed sensors that it lacks.
+pub(super) fn count_missing(
+    points: &mut [Option<Point>],
+    listeners: &[Listener],
+    message: &Message<'_>,
+    meter: &mut Meter,
+    changes: &mut Vec<Change>,
+) {
+    let mut mentions = Vec::new();
+    for &(handle, slot) in listeners {
+        let spec = points[handle.0].as_ref().map(|point| &point.active.spec);
+        if let Some(spec) = spec.filter(|spec| spec.is_listed && slot == 0) {
+            mentions.extend(mention(handle, spec, message, meter));
+        }
+    }
+
+    let lacks_any = mentions.iter().any(|mention| !mention.has_value);
+    if !lacks_any || !message.json(meter).and_then(Json::as_object).is_some_and(|it| is_complete(it, &mentions)) {
+        return;
+    }
+
+    for mention in mentions.iter().filter(|mention| !mention.has_value) {
+        let Some(point) = &mut points[mention.point.0] else { continue };
+        let was_available = point.is_available();
+
+        point.memory.missed_reports = point.memory.missed_reports.saturating_add(1);
+        if was_available && !point.is_available() {
+            changes.push(Change::Available(mention.point, false));
+        }
+    }
+}
+
+fn mention(point: Handle, spec: &Spec, message: &Message<'_>, meter: &mut Meter) -> Option<Mention> {
+    let first = spec.inputs.first()?;
+    let Extract::Path(path) = &first.extract else { return None };
+    let Step::Key(sensor) = path.first()? else { return None };
+
+    let has_sensor = message.json(meter)?.get(&**sensor).is_some_and(has_measurement);
+    let mut inputs = spec.inputs.iter().filter(|input| input.topic == first.topic);
+    let has_value = inputs.any(|input| input.extract.apply(message, meter).is_ok());
+    Some(Mention { point, has_sensor, has_value })
+}
+
+/// Tells the report of all sensors from the other messages on its topic: a single value that a smart meter sends at
+/// once, and the news of a Zigbee bridge or a card reader, which has no measurement at its top.
+fn is_complete(report: &Object, mentions: &[Mention]) -> bool {
+    let expected = mentions.iter().filter(|mention| mention.has_sensor).count();
+    let found = mentions.iter().filter(|mention| mention.has_value).count();
+    if expected > 0 {
+        return 2 * found > expected;
+    }
+
+    report.values().filter(|value| value.is_object()).all(has_measurement)
+}
+
+/// Takes a sensor's part of a report.
+fn has_measurement(sensor: &Json) -> bool {
+    let is_measurement = |value: &Json| value.is_number() || value.is_array();
+    is_measurement(sensor) || sensor.as_object().is_some_and(|values| values.values().any(is_measurement))
+}
