@@ -21,7 +21,7 @@ from lib.harness import Scene, equal, expect, free_ports, is_listening, main, ru
 class Ntfy:
     """A server that only the user `home` may use."""
 
-    def __init__(self, scene: Scene) -> None:
+    def __init__(self, scene: Scene, **settings: str) -> None:
         self.scene, (plain, self.port) = scene, free_ports(2)
         self.authority, certificate, key = make_certificate(scene, "ntfy")
         self.env = {
@@ -34,6 +34,7 @@ class Ntfy:
             "NTFY_AUTH_DEFAULT_ACCESS": "deny-all",
             "NTFY_VISITOR_REQUEST_LIMIT_BURST": "10000",
             "NTFY_PASSWORD": "p@ss",
+            **settings,
         }
         self.url = f"https://127.0.0.1:{self.port}/alerts"
         self.start()
@@ -85,6 +86,27 @@ def ntfy(scene: Scene) -> None:
     equal(module.get("/api/status/channels")["phone"]["dropped"], 0, "dropped notifications")
 
 
+def quota(scene: Scene) -> None:
+    """ordinary messages leave a part of the server's daily quota for an alarm"""
+    server = Ntfy(scene, NTFY_VISITOR_MESSAGE_DAILY_LIMIT="12", NTFY_AUTH_DEFAULT_ACCESS="read-write")
+    module = Module(scene)
+    module.process.kill()
+    module.env = {"SSL_CERT_FILE": str(server.authority), "HEARSAY_HOME_NTFY_DAILY_LIMIT": "12"}
+    module.start()
+    module.call("PUT", "/api/channels/phone", {"ntfy": server.url}, 201)
+
+    plug = Plug(module)
+    when = {"device": "plug", "point": POWER, "below": 2}
+    module.call("PUT", "/api/rules/chatty", {"when": when, "then": [{"notify": f"{n}"} for n in range(14)]}, 201)
+    plug.report(1)
+    fails_with(module, "kept for alarms")
+
+    client = module.connect()
+    client.publish("homeassistant/binary_sensor/sink/leak/config", {"device_class": "moisture", "state_topic": "sink"})
+    client.publish("sink", "ON")
+    until(lambda: [priority for _, _, priority in server.messages()], [3] * 9 + [5], "the priorities of the messages")
+
+
 def sun(scene: Scene) -> None:
     """the next sunrise and sunset on a Monday are within three minutes of astral's"""
     module = Module(scene)
@@ -108,4 +130,4 @@ def sun(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(ntfy, sun)
+    main(ntfy, quota, sun)

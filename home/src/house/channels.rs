@@ -6,6 +6,7 @@ use std::mem;
 use serde::{Deserialize, Serialize};
 
 use super::Unsaved;
+use super::quota::{self, Allowance, DailyCount};
 use crate::model::Now;
 use crate::model::channel::{Alert, Cause, Channel, Notification};
 use crate::model::status::ChannelStatus;
@@ -68,6 +69,7 @@ struct Stored {
     dropped: u64,
     delivered_at: Option<i64>,
     error: Option<String>,
+    daily_count: DailyCount,
 }
 
 /// Times are ticks.
@@ -82,6 +84,9 @@ struct Queue {
     retry: Option<i64>,
     full_at: Option<i64>,
     subjects: BTreeMap<String, i64>,
+    allowance: Option<Allowance>,
+    /// True while its server has only the reserve for alarms left.
+    is_on_reserve: bool,
     /// Nothing can be sent before this time.
     due: i64,
 }
@@ -91,6 +96,8 @@ pub(crate) struct Channels {
     queues: BTreeMap<String, Queue>,
     boot: u64,
     last_id: u64,
+    /// The daily quota of the ntfy servers, if the owner has named one.
+    ntfy_daily_limit: Option<u32>,
     /// Notifications that were dropped since the start.
     pub(crate) dropped: u64,
 }
@@ -110,8 +117,13 @@ impl Notification {
         }
     }
 
+    /// A test counts too, since a person is waiting for it.
+    fn is_urgent(&self) -> bool {
+        matches!(self.kind, Cause::Alert(Alert::Alarm) | Cause::Test)
+    }
+
     fn rate(&self) -> Rate {
-        if matches!(self.kind, Cause::Alert(Alert::Alarm) | Cause::Test) { URGENT_SUBJECT_RATE } else { SUBJECT_RATE }
+        if self.is_urgent() { URGENT_SUBJECT_RATE } else { SUBJECT_RATE }
     }
 }
 
@@ -140,7 +152,8 @@ impl Queue {
         }
         let free = self.retry.max(CHANNEL_RATE.earliest(self.full_at));
         let time = |it: &Notification| free.max(it.rate().earliest(self.subjects.get(&it.subject()).copied()));
-        let first = self.stored.waiting.iter().map(|it| (time(it).unwrap_or(now).max(now), it));
+        let allowed = self.stored.waiting.iter().filter(|it| it.is_urgent() || !self.is_on_reserve);
+        let first = allowed.map(|it| (time(it).unwrap_or(now).max(now), it));
         let first = first.min_by_key(|(time, it)| (*time, it.rank()));
         self.due = first.map_or(i64::MAX, |(time, _)| time);
         let (_, notification) = first.filter(|(time, _)| *time == now)?;
@@ -178,6 +191,31 @@ impl Channels {
             let queue = self.queues.entry(name.clone()).or_default();
             if queue.channel != *channel {
                 (queue.channel, queue.failures, queue.retry, queue.due) = (channel.clone(), 0, None, i64::MIN);
+                queue.allowance = Allowance::of(channel, self.ntfy_daily_limit);
+            }
+        }
+    }
+
+    /// Sets the number of messages that each ntfy server takes in a day. 0 means any number.
+    pub(crate) fn set_ntfy_daily_limit(&mut self, limit: Option<u32>) {
+        self.ntfy_daily_limit = limit;
+        for queue in self.queues.values_mut() {
+            queue.allowance = Allowance::of(&queue.channel, limit);
+        }
+    }
+
+    /// Finds the channels whose server has only its reserve left.
+    fn review_quotas(&mut self, wall: i64) {
+        let is_used_up = |allowance: &Allowance| {
+            let at_server = self.queues.values().filter(|queue| queue.allowance.as_ref() == Some(allowance));
+            let sent = at_server.map(|queue| queue.stored.daily_count.today(wall));
+            sent.sum::<u32>() >= allowance.messages
+        };
+        let verdicts = Vec::from_iter(self.queues.values().map(|it| it.allowance.as_ref().is_some_and(is_used_up)));
+
+        for (queue, is_on_reserve) in self.queues.values_mut().zip(verdicts) {
+            if mem::replace(&mut queue.is_on_reserve, is_on_reserve) != is_on_reserve {
+                queue.due = i64::MIN;
             }
         }
     }
@@ -220,6 +258,10 @@ impl Channels {
 
     /// Returns what to send now.
     pub(crate) fn poll(&mut self, now: Now) -> Vec<Delivery> {
+        if self.queues.values().any(|queue| !queue.stored.waiting.is_empty()) {
+            self.review_quotas(now.wall);
+        }
+
         let next = |(name, queue): (&String, &mut Queue)| {
             let notification = queue.next(now.ticks)?;
             Some(Delivery { name: name.clone(), channel: queue.channel.clone(), notification })
@@ -235,6 +277,7 @@ impl Channels {
             Ok(()) => {
                 queue.remove(&id, now.ticks);
                 queue.stored.delivered_at = Some(now.wall);
+                queue.stored.daily_count.add(now.wall);
                 None
             }
             Err(_) if queue.channel != sent.channel => return None,
@@ -256,13 +299,16 @@ impl Channels {
     }
 
     pub(super) fn statuses(&self) -> BTreeMap<&str, ChannelStatus> {
-        let status = |&Stored { ref waiting, dropped, delivered_at, ref error, .. }: &Stored| ChannelStatus {
-            queued: waiting.len(),
-            dropped,
-            delivered_at,
-            error: error.clone(),
+        let status = |Queue { stored, is_on_reserve, .. }: &Queue| {
+            let is_held_back = *is_on_reserve && stored.waiting.iter().any(|it| !it.is_urgent());
+            ChannelStatus {
+                queued: stored.waiting.len(),
+                dropped: stored.dropped,
+                delivered_at: stored.delivered_at,
+                error: stored.error.clone().or_else(|| is_held_back.then(|| quota::RESERVED.to_owned())),
+            }
         };
-        self.queues.iter().map(|(name, queue)| (name.as_str(), status(&queue.stored))).collect()
+        self.queues.iter().map(|(name, queue)| (name.as_str(), status(queue))).collect()
     }
 }
 

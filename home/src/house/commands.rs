@@ -4,6 +4,7 @@ use std::mem;
 
 use gossip_node::http::Problem;
 
+use super::precedence::IssueTime;
 use super::rules::{Event, Origin};
 use super::{House, Outgoing, Point};
 use crate::devices::{Encoded, Handle};
@@ -62,16 +63,19 @@ impl House {
 
     /// Handles a command from the provider. Returns the command that has its id already, if there is one.
     pub(crate) fn order_remote(&mut self, remote: Remote, stored: Option<&Command>, now: Now) -> Option<Command> {
-        let Remote { id, device, point, value, by, boot, deadline } = remote;
+        let Remote { id, device, point, value, by, boot, deadline, issued, at } = remote;
         if let Some(known) = self.unsaved_command(&id).or(stored) {
             return Some(known.clone());
         }
         let lifetime = if boot == self.boot() { deadline.saturating_sub(now.ticks).clamp(0, MAX_LIFETIME) } else { 0 };
         let order = Order { device, point, value, expires_at: Some(now.wall + lifetime) };
         let command = order.into_command(id, State::Sent, by, now.wall);
+
+        // A provider before 0.1.4 does not say when it took a command.
+        let time = IssueTime { ticks: issued.map_or(now.ticks, |ticks| ticks.min(now.ticks)), provider_time: at };
         if lifetime == 0 {
             self.finish(command, None, State::Expired, TOO_LATE);
-        } else if let Err(problem) = self.issue(command.clone(), None, now) {
+        } else if let Err(problem) = self.issue_from(time, command.clone(), None, now) {
             self.finish(command, None, State::Refused, &problem.detail);
         }
         self.run_rules(now);
@@ -107,13 +111,35 @@ impl House {
 
     /// Decides about a new command. An error leaves no trace.
     pub(super) fn issue(&mut self, command: Command, origin: Option<Origin>, now: Now) -> Result<(), Problem> {
+        self.issue_from(IssueTime::local(now.ticks), command, origin, now)
+    }
+
+    /// The same for a command that somebody may have asked for some time ago.
+    fn issue_from(
+        &mut self,
+        time: IssueTime,
+        command: Command,
+        origin: Option<Origin>,
+        now: Now,
+    ) -> Result<(), Problem> {
         self.translator.set_time(now.wall);
         let encoded = self.encode(&command.device, &command.point, &command.value)?;
         let reports = self.find(&command.device, &command.point)?.1.description.reports;
         let deadline = now.after(command.expires_at.saturating_sub(now.wall));
         if now.until(deadline) <= 0 {
             self.finish(command, origin, State::Expired, TOO_LATE);
-        } else if let Some(absence) = self.absence(&command.device, &command.point, now) {
+            return Ok(());
+        }
+
+        if let Some(by) = self.precedence.overruled_by(&command, encoded.turns_on.as_deref(), time) {
+            let reason = format!("{} has sent a later command for this point", by.replace("rule:", "the rule "));
+            self.finish(command, origin, State::Refused, &reason);
+            return Ok(());
+        }
+        // It is the latest wish even if its device cannot be reached now.
+        self.precedence.note(&command, encoded.turns_on.as_deref(), time);
+
+        if let Some(absence) = self.absence(&command.device, &command.point, now) {
             self.finish(command, origin, State::Refused, absence);
         } else if self.open.len() >= OPEN_MAX {
             return Err(too_many());

@@ -9,6 +9,8 @@ mod channels;
 mod commands;
 mod mirror;
 mod points;
+mod precedence;
+mod quota;
 mod rules;
 #[cfg(test)]
 mod tests;
@@ -65,6 +67,7 @@ pub(crate) struct House {
     settings: Arc<Settings>,
     /// Commands in the state `sent`, oldest first.
     open: Vec<Open>,
+    precedence: precedence::Precedence,
     rules: rules::Rules,
     /// News about commands that the rules have not handled yet.
     events: Vec<rules::Event>,

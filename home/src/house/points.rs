@@ -118,6 +118,10 @@ impl House {
         let device = self.devices.entry(description.device.clone()).or_default();
         device.points.insert(description.point.clone(), handle);
         device.name = description.device_name.clone().or(device.name.take());
+
+        let former_unit = self.point(handle).and_then(|old| old.description.unit.as_ref());
+        let has_other_unit = former_unit.zip(description.unit.as_ref()).is_some_and(|(old, new)| old != new);
+
         let (mut series, restored, heard, online) = match self.points[handle.0].take() {
             Some(old) => (old.series, old.restored, old.heard, old.online),
             None => {
@@ -131,6 +135,11 @@ impl House {
         let can_alert = description.alarm().is_some() || description.is_battery();
         self.points[handle.0] =
             Some(Point { description, series, restored, heard, online, silent: false, changed, causes, can_alert });
+
+        // The last value is in the former unit.
+        if has_other_unit {
+            self.replay(handle, None);
+        }
     }
 
     pub(super) fn remove(&mut self, handle: Handle) {

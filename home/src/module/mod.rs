@@ -83,6 +83,10 @@ pub(crate) struct Options {
     #[arg(long, env = "HEARSAY_HOME_DISCOVERY_PREFIX", value_name = "PREFIX")]
     #[arg(value_delimiter = ',', value_parser = prefix)]
     discovery_prefix: Vec<String>,
+    /// Messages that your ntfy server takes in a day, of which a fifth is kept for alarms; 0 for any number
+    /// [default: 250 for ntfy.sh, 0 for others]
+    #[arg(long, env = "HEARSAY_HOME_NTFY_DAILY_LIMIT", value_name = "COUNT")]
+    ntfy_daily_limit: Option<u32>,
     /// Add simulated MQTT devices
     #[arg(long, env = "HEARSAY_HOME_DEMO", value_parser = crate::switch())]
     demo: bool,
@@ -149,7 +153,8 @@ fn open(
     let secrets = Secrets::open(&options.data)?;
     let saved = Saved { prefixes: options.discovery_prefix.clone(), ..store.load(embedded)? };
     let retained = store.with_properties(&saved.retained)?;
-    let house = House::new(saved, u128::from_le_bytes(secret::draw()?) as u64, clock::now());
+    let mut house = House::new(saved, u128::from_le_bytes(secret::draw()?) as u64, clock::now());
+    house.channels.set_ntfy_daily_limit(options.ntfy_daily_limit);
     let mut driver = Driver::new(house, store, Retention::new(options.keep), limits.clone(), notifier);
     if options.provider.is_some() {
         driver.join()?;

@@ -164,6 +164,12 @@ pub(crate) struct Remote {
     pub(crate) boot: String,
     /// In the ticks of that boot. With 0 it only asks for the command's state.
     pub(crate) deadline: i64,
+    /// The ticks of that boot at which the provider took it. Delays make them earlier.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) issued: Option<i64>,
+    /// The provider's time at that moment.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) at: Option<i64>,
 }
 
 impl Down {
@@ -175,9 +181,11 @@ impl Down {
         Self { error: Some(error), ..Self::default() }
     }
 
-    pub(crate) fn command(command: Command, boot: String, deadline: i64) -> Self {
-        let Command { id, device, point, value, by, .. } = command;
-        Self { command: Some(Remote { id, device, point, value, by, boot, deadline }), ..Self::default() }
+    /// `issued` and `deadline` are in the ticks of the module's boot.
+    pub(crate) fn command(command: Command, boot: String, issued: i64, deadline: i64) -> Self {
+        let Command { id, device, point, value, by, at, .. } = command;
+        let remote = Remote { id, device, point, value, by, boot, deadline, issued: Some(issued), at: Some(at) };
+        Self { command: Some(remote), ..Self::default() }
     }
 }
 

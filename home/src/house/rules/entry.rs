@@ -51,6 +51,8 @@ pub(super) struct Entry {
     pub(super) last_run: Option<i64>,
     /// The error if a condition no longer fits its point.
     pub(super) defect: Option<String>,
+    /// The explanation if a point has another unit than one of its numbers.
+    pub(super) changed_unit: Option<String>,
     /// Time since which it has had a defect or a goal out of reach.
     pub(super) troubled_since: Option<i64>,
 }
@@ -75,6 +77,7 @@ impl Entry {
             chain: Chain::new(),
             last_run: None,
             defect: None,
+            changed_unit: None,
             troubled_since: None,
         }
     }
@@ -113,6 +116,7 @@ impl Entry {
             let reason = if problem.status == 404 { "it does not exist" } else { &problem.detail };
             Some(format!("it cannot test {}: {reason}", house.title(&test.device, &test.point)))
         });
+        self.inspect_units(house);
     }
 
     pub(super) fn wake_at(&mut self, ticks: i64) {

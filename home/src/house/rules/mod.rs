@@ -8,6 +8,7 @@ mod progress;
 mod reached;
 mod status;
 mod triggers;
+mod units;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

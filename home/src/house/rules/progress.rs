@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::goals::Goal;
 use super::reached::Reached;
+use super::units::Quantity;
 use crate::model::status::{Outcome, Run};
 
 pub(super) const RUNS_MAX: usize = 10;
@@ -26,6 +27,12 @@ pub(super) struct Progress {
     pub(super) loop_of: Vec<String>,
     /// True if a failure has been reported, and no run has succeeded since.
     pub(super) is_failing: bool,
+    /// Its numbers with their units.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) quantities: Vec<Quantity>,
+    /// True if the present change of a unit has been reported.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_unit_reported: bool,
     /// Newest first.
     pub(super) runs: VecDeque<Record>,
 }

@@ -48,6 +48,8 @@ impl Entry {
             (RuleState::Paused, "it is paused")
         } else if !self.progress.loop_of.is_empty() {
             return (RuleState::Stopped, loop_text(&self.progress.loop_of));
+        } else if let Some(change) = &self.changed_unit {
+            return (RuleState::Stopped, change.clone());
         } else if let Some(trouble) = self.trouble(house, now) {
             return (RuleState::Failing, trouble);
         } else if result == Some(Outcome::Running) {
@@ -89,10 +91,16 @@ impl House {
         Ok(self.rules.entries[self.rules.position(name).ok_or_else(no_rule)?].status(self, RUNS_MAX, now))
     }
 
-    /// Resumes the rules of the loop in which one was stopped.
+    /// Resumes the rules of the loop in which one was stopped, or that rule with the new units of its points.
     pub(in crate::house) fn resume_rule(&mut self, name: &str, now: Now) -> Result<RuleStatus, Problem> {
         let members = self.rules.entries.iter_mut().filter(|it| it.progress.loop_of.iter().any(|it| it == name));
         members.for_each(Entry::resume);
+
+        if let Some(index) = self.rules.position(name) {
+            self.rules.entries[index].accept_units();
+            self.rules.is_stale = true;
+        }
+
         self.rules.wake_all();
         self.run_rules(now);
         self.rule_status(name, now)

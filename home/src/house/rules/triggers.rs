@@ -31,7 +31,7 @@ type Decision = Result<(), Chain>;
 impl Entry {
     pub(super) fn decide(&mut self, house: &mut House, now: Now) -> Decision {
         self.due = i64::MAX;
-        if self.rule.paused {
+        if self.rule.paused || self.halt_for_unit(house, now) {
             return Ok(());
         }
         if let Some(handle) = self.cause.take() {

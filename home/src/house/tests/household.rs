@@ -206,7 +206,7 @@ impl Household {
         }
     }
 
-    fn commit(&mut self) {
+    pub(super) fn commit(&mut self) {
         let crash = self.crash.take_if(|_| !self.house.pending().commands.is_empty());
         if crash != Some(0) {
             self.write();

@@ -2,7 +2,9 @@
 
 mod household;
 mod notifications;
+mod precedence;
 mod rules;
+mod units;
 mod year;
 
 use std::collections::BTreeMap;

@@ -89,3 +89,30 @@ fn a_test_that_finds_no_room_among_alarms_is_refused() {
     let response = home.house.inquire(&Inquiry::Test { name: "phone".to_owned() }, home.now);
     assert_eq!(response.map_err(|problem| problem.status), Err(409));
 }
+
+#[test]
+fn a_busy_door_leaves_a_reserve_of_the_daily_quota_for_alarms() {
+    let mut home = Household::new();
+    for topic in ["phone", "tablet"] {
+        let channel = serde_json::from_value(json!({"ntfy": format!("https://ntfy.sh/{topic}")})).unwrap();
+        home.disk.settings.extended.put_channel(topic, channel).unwrap();
+    }
+    home.rule("door", json!({"when": test("motion", json!({"is": true})), "then": {"notify": "Opened"}}));
+    home.tick = MINUTE;
+
+    // The household's midnight is an hour before that of the server.
+    home.run(HOUR);
+    for _ in 0..130 {
+        ["ON", "OFF"].iter().for_each(|value| home.report("motion", value));
+        home.run(10 * MINUTE);
+    }
+    home.restart(0);
+    home.run(MINUTE);
+    assert_eq!(home.told().len(), 200);
+    assert!(home.house.channels.statuses()["phone"].error.as_ref().unwrap().contains("kept for alarms"));
+
+    home.report("moisture", "ON");
+    assert_eq!(home.told(), ["81660 Leak: moisture"; 2]);
+    home.run(3 * HOUR);
+    assert_eq!(Vec::from_iter(home.notified.iter().map(|(ticks, it)| (ticks / HOUR, it.times))), [(25, 30); 2]);
+}

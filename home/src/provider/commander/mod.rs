@@ -115,7 +115,8 @@ impl Caller {
         let now = clock::now().wall;
         let command = self.settings.timed(order.clone().into_command(id, State::Accepted, self.key.name.clone(), now));
         let deadline = presence.deadline(command.expires_at.saturating_sub(now));
-        let down = Down::command(command.clone(), presence.boot, deadline);
+        let issued = presence.deadline(0);
+        let down = Down::command(command.clone(), presence.boot, issued, deadline);
         let is_new = database.accept(home, &command).await;
         // A repeat of the request may find the command saved, and would not forward it.
         if is_new.as_ref().is_err_and(|problem| problem.status == 502) {
@@ -182,7 +183,7 @@ pub(super) async fn take(context: Arc<Context>, home: String, live: Live) -> Res
     // A response that is still `sent` must not cause the next question at once.
     if live.commands.is_empty() {
         for command in database.overdue(&home, now).await? {
-            bus.publish(Subject::Down, &home, &Down::command(command, live.boot.clone(), 0)).await;
+            bus.publish(Subject::Down, &home, &Down::command(command, live.boot.clone(), 0, 0)).await;
         }
     }
     applied.map(|_| None)

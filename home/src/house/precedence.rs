@@ -1,0 +1,69 @@
+//! Keeps a command that was delayed on its way from the provider from undoing a later one.
+
+use std::collections::BTreeMap;
+
+use crate::model::command::{Command, MAX_LIFETIME};
+use crate::model::point::Value;
+
+/// Milliseconds after which no earlier command can arrive in time, with a margin for the provider's estimate.
+const MEMORY: i64 = 2 * MAX_LIFETIME;
+
+/// The moment at which somebody asked for a command.
+#[derive(Clone, Copy)]
+pub(super) struct IssueTime {
+    /// For a command from the provider these are its estimate, which the delay of the uplink makes too early.
+    pub(super) ticks: i64,
+    /// The provider's clock, if the command came from there.
+    pub(super) provider_time: Option<i64>,
+}
+
+impl IssueTime {
+    pub(super) fn local(ticks: i64) -> Self {
+        Self { ticks, provider_time: None }
+    }
+
+    /// The estimates for two quick commands from the provider may be in the wrong order, and its clock may step back.
+    /// So between those, both must agree.
+    fn is_before(self, other: Self) -> bool {
+        self.ticks < other.ticks && self.provider_time.zip(other.provider_time).is_none_or(|(own, other)| own < other)
+    }
+}
+
+struct LatestCommand {
+    time: IssueTime,
+    value: Value,
+    by: String,
+}
+
+/// The latest command for each point that has had one recently, by device and point.
+#[derive(Default)]
+pub(super) struct Precedence(BTreeMap<(String, String), LatestCommand>);
+
+impl Precedence {
+    /// Returns who has asked for something contrary since a command was issued. `turns_on` is the lamp that it also
+    /// turns on.
+    pub(super) fn overruled_by(&self, command: &Command, turns_on: Option<&str>, time: IssueTime) -> Option<&str> {
+        effects(command, turns_on).find_map(|(point, value)| {
+            let latest = self.0.get(&point)?;
+            (time.is_before(latest.time) && !value.matches(&latest.value)).then_some(latest.by.as_str())
+        })
+    }
+
+    pub(super) fn note(&mut self, command: &Command, turns_on: Option<&str>, time: IssueTime) {
+        self.0.retain(|_, latest| time.ticks.saturating_sub(latest.time.ticks) < MEMORY);
+
+        for (point, value) in effects(command, turns_on) {
+            if self.0.get(&point).is_none_or(|latest| !time.is_before(latest.time)) {
+                self.0.insert(point, LatestCommand { time, value, by: command.by.clone() });
+            }
+        }
+    }
+}
+
+/// Returns the points that a command sets, each with its value.
+fn effects(command: &Command, turns_on: Option<&str>) -> impl Iterator<Item = ((String, String), Value)> {
+    let own = (command.point.clone(), command.value.clone());
+    let lamp = turns_on.map(|lamp| (lamp.to_owned(), Value::Bool(true)));
+
+    [own].into_iter().chain(lamp).map(|(point, value)| ((command.device.clone(), point), value))
+}

@@ -1,0 +1,98 @@
+//! Stops a rule whose numbers have lost their meaning, since a device now describes a point in another unit.
+
+use std::mem;
+
+use serde::{Deserialize, Serialize};
+
+use super::entry::Entry;
+use crate::house::House;
+use crate::model::Now;
+use crate::model::point::Value;
+use crate::model::rule::{Action, Comparison};
+
+/// A number of a rule, with the unit that its point had when the rule first used that number.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Quantity {
+    device: String,
+    point: String,
+    number: f64,
+    unit: String,
+}
+
+impl Entry {
+    /// Remembers the units of new numbers, and compares the others with those of their points.
+    ///
+    /// Only a new number gets a new unit. Pausing the rule, or editing another part, does not accept the change.
+    pub(super) fn inspect_units(&mut self, house: &House) {
+        let mut quantities = Vec::new();
+        let mut change = None;
+
+        for (device, point, number) in self.numbers() {
+            let present = house.find(device, point).ok().and_then(|(_, found)| found.description.unit.as_ref());
+            let is_same = |it: &&Quantity| (&it.device, &it.point, it.number) == (device, point, number);
+            let remembered = self.progress.quantities.iter().find(is_same).map(|quantity| &quantity.unit);
+
+            let Some(unit) = remembered.or(present) else { continue };
+            if let Some(present) = present.filter(|present| *present != unit) {
+                change = Some(format!(
+                    "{} is now in {present}, but the rule's {number} is in {unit}: change that number, or resume the \
+                     rule if it is still right",
+                    house.title(device, point)
+                ));
+            }
+            quantities.push(Quantity { device: device.clone(), point: point.clone(), number, unit: unit.clone() });
+        }
+
+        if change.is_none() && mem::take(&mut self.progress.is_unit_reported) {
+            self.progress.is_failing = false;
+            self.is_dirty = true;
+        }
+        self.is_dirty |= quantities != self.progress.quantities;
+        self.progress.quantities = quantities;
+        self.changed_unit = change;
+    }
+
+    /// Returns whether the rule must not act because of a unit. It then drops what has triggered it.
+    pub(super) fn halt_for_unit(&mut self, house: &mut House, now: Now) -> bool {
+        let Some(change) = self.changed_unit.clone() else { return false };
+
+        self.end_episode(house, "a unit changed");
+        self.holds = false;
+        self.cause = None;
+        self.is_triggered = false;
+        self.is_armed = false;
+
+        self.timer = None;
+        self.is_planned = false;
+        self.is_dirty |= self.progress.timer.take().is_some() | self.progress.next.take().is_some();
+
+        // This is news even after another failure.
+        if !mem::replace(&mut self.progress.is_unit_reported, true) {
+            self.progress.is_failing = false;
+            self.report_failure(house, &change, now);
+        }
+        true
+    }
+
+    /// Lets its numbers count in the present units of their points, from the next inspection on.
+    pub(super) fn accept_units(&mut self) {
+        if self.changed_unit.is_some() {
+            self.progress.quantities.clear();
+        }
+    }
+
+    /// Returns the numbers that it compares or sets, each with its device and point.
+    fn numbers(&self) -> impl Iterator<Item = (&String, &String, f64)> {
+        let compared = self.rule.tests().filter_map(|(_, test)| match test.comparison {
+            Comparison::Above(number) | Comparison::Below(number) | Comparison::Is(Value::Number(number)) => {
+                Some((&test.device, &test.point, number))
+            }
+            Comparison::Is(_) => None,
+        });
+        let set = self.steps.iter().filter_map(Action::target).filter_map(|target| match target.value {
+            Value::Number(number) => Some((&target.device, &target.point, number)),
+            _ => None,
+        });
+        compared.chain(set)
+    }
+}

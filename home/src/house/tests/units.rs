@@ -1,0 +1,68 @@
+//! Rules whose sensor is described again in another unit. The times are exact.
+
+use serde_json::json;
+
+use super::household::{Household, MINUTE, set, test};
+use crate::model::status::Inquiry;
+
+const TOPIC: &str = "homeassistant/sensor/temperature/p/config";
+
+fn describe(home: &mut Household, unit: &str) {
+    let device = json!({"ids": "temperature", "name": "temperature"});
+    let description = json!({"dev": device, "name": "temperature", "stat_t": "temperature", "unit_of_meas": unit});
+
+    home.disk.descriptions.retain(|(topic, _)| topic != TOPIC);
+    home.disk.descriptions.push((TOPIC.to_owned(), description.to_string().into()));
+    home.report(TOPIC, &description.to_string());
+}
+
+fn heat_below(home: &mut Household, limit: u32, is_paused: bool) {
+    let when = test("temperature", json!({"below": limit}));
+    home.rule("heat", json!({"when": when, "then": set("heater", true), "keep": true, "paused": is_paused}));
+}
+
+/// Returns a home whose rule is in °F, and whose sensor now reports 21 °C.
+fn after_change() -> Household {
+    let mut home = Household::new();
+    describe(&mut home, "°F");
+    home.report("temperature", "70");
+    heat_below(&mut home, 66, false);
+
+    describe(&mut home, "°C");
+    home.report("temperature", "21");
+    home.run(MINUTE);
+    home
+}
+
+#[test]
+fn a_changed_unit_stops_a_rule_until_its_number_is_changed() {
+    let mut home = after_change();
+    home.restart(0);
+    heat_below(&mut home, 66, true);
+    heat_below(&mut home, 66, false);
+    home.report("temperature", "20");
+    home.run(5 * MINUTE);
+
+    let told = home.told();
+    assert!(told.len() == 1 && told[0].contains("is now in °C, but the rule's 66 is in °F"), "{told:?}");
+    assert!(home.sent().is_empty());
+    assert_eq!(home.status("heat")["state"], "stopped");
+
+    heat_below(&mut home, 19, false);
+    home.report("temperature", "18");
+    assert_eq!(home.sent(), ["360 heater ON"]);
+}
+
+#[test]
+fn a_rule_goes_on_when_its_unit_returns_or_the_owner_resumes_it() {
+    let mut home = after_change();
+    describe(&mut home, "°F");
+    assert!(home.sent().is_empty(), "its last value is in °C");
+    home.report("temperature", "60");
+    assert_eq!(home.sent(), ["60 heater ON"]);
+
+    let mut home = after_change();
+    home.house.inquire(&Inquiry::Resume { name: "heat".to_owned() }, home.now).unwrap();
+    home.run(1000);
+    assert_eq!(home.sent(), ["61 heater ON"]);
+}
