@@ -17,6 +17,10 @@ require_spare_replicas() {
     # A single datanode has the only replica of every block. After `grow`, only the files that follow know of others.
     if [ "$DATANODES" = one ] && ! grep -qsx DATANODES=several "$HEARSAY_NEXT_CONFIG/env"; then return; fi
 
+    # A block that was written with one replica lacks none, so the namenode does not count it below.
+    [ "$REPLICATION" != 1 ] || [ "$(jmx_attribute BlocksTotal <<<"$blocks")" = 0 ] ||
+        fail 'files have been written with one replica, and could not be read meanwhile'
+
     # Not every under-replicated block is in danger: MapReduce asks for ten replicas of a job's files.
     endangered=$(jmx_attribute HighestPriorityLowRedundancyReplicatedBlocks <<<"$blocks")
     endangered_groups=$(jmx_attribute HighestPriorityLowRedundancyECBlocks <<<"$blocks")

@@ -55,6 +55,9 @@ fn a_datanode_stops_only_if_the_others_live_and_no_block_depends_on_it() {
     hadoop.cluster.0.0.write("grown/env", "DATANODES=several\n");
     let safe = || hadoop.script("datanode", "safe", &[("HEARSAY_NEXT_CONFIG", &grown)]);
 
+    assert!(safe().starts_with("1 files have been written with one replica"));
+    pages.set("FSNamesystem", "BlocksTotal", 0);
+
     // Nothing can listen at the port of a client.
     let client = TcpStream::connect(("127.0.0.1", pages.port)).unwrap();
     client.shutdown(std::net::Shutdown::Write).unwrap();
