@@ -49,6 +49,11 @@ pub(super) fn count_missing(
         if was_available && !point.is_available() {
             changes.push(Change::Available(mention.point, false));
         }
+
+        // The count does not survive a restart, but the unknown value does. So no rule acts on the old one.
+        if point.memory.missed_reports == MISSED_REPORTS_MAX {
+            changes.push(Change::Report { point: mention.point, value: None, fresh: false });
+        }
     }
 }
 

@@ -213,6 +213,7 @@ fn a_probe_that_vanishes_from_the_reports_is_unavailable_until_it_returns() {
         }
         home.send("tele/strip/LWT", "Online");
         assert!(home.point(first).available && !home.point(second).available);
+        assert_eq!(home.value(second), Json::Null);
         assert!(home.reason(SENSORS).contains("DS18B20-2.Temperature is missing"));
 
         home.send("tele/strip/SENSOR", both.clone());
