@@ -100,13 +100,15 @@ impl Mask {
 }
 
 /// Returns a secret as it is, and as shells quote it in the trace of `set -x`.
-fn spellings(secret: &str) -> [String; 4] {
+fn spellings(secret: &str) -> [String; 5] {
     [
         secret.to_owned(),
         secret.replace('\'', r"'\''"),
         secret.replace('\'', r#"'"'"'"#),
         // Bash writes a value with a control character, such as a line break, as $'…'.
         secret.replace('\\', r"\\").replace('\'', r"\'").replace('\t', r"\t"),
+        // On the right of `==` in `[[ ]]`, it escapes each character.
+        secret.chars().flat_map(|letter| ['\\', letter]).collect(),
     ]
 }
 

@@ -52,4 +52,9 @@ fn the_trace_of_a_shell_reveals_no_secret_with_an_apostrophe() {
         let printed = demo.print(&["exec", "--on", "h1", "--secret-env", secret, "--shell", trace]);
         assert!(printed.matches("***").count() == 2 && !printed.contains("s3cret"), "{printed}");
     }
+
+    let comparison = ["bash", "-xc", r#"[[ x != "$TOKEN" ]]"#];
+    let printed =
+        demo.print(&[&["exec", "--on", "h1", "--secret-env", "TOKEN=s3cret", "--"], &comparison[..]].concat());
+    assert!(printed.contains("[[ x != *** ]]"), "{printed}");
 }
