@@ -124,9 +124,19 @@ impl Store {
         }
 
         let open_retries = "SELECT id FROM job WHERE retry_of IS NOT NULL AND ended_at IS NULL";
-        for retry in self.all(open_retries, &[], |row| rows::number(row, 0))? {
-            if self.first_request_key(retry)?.is_some_and(|key| schedule.has_run_with_key(&key)) {
-                return Ok(Some(retry));
+        self.first_of_schedule(schedule, self.all(open_retries, &[], |row| rows::number(row, 0))?)
+    }
+
+    /// Returns the newest retry of any run of a schedule that came after a job.
+    pub(crate) fn retry_after(&self, schedule: &Schedule, job: JobId) -> Result<Option<JobId>> {
+        let later = "SELECT id FROM job WHERE retry_of IS NOT NULL AND id > ?1 ORDER BY id DESC";
+        self.first_of_schedule(schedule, self.all(later, params![word(job)], |row| rows::number(row, 0))?)
+    }
+
+    fn first_of_schedule(&self, schedule: &Schedule, jobs: Vec<JobId>) -> Result<Option<JobId>> {
+        for job in jobs {
+            if self.first_request_key(job)?.is_some_and(|key| schedule.has_run_with_key(&key)) {
+                return Ok(Some(job));
             }
         }
         Ok(None)

@@ -237,6 +237,7 @@ async fn a_retry_is_a_run_of_its_schedule() {
     send(admin, "POST /api/jobs/1/retry", NULL, 202).await;
     cancel(4).await;
     send(admin, "POST /api/jobs/4/retry", NULL, 202).await;
+    assert_eq!(admin.get("/api/schedules/a").await["last_run"]["job"], 5);
 
     send(admin, "POST /api/schedules?replace=true", &timed("a", EACH_SECOND, &waiting), 200).await;
     until_skipped(admin, "a", "job 5 of an earlier run has not ended").await;

@@ -54,9 +54,9 @@ struct Run {
 }
 
 impl Run {
-    /// `job` is the one that the schedule has started. Its latest retry stands for it.
-    fn read(store: &Store, at: Time, job: Option<JobId>) -> store::Result<Self> {
-        let job = job.map(|job| store.latest_attempt(job)).transpose()?;
+    /// `job` is the one that the schedule has started. A later retry of any run takes its place.
+    fn read(store: &Store, schedule: &Schedule, at: Time, job: Option<JobId>) -> store::Result<Self> {
+        let job = job.map(|job| store.retry_after(schedule, job)).transpose()?.flatten().or(job);
         let state = job.map(|job| store.state_of_run(job)).transpose()?.flatten();
 
         let ended_at = state.as_ref().and_then(|state| state.ended_at);
@@ -87,11 +87,13 @@ impl View {
     /// `count` is the number of due times that it shows.
     pub(super) fn read(store: &Store, schedule: Schedule, count: usize) -> store::Result<Self> {
         let calendar = schedule.calendar().ok().flatten();
+        let last_run = schedule.progress.last_run();
+        let last_run = last_run.map(|run| Run::read(store, &schedule, run.at, run.job)).transpose()?;
+
         let Schedule { name, kind, owner, clusters, timing, paused, saved_at, progress, .. } = schedule;
         let next = calendar.iter().flat_map(|calendar| {
             progress.upcoming(wall(), calendar).take(count).map(|at| Due { at, local: calendar.local(at) })
         });
-        let last_run = progress.last_run().map(|run| Run::read(store, run.at, run.job)).transpose()?;
         let last_skip = progress.last_skip().map(|skip| Skip { at: skip.at, detail: skip.to_string() });
         let (cron, zone) = timing.map(|timing| (timing.cron, timing.zone)).unzip();
         Ok(Self {
