@@ -12,7 +12,7 @@ use super::{Change, Handle};
 /// Number of successive reports without a sensor after which it is unavailable. A bus may miss a single reading.
 pub(super) const MISSED_REPORTS_MAX: u8 = 3;
 
-/// What a report has about one described value.
+/// Says whether a report contains one point of the device's description.
 struct Mention {
     point: Handle,
     /// True if the report has any value of its sensor.

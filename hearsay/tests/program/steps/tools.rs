@@ -1,4 +1,5 @@
-//! What steps pass to Docker. A script stands in for it; `checks/updates` has real engines.
+//! Tests the variables and requests that steps pass to Docker. A script stands in for Docker here, and
+//! `checks/updates` has real engines.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;

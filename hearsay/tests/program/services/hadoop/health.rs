@@ -1,4 +1,4 @@
-//! When Hadoop's members are healthy, and when they may stop.
+//! Tests the scripts that decide whether a member of Hadoop is healthy, and whether it may stop.
 
 use std::fs;
 use std::net::TcpStream;
