@@ -44,6 +44,15 @@ pub(crate) struct Group {
     pub lost_to_sleepers: u64,
 }
 
+/// The clusters of a group whose median event reached all nodes in time.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct FinishedClusters {
+    /// Their number.
+    pub count: usize,
+    /// The mean of their values, milliseconds.
+    pub all_know_ms: f64,
+}
+
 impl Group {
     /// Returns the groups of `study` by setting and size. `timely` has an entry for each run.
     pub(crate) fn all(study: &Study, extras: &Extras, timely: &[Timely]) -> Vec<Self> {
@@ -80,12 +89,22 @@ impl Group {
         self.clusters.iter().sum::<f64>() / self.clusters.len() as f64
     }
 
-    /// Returns the 95 % interval of that mean. `None` with too few clusters, or if one is infinite.
+    /// Returns the clusters whose median event finished, if those of others did not. [`Self::all_know_ms`] is infinite
+    /// then, and says nothing about them.
+    pub(crate) fn partly_finished(&self) -> Option<FinishedClusters> {
+        let times: Vec<f64> = self.clusters.iter().copied().filter(|ms| ms.is_finite()).collect();
+        let count = times.len();
+        let is_partial = 0 < count && count < self.clusters.len();
+        is_partial.then(|| FinishedClusters { count, all_know_ms: times.iter().sum::<f64>() / count as f64 })
+    }
+
+    /// Returns the 95 % interval of the mean of the clusters' values. `None` with too few clusters, or if one is
+    /// infinite.
     pub(crate) fn interval(&self) -> Option<Interval> {
         mean_interval(&self.clusters)
     }
 
-    /// Returns the number of events that a node still lacked at the end of their wait.
+    /// Returns the number of events that a node still lacked at their deadline.
     pub(crate) fn unfinished(&self) -> usize {
         self.events.all_know_ms().iter().filter(|ms| ms.is_infinite()).count()
     }

@@ -2,7 +2,7 @@
 //! events.
 //!
 //! The origin counts as informed at time 0. A curve keeps two lists. `expected` holds the nodes that had to receive
-//! the event at once: they were in the cluster from its start until the master stopped waiting, and did not sleep
+//! the event at once: they were in the cluster from its start until its deadline, and did not sleep
 //! in between. If events do not wait for each other, a node that had the event before its outage is among them too.
 //! `all` holds every node that was in the cluster when the event started, including sleepers and nodes
 //! that left. The thin curves show `all`.
@@ -19,7 +19,7 @@ pub struct Audience {
     pub awake: Vec<StayId>,
     /// Nodes that were in the cluster throughout but slept at some time. They are expected to catch up.
     pub asleep: Vec<StayId>,
-    /// Nodes that were in the cluster at the start, but gone before the master stopped waiting, or still joining. Not
+    /// Nodes that were in the cluster at the start, but gone before the event's deadline, or still joining. Not
     /// waited for.
     pub gone: Vec<StayId>,
 }
@@ -30,12 +30,20 @@ pub fn waited_until(run: &Run, event: &Event) -> Nanos {
     event.settled.as_ref().map_or(run.to, |settled| settled.at).max(event.t0)
 }
 
+/// Returns the time after which a delivery of `event` is late: the plan's `limit` after its start, or the end of the
+/// wait if that came first. With `every`, the master waits for all events together, far beyond an early one's limit.
+pub(crate) fn deadline(experiment: &Experiment, run: &Run, event: &Event) -> Nanos {
+    let limit = experiment.manifest.plan.events.limit.get();
+    let limit = Nanos::try_from(limit.as_nanos()).unwrap_or(Nanos::MAX);
+    waited_until(run, event).min(event.t0.saturating_add(limit))
+}
+
 /// Sorts the nodes of the cluster by whether `event` had to reach them.
 #[must_use]
 pub fn audience(experiment: &Experiment, run: &Run, event: &Event) -> Audience {
-    let until = waited_until(run, event);
+    let until = deadline(experiment, run, event);
     let naps = run.naps().into_iter().filter(|nap| nap.from <= until && nap.to.is_none_or(|to| to >= event.t0));
-    // With `every` the wait lasts until the last event. An outage long after a receipt must not remove that receipt.
+    // With `every` the wait does not end when all know. An outage long after a receipt must not remove that receipt.
     let is_stream = experiment.manifest.plan.events.every.is_some();
     let had_it = |id: StayId, by: Nanos| is_stream && event.learnt.get(&id).is_some_and(|learning| learning.at <= by);
     let sleepers: BTreeSet<StayId> = naps.filter(|nap| !had_it(nap.node, nap.from)).map(|nap| nap.node).collect();
@@ -47,7 +55,7 @@ pub fn audience(experiment: &Experiment, run: &Run, event: &Event) -> Audience {
         if id == event.origin {
             audience.awake.push(id);
         } else if !(stay.covers(event.t0, until) || had_it(id, until))
-            || (is_passing(stay, run, until) && was_passed_over(event, id, stay, until))
+            || (is_passing(stay, run, until) && was_passed_over(event, id, stay, waited_until(run, event)))
         {
             audience.gone.push(id);
         } else if sleepers.contains(&id) {
@@ -93,10 +101,10 @@ impl Curve {
         Self::build(experiment, run, event, |id| if *id == event.origin { Some(event.t0) } else { received(id) })
     }
 
-    /// Builds the curve of `event` up to the end of the wait for it. A node that the master missed then is late, even
-    /// if it received the event while the master wrote that down.
+    /// Builds the curve of `event` up to its deadline. A node that the master missed at the end of its wait is late,
+    /// even if it received the event while the master wrote that down.
     pub(crate) fn in_time(experiment: &Experiment, run: &Run, event: &Event) -> Self {
-        let until = waited_until(run, event).saturating_add_unsigned(experiment.clock_error_ns);
+        let until = deadline(experiment, run, event).saturating_add_unsigned(experiment.clock_error_ns);
         let missed =
             |id: &StayId| event.settled.as_ref().is_some_and(|end| end.missing.contains(&experiment.stays[*id].name));
         let received =

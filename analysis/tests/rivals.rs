@@ -84,7 +84,7 @@ fn programs_stand_beside_hearsay_with_their_cost() {
         let text = sweep.file(file);
         assert!(text.contains(",ours,") && !text.contains("flood"), "{text}");
     }
-    has(&sweep.file("tables/messages.csv"), "\n1,4,flood,48,0,12,0\n");
+    has(&sweep.file("tables/messages.csv"), "\n1,4,flood,48,0,12,0,\n");
 }
 
 #[test]

@@ -183,9 +183,11 @@ fn check(path: &std::path::Path) -> Result<(), LaunchError> {
     let plan = ExtendedPlan::load(path)?;
     event_log::compat::plan::warn(path);
     plan.warn_of_formula_names(path);
-    for line in event_log::plan::network::describe_files(path) {
+    for line in event_log::plan::network::describe_files(path).into_iter().chain(plan.describe_edge_files()) {
         let _ = writeln!(std::io::stderr(), "{line}");
     }
+    plan.check_any_backend(path)?;
+
     let (runs, repeat) = (plan.runs(), plan.extensions.repeat);
     let mut text =
         format!("{} is a valid plan: {} runs of {} events\n", path.display(), runs.len(), plan.plan.events.count);

@@ -55,6 +55,8 @@ pub(crate) struct Messages {
     pub received: u64,
     /// The adapter's requests to `read`.
     pub reads: u64,
+    /// Mean time until a program responded to them, milliseconds. `None` in the logs of 0.1.3 and earlier.
+    pub read_ms: Option<f64>,
     /// Messages sent per event. `None` without events.
     pub per_event: Option<f64>,
 }
@@ -66,6 +68,11 @@ impl Messages {
         let counts = ["messages_sent", "messages_received", "reads"].map(|name| sum(experiment, extras, run, name));
         let [sent, received, reads] = counts.map(Option::unwrap_or_default);
         let per_event = (!run.events.is_empty()).then(|| sent as f64 / run.events.len() as f64);
-        counts.iter().any(Option::is_some).then_some(Self { sent, received, reads, per_event })
+
+        let waits = sum(experiment, extras, run, "read_waits").filter(|waits| *waits > 0);
+        let wait_ns = sum(experiment, extras, run, "read_wait_ns");
+        let read_ms = waits.zip(wait_ns).map(|(waits, wait_ns)| wait_ns as f64 / 1e6 / waits as f64);
+
+        counts.iter().any(Option::is_some).then_some(Self { sent, received, reads, read_ms, per_event })
     }
 }

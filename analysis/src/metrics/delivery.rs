@@ -1,6 +1,6 @@
 //! Delivery: whether every event reached every node that it had to reach, exactly once, and how sleepers caught up.
 
-use crate::curves::{audience, is_passing, waited_until};
+use crate::curves::{audience, deadline, is_passing, waited_until};
 use crate::load::{Experiment, Run};
 use crate::metrics::times::ms;
 
@@ -33,7 +33,7 @@ pub struct Delivery {
     /// Number of events for which the master waited for another number of nodes than the log accounts for (those
     /// awake, with or without the sleepers, the nodes that joined during the run, and an origin that is gone).
     pub disagreements: usize,
-    /// Deliveries after the master had stopped waiting.
+    /// Deliveries after their event's limit, or after the master had stopped waiting.
     pub late: u64,
     /// Missed deliveries: event index and node name. At most [`MISSES_SHOWN`].
     pub missing: Vec<(u32, String)>,
@@ -86,10 +86,11 @@ impl Delivery {
             delivery.delivered_gone += count(&audience.gone);
             delivery.duplicates += event.duplicates;
             let until = waited_until(run, event);
+            let late_after = deadline(experiment, run, event);
             for (id, learning) in &event.learnt {
                 if !experiment.stays[*id].present(event.t0) {
                     delivery.joined_later += 1;
-                } else if learning.at > until {
+                } else if learning.at > late_after {
                     delivery.late += 1;
                 }
             }

@@ -1,13 +1,13 @@
 //! The events that met each fault.
 //!
-//! An event spreads from its start until all awake nodes know it, or until the wait for it ends. It met a fault if the
+//! An event spreads from its start until all awake nodes know it, or until its deadline. It met a fault if the
 //! fault was in effect at some node at some moment of that time. A leave or crash is in effect while its node is away.
 
 use std::collections::BTreeMap;
 
 use event_log::plan::Action;
 
-use crate::curves::waited_until;
+use crate::curves::deadline;
 use crate::load::{Applied, Experiment, Nanos, Run};
 use crate::metrics::departures::Departed;
 use crate::metrics::timely::Timely;
@@ -33,7 +33,7 @@ impl Exposure {
     pub(crate) fn all(experiment: &Experiment, run: &Run, timely: &Timely, departed: &[Departed]) -> Vec<Self> {
         let spreads = run.events.iter().zip(timely.all_know_ms());
         let spreads: Vec<Period> =
-            spreads.map(|(event, ms)| (event.t0, after(event.t0, ms).min(waited_until(run, event)))).collect();
+            spreads.map(|(event, ms)| (event.t0, after(event.t0, ms).min(deadline(experiment, run, event)))).collect();
         let faults = 0..run.setting.as_ref().map_or(0, |setting| setting.faults.len() as u32);
         let actions: Vec<Option<Action>> = faults.map(|fault| run.action(fault)).collect();
         let (mut periods, mut unnoticed) = (Vec::new(), Vec::new());

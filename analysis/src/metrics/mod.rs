@@ -7,6 +7,7 @@ pub(crate) mod departures;
 pub mod detection;
 pub(crate) mod exposure;
 pub mod faults;
+pub(crate) mod overload;
 pub mod paths;
 pub(crate) mod timely;
 pub mod times;

@@ -1,7 +1,7 @@
-//! Deliveries in time: those that were made before the wait for their event ended.
+//! Deliveries in time: those that were made within the plan's `limit` after their own event's start.
 //!
 //! The log also has later deliveries, but only by luck: they are seen if more events or runs follow. So the headline
-//! and the statistics over clusters take an event as unfinished if a node lacked it at the end of the wait.
+//! and the statistics over clusters take an event as unfinished if a node lacked it at that deadline.
 
 use crate::curves::Curve;
 use crate::load::{Experiment, Run};
@@ -9,7 +9,7 @@ use crate::load::{Experiment, Run};
 /// The deliveries of one run to nodes that were awake throughout, including the origins.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Timely {
-    /// One curve per event, up to the end of its wait.
+    /// One curve per event, up to its deadline.
     pub curves: Vec<Curve>,
     /// Deliveries that were due.
     pub due: u64,

@@ -54,8 +54,10 @@ pub(super) fn cost(study: &Study, extras: &Extras, page: &mut Page) {
             .add("received", "messages_received", |it| Cell::count(it.received))
             .add("messages per event", "messages_per_event", |it| Cell::optional(it.per_event))
             .add("reads", "reads", |it| Cell::count(it.reads))
+            .add_if_any("ms per read", "read_ms", |it| Cell::maybe(it.read_ms, Cell::number))
             .sheet;
     let text = "Messages between the nodes of a program from the first event on, all nodes together. Reads are the \
-                adapter's own requests, which do not use the network.";
+                adapter's own requests, which do not use the network. Their mean time shows how long a program \
+                needed to react.";
     page.explained("Messages of programs", text, "messages", sheet);
 }

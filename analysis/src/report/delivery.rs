@@ -11,8 +11,9 @@ pub(super) fn deliveries(study: &Study, page: &mut Page) {
     page.heading(2, "Exactly once");
     page.text(
         "A delivery is due to every node that was in the cluster from an event's start until the master stopped \
-         waiting for it; nodes that crashed or left in between are not waited for. Sleepers are counted apart: they \
-         have until the end of the log. A duplicate is a second delivery within one life of a node's process.",
+         waiting for it, at most until its limit; nodes that crashed or left in between are not waited for. Sleepers \
+         are counted apart: they have until the end of the log. A duplicate is a second delivery within one life of \
+         a node's process.",
     );
     let sheet = Columns::of_runs(study, &|run| vec![&study.metrics[run].delivery])
         .add("events", "events", |it| Cell::whole(it.events))

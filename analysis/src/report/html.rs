@@ -134,8 +134,9 @@ fn render_table(out: &mut String, table: &Table) {
     let cells = |row: &[String], tag: &str| -> String {
         row.iter().enumerate().map(|(place, cell)| format!("<{tag}{}>{}</{tag}>", class(place), escape(cell))).collect()
     };
-    let _ =
-        writeln!(out, "<div class=\"scroll\"><table>\n<thead><tr>{}</tr></thead>\n<tbody>", cells(&table.head, "th"));
+    // The keyboard can scroll a wide table only if its container can get the focus.
+    out.push_str("<div class=\"scroll\" tabindex=\"0\"><table>\n");
+    let _ = writeln!(out, "<thead><tr>{}</tr></thead>\n<tbody>", cells(&table.head, "th"));
     for row in &table.rows {
         let _ = writeln!(out, "<tr>{}</tr>", cells(row, "td"));
     }

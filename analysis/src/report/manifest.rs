@@ -61,6 +61,9 @@ fn plan(extras: &Extras, row: &mut dyn FnMut(&str, String)) {
     if let Some(network) = &plan.network {
         row("network", network.to_string());
     }
+    for summary in extras.plan.describe_edge_files() {
+        row("topology", summary);
+    }
     if plan.cluster.start == Start::Preloaded {
         row("start", "the nodes know each other from the start".to_owned());
     }

@@ -66,6 +66,12 @@ pub(super) fn sheet(supplement: &Supplement) -> Sheet {
         .add(if supplement.has_programs() { "program" } else { "" }, "program", |it| {
             Cell::text(it.program.as_deref().unwrap_or("Hearsay"))
         })
+        .add_if_any("finished clusters", "finished_clusters", |it| {
+            Cell::maybe(it.partly_finished(), |finished| Cell::whole(finished.count))
+        })
+        .add_if_any("all know there, ms", "finished_all_know_ms", |it| {
+            Cell::maybe(it.partly_finished(), |finished| Cell::number(finished.all_know_ms))
+        })
         .sheet
 }
 
@@ -96,13 +102,16 @@ pub(super) fn explanation(supplement: &Supplement) -> String {
     let groups = &supplement.groups;
     let mut text = format!(
         "\"All know\" is a cluster's median time until every node that stayed and was awake knew an event; of several \
-         clusters, their mean. An event that a node still lacked at the end of its wait counts as infinitely slow. \
+         clusters, their mean. An event that a node still lacked at the plan's limit counts as infinitely slow. \
          Beside it is the 99 % value, or the slowest of fewer than {TAIL_EVENTS} events. "
     );
     if groups.iter().all(|group| group.clusters.len() < CLUSTERS_MIN) {
         text.push_str(&format!("An interval needs {CLUSTERS_MIN} clusters or more (the plan's key repeat). "));
     } else {
         text.push_str("The interval is Student's, over the clusters. ");
+    }
+    if groups.iter().any(|group| group.partly_finished().is_some()) {
+        text.push_str("The last two columns leave out the clusters whose median event was unfinished. ");
     }
     if has_cost(supplement) {
         text.push_str(

@@ -79,6 +79,13 @@ fn outcome(group: &Group) -> String {
     let size = group.key.size;
     let are_all_due = group.events.curves.iter().all(|curve| curve.expected == size as usize);
     let nodes = if are_all_due { format!("all {size} nodes") } else { format!("all awake nodes of {size}") };
+    if let Some(finished) = group.partly_finished() {
+        let clusters = group.clusters.len();
+        let unfinished = clusters - finished.count;
+        let others = if finished.count == 1 { "the other" } else { "the others" };
+        let time = ms(finished.all_know_ms);
+        return format!("{nodes} in time in {unfinished} of {clusters} clusters (in {others} it took {time} ms)");
+    }
     if group.all_know_ms().is_infinite() {
         return format!("{nodes} in time");
     }

@@ -6,6 +6,7 @@ use crate::clusters::Group;
 use crate::load::{Extras, Outcome, Run};
 use crate::metrics::RunMetrics;
 use crate::metrics::exposure::Exposure;
+use crate::metrics::overload::Overload;
 use crate::report::format::{count, significant};
 use crate::report::sections::run_label;
 use crate::result::Supplement;
@@ -175,8 +176,26 @@ fn doubts(study: &Study, supplement: &Supplement, place: usize) -> Vec<String> {
             loss.expected
         ));
     }
+    if let Some(overload) = Overload::of(&study.experiment, &supplement.extras, run, metrics) {
+        warnings.push(format!("Run {name}: {}", of_overload(overload)));
+    }
     warnings.extend(of_reflector(&supplement.extras, run).map(|text| format!("Run {name}: {text}")));
     warnings
+}
+
+fn of_overload(overload: Overload) -> String {
+    let reads = overload.read_ms.map(|ms| format!("the program took {} ms to respond to a read", significant(ms)));
+    let timers = overload.timer_late_ms.map(|ms| format!("the timers of delays were {} ms late", significant(ms)));
+    let causes: Vec<String> = reads.into_iter().chain(timers).collect();
+
+    let slow_program = if overload.read_ms.is_some() { ", or the program is slow" } else { "" };
+    let hops = if overload.hops == 1 { "one hop".to_owned() } else { format!("about {} hops", overload.hops) };
+    format!(
+        "the machine was overloaded{slow_program}. On average {}. Over {hops} that is a large part of the median \
+         event's {} ms. Repeat the run on a quiet machine, or with fewer nodes.",
+        causes.join(", and "),
+        significant(overload.all_know_ms)
+    )
 }
 
 fn of_reflector(extras: &Extras, run: &Run) -> impl Iterator<Item = String> {

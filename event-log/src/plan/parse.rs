@@ -114,10 +114,32 @@ impl ExtendedPlan {
     /// # Errors
     /// The first thing that it cannot do, with its line.
     pub fn check_backend(&self, path: &Path, backend: Backend) -> Result<(), PlanError> {
-        check_backend(&self.plan, &self.extensions, backend)
-            .and_then(|()| extended::rules::check_backend(self, backend))
-            .and_then(|()| extended::options::check_backend(self, backend))
-            .map_err(|fail| located(path, self.before_sweep(fail)))
+        self.obstacle(backend).map_err(|fail| located(path, self.before_sweep(fail)))
+    }
+
+    /// Checks that at least one backend can run this plan, which was read from `path`.
+    ///
+    /// # Errors
+    /// The obstacle on real nodes with its line, and that in the simulator.
+    #[doc(hidden)]
+    pub fn check_any_backend(&self, path: &Path) -> Result<(), PlanError> {
+        let Err(in_simulator) = self.obstacle(Backend::Sim) else { return Ok(()) };
+        let Err(mut fail) = self.obstacle(Backend::Netns) else { return Ok(()) };
+        if [Backend::Docker, Backend::Local].into_iter().any(|backend| self.obstacle(backend).is_ok()) {
+            return Ok(());
+        }
+
+        fail.message = format!(
+            "no backend can run this plan\n  on real nodes: {}\n  in the simulator: {}",
+            fail.message, in_simulator.message
+        );
+        Err(located(path, self.before_sweep(fail)))
+    }
+
+    fn obstacle(&self, backend: Backend) -> Result<(), Fail> {
+        check_backend(&self.plan, &self.extensions, backend)?;
+        extended::rules::check_backend(self, backend)?;
+        extended::options::check_backend(self, backend)
     }
 
     /// Warns on standard error of each setting whose name gets an apostrophe in the CSV files of a report. A script

@@ -7,7 +7,7 @@ use std::path::Path;
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::node_name;
+use super::{ExtendedPlan, node_name};
 
 /// Most edges in a file. They must fit into one order to a node.
 const EDGES_MAX: usize = 50_000;
@@ -41,6 +41,32 @@ pub struct EdgeFile {
     /// Its edges between indices of nodes, once the plan is loaded.
     #[serde(default)]
     pub edges: Vec<(u32, u32)>,
+}
+
+impl EdgeFile {
+    fn nodes(&self) -> u32 {
+        self.edges.iter().map(|(a, b)| a.max(b) + 1).max().unwrap_or(0)
+    }
+
+    /// Returns the file's name with its counts, by which a reader can notice a heading that was read as an edge.
+    fn summary(&self) -> String {
+        let edges = if self.edges.len() == 1 { "edge" } else { "edges" };
+        format!("{}: {} nodes and {} {edges}", self.file, self.nodes(), self.edges.len())
+    }
+}
+
+impl ExtendedPlan {
+    /// Returns a line for each file of edges that the settings use.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn describe_edge_files(&self) -> BTreeSet<String> {
+        let topologies = self.plan.settings.iter().map(|setting| self.topology(&setting.name));
+        let summaries = topologies.filter_map(|topology| match topology {
+            Topology::File(file) => Some(file.summary()),
+            _ => None,
+        });
+        summaries.collect()
+    }
 }
 
 impl<'de> Deserialize<'de> for Topology {
@@ -121,8 +147,8 @@ impl Topology {
 
     /// Checks that a file fits clusters of these sizes, and connects all their nodes.
     pub(super) fn check(&self, sizes: &[u32]) -> Result<(), String> {
-        let Self::File(EdgeFile { file, edges }) = self else { return Ok(()) };
-        let nodes = edges.iter().map(|(a, b)| a.max(b) + 1).max().unwrap_or(0);
+        let Self::File(edges @ EdgeFile { file, .. }) = self else { return Ok(()) };
+        let nodes = edges.nodes();
         if sizes.iter().all(|size| *size < nodes) {
             return Err(format!("{file} has {nodes} nodes, and no cluster is as large: add {nodes} to the sizes"));
         }

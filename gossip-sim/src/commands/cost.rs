@@ -18,7 +18,7 @@ const HEADER: &str = "strategy,loss,all_know_ms,low_ms,high_ms,slowest_ms,datagr
 ///
 /// The time is the mean of the clusters' medians, with its 95 % interval, and that of the slowest event. Traffic is
 /// what a node sends per second, during the events and before them; the busiest node's includes what it receives.
-/// `strategy` is the name of the plan, and `loss` that of its network.
+/// `strategy` is the name of the plan, and `loss` that of its network and its sweep together.
 #[derive(Debug, Args)]
 pub(crate) struct Cost {
     /// Files of plans with `repeat` of at least 3.
@@ -81,7 +81,17 @@ fn row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&Cluster]) -> Vec<String> 
         |it| it.busy.busiest_datagrams,
     ];
     let values = [time.value, low.max(0.0), high, slowest].into_iter().chain(traffic.map(|of| mean(of).value));
-    let loss = plan.plan.network_of(plan.plan.setting(&key.setting).expect("a setting of the plan")).loss.value();
-    let names = [plan.plan.name.clone(), loss.to_string()].into_iter();
+    let names = [plan.plan.name.clone(), loss(plan, &key.setting).to_string()].into_iter();
     names.chain(values.map(|value| format!("{value:.2}"))).chain([key.size.to_string(), key.setting.clone()]).collect()
+}
+
+/// Returns the probability that a datagram is lost in the network, or by the fault that a sweep of `loss` adds.
+fn loss(plan: &ExtendedPlan, setting: &str) -> f64 {
+    let in_network = plan.plan.network_of(plan.plan.setting(setting).expect("a setting of the plan")).loss.value();
+    let point = plan.sweep_point(setting).filter(|_| plan.extensions.sweep.as_deref() == Some("loss"));
+    let Some(percent) = point.and_then(|point| point.number) else { return in_network };
+
+    // The rounding removes the error of binary fractions, which would otherwise be printed.
+    let combined = 1.0 - (1.0 - in_network) * (1.0 - percent / 100.0);
+    (combined * 1e12).round() / 1e12
 }

@@ -203,7 +203,9 @@ impl Run {
         self.events.values().map(move |Event { receipts, missing }| {
             let start = receipts[0].1;
             let in_time = receipts[1..].iter().filter(|(life, _)| missing.binary_search(life).is_err()).copied();
-            let all = in_time.chain(missing.iter().map(|&life| (life, NEVER)));
+            let gone = self.gone_without(receipts, start + limit).filter(|life| missing.binary_search(life).is_err());
+            let lacking = missing.iter().copied().chain(gone);
+            let all = in_time.chain(lacking.map(|life| (life, NEVER)));
             let awake = all.filter(|&(life, at)| {
                 self.lives[life].born <= start && self.lives[life].is_awake(start, at.min(start + limit))
             });
@@ -213,6 +215,14 @@ impl Run {
             times.sort_unstable();
             (Spread::of(&times, times.len()), is_finished)
         })
+    }
+
+    /// Returns the nodes that crashed or left after an event's `deadline`, and never got it. In a stream of events the
+    /// wait ends later, and no longer misses them. A node that was added during the run may not have joined by then.
+    fn gone_without(&self, receipts: &[(usize, u64)], deadline: u64) -> impl Iterator<Item = usize> {
+        let is_candidate = move |life: &Life| life.born <= self.started && (deadline + 1..NEVER).contains(&life.gone);
+        let candidates = (0..self.lives.len()).filter(move |&life| is_candidate(&self.lives[life]));
+        candidates.filter(|life| receipts.iter().all(|(receiver, _)| receiver != life))
     }
 
     /// Returns for each crash the milliseconds until the last awake survivor declared it. One that never did counts

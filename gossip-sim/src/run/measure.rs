@@ -99,7 +99,8 @@ impl Reading {
         let seconds = (self.at - earlier.at).as_secs_f64().max(f64::MIN_POSITIVE);
         let each = |count: fn(&Wire) -> u64| {
             let before = earlier.nodes.iter().map(count).chain(std::iter::repeat(0));
-            self.nodes.iter().map(count).zip(before).map(|(now, before)| now - before)
+            // A run with records counts from zero after a restart. It makes no use of these rates.
+            self.nodes.iter().map(count).zip(before).map(|(now, before)| now.saturating_sub(before))
         };
         let mean = |count| each(count).sum::<u64>() as f64 / earlier.nodes.len() as f64 / seconds;
         let busiest = each(|wire| wire.datagrams_sent + wire.datagrams_received).max().unwrap_or(0);

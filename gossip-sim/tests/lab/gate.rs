@@ -115,3 +115,22 @@ fn a_latency_file_is_never_taken_for_the_table() {
     desk.run("gate p.toml --table t.csv", 0);
     assert_eq!(desk.read("p.csv"), "1ms\n2ms\n");
 }
+
+#[test]
+fn a_crash_after_the_limit_does_not_excuse_a_node_that_lacked_the_event() {
+    let with_faults = |deafness: &str| {
+        let crash = "{ crash = { restart = '1s' }, at = '2500ms', nodes = { named = ['n004'] } }";
+        let events = "count = 12, every = '300ms', quiet = '1s', limit = '1s', idle = '0s', origin = 'n001'";
+        plan(6, events, "", &format!("[[setting]]\nname = 's'\nfault = [{crash}, {deafness}]"))
+    };
+    let desk = baseline(|_| with_faults(""));
+
+    let deafness =
+        "{ loss = { probability = 1, direction = 'in', duration = '2600ms' }, nodes = { named = ['n004'] } }";
+    desk.write("p.toml", with_faults(deafness));
+    desk.run("gate p.toml --store", 0);
+
+    let table = desk.read("p.csv");
+    let column = rows(&table, "")[0].iter().position(|name| *name == "unfinished_events").unwrap();
+    assert!(rows(&table, "6,")[0][column].parse::<f64>().unwrap() > 0.0, "{table}");
+}

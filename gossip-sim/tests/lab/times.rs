@@ -95,3 +95,23 @@ fn the_cost_is_that_of_the_records() {
     let row = &rows(&text, "p,")[0];
     assert_eq!([row[2], row[9]], [format!("{all_know_ms:.2}"), format!("{idle_bytes:.2}")]);
 }
+
+#[test]
+fn the_cost_of_a_swept_loss_names_that_loss() {
+    let plan = "name = 'p'\nrepeat = 3\ncluster = { sizes = [4], start = 'preloaded' }\nevents = { count = 1 }\n\
+                network = { loss = 0.2 }\nsweep = { loss = [0, 0.25] }";
+    let table = Desk::with_plan(plan).run("cost p.toml --csv", 0);
+    let losses: Vec<&str> = rows(&table, "p,").iter().map(|row| row[1]).collect();
+    assert_eq!(losses, ["0.2", "0.4"]);
+}
+
+#[test]
+fn a_sleep_after_the_limit_does_not_excuse_a_node_that_lacked_the_event() {
+    let plan = "name = 'p'\nrepeat = 3\ncluster = { sizes = [3], start = 'preloaded' }\n\
+                events = { count = 6, every = '1s', quiet = '1s', limit = '1s', origin = 'n001' }\n\
+                [[setting]]\nname = 's'\nfault = [\n\
+                { loss = { probability = 1, direction = 'in', duration = '3s' }, nodes = { named = ['n003'] } },\n\
+                { sleep = { duration = '1s' }, at = '3s', nodes = { named = ['n003'] } }]";
+    let table = Desk::with_plan(plan).run("cost p.toml --csv", 0);
+    assert_eq!(rows(&table, "p,")[0][5], "inf", "{table}");
+}

@@ -166,6 +166,9 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
     }
     event_log::compat::plan::warn(&request.plan);
     job.plan.warn_of_formula_names(&request.plan);
+    for line in job.plan.describe_edge_files() {
+        let _ = std::io::Write::write_all(&mut std::io::stderr(), format!("{line}\n").as_bytes());
+    }
     if let Some(listen) = extras.await_nodes {
         return run_awaited(&job, listen, &mut signals).await;
     }

@@ -59,6 +59,37 @@ fn a_flood_passes_the_faults_hop_by_hop_and_is_counted() {
 }
 
 #[test]
+fn a_program_that_takes_one_buffered_line_for_each_select_is_not_declared_hung() {
+    if !require(&[need::PYTHON]) {
+        return;
+    }
+    let place = place("buf", ON_A_LINE, 3, "[sweep]\ndelay = [\"20ms\"]");
+    let lines =
+        "import select\nfor line in iter(lambda: select.select([sys.stdin], [], []) and sys.stdin.readline(), ''):";
+    fs::write(place.folder.path().join("flood.py"), FLOOD.replace("for line in sys.stdin:", lines)).unwrap();
+
+    succeed(&mut place.master("local"));
+    assert_complete(&place.log(), &[3], 8);
+    assert!(counted(&place.log(), "read_wait_ns").iter().all(|wait| *wait > 0));
+}
+
+#[test]
+fn check_counts_the_edges_and_refuses_a_plan_that_no_backend_can_run() {
+    let check = |place: &Place| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-master"));
+        command.arg("check").arg(place.folder.path().join("plan.toml"));
+        command
+    };
+
+    let with_edges = place("edg", "program = [\"python3\", \"flood.py\"]\ntopology = \"edges.csv\"", 3, "");
+    fs::write(with_edges.folder.path().join("edges.csv"), "0,1\n0,2\n1,2\n").unwrap();
+    assert!(succeed(&mut check(&with_edges)).contains("edges.csv: 3 nodes and 3 edges"));
+
+    let with_network = place("net", ON_A_LINE, 3, "[network]\nloss = 0.1");
+    refuse(&mut check(&with_network), "no backend can run this plan");
+}
+
+#[test]
 fn under_loss_only_a_program_that_repeats_is_complete_and_hearsay_runs_beside_it() {
     if !require(&[need::PYTHON]) {
         return;

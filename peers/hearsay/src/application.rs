@@ -64,7 +64,7 @@ impl Application {
             .env_remove(token::VARIABLE)
             .stdin(Stdio::null());
         let program = join_group(&mut command, guard.as_ref()).spawn().map_err(|error| {
-            failed(&name, format_args!("it cannot be started: {error}: name a program of PATH, or a file as ./NAME"))
+            failed(&name, format_args!("it cannot be started: {}", crate::start_failure::explain(program, &error)))
         })?;
         info!(application = name, "started");
         Ok(Some(Self { name, program: Some(program), _guard: guard, _api: api }))

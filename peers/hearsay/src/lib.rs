@@ -27,4 +27,5 @@ mod obey;
 pub mod program;
 pub mod recording;
 pub mod records;
+mod start_failure;
 mod traffic;

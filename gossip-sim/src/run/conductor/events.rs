@@ -1,6 +1,6 @@
 //! Starts events and waits until all nodes have them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use event_log::plan::{Action, node_name, origins};
@@ -27,20 +27,35 @@ impl Conductor<'_> {
     /// Starts an event and waits until all nodes have it.
     pub(super) fn run_event(&mut self, index: u32) -> Result<(), RunError> {
         let Some(started) = self.start_event(index)? else { return Ok(()) };
-        self.await_events(&[started])
+        self.await_events(&[started], VecDeque::from([started]))
     }
 
     /// Starts all events, each at its own time, and then waits until all nodes have them.
     pub(super) fn run_stream(&mut self, every: Duration) -> Result<(), RunError> {
         let (begin, count) = (self.now(), self.plan.events.count);
         let mut started = Vec::new();
+        let mut unmeasured = VecDeque::new();
         for index in 0..count {
-            self.wait_until(begin + origins::start(self.run.seed, self.key, index, every))?;
+            self.measure_until(begin + origins::start(self.run.seed, self.key, index, every), &mut unmeasured)?;
             self.gauge.phase(&format!("event {} of {count}", index + 1));
-            started.extend(self.start_event(index)?);
+
+            let event = self.start_event(index)?;
+            started.extend(event);
+            unmeasured.extend(event);
             self.advance(Stage::Events, f64::from(index + 1) / f64::from(count));
         }
-        self.await_events(&started)
+        self.await_events(&started, unmeasured)
+    }
+
+    /// Waits until `until`, and measures each event whose limit passes before then. An outage after an event's limit
+    /// thus cannot excuse a node that lacked the event.
+    fn measure_until(&mut self, until: Duration, unmeasured: &mut VecDeque<(usize, Duration)>) -> Result<(), RunError> {
+        let limit = self.plan.events.limit.get();
+        while let Some((place, start)) = unmeasured.pop_front_if(|(_, start)| *start + limit < until) {
+            self.wait_until(self.now().max(start + limit))?;
+            self.measure_event(place, start);
+        }
+        self.wait_until(until)
     }
 
     /// Starts event `index`. Returns its place at the recorder and its time. If no node can start it, records a
@@ -66,20 +81,29 @@ impl Conductor<'_> {
         }
     }
 
-    /// Waits until all nodes have these events, but at most until the plan's limit.
-    fn await_events(&mut self, started: &[(usize, Duration)]) -> Result<(), RunError> {
+    /// Waits until all nodes have these events, but at most until the limit of the last one. Measures those that are
+    /// still `unmeasured`.
+    fn await_events(
+        &mut self,
+        started: &[(usize, Duration)],
+        mut unmeasured: VecDeque<(usize, Duration)>,
+    ) -> Result<(), RunError> {
         let Some(&(_, last)) = started.last() else { return Ok(()) };
         let events = self.plan.events.clone();
-        self.wait_until(last + events.quiet.get())?;
+        self.measure_until(last + events.quiet.get(), &mut unmeasured)?;
         let deadline = last + events.limit.get();
         let unknown = |conductor: &Self, &(place, start): &(usize, Duration)| {
             conductor.awaited(start).any(|id| !conductor.knows(place, id))
         };
         while self.now() < deadline && started.iter().any(|event| unknown(self, event)) {
-            self.wait_until((self.now() + COLLECT_INTERVAL).min(deadline))?;
+            self.measure_until((self.now() + COLLECT_INTERVAL).min(deadline), &mut unmeasured)?;
         }
+
         for &(place, start) in started {
             self.settle(place, start);
+        }
+        for (place, start) in unmeasured {
+            self.measure_event(place, start);
         }
         Ok(())
     }
@@ -154,8 +178,12 @@ impl Conductor<'_> {
             missing: missing.iter().take(MISSING_MAX).map(|&id| node_name(id)).collect(),
         };
         self.tell(what);
+    }
+
+    /// Notes the times after which the awake nodes knew an event.
+    fn measure_event(&mut self, place: usize, start: Duration) {
         let sleepers = self.sleepers(place, start);
-        let awake: Vec<NodeId> = awaited.into_iter().filter(|id| !sleepers.contains(id)).collect();
+        let awake: Vec<NodeId> = self.awaited(start).filter(|id| !sleepers.contains(id)).collect();
         let times = self.cluster.observer_mut().take_times(place, start, &awake, self.plan.events.limit.get());
         self.measured.events.extend(times);
     }

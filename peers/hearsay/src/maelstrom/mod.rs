@@ -5,6 +5,7 @@
 //! the master's orders.
 
 mod process;
+mod reads;
 mod session;
 
 use std::net::SocketAddr;
@@ -33,6 +34,7 @@ use crate::link::{self, AnyMessage, Message};
 use crate::node::{NodeError, now};
 use crate::obey::Obedience;
 use crate::records::Reports;
+use crate::start_failure;
 
 /// Size of the socket's receive buffer, as an agent has it.
 const RECEIVE_BUFFER: usize = 4 << 20;
@@ -86,7 +88,7 @@ pub(crate) async fn run(flags: Flags, obey: Option<Token>) -> Result<(), NodeErr
     laboratory.lock().obedience = obey.map(Obedience::new);
     let (process, failure) = match Process::start(&name, program, arguments) {
         Ok(process) => (Some(process), None),
-        Err(error) => (None, Some(format!("cannot be started: {error}: name a program of PATH, or a file as ./NAME"))),
+        Err(error) => (None, Some(format!("cannot be started: {}", start_failure::explain(program, &error)))),
     };
     let (schema, pid) = (event_log::SCHEMA, std::process::id());
     let hello = Report::Hello { schema, name, addr: bind, pid, boot_id: boot_id(), life };
@@ -300,6 +302,10 @@ impl Adapter {
             ("reads", counts.reads),
             ("receive_buffer_overflows", gossip_node::receive_buffer_overflows(self.address)),
         ]);
+        if let Some(Session { reads, .. }) = &self.session {
+            self.counters.extend([("read_waits", reads.waits), ("read_wait_ns", reads.wait_sum.as_nanos() as u64)]);
+        }
+
         let mut inside = self.laboratory.lock();
         inside.collect_without_process(now(), &self.counters);
         self.reports.send_records(&inside.records);

@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use super::reads::OpenReads;
+
 /// Longest payload of a UDP datagram over IPv4.
 pub(super) const DATAGRAM_MAX: usize = 65_507;
 
@@ -23,6 +25,10 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Times from a read to the next one while there is no input; the last one repeats. A program may handle a read
 /// before the message in front of it, or keep that message until a timer fires.
 const READ_PAUSES: [Duration; 5] = [ms(1), ms(3), ms(12), ms(48), ms(200)];
+
+/// Most bytes in front of a read with which it still shows whether a program drains its input. Behind more, the read
+/// may begin a new filling of the program's buffer, and be answered by luck.
+const SMALL_INPUT: usize = 2048;
 
 /// Destination of the messages with which a program announces its receipts.
 const LABORATORY: &str = "lab";
@@ -69,7 +75,7 @@ pub(super) enum Output {
     Received { origin: u32, index: u64 },
 }
 
-/// A request whose response the session waits for.
+/// The `init` or `topology` whose response the session waits for.
 #[derive(Debug, Clone, Copy)]
 struct Open {
     kind: &'static str,
@@ -97,10 +103,16 @@ pub(super) struct Session {
     lines: u64,
     requests: u64,
     open: Option<Open>,
+    pub(super) reads: OpenReads,
     next_read: Duration,
     /// Number of reads since the last input.
     reads_in_vain: usize,
     announces: bool,
+    /// The last line written, if it is a read that went out together with earlier lines.
+    trailing_read: Option<u64>,
+    /// True once the program has answered such a read without further input: it leaves no line in a buffer.
+    drains_input: bool,
+    bytes_since_read: usize,
     /// Values that the node started or has received.
     known: BTreeSet<u64>,
     /// Values that a read has returned, and the time since which the reads lack one of them.
@@ -123,9 +135,13 @@ impl Session {
             lines: 0,
             requests: 0,
             open: None,
+            reads: OpenReads::default(),
             next_read: Duration::MAX,
             reads_in_vain: 0,
             announces: false,
+            trailing_read: None,
+            drains_input: false,
+            bytes_since_read: 0,
             known: BTreeSet::new(),
             returned: BTreeSet::new(),
             short_since: None,
@@ -143,7 +159,7 @@ impl Session {
 
     /// Returns true while a read has no response, or the last one lacked a value. Either may end in a failure.
     pub(super) fn is_in_doubt(&self) -> bool {
-        self.is_ready && (self.open.is_some() || self.short_since.is_some())
+        self.reads.oldest().is_some() || self.short_since.is_some()
     }
 
     /// Lets the program broadcast event `index`. Returns its value. Nothing waits for the response, which a program
@@ -152,6 +168,9 @@ impl Session {
         let value = u64::from(index) * u64::from(self.size) + u64::from(self.own);
         self.known.insert(value);
         self.request("broadcast", json!({ "message": value }));
+        if !self.drains_input {
+            self.read_soon(Duration::ZERO);
+        }
         value
     }
 
@@ -188,8 +207,15 @@ impl Session {
             let value = self.value(&response.message).map_err(|value| format!("announced {value}"))?;
             return Ok(self.receive(value).into_iter().collect());
         }
-        let is_answered = |open: &mut Open| response.in_reply_to.as_ref().and_then(whole) == Some(open.id);
-        match (self.open.take_if(is_answered).map(|open| open.kind), response.kind.as_str()) {
+        let in_reply_to = response.in_reply_to.as_ref().and_then(whole);
+        let answered = if in_reply_to.is_some_and(|id| self.reads.on_response(now, id)) {
+            self.drains_input |= self.trailing_read == in_reply_to;
+            Some("read")
+        } else {
+            self.open.take_if(|open| Some(open.id) == in_reply_to).map(|open| open.kind)
+        };
+
+        match (answered, response.kind.as_str()) {
             (Some("init"), "init_ok") => self.send_topology(now),
             (Some("topology"), "topology_ok") => (self.is_ready, self.next_read) = (true, now),
             (Some("read"), "read_ok") => return self.on_read(now, &response.messages),
@@ -207,28 +233,51 @@ impl Session {
         if now < self.next_due() {
             return Ok(());
         }
-        if let Some(Open { kind, since, .. }) = self.open {
-            let seconds = (now - since).as_secs();
+        if let Some((kind, timeout)) = self.overdue(now) {
+            let seconds = timeout.as_secs();
             return Err(format!(
                 "did not respond to {kind} within {seconds} s: it hangs, does not flush each line, or omits in_reply_to"
             ));
         }
-        let last = READ_PAUSES.len() - 1;
-        self.next_read = now + READ_PAUSES[if self.announces { last } else { self.reads_in_vain.min(last) }];
-        self.reads_in_vain += 1;
+
+        let is_repetition = self.reads.oldest().is_some();
+        if !is_repetition {
+            let last = READ_PAUSES.len() - 1;
+            self.next_read = now + READ_PAUSES[if self.announces { last } else { self.reads_in_vain.min(last) }];
+            self.reads_in_vain += 1;
+        }
+
+        let follows_other_lines = !is_repetition && !self.input.is_empty() && self.bytes_since_read <= SMALL_INPUT;
+        let id = self.request("read", json!({}));
+        self.trailing_read = follows_other_lines.then_some(id);
+        self.bytes_since_read = 0;
+        self.reads.on_sent(now, id);
         self.counts.reads += 1;
-        self.ask(now, "read", json!({}));
         Ok(())
     }
 
     /// Returns the time at which to call [`Self::poll`], unless something else happens before.
     pub(super) fn next_due(&self) -> Duration {
-        let timeout = if self.is_ready { READ_TIMEOUT } else { START_TIMEOUT };
-        self.open.map_or(self.next_read, |open| open.since + timeout)
+        if let Some(open) = self.open {
+            return open.since + START_TIMEOUT;
+        }
+        match self.reads.oldest().zip(self.reads.repetition_due()) {
+            Some((oldest, repetition)) => repetition.min(oldest + READ_TIMEOUT),
+            None => self.next_read,
+        }
     }
 
+    /// Returns the kind of request that the program has not answered in time, and its time limit.
+    fn overdue(&self, now: Duration) -> Option<(&'static str, Duration)> {
+        let start = self.open.map(|open| (open.kind, open.since, START_TIMEOUT));
+        let (kind, since, timeout) = start.or_else(|| Some(("read", self.reads.oldest()?, READ_TIMEOUT)))?;
+        (now >= since + timeout).then_some((kind, timeout))
+    }
+
+    /// Lets a read follow the present burst of input. A program that announces its receipts needs none, unless the
+    /// read must free lines from its buffer.
     fn read_soon(&mut self, now: Duration) {
-        if !self.announces {
+        if !(self.announces && self.drains_input) {
             (self.next_read, self.reads_in_vain) = (now, 0);
         }
     }
@@ -245,7 +294,7 @@ impl Session {
             return Ok(Vec::new());
         }
         // The program may have handled a message that it had kept.
-        if self.is_ready && self.open.is_none() && !self.announces {
+        if self.is_ready && self.reads.oldest().is_none() && !self.announces {
             self.next_read = now;
         }
         Ok(vec![Output::Send(to, datagram)])
@@ -308,9 +357,12 @@ impl Session {
     }
 
     fn write(&mut self, message: Message<'_>) {
+        let before = self.input.len();
         serde_json::to_writer(&mut self.input, &Message { id: Some(self.lines), ..message }).expect("plain data");
         self.input.push(b'\n');
+        self.bytes_since_read += self.input.len() - before;
         self.lines += 1;
+        self.trailing_read = None;
     }
 }
 

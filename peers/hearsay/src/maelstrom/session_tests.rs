@@ -9,9 +9,9 @@ fn print(session: &mut Session, now: Duration, dest: &str, body: &Value) -> Resu
     session.handle_line(now, json!({ "src": "n1", "dest": dest, "body": body }).to_string().as_bytes())
 }
 
-/// Responds to the open read.
+/// Responds to the last request, which is a read.
 fn read_ok(session: &mut Session, now: Duration, messages: &Value) -> Result<Vec<Output>, String> {
-    let id = session.open.expect("a read is open").id;
+    let id = session.requests;
     print(session, now, "c2", &json!({ "type": "read_ok", "in_reply_to": id, "messages": messages }))
 }
 
@@ -62,11 +62,72 @@ fn reads_become_rare_without_input_and_after_an_announcement() {
         read_ok(session, due, &json!([])).unwrap();
         due.as_millis()
     };
-    assert_eq!([(); 6].map(|()| read(&mut session)), [1, 4, 16, 64, 264, 464]);
+    // The response to a read behind a message shows that the program leaves no line in a buffer.
+    session.handle_datagram(ms(0), GOSSIP);
+    assert_eq!([(); 7].map(|()| read(&mut session)), [0, 1, 4, 16, 64, 264, 464]);
     let announced = print(&mut session, ms(500), "lab", &json!({ "type": "received", "message": 5 }));
     assert_eq!(announced, Ok(vec![Output::Received { origin: 2, index: 1 }]));
     session.handle_datagram(ms(500), GOSSIP);
     assert_eq!([(); 2].map(|()| read(&mut session)), [664, 864]);
+}
+
+#[test]
+fn an_unanswered_read_is_repeated_and_the_response_to_any_counts() {
+    let mut session = ready();
+    session.handle_datagram(ms(10), GOSSIP);
+    let times = [(); 4].map(|()| {
+        let due = session.next_due();
+        session.poll(due).unwrap();
+        due.as_millis()
+    });
+    assert_eq!(times, [10, 11, 13, 17]);
+
+    let first = json!({ "type": "read_ok", "in_reply_to": session.requests - 3, "messages": [3] });
+    assert_eq!(print(&mut session, ms(18), "c2", &first), Ok(vec![Output::Received { origin: 0, index: 1 }]));
+    assert_eq!(read_ok(&mut session, ms(22), &json!([3])), Ok(vec![]));
+    assert!(!session.is_in_doubt());
+    assert_eq!((session.reads.waits, session.reads.wait_sum), (2, ms(8)));
+
+    // The last read took 5 ms, so the next one gets 10 ms.
+    session.poll(ms(22)).unwrap();
+    assert_eq!(session.next_due(), ms(32));
+}
+
+#[test]
+fn a_slow_program_catches_up_with_the_repeated_reads_and_then_gets_none() {
+    let mut session = ready();
+    let mut unanswered = std::collections::VecDeque::new();
+    let mut most_at_the_end = 0;
+
+    // The program responds to one read in each 10 ms.
+    for now in 1..1_000 {
+        session.handle_datagram(ms(now), GOSSIP);
+        session.poll(ms(now)).unwrap();
+        unanswered.extend(written(&mut session).iter().filter_map(|line| line["body"]["msg_id"].as_u64()));
+        if now > 500 {
+            most_at_the_end = most_at_the_end.max(unanswered.len());
+        }
+
+        if let Some(id) = unanswered.pop_front_if(|_| now % 10 == 0) {
+            let body = json!({ "type": "read_ok", "in_reply_to": id, "messages": [] });
+            print(&mut session, ms(now), "c2", &body).unwrap();
+        }
+    }
+    assert_eq!(most_at_the_end, 1);
+}
+
+#[test]
+fn a_program_that_announces_but_buffers_still_gets_a_read_after_each_burst() {
+    let mut session = ready();
+    session.handle_datagram(ms(10), GOSSIP);
+    session.poll(ms(10)).unwrap();
+    written(&mut session);
+    print(&mut session, ms(10), "lab", &json!({ "type": "received", "message": 3 })).unwrap();
+    session.poll(ms(11)).unwrap();
+    read_ok(&mut session, ms(11), &json!([3])).unwrap();
+
+    session.handle_datagram(ms(50), GOSSIP);
+    assert_eq!(session.next_due(), ms(50));
 }
 
 #[test]

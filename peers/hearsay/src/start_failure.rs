@@ -1,0 +1,80 @@
+//! Explains why a user's program could not be started.
+
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+
+/// Most bytes of a `#!` line that Linux reads.
+const INTERPRETER_LINE_MAX: u64 = 256;
+
+/// Returns the cause and its remedy. The system reports a missing interpreter as if the script itself were missing.
+pub(crate) fn explain(program: &OsStr, error: &io::Error) -> String {
+    let Some(file) = locate(program) else {
+        return format!("{error}: name a program of PATH, or a file as ./NAME");
+    };
+    let name = file.display();
+
+    match (error.kind(), interpreter(&file)) {
+        (io::ErrorKind::PermissionDenied, _) => format!("{error}: allow its execution with chmod +x {name}"),
+        (_, Some(interpreter)) if interpreter.ends_with('\r') => {
+            format!("the #! line of {name} ends with a carriage return: save the file with Unix line ends")
+        }
+        (_, Some(interpreter)) => format!(
+            "the #! line of {name} names the interpreter {interpreter}, which cannot be run here: install it, or \
+             correct that line"
+        ),
+        (io::ErrorKind::NotFound, None) => {
+            format!("{name} exists, but the loader that it was linked for does not: build it for this system")
+        }
+        (_, None) => format!("{error}: begin {name} with a #! line, or name its interpreter before it"),
+    }
+}
+
+/// Finds the file of a program as the system does.
+fn locate(program: &OsStr) -> Option<PathBuf> {
+    if program.as_encoded_bytes().contains(&b'/') {
+        return Some(PathBuf::from(program)).filter(|path| path.is_file());
+    }
+    let folders = std::env::var_os("PATH")?;
+    std::env::split_paths(&folders).map(|folder| folder.join(program)).find(|path| path.is_file())
+}
+
+/// Returns the interpreter that the file's `#!` line names.
+fn interpreter(file: &Path) -> Option<String> {
+    let mut start = Vec::new();
+    File::open(file).ok()?.take(INTERPRETER_LINE_MAX).read_to_end(&mut start).ok()?;
+
+    let start = String::from_utf8_lossy(&start);
+    let line = start.strip_prefix("#!")?.split('\n').next()?;
+    line.split([' ', '\t']).find(|word| !word.is_empty()).map(str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    #[test]
+    fn the_interpreter_or_the_permission_is_named() {
+        let folder = tempfile::tempdir().unwrap();
+        let script = folder.path().join("node.js");
+        let failure = |text: &str, mode: u32| {
+            std::fs::write(&script, text).unwrap();
+            std::fs::set_permissions(&script, std::fs::Permissions::from_mode(mode)).unwrap();
+            let error = std::process::Command::new(&script).status().unwrap_err();
+            explain(script.as_os_str(), &error)
+        };
+
+        for (text, mode, advice) in [
+            ("#!/bin/sh\n", 0o644, "chmod +x"),
+            ("#! /nowhere/node --flag\n", 0o755, "the interpreter /nowhere/node, which"),
+            ("#!/bin/sh\r\n", 0o755, "Unix line ends"),
+        ] {
+            let explanation = failure(text, mode);
+            assert!(explanation.contains(advice), "{explanation}");
+        }
+        assert!(explain("./missing".as_ref(), &io::ErrorKind::NotFound.into()).contains("./NAME"));
+    }
+}
