@@ -218,6 +218,12 @@ impl<A: Address> Queries<A> {
         ends
     }
 
+    /// Returns the origin of each query whose answer is still being sent.
+    pub(crate) fn awaiting_acknowledgement(&self) -> impl Iterator<Item = A> {
+        let sending = self.received.iter().filter(|(_, query)| query.answer.is_some() && query.next.is_some());
+        sending.map(|(id, _)| id.origin)
+    }
+
     /// Returns the time of the next action.
     pub(crate) fn next_wake(&self) -> Option<Instant> {
         self.wakes.first().map(|&(wake, _)| wake)

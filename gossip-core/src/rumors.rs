@@ -6,7 +6,8 @@
 //!
 //! At the bound, identities are forgotten while copies of their events still travel. Such a copy must not count as new. Otherwise it would
 //! be sent to all members, who have forgotten it too, and would circulate until the end of its lifetime. So an event that is not younger
-//! than the youngest one that was forgotten early is not accepted, known or not.
+//! than the youngest one that was forgotten early is not accepted, known or not. Events and queries each have such a bound, so that a flood of
+//! requests displaces no event's identity.
 //!
 //! Ages are only as good as the clocks. The clock of a suspended machine stands still, and it takes old events for young ones. So the
 //! highest number that was forgotten is kept for each life of an origin. An event with a lower number is older than that one.
@@ -26,6 +27,7 @@ use hashbrown::HashMap;
 use crate::base::backlog::{Backlog, Offer};
 use crate::base::time::Instant;
 use crate::config::{Config, event_payload_max};
+use crate::delivery::QUERY_BIT;
 use crate::model::address::Address;
 use crate::model::event::{EventId, Priority};
 use crate::reconcile::digest::{Digests, event_item};
@@ -44,13 +46,29 @@ pub(crate) struct Rumors<A> {
     deadlines: BTreeSet<(Instant, u32)>,
     /// Kept events by priority, lowest first.
     classes: [Class; Priority::COUNT],
-    /// Records without an event, in the order of receipt.
-    ids: BTreeMap<u64, u32>,
+    /// Slots of the records without an event, by pool and then in the order of receipt.
+    ids: BTreeMap<(usize, u64), u32>,
+    /// The identities of events, and those of queries. [`pool_of`] gives the index.
+    pools: [IdentityPool; 2],
     digests: Digests,
     next_serial: u64,
+    floors: Floors<A>,
+}
+
+/// The identities that share one bound of `event_ids_max`.
+#[derive(Debug, Default)]
+struct IdentityPool {
+    /// Number of its records, with or without an event.
+    len: usize,
     /// Start of the youngest event whose identity was forgotten early.
     forgotten_before: Option<Start>,
-    floors: Floors<A>,
+}
+
+const EVENT_POOL: usize = 0;
+const QUERY_POOL: usize = 1;
+
+const fn pool_of<A>(id: &EventId<A>) -> usize {
+    if id.sequence & QUERY_BIT == 0 { EVENT_POOL } else { QUERY_POOL }
 }
 
 /// Kept events of one priority.
@@ -122,9 +140,9 @@ impl<A: Address> Rumors<A> {
             deadlines: BTreeSet::new(),
             classes: Default::default(),
             ids: BTreeMap::new(),
+            pools: Default::default(),
             digests: Digests::default(),
             next_serial: 0,
-            forgotten_before: None,
             floors: Floors { newer: BTreeMap::new(), older: BTreeMap::new() },
         }
     }
@@ -285,8 +303,8 @@ impl<A: Address> Rumors<A> {
     fn may_have_forgotten(&self, id: &EventId<A>, started: Start, config: &Config) -> bool {
         // Ages do not count the time on the wire, hence the margin.
         let margin = i64::try_from(config.gossip_interval.as_nanos()).unwrap_or(i64::MAX);
-        self.floors.is_old(id)
-            || self.forgotten_before.is_some_and(|before| started.0 <= before.0.saturating_add(margin))
+        let forgotten_before = self.pools[pool_of(id)].forgotten_before;
+        self.floors.is_old(id) || forgotten_before.is_some_and(|before| started.0 <= before.0.saturating_add(margin))
     }
 
     /// Adds an identity that is not known.
@@ -299,7 +317,8 @@ impl<A: Address> Rumors<A> {
         });
         self.records[slot as usize] = Some(record);
         self.index.insert(id, slot);
-        self.ids.insert(serial, slot);
+        self.pools[pool_of(&id)].len += 1;
+        self.ids.insert((pool_of(&id), serial), slot);
         self.deadlines.insert((forget, slot));
         slot
     }
@@ -321,7 +340,7 @@ impl<A: Address> Rumors<A> {
             }
             let serial = self.next_serial();
             let record = self.records[slot as usize].as_mut().expect("a record that was just found");
-            self.ids.remove(&record.serial);
+            self.ids.remove(&(pool_of(&record.id), record.serial));
             self.deadlines.remove(&(record.forget, slot));
             self.deadlines.insert((event.expires, slot));
             self.digests.toggle(event_item(&record.id));
@@ -355,7 +374,7 @@ impl<A: Address> Rumors<A> {
         class.backlog.remove(slot);
         class.bytes -= event.payload.len();
         self.digests.toggle(event_item(&record.id));
-        self.ids.insert(record.serial, slot);
+        self.ids.insert((pool_of(&record.id), record.serial), slot);
         self.deadlines.remove(&(event.expires, slot));
         self.deadlines.insert((record.forget, slot));
     }
@@ -366,7 +385,8 @@ impl<A: Address> Rumors<A> {
         self.floors.raise(&record.id, config.event_ids_max);
         self.free.push(slot);
         self.index.remove(&record.id);
-        self.ids.remove(&record.serial);
+        self.pools[pool_of(&record.id)].len -= 1;
+        self.ids.remove(&(pool_of(&record.id), record.serial));
         self.deadlines.remove(&(record.forget, slot));
         Some(record.started)
     }
@@ -374,11 +394,14 @@ impl<A: Address> Rumors<A> {
     /// Forgets the oldest identities beyond the bound, and returns their number. Those of kept events are not among them.
     fn forget_excess(&mut self, config: &Config) -> u64 {
         let mut forgotten = 0;
-        while self.index.len() > config.event_ids_max
-            && let Some((_, &slot)) = self.ids.first_key_value()
-        {
-            self.forgotten_before = self.forgotten_before.max(self.forget(slot, config));
-            forgotten += 1;
+        for pool in [EVENT_POOL, QUERY_POOL] {
+            while self.pools[pool].len > config.event_ids_max
+                && let Some((_, &slot)) = self.ids.range((pool, 0)..(pool + 1, 0)).next()
+            {
+                let started = self.forget(slot, config);
+                self.pools[pool].forgotten_before = self.pools[pool].forgotten_before.max(started);
+                forgotten += 1;
+            }
         }
         forgotten
     }
@@ -389,7 +412,9 @@ impl<A: Address> Rumors<A> {
         if new.event_lifetime != old.event_lifetime {
             if new.event_lifetime > old.event_lifetime {
                 // Older events were refused, or delivered and forgotten. Nobody knows which.
-                self.forgotten_before = self.forgotten_before.max(Some(Start::new(now, old.event_lifetime)));
+                for pool in &mut self.pools {
+                    pool.forgotten_before = pool.forgotten_before.max(Some(Start::new(now, old.event_lifetime)));
+                }
             }
             self.deadlines.clear();
             for (slot, record) in (0..).zip(&mut self.records) {
@@ -429,7 +454,7 @@ impl<A: Address> Rumors<A> {
             remaining: record.forget.since(now) + Duration::from_millis(1),
             age: record.started.age(now),
         });
-        (self.forgotten_before.map(|start| start.age(now)), ids)
+        (self.pools[EVENT_POOL].forgotten_before.map(|start| start.age(now)), ids)
     }
 
     /// Returns the highest forgotten event of each life of an origin, for a snapshot.
@@ -451,7 +476,9 @@ impl<A: Address> Rumors<A> {
         taken_ago: Duration,
         config: &Config,
     ) -> u64 {
-        self.forgotten_before = forgotten_before.map(|age| Start::new(now, age.saturating_add(taken_ago)));
+        for pool in &mut self.pools {
+            pool.forgotten_before = forgotten_before.map(|age| Start::new(now, age.saturating_add(taken_ago)));
+        }
         for Remembered { id, remaining, age } in ids {
             if remaining.is_zero() {
                 self.floors.raise(&id, config.event_ids_max);

@@ -117,6 +117,12 @@ impl Builder {
         self
     }
 
+    /// Names the member that may begin the cluster although no seed responds. See [`Config::first_member`].
+    pub fn first_member(mut self, name: impl Into<String>) -> Self {
+        self.config.first_member = Some(name.into());
+        self
+    }
+
     /// Keeps the state of members that are dead or have left readable, until they are forgotten.
     pub const fn keep_departed_state(mut self, keeps: bool) -> Self {
         self.config.keep_departed_state = keeps;

@@ -92,6 +92,9 @@ keys! {
     state_memory: Option<usize> => "size::deserialize",
     /// If true, the agent accepts long messages at the TCP port with the number of its UDP port. Default: false.
     long_messages: bool,
+    /// Name of the member that may begin the cluster. If no seed responds, that one counts as joined and synced after
+    /// 4.5 protocol periods. All hosts can have the same value.
+    first_member: Option<String>,
 }
 
 impl Config {
@@ -127,6 +130,7 @@ impl Config {
             "bind" => self.bind = Some(text.to_owned()),
             "advertise" => self.advertise = Some(text.to_owned()),
             "join" => self.join = parts(text).map(str::to_owned).collect(),
+            "first_member" => self.first_member = Some(text.to_owned()),
             "tags" => self.tags = pairs()?,
             "keyring" => self.keyring = Some(text.into()),
             "network" => self.network = Some(text.to_owned()),

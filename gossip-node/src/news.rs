@@ -15,7 +15,7 @@ use crate::members::label;
 use crate::warnings::Trouble;
 use crate::{Driver, Stamp, frame};
 use members::Arrivals;
-pub(crate) use members::INTRODUCTION_MAX;
+pub(crate) use members::{INTRODUCTION_MAX, SUCCESSION_MAX};
 
 /// Least time between two warnings about missed events.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);

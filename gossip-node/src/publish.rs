@@ -1,5 +1,6 @@
-//! Events of this agent: waiting for room, and handing them and its state over before it leaves.
+//! Events of this agent: waiting for room, and handing them, its answers and its state over before it leaves.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -143,7 +144,8 @@ impl Agent {
         Err(Error::Overloaded)
     }
 
-    /// Hands the accepted events and the last state over, says goodbye and ends the agent, with all its handles.
+    /// Hands the accepted events and answers and the last state over, says goodbye and ends the agent, with all its
+    /// handles.
     ///
     /// # Errors
     /// [`Error::NotHandedOver`] or [`Error::StateNotHandedOver`] if no member has confirmed them within 5 s; the agent
@@ -240,6 +242,8 @@ impl Driver {
         let lost = if self.expects_members(now) { lost } else { Lost::default() };
         let timeout = match lost.error() {
             Some(_) => HANDOVER_TIMEOUT,
+            // An unconfirmed answer fails no leave: a member that has it and has closed its query confirms no more.
+            None if self.answers_unconfirmed().next().is_some() => HANDOVER_TIMEOUT,
             None if self.node.events_unconfirmed() > 0 || self.state_unconfirmed(now).next().is_some() => {
                 CONFIRM_TIMEOUT
             }
@@ -252,9 +256,21 @@ impl Driver {
                 self.warn_of_unconfirmed(self.node.members_unconfirmed(), "all events, and may miss some");
                 self.warn_of_unconfirmed(self.state_unconfirmed(now), "the last state, and may miss it");
             }
+            let askers: BTreeSet<SocketAddr> = self.answers_unconfirmed().collect();
+            self.warn_of_unconfirmed(askers.into_iter(), "an answer, and may miss it");
+            let unanswered = self.queries.unanswered_requests(now);
+            if unanswered > 0 {
+                warn!("leaving without a response to {unanswered} of the requests that this agent has received");
+            }
+
             handover.lost.send_replace(Some(lost));
             let _ = self.command(Command::Leave);
         }
+    }
+
+    /// Returns the asker of each answer, short or long, that has not arrived for sure.
+    fn answers_unconfirmed(&self) -> impl Iterator<Item = SocketAddr> {
+        self.node.answers_unconfirmed().chain(self.queries.receiving_long_responses())
     }
 
     fn warn_of_unconfirmed(&self, members: impl Iterator<Item = SocketAddr>, what: &str) {

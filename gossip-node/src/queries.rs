@@ -7,6 +7,7 @@ mod start;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -132,6 +133,8 @@ pub(crate) struct Queries {
     pings: Vec<EventId<SocketAddr>>,
     /// Queries whose slots in the core are to be freed.
     finished: Vec<EventId<SocketAddr>>,
+    /// The askers of long responses. Each is listed for as long as the task that sends its parts holds the `Arc`.
+    sending: Vec<Weak<SocketAddr>>,
     /// Answers that found no room.
     pub(crate) lost: u64,
 }
@@ -170,6 +173,24 @@ impl Queries {
         let first = self.asked.iter().min_by_key(|(_, query)| (!query.is_answered, query.ends_at));
         let dropped = first.map(|(&line, _)| line).and_then(|line| self.asked.remove(&line));
         dropped.is_some_and(|query| !query.is_answered)
+    }
+
+    /// Notes that a long response is on its way to `asker`, until the result is dropped.
+    fn begin_sending(&mut self, asker: SocketAddr) -> Arc<SocketAddr> {
+        let token = Arc::new(asker);
+        self.sending.retain(|other| other.strong_count() > 0);
+        self.sending.push(Arc::downgrade(&token));
+        token
+    }
+
+    /// Returns the askers of the long responses that are on their way.
+    pub(crate) fn receiving_long_responses(&self) -> impl Iterator<Item = SocketAddr> {
+        self.sending.iter().filter_map(|token| token.upgrade().as_deref().copied())
+    }
+
+    /// Returns the number of open requests that this agent has not responded to.
+    pub(crate) fn unanswered_requests(&self, now: Instant) -> usize {
+        self.asked.values().filter(|query| query.is_request && !query.is_answered && query.ends_at > now).count()
     }
 
     /// Passes a receipt on, if it is the first sign of a member that was asked.

@@ -9,7 +9,7 @@ use crate::state::{Changes, Replication};
 use crate::{Agent, Config, Driver, Error};
 
 /// Keys that a running agent cannot change.
-const FIXED: [&str; 10] = [
+const FIXED: [&str; 11] = [
     "bind",
     "advertise",
     "network",
@@ -20,6 +20,7 @@ const FIXED: [&str; 10] = [
     "state_max",
     "state_memory",
     "long_messages",
+    "first_member",
 ];
 
 /// Result of a reload: names of keys.
@@ -78,6 +79,12 @@ impl Driver {
         } else {
             None
         };
+        if differs("tags") {
+            let is_dropped = |key: &&String| !config.tags.contains_key(*key) && !self.config.tags.contains_key(*key);
+            for key in self.own_metadata().tags.keys().filter(is_dropped) {
+                tracing::warn!("the changed tags of the configuration drop the tag {key:?}, which was set at run time");
+            }
+        }
         if differs("protocol") {
             core.cluster = self.node.config().cluster;
             self.command(Command::Reconfigure { config: Box::new(core) })?;

@@ -105,7 +105,8 @@ impl Agent {
         }
     }
 
-    /// Checks that the agent knows another live member, or has no seed other than itself.
+    /// Checks that the agent knows another live member, has no seed other than itself, or has founded the cluster as
+    /// its [`first_member`](crate::Config::first_member).
     ///
     /// # Errors
     /// [`Error::NotJoined`] with the causes. Other errors if the agent is leaving or has ended.
@@ -145,15 +146,20 @@ impl Driver {
         me.filter(|me| me.state.is_live()).map(drop).ok_or(CommandError::Left)
     }
 
-    /// Returns true if a seed, resolved or not, is neither a live member nor this agent.
+    /// Returns true if a seed, resolved or not, is neither a live member nor this agent. A first member that has
+    /// founded the cluster waits for none.
     pub(crate) fn awaits_seeds(&self, now: gossip_core::Instant) -> bool {
+        if self.has_founded_cluster(now) {
+            return false;
+        }
         let view = View { now, node: &self.node, keyring: self.keyring.as_ref() };
         self.network.book.named(&self.seeds).any(|seed| !seed.causes(view, &self.network.paths).is_empty())
     }
 
     pub(crate) fn check_joined(&mut self) -> Result<(), Error> {
         self.check_staying()?;
-        if self.node.live_members() > 1 {
+        let now = self.now();
+        if self.node.live_members() > 1 || self.has_founded_cluster(now) {
             return Ok(());
         }
         match self.progress(&self.seeds.clone(), None) {

@@ -23,7 +23,7 @@ use crate::handle::WeakHandle;
 use crate::state::{Head, put_head, read_head};
 use crate::{Agent, Driver, Error};
 
-/// Time after its own join from which on an agent's inventory alone is enough.
+/// Time after its own start or join from which on an agent's inventory alone is enough.
 const SETTLED_AFTER: Duration = Duration::from_secs(10);
 
 /// Most members that are asked, and most inventories that are read, in one attempt.
@@ -72,26 +72,49 @@ type Began = Option<gossip_core::Instant>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
-    /// Last time at which the agent was alone, or was told to join.
+    /// Time of the agent's start.
+    started: Option<gossip_core::Instant>,
+    /// That time, or the last one at which the agent waited alone for its seeds, or was told to join.
     began: Began,
     /// True if a wait has succeeded since.
     is_synced: bool,
+    /// True if that wait had another member as its source. An agent that was alone may be a seed that has restarted.
+    has_caught_up: bool,
     /// The wait on behalf of readiness checks, and what it lacked last.
     task: JoinSet<()>,
     #[cfg_attr(not(feature = "http"), allow(dead_code))]
     cause: String,
 }
 
+/// The members whose inventories were read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Sources {
+    /// There is no other member.
+    None,
+    /// All have only just started or joined.
+    Unsettled,
+    /// One is settled.
+    Settled,
+}
+
 impl Progress {
+    /// Returns the time since [`Self::began`].
+    fn age(&self, now: gossip_core::Instant) -> Duration {
+        self.began.map_or(Duration::ZERO, |began| now.since(began))
+    }
+
     pub(crate) fn restart(&mut self, now: gossip_core::Instant) {
-        (self.began, self.is_synced) = (Some(now), false);
+        self.began = Some(now);
+        self.is_synced = false;
+        self.has_caught_up = false;
         self.task.abort_all();
     }
 }
 
 impl Agent {
     /// Waits until this agent has joined, and knows all members, tags and state that another member knows now. Call it
-    /// after the start or a join, before the first read. An agent without seeds and members is synced at once.
+    /// after the start or a join, before the first read. An agent without seeds and members is synced at once. If all
+    /// members have only just started, the wait takes 4.5 protocol periods, since their cluster may be about to return.
     ///
     /// # Errors
     /// [`Error::NotSynced`] with what is lacking after `timeout`. [`Error::StateMissing`] if a state finds no room, and
@@ -122,26 +145,46 @@ impl WeakHandle {
         result.unwrap_or(Err(Error::NotSynced(cause)))
     }
 
-    /// Members that are not settled may be catching up themselves. Their word counts once the cluster stops growing.
+    /// Members that are not settled may be catching up themselves. Their word counts once the cluster stops growing,
+    /// and the members of a restarted seed have had the time to call it.
     async fn keep_syncing(&self, scope: Scope, cause: &mut String) -> Result<(), Error> {
         let mut size = 0;
         let mut began = None;
-        while !self.catch_up(scope, cause, &mut began).await? {
-            let now = self.with(|driver| driver.node.live_members()).await?;
-            if std::mem::replace(&mut size, now) == now {
-                break;
+        let sources = loop {
+            // Serf's `join` promises only what the seed knows.
+            let recall_left = match scope {
+                Scope::All => self.with(Driver::recall_time_left).await?,
+                Scope::Members => Duration::ZERO,
+            };
+            let sources = self.catch_up(scope, cause, &mut began).await?;
+            if sources != Sources::Unsettled {
+                break sources;
             }
-            "the other members have only just joined too".clone_into(cause);
-            sleep(GROWTH_INTERVAL).await;
-        }
-        // An inventory from before a join says nothing about the cluster that was joined.
-        self.with(move |driver| driver.sync.is_synced |= scope == Scope::All && driver.sync.began == began).await
+
+            let present_size = self.with(|driver| driver.node.live_members()).await?;
+            let has_grown = std::mem::replace(&mut size, present_size) != present_size;
+            if !has_grown && recall_left.is_zero() {
+                break sources;
+            }
+
+            "the other members have only just started or joined, and may not know the whole cluster".clone_into(cause);
+            sleep(if has_grown { GROWTH_INTERVAL } else { GROWTH_INTERVAL.min(recall_left) }).await;
+        };
+
+        self.with(move |driver| {
+            // An inventory from before a join says nothing about the cluster that was joined.
+            if scope == Scope::All && driver.sync.began == began {
+                driver.sync.is_synced = true;
+                driver.sync.has_caught_up |= sources != Sources::None;
+            }
+        })
+        .await
     }
 
-    /// Reads an inventory, and waits until this agent has all of it. Returns whether its source is settled, and
+    /// Reads an inventory, and waits until this agent has all of it. Returns the kind of its sources, and
     /// sets `began` to [`Progress::began`] at the time of reading.
-    async fn catch_up(&self, scope: Scope, cause: &mut String, began: &mut Began) -> Result<bool, Error> {
-        let mut lacking: Option<(Items, bool)> = None;
+    async fn catch_up(&self, scope: Scope, cause: &mut String, began: &mut Began) -> Result<Sources, Error> {
+        let mut lacking: Option<(Items, Sources)> = None;
         loop {
             let latest = self.with(|driver| driver.sync.began).await?;
             if std::mem::replace(began, latest) != latest {
@@ -156,33 +199,38 @@ impl WeakHandle {
                 listed => listed?,
             };
             // The goal does not move with a busy owner.
-            let (mut items, is_settled) = lacking.take().unwrap_or_else(|| listed.clone());
+            let (mut items, sources) = lacking.take().unwrap_or_else(|| listed.clone());
             items.retain(|address, _| listed.0.contains_key(address));
             let until = Instant::now() + INVENTORY_INTERVAL;
             while Instant::now() < until {
                 let first;
                 (items, first) = self.with(move |driver| driver.lacking(items, scope)).await??;
-                let Some(first) = first else { return Ok(is_settled) };
+                let Some(first) = first else { return Ok(sources) };
                 *cause = format!("it lacks {first} (members that are not fully known: {})", items.len());
                 sleep(CHECK_INTERVAL).await;
             }
-            lacking = Some((items, is_settled));
+            lacking = Some((items, sources));
         }
     }
 
-    /// Returns the inventory of a settled member, or else those of several and false.
-    async fn inventory(&self) -> Result<(Items, bool), Error> {
+    /// Returns the inventory of a settled member, or else those of several.
+    async fn inventory(&self) -> Result<(Items, Sources), Error> {
         let (mut items, mut sources, mut failure) = (Items::new(), 0, None);
         for (member, name) in self.with(Driver::candidates).await?? {
             match self.read_inventory(member, &mut items).await {
-                Ok(Some(is_settled)) if is_settled || sources + 1 == SOURCES_MAX => return Ok((items, is_settled)),
-                Ok(Some(_)) => sources += 1,
+                Ok(Some(true)) => return Ok((items, Sources::Settled)),
+                Ok(Some(false)) if sources + 1 == SOURCES_MAX => return Ok((items, Sources::Unsettled)),
+                Ok(Some(false)) => sources += 1,
                 Ok(None) => failure = failure.or(Some(Error::OldMember(name))),
                 Err(Error::Ended) => return Err(Error::Ended),
                 Err(_) => failure = Some(Error::NoResponse(name)),
             }
         }
-        failure.filter(|_| sources == 0).map_or(Ok((items, sources == 0)), Err)
+        match failure {
+            _ if sources > 0 => Ok((items, Sources::Unsettled)),
+            Some(failure) => Err(failure),
+            None => Ok((items, Sources::None)),
+        }
     }
 
     /// Adds a member's items. Returns whether it is settled, or `None` if it is too old.
@@ -254,8 +302,11 @@ impl Driver {
             return Ok(Some("the name or tags of"));
         }
         self.introduce(address);
-        let head = item.head.filter(|_| scope == Scope::All);
-        Ok((!head.map_or(Ok(true), |head| self.obtain_state(head, item.source))?).then_some("the state of"))
+        self.show_state_as_named(address);
+
+        let Some(head) = item.head.filter(|_| scope == Scope::All) else { return Ok(None) };
+        let is_readable = self.obtain_state(head, item.source)? && !self.state_awaits_name(address);
+        Ok((!is_readable).then_some("the state of"))
     }
 
     #[cfg(feature = "http")]
@@ -283,14 +334,42 @@ impl Driver {
 
     /// An agent that is alone has to catch up with the next members that it meets, unless they join through it.
     pub(crate) fn note_solitude(&mut self, now: gossip_core::Instant) {
-        if self.node.live_members() < 2 && self.awaits_seeds(now) {
+        self.sync.started.get_or_insert(now);
+        self.sync.began.get_or_insert(now);
+        if self.node.live_members() < 2 && !self.may_found_cluster() && self.awaits_seeds(now) {
             self.sync.restart(now);
         }
     }
 
+    /// Returns the time within which the members of a running cluster call a seed that has restarted. Each calls a
+    /// missing seed or former member at least in every fourth protocol period.
+    fn recall_time(&self) -> Duration {
+        self.node.config().probe_interval * 9 / 2
+    }
+
+    /// Returns the part of that time that has not passed since this agent started or joined.
+    fn recall_time_left(&mut self) -> Duration {
+        let now = self.now();
+        self.recall_time().saturating_sub(self.sync.age(now))
+    }
+
+    /// Returns true if this agent is the configured first member, and knows of no other that has not left.
+    fn may_found_cluster(&self) -> bool {
+        let is_first = self.config.first_member.is_some() && self.config.first_member == self.config.name;
+        let is_other = |member: Member<'_, SocketAddr>| {
+            member.addr != self.node.local() && member.state != gossip_core::MemberState::Left
+        };
+        is_first && !self.node.members().any(is_other)
+    }
+
+    /// Returns true if this agent is the whole cluster, although its seeds have not responded.
+    pub(crate) fn has_founded_cluster(&self, now: gossip_core::Instant) -> bool {
+        self.may_found_cluster() && self.sync.started.is_some_and(|started| now.since(started) >= self.recall_time())
+    }
+
     pub(crate) fn serve_inventory(&mut self, request: &[u8]) -> Bytes {
         let (now, after) = (self.now(), Reader::new(request).address::<SocketAddr>());
-        let is_settled = self.sync.is_synced || self.sync.began.is_none_or(|began| now.since(began) >= SETTLED_AFTER);
+        let is_settled = self.sync.has_caught_up || self.sync.age(now) >= SETTLED_AFTER.max(self.recall_time());
         let mut members: Vec<_> = self.node.members().filter(|member| Some(member.addr) > after).collect();
         members.sort_unstable_by_key(|member| member.addr);
         let mut page = vec![u8::from(is_settled) * SETTLED];
@@ -353,6 +432,7 @@ mod tests {
         let (_near, _) = builder(1).state("k", [1; 60_000]).start().await.unwrap();
         let (_far, _) = builder(2).state("k", [2; 60_000]).start().await.unwrap();
         let (agent, _) = builder(3).start().await.unwrap();
+        sleep(SETTLED_AFTER).await;
         network.set_latency(Duration::from_millis(40));
         agent.join_through([address(1)]).await.unwrap();
         let join = async {

@@ -95,7 +95,8 @@ pub struct Config {
     pub event_bytes_max: usize,
     /// Most identities of events that are remembered, for one and a half lifetimes, to prevent a second delivery. At the bound the oldest
     /// is forgotten and counted, and events as old as it are no longer accepted. Kept events do not give
-    /// up their identity, so this should be well above [`events_max`](Self::events_max).
+    /// up their identity, so this should be well above [`events_max`](Self::events_max). Queries have a
+    /// bound of the same size for themselves.
     pub event_ids_max: usize,
 
     /// Most open queries of this node, and most queries of others that it can answer. At the bound a new query of this node is refused. Of

@@ -16,6 +16,12 @@ use crate::queries::{Draw, Due, Noted};
 use crate::wire::{Message, Part, Response, RumorAttributes, RumorKind};
 
 impl<A: Address> Node<A> {
+    /// Returns the live member that asked, for each answer of this node that it has not confirmed. Such an answer is
+    /// still repeated, and may be lost if this node leaves.
+    pub fn answers_unconfirmed(&self) -> impl Iterator<Item = A> {
+        self.queries.awaiting_acknowledgement().filter(|origin| self.live_peer(origin).is_some())
+    }
+
     pub(super) fn start_query(
         &mut self,
         now: Instant,

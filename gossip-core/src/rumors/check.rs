@@ -1,6 +1,6 @@
 //! Invariants of the store.
 
-use super::{Address, Config, Digests, Priority, Rumors, event_item};
+use super::{Address, Config, Digests, Priority, Rumors, event_item, pool_of};
 
 impl<A: Address> Rumors<A> {
     /// Recomputes everything that is kept up to date beside the records, and checks the bounds.
@@ -14,7 +14,8 @@ impl<A: Address> Rumors<A> {
             let Some(record) = record else { continue };
             assert_eq!(self.index.get(&record.id), Some(&slot), "{record:?}");
             assert!(self.deadlines.contains(&(record.deadline(), slot)), "{record:?}");
-            assert_eq!(self.ids.contains_key(&record.serial), record.event.is_none(), "{record:?}");
+            let is_bare = self.ids.contains_key(&(pool_of(&record.id), record.serial));
+            assert_eq!(is_bare, record.event.is_none(), "{record:?}");
             let Some(event) = &record.event else { continue };
             let priority = event.attributes.priority as usize;
             totals[priority] = (totals[priority].0 + 1, totals[priority].1 + event.payload.len());
@@ -26,7 +27,11 @@ impl<A: Address> Rumors<A> {
             assert!(class.backlog.iter().all(|(slot, _)| self.event(slot).is_some()), "only kept events are sent");
         }
         assert_eq!((self.index.len(), self.records.len() - self.free.len()), (self.deadlines.len(), self.index.len()));
-        assert!(self.len() <= config.events_max && self.index.len() <= config.event_ids_max);
+        for (index, pool) in self.pools.iter().enumerate() {
+            assert_eq!(pool.len, self.index.keys().filter(|id| pool_of(id) == index).count());
+            assert!(pool.len <= config.event_ids_max);
+        }
+        assert!(self.len() <= config.events_max);
         assert!(self.bytes() <= config.event_bytes_max || self.len() == 1, "{} bytes of events", self.bytes());
         assert_eq!(self.digests, digests, "the digests are those of the kept events");
     }

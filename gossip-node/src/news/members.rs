@@ -18,7 +18,7 @@ use crate::{Driver, State};
 pub(crate) const INTRODUCTION_MAX: Duration = Duration::from_secs(1);
 
 /// The same for a new life at the address of a name. Without a name it counts as another member.
-const SUCCESSION_MAX: Duration = Duration::from_secs(5);
+pub(crate) const SUCCESSION_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
@@ -131,6 +131,7 @@ impl Driver {
             let due = at + if self.has_lost_metadata(address) { SUCCESSION_MAX } else { INTRODUCTION_MAX };
             let waiting = &mut self.shown.arrivals.waiting;
             waiting.insert(waiting.partition_point(|&(other, _)| other <= due), (due, address));
+            self.hide_state_until_named(address, due);
         }
     }
 

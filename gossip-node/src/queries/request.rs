@@ -100,8 +100,13 @@ impl Agent {
 
     async fn respond(&self, line: u64, result: Outcome) -> Result<(), Error> {
         let first = result.clone();
-        let (id, room) = self.with(move |driver| (driver.answer(line, first), driver.call_room())).await?;
-        let Some(EventId { origin, sequence }) = id? else { return Ok(()) };
+        let accept = move |driver: &mut Driver| -> Result<_, Error> {
+            let id = driver.answer(line, first)?;
+            Ok(id.map(|id| (id, driver.call_room(), driver.queries.begin_sending(id.origin))))
+        };
+        // A leave waits for as long as `_sending` exists.
+        let Some((EventId { origin, sequence }, room, _sending)) = self.with(accept).await?? else { return Ok(()) };
+
         let (is_error, whole) = (result.is_err(), result.unwrap_or_else(Bytes::from));
         let mut offsets = (0..whole.len().max(1)).step_by(room - HEAD_LEN);
         let (mut calls, mut failure) = (JoinSet::new(), None);

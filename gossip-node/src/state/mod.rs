@@ -5,6 +5,7 @@
 mod fetch;
 mod lag;
 mod log;
+mod naming;
 mod own;
 mod pins;
 mod queue;
@@ -28,6 +29,7 @@ use crate::warnings::Trouble;
 use crate::{Agent, Config, Driver, Error};
 use fetch::Offer;
 use log::Entries;
+use naming::NameWaits;
 pub(crate) use own::Changes;
 use replicator::{Limits, Replicator, View};
 use watch::Watchers;
@@ -112,6 +114,7 @@ impl Snapshot {
 pub(crate) struct Replication {
     replicator: Replicator,
     watchers: Watchers,
+    name_waits: NameWaits,
     /// Number of refused states at the last warning.
     refused: u64,
 }
@@ -127,7 +130,7 @@ impl Replication {
             return Err(Error::config("state_max", format!("all members store this state: at most {OWN_MAX} bytes")));
         }
         let replicator = Replicator::new(limits, unix_ms.saturating_mul(1_000_000), seed);
-        Ok(Self { replicator, watchers: Watchers::default(), refused: 0 })
+        Ok(Self { replicator, watchers: Watchers::default(), name_waits: NameWaits::default(), refused: 0 })
     }
 
     /// Returns the initial state of the configuration with that of the program, if it is within the limits.
@@ -239,8 +242,37 @@ impl Driver {
 
     fn snapshot_of(&self, address: SocketAddr) -> Option<Snapshot> {
         let (_, entries) = self.state.replicator.state(&self.node, address)?;
+        if self.state_awaits_name(address) {
+            return None;
+        }
+
         let departed = self.node.member(&address).is_some_and(|owner| !owner.state.is_live());
         Some(Snapshot { who: self.who(address), address, departed, entries: entries.cloned() })
+    }
+
+    /// Returns true if this agent holds a member's state, but does not know yet who wrote it.
+    pub(crate) fn state_awaits_name(&self, address: SocketAddr) -> bool {
+        let owner = self.node.member(&address).filter(|_| address != self.node.local());
+        let state = owner.zip(self.state.replicator.state(&self.node, address));
+        state.is_some_and(|(owner, (head, _))| self.state.name_waits.hides(&owner, &head))
+    }
+
+    /// Hides the state of a new life until its metadata arrive, but not beyond `until`.
+    pub(crate) fn hide_state_until_named(&mut self, address: SocketAddr, until: Instant) {
+        self.state.name_waits.await_name(address, until);
+    }
+
+    /// Shows the state of a member whose metadata are known to be complete.
+    pub(crate) fn show_state_as_named(&mut self, address: SocketAddr) {
+        if self.state.name_waits.accept_as_named(address) {
+            self.tell_watchers(address);
+        }
+    }
+
+    /// Returns the life of a member's state, if it is later than the member's known one.
+    fn early_life(&self, address: SocketAddr) -> Option<u32> {
+        let (head, _) = self.state.replicator.state(&self.node, address)?;
+        (head.epoch.life > self.node.member(&address)?.life()).then_some(head.epoch.life)
     }
 
     pub(crate) fn change_state(&mut self, changes: Changes) -> Result<usize, Error> {
@@ -314,13 +346,20 @@ impl Driver {
             // A refused datagram is like a lost one.
             let _ = self.request(Request::PostService { to, payload: payload.into() });
         }
+
         for owner in self.state.replicator.take_changed() {
+            let early_life = self.early_life(owner);
+            self.state.name_waits.on_change(now, owner, early_life);
             self.tell_watchers(owner);
         }
+        for owner in self.state.name_waits.take_due(now) {
+            self.tell_watchers(owner);
+        }
+
         let refused = self.state.replicator.refused();
         if std::mem::replace(&mut self.state.refused, refused) < refused {
             self.warnings.note(Trouble::StateMemory);
         }
-        due
+        due.into_iter().chain(self.state.name_waits.next_due()).min()
     }
 }

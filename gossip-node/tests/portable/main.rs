@@ -5,6 +5,7 @@ mod embedding;
 #[cfg(feature = "long-messages")]
 mod long;
 mod names;
+mod overlaps;
 mod progress;
 mod requests;
 mod sockets;
