@@ -87,6 +87,23 @@ def silent_server(scene: Scene) -> None:
     service.run("shrink", "--on", leaving)
 
 
+def silent_second_leaver(scene: Scene) -> None:
+    """Of two servers that leave together, the first stays while the rest would need the second, which fell silent."""
+    service = stacks.zookeeper(scene, "--stack", "zookeeper", "--set", "sync_limit=30")
+    first, second = sorted(set(service.members("role")) - {leader(service)})
+
+    process = service.process(second)
+    os.kill(process, signal.SIGSTOP)
+    try:
+        refusal = f"without {first}, a quorum needs 2 servers, and 1 of the rest"
+        service.run("shrink", "--on", f"{first},{second}", state="FAILED", says=refusal)
+    finally:
+        os.kill(process, signal.SIGCONT)
+
+    service.settle()
+    service.run("shrink", "--on", f"{first},{second}")
+
+
 def moved_server(scene: Scene) -> None:
     """A new machine with an old name and another address joins, and all ports can change while the service is down."""
     service = stacks.zookeeper(scene)
@@ -149,4 +166,4 @@ def upgrade(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(order, lost_servers, silent_server, moved_server, backup, upgrade)
+    main(order, lost_servers, silent_server, silent_second_leaver, moved_server, backup, upgrade)

@@ -91,3 +91,17 @@ fn the_port_of_a_controller_cannot_change_once_the_metadata_log_has_it() {
     install_with_other_port(1, &refusal);
     controller.expect("install", 0, "");
 }
+
+#[test]
+fn new_controllers_must_not_be_the_majority_beside_one_with_data() {
+    let (controller, _node) = formatted_controller();
+    controller.write("path/java.body", r#"echo 'openjdk version "17.0.15"'"#);
+    let install_after = |voters: &str, code, end: &str| {
+        let state = format!(r#"{{"leaderId":1,"leaderEpoch":1,"currentVoters":[{voters}],"data_version":0}}"#);
+        controller.write("storage/kafka/__cluster_metadata-0/quorum-state", &state);
+        controller.expect("install", code, end);
+    };
+
+    install_after(r#"{"voterId":1}"#, 1, "add it with the former controllers");
+    install_after(r#"{"voterId":1},{"voterId":2},{"voterId":3}"#, 0, "");
+}

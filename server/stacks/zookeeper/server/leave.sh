@@ -3,15 +3,27 @@
 # shellcheck source=/dev/null
 . "$HEARSAY_STACK/lib.sh" && . "$HEARSAY_CONFIG/env" && . "$HEARSAY_STACK/zookeeper.sh"
 
-# Prints how many of some servers serve requests. The files lack those that leave later in this operation, so they
-# cannot be asked, and count too: count_serving IDS
-count_serving() {
-    local serving other id address port
-    serving=$(wc -l <<<"$1")
+# Prints the address and the client port of a server. The files lack those that leave later in this operation, but the
+# ensemble's list has their address, and all ports of a server have the same offset: client_endpoint ID MEMBERS
+client_endpoint() {
+    local other line own address
+    for other in "${OTHERS[@]}" "$ID $ADDRESS $PORT"; do
+        [ "${other%% *}" != "$1" ] || { echo "${other#* }" && return; }
+    done
 
-    for other in "${OTHERS[@]}"; do
-        read -r id address port <<<"$other"
-        if grep -qx "$id" <<<"$1" && ! serves "$id" "$address" "$port"; then serving=$((serving - 1)); fi
+    line=$(grep "^server\.$1=" <<<"$2")
+    own=$(grep "^server\.$ID=" <<<"$2")
+    address=${line#*=}
+    address=${address%:*:*}
+    echo "${address//[\[\]]/} $((PORT + ${line##*:} - ${own##*:}))"
+}
+
+# Prints how many of some servers serve requests: count_serving IDS MEMBERS
+count_serving() {
+    local serving=0 id address port
+    for id in $1; do
+        read -r address port <<<"$(client_endpoint "$id" "$2")"
+        if serves "$id" "$address" "$port"; then serving=$((serving + 1)); fi
     done
     echo "$serving"
 }
@@ -25,7 +37,7 @@ require_remaining_quorum() {
 
     # The removal before this one may have caused an election.
     deadline=$((SECONDS + 10))
-    while serving=$(count_serving "$remaining") && [ "$serving" -lt "$needed" ]; do
+    while serving=$(count_serving "$remaining" "$1") && [ "$serving" -lt "$needed" ]; do
         [ "$SECONDS" -lt "$deadline" ] || fail "without $HEARSAY_MEMBER_HOST, a quorum needs $needed servers, and" \
             "$serving of the rest serve requests. Repair the others, or take them out first"
         sleep 0.5
