@@ -15,6 +15,7 @@ use crate::model::{Now, check_id, invalid, no_device};
 use crate::uplink::Remote;
 
 const TOO_LATE: &str = "its deadline passed before it could be published";
+const RESTARTED: &str = "the module restarted before it could be published";
 const NO_BROKER: &str = "the module is not connected to the broker";
 pub(super) const NO_REPORT: &str = "the device did not report the value in time, but it may have acted";
 pub(super) const NEVER_REPORTS: &str = "it was published, but this point never reports its state";
@@ -74,7 +75,7 @@ impl House {
         // A provider before 0.1.4 does not say when it took a command.
         let time = IssueTime { ticks: issued.map_or(now.ticks, |ticks| ticks.min(now.ticks)), provider_time: at };
         if lifetime == 0 {
-            self.finish(command, None, State::Expired, TOO_LATE);
+            self.finish(command, None, State::Expired, if boot == self.boot() { TOO_LATE } else { RESTARTED });
         } else if let Err(problem) = self.issue_from(time, command.clone(), None, now) {
             self.finish(command, None, State::Refused, &problem.detail);
         }
@@ -136,13 +137,16 @@ impl House {
             self.finish(command, origin, State::Refused, &reason);
             return Ok(());
         }
+        let absence = self.absence(&command.device, &command.point, now);
+        if absence.is_none() && self.open.len() >= OPEN_MAX {
+            return Err(too_many());
+        }
+
         // It is the latest wish even if its device cannot be reached now.
         self.precedence.note(&command, encoded.turns_on.as_deref(), time);
 
-        if let Some(absence) = self.absence(&command.device, &command.point, now) {
+        if let Some(absence) = absence {
             self.finish(command, origin, State::Refused, absence);
-        } else if self.open.len() >= OPEN_MAX {
-            return Err(too_many());
         } else {
             let (command, turns_on) = (self.settings.timed(command), encoded.turns_on.clone());
             let is_dark = turns_on.as_ref().is_some_and(|lamp| self.is_off(&command.device, lamp));
