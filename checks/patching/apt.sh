@@ -2,6 +2,7 @@
 # `hearsay update --apt` on three containers with systemd.
 # If HEARSAY_RELEASED names the program of a release, the parts `released` and `own` begin with that agent.
 # HEARSAY_RELEASED_LACKS_PATCHES=1 says that it is older than 0.1.3.
+# CHECK_OTHER_APT names a folder with an unpacked apt, which the hosts then use instead of their own.
 # programs: hearsay
 # needs: docker apt:jq apt:strip=binutils apt:busybox=busybox-static apt:apt-ftparchive=apt-utils
 # minutes: 6
@@ -45,6 +46,24 @@ check_held() {
     refused hold "${request[@]}"
     is "$before" pids
     all_run 1
+}
+
+check_phased() {
+    local version
+    for version in 1 2; do library "$app-tool" "$version"; done
+    publish "$(file_of "$app-tool" 1)"
+    run h1 "$install $app-tool"
+
+    cp "$(file_of "$app-tool" 2)" public
+    (cd public && apt-ftparchive packages . | sed '/^Version: 2/a Phased-Update-Percentage: 0' >Packages &&
+        rm Release && apt-ftparchive release . >../Release && mv ../Release .)
+    run h1 "$refresh"
+
+    hearsay patch ls --on h1 | grep -q "^$app-tool .* phased" || fail 'the phased upgrade is not listed'
+    quietly hearsay patch apply --on h1 --soak 0s
+    is 1.0-1 on h1 "installed $app-tool"
+    quietly hearsay patch apply "$app-tool" --on h1 --soak 0s
+    is 2.0-1 on h1 "installed $app-tool"
 }
 
 # Fills the current folder with Debian's packages that a host lacks, and a perl-base that is older than theirs.
@@ -169,7 +188,14 @@ dpkg --verify "$1" | sed 's/.* //'
 dpkg --audit
 END
 printf '%s\n' '#!/bin/sh' 'apt-mark showmanual' >files/usr/local/bin/requested
+if [ -n "${CHECK_OTHER_APT:-}" ]; then
+    mkdir files/opt
+    cp -a "$CHECK_OTHER_APT" files/opt/apt
+    set_up='ln -sf /opt/apt/usr/bin/apt* /usr/bin && ln -sf /opt/apt/usr/lib/apt/methods/* /usr/lib/apt/methods &&
+        apt-get --version | grep "^apt 3"'
+fi
 package_checks held 'a held package is refused before anything stops' \
+    phased 'a phased upgrade is listed, and installed only when it is named' \
     released 'an update that an earlier agent has installed is rolled back' \
     debian "rolling back Debian's PostgreSQL client breaks neither gawk nor a Perl module" \
     own 'a Hearsay that cannot start or connect is rolled back; a purge keeps the data of services'

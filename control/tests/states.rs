@@ -722,14 +722,26 @@ fn an_agent_that_knows_later_orders_than_the_database_fails_its_open_tasks() {
     let (running, waiting) = (world.exec("h2", ""), world.submit(TWO_STAGES).unwrap());
     world.close("h2");
     world.sent.clear();
-    // Order 1 is in the database, order 7 is not.
-    world.hello("h2", 7, &[1, 7]).unwrap();
+    // Order 1 is in the database, and has ended since. Order 7 is not.
+    world.hello("h2", 7, &[7]).unwrap();
     assert_eq!([1, 2].map(|stage| world.task(waiting, stage, "h2").state), [Failed, Failed]);
     assert_eq!(world.state(running, "h2"), Failed);
     assert!(world.reason(running, "h2").contains("outcome unknown"));
-    assert_eq!(world.sent("h2"), ["cancel 1", "cancel 7"]);
+    assert_eq!(world.sent("h2"), ["cancel 7"]);
     world.exec("h2", "");
     assert_eq!(world.sent("h2"), ["order 8"]);
+}
+
+#[test]
+fn an_order_that_an_old_database_knows_goes_on_while_the_agent_has_it() {
+    let mut world = World::connected(2);
+    let running = world.exec("h2", "");
+    world.close("h2");
+    world.sent.clear();
+
+    world.hello("h2", 7, &[1, 7]).unwrap();
+    assert_eq!(world.state(running, "h2"), Running);
+    assert_eq!(world.sent("h2"), ["cancel 7"]);
 }
 
 #[test]

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use control::engine::Change;
 use control::fleet;
+use control::model::event::What;
 use control::model::job::{Job, JobId, State, Task};
 use tokio::sync::{Notify, watch};
 
@@ -79,6 +80,8 @@ impl Feed {
                 Write::Change(Change::Task(task)) => self.tell(task.job, Some(&task.host), |it| {
                     it.tasks.insert((task.stage, task.host.clone()), task.clone());
                 }),
+                // A host that has moved to another cluster has other viewers.
+                Write::Change(Change::Event(event)) if event.what == What::HostLabelled => access = true,
                 Write::Change(Change::Event(_)) | Write::Fleet(fleet::Change::Event(_)) => has_events = true,
                 Write::Change(Change::RemoveHost(_)) | Write::Access(_) | Write::RemoveJob(_) => access = true,
                 Write::Change(Change::Host(_)) => self.hosts.send_replace(()),

@@ -156,6 +156,15 @@ pub enum Call {
         /// The new value of each label. `None` removes it.
         changes: BTreeMap<String, Option<String>>,
     },
+    /// Puts an idle host into another cluster. It keeps its labels, its key and its session.
+    Move {
+        /// Account that asks.
+        who: String,
+        /// The host.
+        host: String,
+        /// Its new cluster.
+        cluster: String,
+    },
 }
 
 /// A job that somebody submits.

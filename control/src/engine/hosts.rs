@@ -7,7 +7,7 @@ use super::{Answer, Change, Effect, Engine, Enrolment, Host, Place, Problem, Ref
 use crate::model::action::Action;
 use crate::model::event::What;
 use crate::model::host::LABELS_MAX;
-use crate::model::job::JobId;
+use crate::model::job::{JobId, Task};
 use crate::model::time::Now;
 use crate::model::{host, text};
 
@@ -127,6 +127,30 @@ impl Engine {
         self.label(now, who, name, labels)
     }
 
+    pub(super) fn move_host(&mut self, now: Now, who: &str, name: &str, cluster: String) -> Result<Answer, Refusal> {
+        text::check_name("the cluster", &cluster).map_err(|detail| refuse(Problem::Invalid, detail))?;
+        if self.find_host(name)?.row.cluster == cluster {
+            return Ok(Answer::Done);
+        }
+
+        // The author of an open job may have no rights in the new cluster.
+        let mut tasks = self.jobs.values().flat_map(|job| job.open_tasks(|task| task.host == name));
+        if let Some(Place { job, .. }) = tasks.next() {
+            return Err(refuse(
+                Problem::Conflict,
+                format!("job {job} is open on {name}: wait for its end, or cancel it"),
+            ));
+        }
+        drop(tasks);
+
+        let row = &mut self.find_host(name)?.row;
+        let detail = format!("moved from the cluster {} to {cluster}", row.cluster);
+        row.cluster = cluster;
+        self.save_host(name);
+        self.record(now, who, What::HostLabelled, None, Some(name), detail);
+        Ok(Answer::Done)
+    }
+
     pub(super) fn find_host(&mut self, name: &str) -> Result<&mut Host, Refusal> {
         let missing =
             || refuse(Problem::Missing, format!("there is no host {name}: `hearsay host ls` lists the hosts"));
@@ -135,7 +159,7 @@ impl Engine {
 
     /// Deletes a host if there is one with this name. Its open tasks fail, and its session ends.
     fn drop_host(&mut self, now: Now, name: &str, reason: &str) {
-        self.fail_all(now, name, self.last_job, &format!("{name} {reason}"));
+        self.fail_all(now, name, self.last_job, &BTreeSet::new(), &format!("{name} {reason}"));
         if let Some(host) = self.hosts.remove(name) {
             self.timers.stop(&Timer::Dead(name.to_owned()));
             self.save(Change::RemoveHost(name.to_owned()));
@@ -146,9 +170,11 @@ impl Engine {
     }
 
     /// Fails all open tasks of a host in the jobs up to `last`, also those whose turn has not come.
-    pub(super) fn fail_all(&mut self, now: Now, name: &str, last: JobId, reason: &str) {
-        let places: Vec<Place> =
-            self.jobs.range(..=last).flat_map(|(_, job)| job.open_tasks(|task| task.host == name)).collect();
+    ///
+    /// A task whose order is among the `spared` goes on.
+    pub(super) fn fail_all(&mut self, now: Now, name: &str, last: JobId, spared: &BTreeSet<u64>, reason: &str) {
+        let is_lost = |task: &Task| task.host == name && task.order_number.is_none_or(|order| !spared.contains(&order));
+        let places: Vec<Place> = self.jobs.range(..=last).flat_map(|(_, job)| job.open_tasks(is_lost)).collect();
         for place in places {
             self.give_up(now, place, reason.to_owned());
         }
@@ -202,7 +228,9 @@ fn check_replacement(old: &host::Host, cluster: &str, replaces: bool) -> Result<
             "there is a host {name} already: choose another name, or replace it with a token of `hearsay host add {name}`"
         )
     } else if own != cluster {
-        format!("{name} is in the cluster {own}, and not in {cluster}: run `hearsay host rm {name}` first")
+        format!(
+            "{name} is in the cluster {own}, and not in {cluster}: run `hearsay host move {name} --cluster {cluster}` first"
+        )
     } else {
         return Ok(());
     };

@@ -168,6 +168,7 @@ impl Engine {
             Call::Submit(submission, options) => self.submit(now, submission, options),
             Call::Plan(job, options) => self.plan(now, job, &options),
             Call::Retry { who, job, options } => self.retry(now, who, job, &options),
+            Call::Move { who, host, cluster } => self.move_host(now, &who, &host, cluster),
             Call::Relabel { who, host, changes } => self.relabel(now, &who, &host, changes),
         };
         self.effects.push_back(Effect::Answer { id, answer });

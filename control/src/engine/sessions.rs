@@ -83,12 +83,14 @@ impl Engine {
         self.save_host(name);
         self.record(now, name, What::HostConnected, None, Some(name), String::new());
         self.watch(now, name);
-        if is_old_database {
-            let reason = format!("outcome unknown: the server's database is older than the last order of {name}");
-            self.fail_all(now, name, self.last_loaded.unwrap_or(self.last_job), &reason);
-        }
 
         let open_orders = open_orders.into_iter().collect();
+        if is_old_database {
+            // The host still has to report the result of an open order, so that outcome is not unknown.
+            let reason = format!("outcome unknown: the server's database is older than the last order of {name}");
+            self.fail_all(now, name, self.last_loaded.unwrap_or(self.last_job), &open_orders, &reason);
+        }
+
         self.compare_running(now, name, last_order, &open_orders);
         self.compare_ended(now, name, open_orders, former);
         let due = self.hosts.get(name).map(|host| host.due.clone()).unwrap_or_default();

@@ -15,6 +15,8 @@ mod patches;
 mod requests;
 mod restores;
 mod rollback;
+#[doc(hidden)]
+pub mod rolled_back;
 mod rollout;
 mod services;
 pub mod sync;

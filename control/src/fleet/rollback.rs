@@ -20,13 +20,16 @@ impl Fleet {
             // The response to the first request may have been lost.
             State::RollingBack => return Ok(id),
             State::Running => Some(format!("is running: `hearsay {noun} cancel {id}` stops it and rolls it back")),
-            State::RolledBack => Some("is rolled back already".to_owned()),
+            State::RolledBack if !saved.hosts.iter().any(has_leftovers) => Some("is rolled back already".to_owned()),
             _ if saved.update.release.no_rollback => {
                 Some("was started with `no_rollback`: install the old version with a new update".to_owned())
             }
             _ if saved.update.unchanged => Some(format!("changed no host: roll back the {noun} that installed it")),
             State::Failed => Some("changed no host, so there is nothing to roll back".to_owned()),
-            _ => later.iter().find_map(|later| saved.obstacle(later)).or_else(|| self.rival(&saved)),
+            _ => {
+                let obstacle = |later| saved.obstacle(later).or_else(|| obstacle_to_repetition(&saved, later));
+                later.iter().find_map(obstacle).or_else(|| self.rival(&saved))
+            }
         };
         if let Some(obstacle) = obstacle {
             return Err(refuse(Problem::Conflict, format!("{noun} {id} {obstacle}")));
@@ -37,7 +40,7 @@ impl Fleet {
             row.state = match self.engine.host_row(&row.host) {
                 None => HostState::Removed,
                 // It has nothing to undo, and may no longer have the record.
-                Some(_) if !has_changed(row) && is_followed => HostState::Restored,
+                Some(_) if is_followed && (!has_changed(row) || has_leftovers(row)) => HostState::Restored,
                 Some(_) => HostState::Owed,
             };
             (row.failed_restores, row.reason) = (0, None);
@@ -100,7 +103,25 @@ impl SavedUpdate {
 }
 
 fn can_be_restored(row: &UpdateHost) -> bool {
-    matches!(row.state, HostState::Updated | HostState::Inconsistent)
+    matches!(row.state, HostState::Updated | HostState::Inconsistent) || has_leftovers(row)
+}
+
+/// Returns true if the host's restore has left packages, which a repetition may be able to restore.
+fn has_leftovers(row: &UpdateHost) -> bool {
+    row.state == HostState::Restored && !row.notes.kept.is_empty()
+}
+
+/// Refuses to repeat a rollback after a later update of the same name. Preparing that has deleted the old packages.
+fn obstacle_to_repetition(saved: &SavedUpdate, later: &SavedUpdate) -> Option<String> {
+    let Update { id, release, .. } = &later.update;
+    if saved.update.state != State::RolledBack || release.name != saved.update.release.name {
+        return None;
+    }
+
+    let incomplete = saved.hosts.iter().filter(|row| has_leftovers(row)).map(|row| &row.host);
+    let hosts = list_hosts(incomplete.filter(|host| later.host(host).is_some()))?;
+    let remedy = "install the old versions with `hearsay update`";
+    Some(format!("was followed by {} {id} on {hosts}, so its old packages are gone: {remedy}", release.noun()))
 }
 
 fn has_changed(row: &UpdateHost) -> bool {

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::rolled_back::Rollbacks;
 use super::{HostComponent, Start};
 use crate::engine::{Problem, Refusal, list_hosts, refuse};
+use crate::model::component::Health;
 use crate::model::job::JobId;
 use crate::model::release::{Kind, Release};
 use crate::model::select::Select;
@@ -30,6 +32,12 @@ pub struct Plan {
     pub current: Vec<String>,
     /// The hosts that keep a newer version, with that version.
     pub ahead: BTreeMap<String, String>,
+    /// The versions that hosts keep although they were rolled back, each with the update or patch that was.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub rolled_back: BTreeMap<String, JobId>,
+    /// The hosts that have the release, but fail its health check, with the reason. A sync does not repair them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unhealthy: BTreeMap<String, String>,
 }
 
 /// Returns the plan for some hosts, and the update that carries it out unless none is lagging.
@@ -43,25 +51,51 @@ pub fn plan(
     hosts: &[String],
     updates: &[SavedUpdate],
     components: &[HostComponent],
+    requester: (String, Ticket),
+) -> Result<(Plan, Option<Start>), Refusal> {
+    plan_after_rollbacks(name, hosts, updates, &[], components, requester)
+}
+
+/// Like [`plan`], and leaves out the versions that were rolled back. `history` has the updates and patches that were
+/// [withdrawn](super::rolled_back::is_withdrawn), and the successful ones since.
+#[doc(hidden)]
+pub fn plan_after_rollbacks(
+    name: &str,
+    hosts: &[String],
+    updates: &[SavedUpdate],
+    history: &[SavedUpdate],
+    components: &[HostComponent],
     (author, ticket): (String, Ticket),
 ) -> Result<(Plan, Option<Start>), Refusal> {
     let installed: BTreeMap<&String, &String> = components.iter().map(|it| (&it.host, &it.component.version)).collect();
     let standing = |host: &String| {
         let version = *installed.get(host)?;
         // A repetition outlasts the rollback of the update that it repeats. A patch leaves a newer version.
-        let own = || history(updates, host);
+        let own = || successes_on(updates, host);
         let is_patched = |Release { kind, version: own, .. }: &Release| is_newer(*kind, version, own);
         own()
             .find(|it| it.update.release.version == *version)
             .or_else(|| own().find(|it| is_patched(&it.update.release)))
     };
     let standing: BTreeMap<&String, &SavedUpdate> = hosts.iter().filter_map(|it| Some((it, standing(it)?))).collect();
-    let Some(latest) = standing.values().max_by_key(|saved| origin(saved)) else {
-        let detail = format!("no update of {name} has succeeded on these hosts: select one that has it too");
-        return Err(refuse(Problem::Missing, detail));
+
+    let rollbacks = Rollbacks { name, hosts, history };
+    let forbidding = |host: &String| rollbacks.forbidding(installed.get(host)?, standing.get(host)?);
+    let forbidden: BTreeMap<&String, JobId> = hosts.iter().filter_map(|host| Some((host, forbidding(host)?))).collect();
+    let rolled_back = forbidden.iter().map(|(host, id)| (installed[*host].clone(), *id)).collect();
+
+    // A host that still has a rolled back patch stands for the release below it.
+    let is_candidate = |host: &String, saved: &SavedUpdate| {
+        !forbidden.contains_key(host) || saved.update.release.version != *installed[host]
     };
+    let candidates = standing.iter().filter(|(host, saved)| is_candidate(host, saved)).map(|(_, saved)| saved);
+    let Some(latest) = candidates.max_by_key(|saved| origin(saved)) else {
+        return Err(nothing_to_spread(name, &rolled_back));
+    };
+
     let (mut wanted, is_complete) = with_inherited(latest);
     let peers = standing.iter().filter(|(_, saved)| origin(saved) == origin(latest));
+    let peers = peers.filter(|(host, _)| !forbidden.contains_key(*host));
     for &version in peers.filter_map(|(host, _)| installed.get(*host)) {
         // A patch has it from a repository.
         if is_newer(wanted.kind, version, &wanted.version) && matches!(wanted.kind, Kind::Apt | Kind::Dnf) {
@@ -71,19 +105,34 @@ pub fn plan(
     let is_origin = |it: &&SavedUpdate| it.update.id == origin(latest) && it.update.state == State::Successful;
     let source = &updates.iter().find(is_origin).unwrap_or(latest).update;
     let (version, patched) = (wanted.version.clone(), wanted.version != source.release.version);
-    let (lagging, current, ahead) = Default::default();
-    let mut plan = Plan { source: source.id, version, patched, lagging, current, ahead };
+    let mut plan = Plan {
+        source: source.id,
+        version,
+        patched,
+        lagging: Vec::new(),
+        current: Vec::new(),
+        ahead: BTreeMap::new(),
+        rolled_back,
+        unhealthy: BTreeMap::new(),
+    };
+
     for host in hosts {
         let own = standing.get(host).map(|saved| &saved.update.release).filter(|own| own.version == wanted.version);
         let is_other_build = own.is_some_and(|own| (&own.artifact, &own.image) != (&wanted.artifact, &wanted.image));
+        // Going back is the job of a rollback, also where versions have no order. A later release replaces it.
+        let keeps_rolled_back = forbidden.contains_key(host) && origin(standing[host]) > origin(latest);
         match installed.get(host) {
-            Some(&version) if is_newer(wanted.kind, version, &wanted.version) => {
+            Some(&version) if is_newer(wanted.kind, version, &wanted.version) || keeps_rolled_back => {
                 plan.ahead.insert(host.clone(), version.clone());
             }
             Some(&version) if *version == wanted.version && !is_other_build => plan.current.push(host.clone()),
             _ => plan.lagging.push(host.clone()),
         }
     }
+
+    let current = components.iter().filter(|row| plan.current.contains(&row.host));
+    let failing = current.filter(|row| matches!(row.component.state, Health::Unhealthy | Health::Inconsistent));
+    plan.unhealthy = failing.map(|row| (row.host.clone(), row.component.reason.clone().unwrap_or_default())).collect();
     if plan.lagging.is_empty() {
         return Ok((plan, None));
     }
@@ -107,10 +156,22 @@ pub fn plan(
     Ok((plan, Some(start)))
 }
 
+fn nothing_to_spread(name: &str, rolled_back: &BTreeMap<String, JobId>) -> Refusal {
+    let Some((version, id)) = rolled_back.iter().max_by_key(|(_, id)| **id) else {
+        let detail = format!("no update of {name} has succeeded on these hosts: select one that has it too");
+        return refuse(Problem::Missing, detail);
+    };
+    let detail = format!(
+        "{name} {version} was rolled back with number {id}, and these hosts have no other release to spread: install \
+         the version that you want with `hearsay update`"
+    );
+    refuse(Problem::Conflict, detail)
+}
+
 /// Returns what a release with `inherit` gets from its predecessor on these hosts. `updates` are as for [`plan`].
 #[must_use]
 pub fn inheritance(release: &Release, hosts: &[String], updates: &[SavedUpdate]) -> Inherited {
-    let standing = hosts.iter().filter_map(|host| history(updates, host).next());
+    let standing = hosts.iter().filter_map(|host| successes_on(updates, host).next());
     let Some(latest) = standing.max_by_key(|saved| origin(saved)) else { return Inherited::default() };
     let (earlier, is_complete) = with_inherited(latest);
     let is_mixed =
@@ -124,7 +185,7 @@ fn origin(saved: &SavedUpdate) -> JobId {
 }
 
 /// Returns the successful updates of a host, the newest first.
-fn history<'a>(updates: &'a [SavedUpdate], host: &str) -> impl Iterator<Item = &'a SavedUpdate> {
+fn successes_on<'a>(updates: &'a [SavedUpdate], host: &str) -> impl Iterator<Item = &'a SavedUpdate> {
     let is_updated = move |saved: &SavedUpdate| saved.host(host).is_some_and(|row| row.state == HostState::Updated);
     updates.iter().filter(move |saved| saved.update.state == State::Successful && is_updated(saved))
 }

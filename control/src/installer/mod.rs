@@ -214,6 +214,7 @@ pub async fn restore(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
             host.say("this update changed nothing here");
             return Ok(enter(host, &mut record, Phase::Dropped).await?);
         }
+        Phase::Restored if host.has_leftovers(&record).await? => host.confirm_harmless(&record).await?,
         // The step that restored it may have died since, and its daemons with it.
         Phase::Restored if !record.was_healthy || host.check(&record, Side::Old).await.is_ok() => {
             host.say(&restored(&record));

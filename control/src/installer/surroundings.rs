@@ -73,6 +73,11 @@ pub trait Surroundings {
         Ok(())
     }
 
+    /// Returns true if a finished restore has left something that another one would now undo.
+    async fn has_leftovers(&mut self, _record: &Record) -> Result<bool, String> {
+        Ok(false)
+    }
+
     /// Brings back the old version or its absence, durably and within the release's `timeout`. It may find any part of
     /// an installation or of an earlier restore.
     async fn restore(&mut self, record: &Record) -> Result<(), String>;

@@ -131,6 +131,10 @@ pub struct Upgrade {
     /// True if the package is held, or its upgrade would need a held package or remove one. A patch leaves it out.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub kept_back: bool,
+    /// True if its distribution has not released it to this host yet. A patch installs it only if it is named, or is a
+    /// security update.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub phased: bool,
 }
 
 /// A change that a patch has fixed for the hosts with one operating system.

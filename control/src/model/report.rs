@@ -37,6 +37,9 @@ pub struct Notes {
     /// The units that were restarted on request.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub restarted: Vec<String>,
+    /// The packages that the last restore has left as they were, for a cause that a warning names.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub kept: Vec<String>,
     /// The processes that still use replaced files.
     #[serde(flatten)]
     pub staleness: Staleness,
@@ -77,7 +80,12 @@ impl Notes {
     /// Returns the notes within their limits.
     #[must_use]
     pub fn cleaned(self) -> Self {
-        Self { warnings: clean(&self.warnings), restarted: clean(&self.restarted), staleness: self.staleness.cleaned() }
+        Self {
+            warnings: clean(&self.warnings),
+            restarted: clean(&self.restarted),
+            kept: clean(&self.kept),
+            staleness: self.staleness.cleaned(),
+        }
     }
 }
 

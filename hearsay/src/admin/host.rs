@@ -41,6 +41,13 @@ pub(crate) enum Command {
     },
     /// Add, remove or replace the labels of hosts.
     Label(label::Arguments),
+    /// Move a host to another cluster. It keeps its labels, and its agent goes on running.
+    Move {
+        name: String,
+        /// Its new cluster.
+        #[arg(long)]
+        cluster: String,
+    },
     /// Turn the groups of an Ansible inventory into labels GROUP=true.
     Import(import::Arguments),
     /// Remove a host. Its tasks fail, and its agent ends their commands.
@@ -95,6 +102,15 @@ impl Command {
                 ))
             }
             Self::Label(arguments) => arguments.run(client).await,
+            Self::Move { name, cluster } => {
+                let path = format!("/api/hosts/{}/move", encode(&name));
+                let text = client.send("POST", &path, &json!({ "cluster": cluster }).to_string()).await?;
+                if json {
+                    output::print_json(&text)
+                } else {
+                    output::print(format_args!("{name} is in the cluster {cluster}"))
+                }
+            }
             Self::Import(arguments) => arguments.run(client, json).await,
             Self::Rm { name } => {
                 client.send("DELETE", &format!("/api/hosts/{}", encode(&name)), "").await?;

@@ -86,10 +86,7 @@ impl Command {
             Self::Cancel { id } => client.send("POST", &format!("/api/jobs/{id}/cancel"), "").await.map(drop),
             Self::Rm { ids } => {
                 for id in ids {
-                    client.send("DELETE", &format!("/api/jobs/{id}"), "").await?;
-                    if !json {
-                        output::print(format_args!("removed job {id}"))?;
-                    }
+                    remove(client, id, json).await?;
                 }
                 Ok(())
             }
@@ -133,4 +130,30 @@ impl Command {
             _ => Err(Error::Usage("only `job submit` and `job log` have --via".to_owned())),
         }
     }
+}
+
+/// Erases a job, and names its artifacts. They stay, since their uploader or another job may still need them.
+async fn remove(client: &Client, id: JobId, json: bool) -> Result<(), Error> {
+    #[derive(serde::Deserialize)]
+    struct Artifact {
+        sha256: String,
+    }
+
+    // A server of 0.1.3 lacks this route, and the removal explains any other refusal.
+    let listed = client.get(&format!("/api/jobs/{id}/artifacts")).await.ok();
+    let artifacts: Vec<Artifact> = listed.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
+
+    client.send("DELETE", &format!("/api/jobs/{id}"), "").await?;
+    if !json {
+        output::print(format_args!("removed job {id}"))?;
+    }
+
+    for Artifact { sha256 } in artifacts {
+        output::complain(format_args!(
+            "warning: a file or folder of job {id} stays on the server, unencrypted, and goes into backups. To erase \
+             it: hearsay artifact rm {}",
+            output::escape(&sha256)
+        ));
+    }
+    Ok(())
 }

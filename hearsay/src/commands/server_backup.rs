@@ -58,7 +58,11 @@ impl Command {
         }
         let contents = format!("hosts: {hosts}, last job: {last_job}, files: {files}");
         output::print(if is_restore {
-            format!("restored the state of {created_at} into {} and {database} ({contents})", data.display())
+            format!(
+                "restored the state of {created_at} into {} and {database} ({contents})\n\
+                 When the server starts, it cancels all running commands of jobs after number {last_job}.",
+                data.display()
+            )
         } else {
             format!("wrote {} from {database} ({contents})", arguments.file.display())
         })

@@ -7,6 +7,7 @@ mod agent;
 mod batches;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod browser;
+mod clusters;
 mod commands;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod demo_ports;

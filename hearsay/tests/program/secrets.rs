@@ -58,3 +58,19 @@ fn the_trace_of_a_shell_reveals_no_secret_with_an_apostrophe() {
         demo.print(&[&["exec", "--on", "h1", "--secret-env", "TOKEN=s3cret", "--"], &comparison[..]].concat());
     assert!(printed.contains("[[ x != *** ]]"), "{printed}");
 }
+
+#[test]
+fn removing_a_job_names_the_artifact_that_has_its_file() {
+    let demo = Demo::up("1");
+    let keytab = demo.0.path("keytab");
+    std::fs::write(&keytab, b"\x05\x02\xff secret").unwrap();
+    demo.print(&["put", keytab.to_str().unwrap(), demo.0.path("copy").to_str().unwrap(), "--on", "h1"]);
+
+    let removed = demo.run(&["job", "rm", "1"]);
+    let (_, sha256) = removed.error.trim().split_once("hearsay artifact rm ").unwrap();
+    let stored = demo.0.path("demo/server/artifacts").join(sha256);
+    assert!(removed.code == Some(0) && stored.exists(), "{removed:?}");
+
+    demo.print(&["artifact", "rm", sha256]);
+    assert!(!stored.exists());
+}

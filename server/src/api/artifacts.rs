@@ -105,6 +105,17 @@ pub(super) async fn list(
     app.read_in(Lane::List, read).await.map(Json)
 }
 
+/// `GET /api/jobs/{id}/artifacts`
+pub(super) async fn of_job(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Segment(id): Segment,
+) -> Result<Json<Vec<Artifact>>, Problem> {
+    let job = super::jobs::job_id(&id)?;
+    app.check_job(&account, job, Role::Operator).await?;
+    app.read(move |store| store.artifacts_of_job(job)).await.map(Json)
+}
+
 /// `GET /api/artifacts/{sha256}`
 pub(super) async fn show(
     State(app): Shares,

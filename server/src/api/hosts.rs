@@ -23,7 +23,7 @@ use super::{App, Shares, broken};
 use crate::driver::{Message, wall};
 use crate::secret;
 use crate::store::accounts::Change;
-use crate::store::{Purpose, Store, Token};
+use crate::store::{self, Purpose, Store, Token};
 
 /// A host as the API shows it.
 #[derive(Serialize)]
@@ -105,6 +105,48 @@ pub(super) async fn label(
     show(State(app), Extension(account), Segment(name)).await
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Destination {
+    cluster: String,
+}
+
+/// `POST /api/hosts/{name}/move`
+pub(super) async fn move_to_cluster(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Segment(name): Segment,
+    Body(Destination { cluster }): Body<Destination>,
+) -> Result<Json<View>, Problem> {
+    let host = app.host(&account, &name, Role::Admin).await?;
+    text::check_name("the cluster", &cluster).map_err(|detail| Problem::new(400, "not valid", detail).at("cluster"))?;
+    account.need(Role::Admin, &cluster)?;
+
+    if host.cluster != cluster
+        && let Some(detail) = app.read(move |store| obstacle_to_move(store, &host)).await?
+    {
+        return Err(Problem::new(409, "conflict", detail));
+    }
+
+    let call = Call::Move { who: account.name.clone(), host: name.clone(), cluster };
+    app.ask(|reply| Message::Call(call, reply)).await?;
+    show(State(app), Extension(account), Segment(name)).await
+}
+
+/// Names a service or an open batch of its present cluster that would lose the host.
+fn obstacle_to_move(store: &Store, Host { name, cluster, .. }: &Host) -> store::Result<Option<String>> {
+    let services = store.services()?;
+    let mut services = services.iter().filter(|service| service.cluster == *cluster);
+    if let Some(service) = services.find(|service| service.members.iter().any(|member| member.host == *name)) {
+        let remedy = "take it out with `hearsay service shrink` or `replace`, or remove the service";
+        return Ok(Some(format!("{name} has a member of the service {}: {remedy}", service.name)));
+    }
+
+    let (batches, _) = store.open_batches()?;
+    let batch = batches.iter().find(|saved| saved.batch.hosts.get(name) == Some(cluster));
+    Ok(batch.map(|saved| format!("{name} works for batch {}: wait for its end, or cancel it", saved.batch.id)))
+}
+
 /// `DELETE /api/hosts/{name}`
 pub(super) async fn remove(
     State(app): Shares,
@@ -145,11 +187,31 @@ pub(super) async fn add_token(
     if let Some(host) = &host {
         text::check_name("the host", host).map_err(wrong("host"))?;
     }
-    let old =
-        app.read(Store::hosts).await?.into_iter().find(|old| host.as_ref() == Some(&old.name) && account.sees(old));
-    let cluster = cluster.or(old.map(|old| old.cluster)).unwrap_or_else(|| "default".to_owned());
+    if host.as_deref() == Some("all") {
+        return Err(wrong("host")("`all` means all hosts: choose another name".to_owned()));
+    }
+    if uses == 0 {
+        return Err(wrong("uses")("no machine could use the token: allow at least one".to_owned()));
+    }
+
+    let old = app.read(Store::hosts).await?.into_iter().find(|old| host.as_ref() == Some(&old.name));
+    let visible_cluster = old.as_ref().filter(|old| account.sees(old)).map(|old| old.cluster.clone());
+    let cluster = cluster.or(visible_cluster.clone()).unwrap_or_else(|| "default".to_owned());
     text::check_name("the cluster", &cluster).map_err(wrong("cluster"))?;
     account.need(Role::Admin, &cluster)?;
+
+    // The host's agent would restart with the token, be refused, and stay down.
+    if let Some(Host { name, .. }) = old.filter(|old| old.cluster != cluster) {
+        let detail = match visible_cluster {
+            Some(own) => format!(
+                "{name} is in the cluster {own}, so a token for {cluster} would be refused: `hearsay host move {name} \
+                 --cluster {cluster}` moves it with its labels"
+            ),
+            None => format!("another cluster has a host {name}, so this token would be refused: choose another name"),
+        };
+        return Err(Problem::new(409, "conflict", detail).at("cluster"));
+    }
+
     let bytes = secret::draw().map_err(broken)?;
     let (hash, expires_at) = (secret::hash(&secret::text(&bytes)), wall().after(valid));
     let token = Token { hash, purpose: Purpose::Join { cluster, host, uses_left: uses }, expires_at };

@@ -95,7 +95,7 @@ async fn show(
     Segment(id): Segment,
 ) -> Result<Json<Value>, Problem> {
     let id = app.check_update(&account, (Family::Patches, &id), Role::Viewer).await?;
-    app.update(id).await.map(shown).map(Json)
+    app.update_with_copies(account, id).await.map(shown).map(Json)
 }
 
 /// `POST /api/patches`

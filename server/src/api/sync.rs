@@ -1,26 +1,29 @@
 //! `update sync`: brings hosts to the latest release among them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
+use control::fleet::rolled_back::{installs, is_withdrawn};
 use control::fleet::sync::{self, Plan};
+use control::model::job::JobId;
 use control::model::release::Release;
 use control::model::select::Select;
 use control::model::spec::Parallel;
-use control::model::update::{Inherited, NewUpdate};
+use control::model::update::{Inherited, NewUpdate, SavedUpdate, Update};
 use gossip_node::http::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 
 use super::access::Account;
 use super::components::choose;
 use super::jobs::{Options, request_key};
-use super::updates::{Started, draw_ticket};
+use super::updates::{Started, View, draw_ticket};
 use super::{App, Shares, problem};
 use crate::secret;
-use crate::store::Store;
 use crate::store::readers::Lane;
+use crate::store::{self, Store};
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -41,6 +44,40 @@ pub(crate) struct Synced {
     pub(crate) update: Option<Started>,
 }
 
+/// Hosts that still have a rolled back release, because a sync has brought it to them.
+#[derive(Serialize)]
+pub(super) struct SyncedCopy {
+    /// The update that the sync started.
+    update: JobId,
+    name: String,
+    version: String,
+    hosts: Vec<String>,
+}
+
+/// Returns the copies of what an update or a patch has installed, as far as an account sees them.
+fn copies_of(store: &Store, original: &SavedUpdate, account: &str) -> store::Result<Vec<SyncedCopy>> {
+    let mut holders = store.components()?;
+    holders.retain(|row| installs(original, &row.component.name, &row.component.version));
+
+    let mut copies = Vec::new();
+    for name in BTreeSet::from_iter(holders.iter().map(|row| &row.component.name)) {
+        for saved in store.standing_updates(name, account)? {
+            let Update { id, sync_of, release, .. } = &saved.update;
+            if sync_of.is_none() || *id < original.update.id || !installs(original, name, &release.version) {
+                continue;
+            }
+
+            let own = holders.iter().filter(|row| row.component.name == *name);
+            let changed = own.filter(|row| saved.host(&row.host).is_some_and(|host| !host.unchanged));
+            let hosts: Vec<String> = changed.map(|row| row.host.clone()).collect();
+            if !hosts.is_empty() {
+                copies.push(SyncedCopy { update: *id, name: name.clone(), version: release.version.clone(), hosts });
+            }
+        }
+    }
+    Ok(copies)
+}
+
 /// `POST /api/components/{name}/sync`
 pub(super) async fn start(
     State(app): Shares,
@@ -55,6 +92,16 @@ pub(super) async fn start(
 }
 
 impl App {
+    /// Returns an update or a patch. If it was rolled back on request, the view names the copies that remain.
+    pub(super) async fn update_with_copies(self: &Arc<Self>, account: Account, id: JobId) -> Result<View, Problem> {
+        let mut view = self.update(id).await?;
+        if is_withdrawn(&view.saved) {
+            let original = view.saved.clone();
+            view.copies = self.read(move |store| copies_of(store, &original, &account.name)).await?;
+        }
+        Ok(view)
+    }
+
     /// Brings the lagging hosts of a component to its latest release for an account, or tells what that would do.
     pub(crate) async fn sync(
         self: &Arc<Self>,
@@ -78,12 +125,15 @@ impl App {
         }
         let (component, reader) = (name.clone(), account.name.clone());
         let read = move |store: &Store| {
-            Ok((store.hosts()?, store.standing_updates(&component, &reader)?, store.components()?))
+            let updates = store.standing_updates(&component, &reader)?;
+            let history = store.rollback_history(&component, &reader)?;
+            Ok((store.hosts()?, updates, history, store.components()?))
         };
-        let (hosts, updates, mut components) = self.read_in(Lane::List, read).await?;
+        let (hosts, updates, history, mut components) = self.read_in(Lane::List, read).await?;
         components.retain(|row| row.component.name == name);
         let hosts = Vec::from_iter(choose(&account, &hosts, Some(&request.on))?);
-        let planned = sync::plan(&name, &hosts, &updates, &components, (account.name, draw_ticket()?));
+        let requester = (account.name, draw_ticket()?);
+        let planned = sync::plan_after_rollbacks(&name, &hosts, &updates, &history, &components, requester);
         let (plan, start) = planned.map_err(problem)?;
         let Some(mut start) = start else { return Ok(Synced { plan: Some(plan), update: None }) };
         let update = &mut start.update;

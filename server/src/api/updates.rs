@@ -20,6 +20,7 @@ use serde_json::{Map, Value};
 
 use super::access::Account;
 use super::jobs::{Options, request_key};
+use super::sync::SyncedCopy;
 use super::{App, Shares, broken, limit, problem};
 use crate::driver::{Message, no_update};
 use crate::secret;
@@ -39,6 +40,9 @@ pub(crate) struct View {
     /// True in the response to a request whose key had this update already.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) replayed: bool,
+    /// After a rollback on request: the hosts that keep the release, since a sync has given it to them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) copies: Vec<SyncedCopy>,
 }
 
 /// The result of a request to start an update.
@@ -66,7 +70,7 @@ impl From<SavedUpdate> for View {
         let restores = saved.hosts.iter().flat_map(|host| host.jobs.iter().copied());
         let mut jobs: Vec<JobId> = restores.chain([saved.update.id]).collect();
         jobs.sort_unstable();
-        Self { saved, jobs, replayed: false }
+        Self { saved, jobs, replayed: false, copies: Vec::new() }
     }
 }
 
@@ -173,8 +177,8 @@ impl App {
 
     pub(super) async fn roll_back(self: &Arc<Self>, account: Account, id: (Family, &str)) -> Result<View, Problem> {
         let update = self.check_update(&account, id, Role::Operator).await?;
-        self.ask(|reply| Message::RollBack(account.name, update, reply)).await?;
-        self.update(update).await
+        self.ask(|reply| Message::RollBack(account.name.clone(), update, reply)).await?;
+        self.update_with_copies(account, update).await
     }
 }
 
@@ -201,7 +205,7 @@ pub(super) async fn show(
     Segment(id): Segment,
 ) -> Result<Json<View>, Problem> {
     let id = app.check_update(&account, (Family::Updates, &id), Role::Viewer).await?;
-    app.update(id).await.map(Json)
+    app.update_with_copies(account, id).await.map(Json)
 }
 
 /// `POST /api/updates`

@@ -6,6 +6,7 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as 
 use std::path::{Component, Path, PathBuf};
 
 use base::atomic::sync_folder;
+use control::model::job::JobId;
 use flate2::bufread::GzDecoder;
 use server_base::folder::{lock, write_secret};
 use tar::{Archive, Entries};
@@ -17,6 +18,9 @@ use crate::{Error, IDENTITY, files};
 
 /// Longest manifest, in bytes.
 const MANIFEST_MAX: u64 = 4096;
+
+/// Most open jobs that a warning names.
+const NAMED_JOBS_MAX: usize = 20;
 
 type Input = GzDecoder<BufReader<File>>;
 
@@ -127,6 +131,7 @@ fn finish(place: &Place, target: Option<&Store>, manifest: &Manifest, files: u64
     preflight::check(&own, true)?;
     let mut store = Store::open(&own)?;
     let cancelled = store.prevent_repetition(wall()).map_err(|error| failed(&error))?;
+    let open_jobs = store.all_open_jobs().map_err(|error| failed(&error))?;
     let contents = store.contents().map_err(|error| failed(&error))?;
     note_database(place)?;
     target.map_or(Ok(()), |target| store.copy_into(target)).map_err(|error| failed(&error))?;
@@ -138,9 +143,25 @@ fn finish(place: &Place, target: Option<&Store>, manifest: &Manifest, files: u64
              may run again: `hearsay batch retry {batch}`"
         )
     };
-    let (database, warnings) = (place.to_string(), cancelled.iter().map(warning).collect());
+    let warnings = cancelled.iter().map(warning).chain(open_jobs_warning(&open_jobs)).collect();
+
+    let database = place.to_string();
     let (hosts, last_job) = (contents.hosts, contents.last_job);
     Ok(Backup { created_at: manifest.created_at, database, hosts, last_job, files, warnings })
+}
+
+/// Names the jobs that may fail when their hosts connect.
+fn open_jobs_warning(jobs: &[JobId]) -> Option<String> {
+    let named: Vec<String> = jobs.iter().take(NAMED_JOBS_MAX).map(JobId::to_string).collect();
+    let more = if jobs.len() > named.len() { format!(" and {} more", jobs.len() - named.len()) } else { String::new() };
+
+    (!jobs.is_empty()).then(|| {
+        format!(
+            "the backup has open jobs: {}{more}. Commands that still run go on. Tasks that have ended since, or that \
+             may have, fail with an unknown outcome and do not run again",
+            named.join(", ")
+        )
+    })
 }
 
 /// Deletes the databases that are not needed, and makes the rest durable and the server's.

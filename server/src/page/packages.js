@@ -22,7 +22,8 @@ export const Packages = {
           :key="[row.name, row.architecture, row.old, row.new, row.hosts[0]].join()">
           <td class="name">{{ clean(row.name) }}
             <small v-if="row.security" class="label warning">security</small>
-            <small v-if="row.kept_back" class="label">kept back</small></td>
+            <small v-if="row.kept_back" class="label">kept back</small>
+            <small v-if="row.phased" class="label">phased</small></td>
           <td><span class="quiet">{{ clean(row.old ?? 'not installed') }} →</span> {{ clean(row.new) }}</td>
           <td class="detail"><names :hosts="row.hosts"></names></td>
         </tr>

@@ -31,6 +31,7 @@ const TONES = {
   inconsistent: 'DOUBTFUL',
   failed: 'FAILED',
   'restore delayed': 'DOUBTFUL',
+  'not fully restored': 'DOUBTFUL',
   'to restore': 'RUNNING',
   installing: 'RUNNING',
   removed: 'CANCELED',
@@ -43,7 +44,11 @@ const TONES = {
 }
 const rank = word => Object.keys(TONES).indexOf(word)
 
-function hostWord({ state, failed, deferred, unchanged }, update) {
+// Returns whether the restore of a host has left packages.
+export const hasLeftovers = ({ state, kept }) => state === 'restored' && kept?.length > 0
+
+function hostWord({ state, failed, deferred, unchanged, kept }, update) {
+  if (hasLeftovers({ state, kept })) return 'not fully restored'
   if (unchanged && !failed && ['updated', 'restored'].includes(state)) return 'unchanged'
   if (state === 'owed') return deferred ? 'restore delayed' : 'to restore'
   if (failed && ['untouched', 'touched', 'updated'].includes(state)) return 'failed'

@@ -4,7 +4,7 @@ import { ask, attempt, get, live, sleep } from './api.js'
 import { Notes, Packages } from './packages.js'
 import { Settings } from './release.js'
 import { operator } from './roles.js'
-import { UpdateState, changedHosts, familyOf, isActive, nounOf, replaces, titleOf } from './rollout.js'
+import { UpdateState, changedHosts, familyOf, hasLeftovers, isActive, nounOf, replaces, titleOf } from './rollout.js'
 import { clean } from './terminal.js'
 import { ago, counted, isOpen, moment, took } from './texts.js'
 import { UpdateHosts, getJob } from './update-hosts.js'
@@ -12,8 +12,9 @@ import { UpdateHosts, getJob } from './update-hosts.js'
 // Milliseconds for each host between two readings, which grow with the hosts.
 const PAUSE = 3
 
-const canBeUndone = ({ state, no_rollback, unchanged }) =>
-  ['SUCCESSFUL', 'INCONSISTENT'].includes(state) && !no_rollback && !unchanged
+const canBeUndone = ({ state, no_rollback, unchanged, hosts }) => state === 'ROLLED_BACK'
+  ? hosts.some(hasLeftovers)
+  : ['SUCCESSFUL', 'INCONSISTENT'].includes(state) && !no_rollback && !unchanged
 
 // Returns the newest update that rules out the rollback of this one.
 async function successor(update) {
@@ -32,13 +33,17 @@ function meaning({ kind, state, reason, hosts, no_rollback }) {
   const changed = counted(count('updated') - unchanged, 'host')
   const result = `${kind === 'patch' ? 'Packages were upgraded' : 'The new version was installed'} on ${changed}`
   const rest = [[unchanged, 'unchanged'], [count('skipped'), 'skipped']].filter(([n]) => n).map(it => it.join(' '))
+  const incomplete = hosts.filter(hasLeftovers)
+  const kept = clean([...new Set(incomplete.flatMap(host => host.kept))].join(', '))
   return {
     RUNNING: reason && 'It is stopping. Installations that have begun run to their end.',
     SUCCESSFUL: `${[result, ...rest].join('; ')}.`,
     FAILED: no_rollback && count('touched', 'updated')
       ? `It changed ${some('touched', 'updated')}, and was started without rollback.` : 'No host was changed.',
     ROLLING_BACK: `${some('owed')} must still be restored.${isWaiting ? ' The server keeps trying by itself.' : ''}`,
-    ROLLED_BACK: `All changed hosts are restored${count('removed') ? `, except ${count('removed')} removed` : ''}.`,
+    ROLLED_BACK: incomplete.length
+      ? `Not restored on ${counted(incomplete.length, 'host')}: ${kept}. Remove the cause, and roll back again.`
+      : `All changed hosts are restored${count('removed') ? `, except ${count('removed')} removed` : ''}.`,
     INCONSISTENT: `The version on ${some('inconsistent')} is uncertain. Remove the cause that the logs show and roll `
       + 'back again, or start a new update that installs over it.',
   }[state]
@@ -85,7 +90,8 @@ export const Update = {
     }
     function rollBack() {
       const names = new Set(changedHosts(update.value))
-      const changed = update.value.hosts.filter(({ host, state }) => names.has(host) && state !== 'restored')
+      const changed = update.value.hosts
+        .filter(row => names.has(row.host) && (row.state !== 'restored' || hasLeftovers(row)))
       const fresh = changed.filter(host => !host.previous).length
       const removal = fresh ? ` It is removed from ${counted(fresh, 'host')} without an earlier version.` : ''
       const question = `Roll back ${titleOf(update.value)} on ${counted(changed.length, 'host')}?`
@@ -104,7 +110,7 @@ export const Update = {
         </template>
         <button v-if="mayCancel" class="danger" :disabled="isBusy" @click="cancel">Cancel</button>
         <button v-if="mayRollBack" class="danger" :disabled="isBusy" @click="rollBack">
-          {{ update.state === 'INCONSISTENT' ? 'Roll back again' : 'Roll back' }}</button>
+          {{ update.state === 'SUCCESSFUL' ? 'Roll back' : 'Roll back again' }}</button>
       </template>
     </div>
     <p v-if="problem" class="problem" role="alert">{{ problem }}</p>
@@ -120,6 +126,10 @@ export const Update = {
       <p v-if="update.reason" class="cause">{{ clean(update.reason) }}</p>
       <p v-if="meaning(update)" class="reason">{{ meaning(update) }}</p>
       <p v-if="job?.state === 'PENDING'" class="warning">{{ clean(job.reason ?? 'It waits for other jobs.') }}</p>
+      <p v-for="copy in update.copies" class="warning">
+        {{ copy.name }} {{ copy.version }} is still on {{ copy.hosts.join(', ') }}, from the sync in
+        <a :href="'#/updates/' + copy.update">update {{ copy.update }}</a>.
+      </p>
       <p v-if="later" class="reason">
         It was followed by <a :href="'#/' + family + '/' + later.id">{{ nounOf(later) }} {{ later.id }}</a>, so it
         cannot be rolled back.

@@ -105,6 +105,15 @@ impl Store {
         self.all(&sql, params![account, after.map_or("", Digest::as_str), word(limit)], artifact)
     }
 
+    /// Returns the stored artifacts that a job uses.
+    pub(crate) fn artifacts_of_job(&self, job: JobId) -> Result<Vec<Artifact>> {
+        let sql = format!(
+            "SELECT {ARTIFACT} FROM artifact WHERE sha256 IN (SELECT sha256 FROM artifact_use WHERE job_id = ?1)
+             ORDER BY sha256"
+        );
+        self.all(&sql, params![word(job)], artifact)
+    }
+
     /// Refuses to remove an artifact that an open job, a stack, a service or a schedule uses.
     pub(crate) fn refuse_artifact(&self, change: &Change) -> Result<Option<Refusal>> {
         let (Change::Release(sha256, _) | Change::Remove(sha256)) = change else { return Ok(None) };

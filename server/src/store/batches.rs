@@ -162,7 +162,7 @@ impl Store {
     }
 
     /// Returns the open batches, and the highest number that a batch ever had.
-    pub(super) fn open_batches(&self) -> Result<(Vec<SavedBatch>, BatchId)> {
+    pub(crate) fn open_batches(&self) -> Result<(Vec<SavedBatch>, BatchId)> {
         let sql = "SELECT content, progress FROM batch WHERE ended_at IS NULL ORDER BY id";
         let mut open = self.all(sql, &[], |row| self.read_batch(row))?;
         let sql = format!(

@@ -131,6 +131,11 @@ impl Store {
         copy(&self.0, &empty.0, &self.0)
     }
 
+    /// Returns the numbers of the open jobs of all accounts, in order.
+    pub(crate) fn all_open_jobs(&self) -> Result<Vec<control::model::job::JobId>> {
+        self.all("SELECT id FROM job WHERE ended_at IS NULL ORDER BY id", &[], |row| super::rows::number(row, 0))
+    }
+
     /// Keeps a restored database from starting what the server may have run since its backup. Hosts do that for their
     /// own tasks, but any host could get an item of a batch, or the job of an old message. Returns the cancelled
     /// batches.

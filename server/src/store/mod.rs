@@ -271,7 +271,7 @@ impl Store {
 
     /// Returns what the engine needs after a start.
     pub(crate) fn load(&self) -> Result<Loaded> {
-        let open = self.all("SELECT id FROM job WHERE ended_at IS NULL ORDER BY id", &[], |row| number(row, 0))?;
+        let open = self.all_open_jobs()?;
         let options = open.iter().map(|&id| Ok((id, self.options(id)?))).collect::<Result<_>>()?;
         let jobs = open.into_iter().filter_map(|id| self.job(id).transpose()).collect::<Result<_>>()?;
         let last = |sql| self.one(sql, &[], |row| some_number(row, 0)).map(|last| last.flatten().unwrap_or(0));

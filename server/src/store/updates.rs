@@ -1,6 +1,7 @@
 //! Updates and components.
 
 use control::engine::SavedJob;
+use control::fleet::rolled_back::is_withdrawn;
 use control::fleet::{Change, Event, HostComponent};
 use control::model::action::Action;
 use control::model::job::JobId;
@@ -61,7 +62,15 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
 /// Deletes the updates that ended before a time. One that hosts still owe has not ended, and `update sync` needs the
 /// standing ones.
 pub(super) fn clean(database: &Database, old: Time) -> Result<()> {
-    database.execute(&format!("DELETE FROM rollout WHERE ended_at < ?1 AND NOT {IS_STANDING}"), params![word(old.0)])
+    // A rollback on request keeps `update sync` from spreading a release, for as long as a host may still have that.
+    let sql = format!(
+        "DELETE FROM rollout WHERE ended_at < ?1 AND NOT {IS_STANDING} AND id NOT IN (
+           SELECT undone.id FROM rollout AS undone
+           WHERE undone.state = 'ROLLED_BACK' AND undone.content NOT LIKE '%\"succeeded_at\":null%' AND EXISTS (
+             SELECT 1 FROM rollout
+             WHERE undone.name IN (rollout.name, ?2) AND rollout.ended_at <= undone.ended_at AND {IS_STANDING}))"
+    );
+    database.execute(&sql, params![word(old.0), patch::NAME])
 }
 
 impl Store {
@@ -131,9 +140,32 @@ impl Store {
 
     /// Returns the standing updates of a component of which an account sees all hosts, the newest first.
     pub(crate) fn standing_updates(&self, name: &str, account: &str) -> Result<Vec<SavedUpdate>> {
+        self.visible_updates(&format!("name = ?1 AND {IS_STANDING}"), name, account)
+    }
+
+    /// Returns the updates of a component and the patches that were rolled back on request, and the successful ones
+    /// since the first of these. The account sees all their hosts.
+    pub(crate) fn rollback_history(&self, name: &str, account: &str) -> Result<Vec<SavedUpdate>> {
+        let related = format!("name IN (?1, '{}')", patch::NAME);
+        let undone = format!("{related} AND state IN ('ROLLING_BACK', 'ROLLED_BACK', 'INCONSISTENT')");
+        let mut history = self.visible_updates(&undone, name, account)?;
+
+        let has_package = |saved: &SavedUpdate| saved.update.packages.iter().any(|it| it.upgrade.name == name);
+        history.retain(|saved| is_withdrawn(saved) && (!saved.update.release.is_patch() || has_package(saved)));
+
+        if let Some(first) = history.last().map(|saved| saved.update.id) {
+            let since = format!("{related} AND state = 'SUCCESSFUL' AND id > {first}");
+            history.extend(self.visible_updates(&since, name, account)?);
+        }
+        Ok(history)
+    }
+
+    /// Returns the updates that meet a condition, and of which an account sees all hosts, the newest first. In the
+    /// condition, `?1` is the name.
+    fn visible_updates(&self, condition: &str, name: &str, account: &str) -> Result<Vec<SavedUpdate>> {
         let (sees_all, sees_host) = (sees_all("?2"), sees_host("?2", "rollout_host.host"));
         let sql = format!(
-            "SELECT id FROM rollout WHERE name = ?1 AND {IS_STANDING} AND ({sees_all}
+            "SELECT id FROM rollout WHERE {condition} AND ({sees_all}
                OR NOT EXISTS (SELECT 1 FROM rollout_host WHERE rollout_id = rollout.id AND NOT {sees_host}))
              ORDER BY id DESC"
         );

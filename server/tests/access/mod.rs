@@ -153,7 +153,10 @@ async fn accounts_see_only_their_clusters() {
     Agent::new(admin.join_token(json!({ "cluster": "db" })).await, "h3").enrol().await.unwrap();
     let thief = Agent { key: "another-key-0123456789abcdef".to_owned(), ..Agent::new(token, "h3") };
     let refusal = thief.enrol().await.unwrap_err();
-    assert_eq!(refusal.message(), "h3 is in the cluster db, and not in web: run `hearsay host rm h3` first");
+    assert_eq!(
+        refusal.message(),
+        "h3 is in the cluster db, and not in web: run `hearsay host move h3 --cluster web` first"
+    );
     world.server.end().await;
 }
 

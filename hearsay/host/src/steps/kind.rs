@@ -69,6 +69,11 @@ pub(super) trait Kind {
         Ok(())
     }
 
+    /// Returns true if a finished restore has left something that another one would now undo.
+    fn has_leftovers(&self, _at: &mut Bench, _record: &Record) -> Result<bool, String> {
+        Ok(false)
+    }
+
     /// Brings back the old version or its absence, from any part of an installation or of an earlier restore.
     fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String>;
 

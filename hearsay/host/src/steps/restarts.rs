@@ -1,5 +1,7 @@
 //! Restarts the units that a patch asks for, and reports what still runs replaced files after a change of packages.
 
+use std::time::{Duration, Instant};
+
 use control::installer::Record;
 use control::model::release::Kind;
 
@@ -8,6 +10,10 @@ use super::neighbours::Neighbours;
 use super::packages::has_other_root;
 use super::services::{self, Unit};
 use super::stale::Stale;
+
+/// Longest time that a restarted unit gets to replace its processes, and the time between two searches meanwhile.
+const SETTLING_TIMEOUT: Duration = Duration::from_secs(3);
+const SETTLING_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Saves the neighbours with the restarted units among them. The health check names one that does not come back.
 pub(super) fn carry_out(at: &mut Bench, record: &Record, mut neighbours: Neighbours) -> Result<(), String> {
@@ -23,7 +29,7 @@ pub(super) fn carry_out(at: &mut Bench, record: &Record, mut neighbours: Neighbo
     if !restarted.is_empty() {
         services::restart(&mut at.shell, &restarted).unwrap_or_else(|error| at.shell.say(&error));
         neighbours.revive(at);
-        stale = Stale::find();
+        stale = stale_after_restart(&restarted);
     }
     let staleness = stale.describe();
     if !staleness.stale.is_empty() {
@@ -35,6 +41,19 @@ pub(super) fn carry_out(at: &mut Bench, record: &Record, mut neighbours: Neighbo
     }
     let _ = at.notes.change(|report| (report.notes.staleness, report.notes.restarted) = (staleness, restarted));
     Ok(())
+}
+
+/// Returns the stale processes once the restarted units have settled. Until a unit's new process has executed its
+/// program, it is a copy of systemd, with the replaced libraries that systemd still uses.
+fn stale_after_restart(restarted: &[String]) -> Stale {
+    let deadline = Instant::now() + SETTLING_TIMEOUT;
+    loop {
+        let stale = Stale::find();
+        if Instant::now() >= deadline || !restarted.iter().any(|unit| stale.has(unit)) {
+            return stale;
+        }
+        std::thread::sleep(SETTLING_INTERVAL);
+    }
 }
 
 fn chosen(at: &mut Bench, record: &Record, stale: &Stale) -> Result<Vec<Unit>, String> {

@@ -274,6 +274,11 @@ impl Surroundings for Site {
         Ok(())
     }
 
+    async fn has_leftovers(&mut self, record: &Record) -> Result<bool, String> {
+        self.at.shell.allow(record.release.timeout);
+        kind::of(&record.release)?.has_leftovers(&mut self.at, record)
+    }
+
     async fn restore(&mut self, record: &Record) -> Result<(), String> {
         self.at.shell.output.repeat_daemons();
         self.at.shell.allow(record.release.timeout);

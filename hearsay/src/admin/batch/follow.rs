@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::print::{Printer, failure};
 use super::show::{self, Batch};
-use crate::admin::follow::{Interrupts, persist};
+use crate::admin::follow::{Identity, Interrupts, persist};
 use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output;
@@ -144,9 +144,11 @@ async fn print(
     printer: &mut Printer,
 ) -> Result<(Batch, Option<u32>), Error> {
     let (begin, mut at) = (Instant::now(), Position::default());
+    let mut identity = Identity::default();
     loop {
         let path = format!("/api/batches/{id}/output?number={}&offset={}", at.number, at.offset);
         let Page { batch, parts, next } = parse(&persist(client, "GET", &path).await?)?;
+        identity.confirm(batch.created_at, format_args!("batch {id}"))?;
         printer.parts(&batch, &parts)?;
         let Some(next) = next else { return Ok((batch, None)) };
         let ended = batch.count - batch.pending - batch.running;
@@ -168,9 +170,11 @@ async fn print(
 /// Waits for the end of a batch. Returns it with its JSON.
 async fn wait(client: &Client, id: BatchId, printer: &mut Printer) -> Result<(Batch, String), Error> {
     let begin = Instant::now();
+    let mut identity = Identity::default();
     loop {
         let text = persist(client, "GET", &format!("/api/batches/{id}")).await?;
         let batch: Batch = parse(&text)?;
+        identity.confirm(batch.created_at, format_args!("batch {id}"))?;
         if !batch.state.is_open() {
             return Ok((batch, text));
         }

@@ -2,6 +2,7 @@
 
 pub(super) mod collect;
 pub(super) mod group;
+mod identity;
 mod lines;
 pub(super) mod live;
 pub(super) mod progress;
@@ -21,6 +22,7 @@ use super::view::Job;
 use crate::client::Client;
 use crate::error::Error;
 use crate::output;
+pub(super) use identity::Identity;
 use live::Live;
 use progress::Progress;
 use stream::{Filter, RECONNECT_PAUSE, RECONNECT_TIMEOUT, Stream};
@@ -178,6 +180,7 @@ async fn print_json(client: &Client, id: JobId) -> Result<(), Error> {
 async fn watch(client: &Client, job: &Job, is_quiet: bool, mut live: Option<Live>) -> Result<Progress, Error> {
     let filter = Filter { follow: true, without_output: live.is_none(), ..Filter::default() };
     let (mut stream, mut progress) = (Stream::new(client, job.id, &filter), Progress::new(job, is_quiet));
+    stream.identity.confirm(job.created_at, format_args!("job {}", job.id))?;
     while let Some(frame) = stream.next().await? {
         progress.note(&frame);
         live.as_mut().map_or(Ok(()), |live| live.print(&frame))?;

@@ -10,6 +10,7 @@ use control::model::job::JobId;
 use serde::Deserialize;
 use tokio::time::{sleep, timeout};
 
+use super::Identity;
 use crate::admin::view::{Job, Stage, Task};
 use crate::client::{Answer, Client, encode, parse};
 use crate::error::Error;
@@ -66,6 +67,7 @@ pub(in crate::admin) struct Stream<'a> {
     filter: &'a Filter,
     response: Option<Answer>,
     position: Position,
+    pub(super) identity: Identity,
     /// Time of the first failure since the last progress.
     failing_since: Option<Instant>,
 }
@@ -80,7 +82,15 @@ struct Position {
 
 impl<'a> Stream<'a> {
     pub(in crate::admin) fn new(client: &'a Client, id: JobId, filter: &'a Filter) -> Self {
-        Self { client, id, filter, response: None, position: Position::default(), failing_since: None }
+        Self {
+            client,
+            id,
+            filter,
+            response: None,
+            position: Position::default(),
+            identity: Identity::default(),
+            failing_since: None,
+        }
     }
 
     /// Returns the next frame, or nothing after the last one.
@@ -99,6 +109,9 @@ impl<'a> Stream<'a> {
                 continue;
             }
             let line: Line = parse(&String::from_utf8_lossy(&line))?;
+            if let Some(job) = &line.job {
+                self.identity.confirm(job.created_at, format_args!("job {}", self.id))?;
+            }
             if line.end.is_some() {
                 return Ok(None);
             }

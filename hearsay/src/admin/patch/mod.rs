@@ -101,7 +101,11 @@ impl Packages {
     /// Returns them as a table, with the security updates first.
     pub(super) fn table(&self) -> String {
         let row = |Group { upgrade, hosts }: &Group| {
-            let notes = [upgrade.security.then_some("security"), upgrade.kept_back.then_some("kept back")];
+            let notes = [
+                upgrade.security.then_some("security"),
+                upgrade.kept_back.then_some("kept back"),
+                upgrade.phased.then_some("phased"),
+            ];
             let is_other =
                 |it: &Group| it.upgrade.name == upgrade.name && it.upgrade.architecture != upgrade.architecture;
             let architecture = self.packages.iter().any(is_other).then(|| format!(":{}", upgrade.architecture));

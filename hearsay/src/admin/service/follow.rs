@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use super::show::Operation;
 use crate::admin::follow::stream::{Filter, Frame, Stream};
-use crate::admin::follow::{Interrupts, cancel_on_signal, persist};
+use crate::admin::follow::{Identity, Interrupts, cancel_on_signal, persist};
 use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output::{self, escape};
@@ -38,9 +38,12 @@ pub(super) async fn run(client: &Client, id: JobId, json: bool, interrupts: Opti
 /// Waits until the operation is settled. Returns it with its JSON.
 async fn watch(client: &Client, id: JobId, is_quiet: bool) -> Result<(Operation, String), Error> {
     let mut shown = BTreeSet::new();
+    let mut identity = Identity::default();
     loop {
         let text = persist(client, "GET", &format!("/api/service-operations/{id}")).await?;
         let operation: Operation = parse(&text)?;
+        identity.confirm(operation.created_at, format_args!("operation {id}"))?;
+
         let is_settled = !operation.state.is_open() || operation.deferred;
         // A rollback that is deferred goes on with further jobs, for which nobody waits.
         let next = operation.jobs.iter().copied().filter(|_| !operation.deferred).find(|job| !shown.contains(job));

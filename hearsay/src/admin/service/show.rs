@@ -68,7 +68,7 @@ pub(super) struct Operation {
     unrestored: Vec<Debt>,
     pub(super) deferred: bool,
     pub(super) jobs: Vec<JobId>,
-    created_at: Time,
+    pub(super) created_at: Time,
     #[serde(default)]
     pub(super) replayed: bool,
 }

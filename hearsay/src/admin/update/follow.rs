@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use super::show::{count, summary};
 use super::{Family, notes};
 use crate::admin::follow::stream::READ_TIMEOUT;
-use crate::admin::follow::{Interrupts, persist};
+use crate::admin::follow::{Identity, Interrupts, persist};
 use crate::admin::patch::Packages;
 use crate::admin::view::Job;
 use crate::client::{Client, encode, parse};
@@ -69,6 +69,9 @@ pub(super) async fn run(
     let (saved, text) = watched.inspect_err(|_| {
         output::complain(format_args!("{noun} {id} continues on the server: hearsay {noun} show {id} --follow"));
     })?;
+    for warning in notes::copies(&text) {
+        if json { output::complain(warning) } else { say(warning) }
+    }
     conclude(client, &saved, json.then_some(text), goal).await
 }
 
@@ -94,7 +97,10 @@ async fn watch(client: &Client, mut text: String, is_quiet: bool) -> Result<(Sav
     if has_listed {
         new_warnings(&saved, &mut warned);
     }
+    let mut identity = Identity::default();
     loop {
+        identity.confirm(saved.update.created_at, format_args!("{} {id}", saved.update.release.noun()))?;
+
         let has_prepared =
             saved.hosts.iter().any(|row| !matches!(row.state, HostState::Untouched | HostState::Skipped));
         if has_prepared && !std::mem::replace(&mut has_listed, true) && !is_quiet && !saved.update.packages.is_empty() {
@@ -148,6 +154,7 @@ fn describe(row: &UpdateHost, release: &Release) -> Option<String> {
         (HostState::Skipped | HostState::Inconsistent, _, Some(reason)) => format!("{}: {reason}", row.state.name()),
         (HostState::Updated | HostState::Restored, ..) if row.unchanged && is_patch => "unchanged".to_owned(),
         (HostState::Updated | HostState::Restored, ..) if row.unchanged => format!("unchanged: had {version} already"),
+        (HostState::Restored, ..) if !row.notes.kept.is_empty() => "not fully restored".to_owned(),
         (HostState::Restored, Some(previous), _) => format!("restored {previous}"),
         (HostState::Restored, None, _) => "restored: not installed".to_owned(),
         (HostState::Removed, ..) => "removed".to_owned(),

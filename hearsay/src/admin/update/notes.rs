@@ -1,6 +1,8 @@
 //! The warnings and findings of hosts, as lines that name each thing once.
 
+use control::model::job::JobId;
 use control::model::report::{Notes, Staleness};
+use serde::Deserialize;
 
 use super::show::some;
 use crate::output::escape;
@@ -9,10 +11,35 @@ pub(super) fn warnings(notes: &Notes) -> Vec<String> {
     notes.warnings.iter().map(|warning| format!("warning: {warning}")).collect()
 }
 
-/// Returns the lines about what was restarted, and what still needs that.
+/// Returns the lines about what a restore has left, what was restarted, and what still needs that.
 pub(super) fn aftermath(notes: &Notes) -> Vec<String> {
     let restarted = (!notes.restarted.is_empty()).then(|| format!("restarted {}", notes.restarted.join(", ")));
-    restarted.into_iter().chain(of_staleness(&notes.staleness)).collect()
+    let kept = (!notes.kept.is_empty())
+        .then(|| format!("not restored: {}. Remove the cause, and repeat the rollback", notes.kept.join(", ")));
+    kept.into_iter().chain(restarted).chain(of_staleness(&notes.staleness)).collect()
+}
+
+/// Returns warnings about the hosts that keep a rolled back release, from the JSON of its update or patch.
+pub(super) fn copies(json: &str) -> Vec<String> {
+    #[derive(Deserialize)]
+    struct WithCopies {
+        copies: Vec<SyncedCopy>,
+    }
+
+    #[derive(Deserialize)]
+    struct SyncedCopy {
+        update: JobId,
+        name: String,
+        version: String,
+        hosts: Vec<String>,
+    }
+
+    let warning = |SyncedCopy { update, name, version, hosts }| {
+        let remedy = format!("`hearsay update rollback {update}` undoes that");
+        format!("{}  warning: still has {name} {version} from a sync: {remedy}", some(&hosts))
+    };
+    let found = serde_json::from_str::<WithCopies>(json).map(|found| found.copies);
+    found.unwrap_or_default().into_iter().map(warning).collect()
 }
 
 pub(in crate::admin) fn of_staleness(Staleness { stale, reboot, .. }: &Staleness) -> Vec<String> {

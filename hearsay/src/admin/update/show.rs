@@ -92,14 +92,19 @@ pub(super) fn one(text: &str, json: bool) -> Result<(), Error> {
     let lines = saved.hosts.iter().flat_map(|row| {
         notes::warnings(&row.notes).into_iter().chain(notes::aftermath(&row.notes)).map(|line| (&*row.host, line))
     });
-    notes::grouped(lines).iter().try_for_each(output::print)?;
+    notes::grouped(lines).iter().chain(&notes::copies(text)).try_for_each(output::print)?;
     output::print(summary(&saved))
 }
 
-/// Returns the word for a host. The API has no state for one that had the release already.
+const NOT_FULLY_RESTORED: &str = "not fully restored";
+
+/// Returns the word for a host. The API has no state for one that had the release already, nor for one whose restore
+/// has left packages.
 fn state(row: &UpdateHost) -> &'static str {
     if row.unchanged && matches!(row.state, HostState::Updated | HostState::Restored) {
         "unchanged"
+    } else if row.state == HostState::Restored && !row.notes.kept.is_empty() {
+        NOT_FULLY_RESTORED
     } else {
         row.state.name()
     }
@@ -147,16 +152,22 @@ pub(super) fn count(hosts: &[UpdateHost]) -> String {
 
 /// Returns one line that begins `update 7 STATE` or `patch 7 STATE`. It names the hosts that need attention.
 pub(super) fn summary(saved: &SavedUpdate) -> String {
-    let mut states: BTreeMap<(HostState, bool), (&str, Vec<&str>)> = BTreeMap::new();
+    let mut groups: BTreeMap<(HostState, &str), Vec<&str>> = BTreeMap::new();
     for row in &saved.hosts {
-        let key = if state(row) == "unchanged" { (HostState::Restored, true) } else { (row.state, false) };
-        states.entry(key).or_insert((state(row), Vec::new())).1.push(&row.host);
+        let word = state(row);
+        let place = if word == "unchanged" { HostState::Restored } else { row.state };
+        groups.entry((place, word)).or_default().push(&row.host);
     }
-    let part = |((state, _), (word, hosts)): (&(HostState, bool), &(&str, Vec<&str>))| match state {
-        HostState::Untouched | HostState::Updated | HostState::Restored => format!("{} {word}", hosts.len()),
-        _ => format!("{} {word} ({})", hosts.len(), some(hosts)),
+
+    let part = |((place, word), hosts): (&(HostState, &str), &Vec<&str>)| {
+        let is_usual = matches!(place, HostState::Untouched | HostState::Updated | HostState::Restored);
+        if is_usual && *word != NOT_FULLY_RESTORED {
+            format!("{} {word}", hosts.len())
+        } else {
+            format!("{} {word} ({})", hosts.len(), some(hosts))
+        }
     };
-    let (update, parts) = (&saved.update, states.iter().map(part).collect::<Vec<_>>().join(", "));
+    let (update, parts) = (&saved.update, groups.iter().map(part).collect::<Vec<_>>().join(", "));
     let reason = update.reason.as_deref().map(|reason| format!("; {}", escape(reason))).unwrap_or_default();
     let note = if update.state == State::Failed && update.release.no_rollback { ", no rollback" } else { "" };
     format!("{} {} {}: {parts}{note}{reason}", update.release.noun(), update.id, update.state.name())

@@ -34,12 +34,8 @@ impl Arguments {
         let (text, interrupts) = self.rollout.send(client, &path, &body.to_string()).await?;
         let Synced { update } = parse(&text)?;
         // The response to a repeated request has no plan.
-        if let Some(Plan { source, version, patched, current, ahead, .. }) = parse(&text).ok().filter(|_| !json) {
-            let patch = if patched { " and a patch" } else { "" };
-            output::print(format_args!("the latest release is {name} {version}, from update {source}{patch}"))?;
-            let current = current.iter().map(|host| (&**host, format!("has {version} already")));
-            let ahead = ahead.iter().map(|(host, version)| (&**host, format!("keeps the newer {version}")));
-            notes::grouped(current.chain(ahead)).iter().try_for_each(output::print)?;
+        if let Some(plan) = parse::<Plan>(&text).ok().filter(|_| !json) {
+            describe(name, &plan).iter().try_for_each(output::print)?;
         }
         match update {
             Some(update) => self.rollout.follow(client, update.get().to_owned(), json, interrupts).await,
@@ -47,4 +43,25 @@ impl Arguments {
             None => output::print("no host is lagging"),
         }
     }
+}
+
+/// Returns the lines about the chosen release, and about the hosts that do not get it.
+fn describe(name: &str, plan: &Plan) -> Vec<String> {
+    let Plan { source, version, .. } = plan;
+    let patch = if plan.patched { " and a patch" } else { "" };
+    let heading = format!("the latest release is {name} {version}, from update {source}{patch}");
+
+    let current = plan.current.iter().map(|host| match plan.unhealthy.get(host) {
+        Some(reason) => {
+            let remedy = format!("`hearsay update {name}={version} --force` installs it again");
+            (&**host, format!("warning: has {version} already, but is unhealthy: {reason}. {remedy}"))
+        }
+        None => (&**host, format!("has {version} already")),
+    });
+    let ahead = plan.ahead.iter().map(|(host, own)| match plan.rolled_back.get(own) {
+        Some(id) => (&**host, format!("keeps {own}, which is not spread since number {id} was rolled back")),
+        None => (&**host, format!("keeps the newer {own}")),
+    });
+
+    std::iter::once(heading).chain(notes::grouped(current.chain(ahead))).collect()
 }

@@ -217,3 +217,35 @@ fn logs_and_exports_are_at_hand_and_wrong_requests_start_nothing() {
     assert!(cluster.0.run(&["host", "rm", "h3"]).error.contains("hearsay service shrink q --on h3"));
     cluster.ends(&["shrink", "q", "--on", "h3"], 0, "shrink q SUCCESSFUL");
 }
+
+#[test]
+fn an_add_after_a_promotion_does_not_start_empty_beside_the_data() {
+    let cluster = Cluster::with_pair();
+    cluster.ends(&["promote", "q", "h2"], 0, "promote q SUCC");
+    assert!(cluster.0.run(&["host", "move", "h2", "--cluster", "db"]).error.contains("a member of the service q"));
+    cluster.ends(&["rm", "q"], 0, "");
+
+    let secrets = cluster.path("secrets");
+    let add = ["add", "q", "--stack", "pair", "--env-file", &secrets];
+    let refused = cluster.ends(&[&add[..], &["--on", "h1,h2,h3"]].concat(), 1, "add q FAILED");
+    assert!(refused.out.contains("with --role head=h2. --force starts empty"), "{refused:?}");
+    assert!(refused.out.contains("with --role hand=h1."), "{refused:?}");
+    cluster.ends(&["start", "q"], 1, "start q FAILED");
+
+    cluster.ends(&["rm", "q"], 0, "");
+    cluster.ends(&[&add[..], &["--role", "head=h2", "--role", "hand=h1,h3"]].concat(), 0, "add q SUCC");
+}
+
+#[test]
+fn a_removal_sets_older_data_of_the_last_role_aside() {
+    let cluster = Cluster::with_pair();
+    let folder = cluster.0.0.path("demo/h2/services/q");
+    fs::write(folder.join("hand/storage/newest"), "").unwrap();
+    fs::create_dir_all(folder.join("head/storage")).unwrap();
+    fs::write(folder.join("head/storage/stale"), "").unwrap();
+
+    cluster.ends(&["promote", "q", "h2"], 0, "promote q SUCC");
+    cluster.ends(&["rm", "q"], 0, "");
+    assert!(folder.join("head/storage/newest").exists());
+    assert!(folder.join("head/storage/set-aside-1/head/storage/stale").exists());
+}

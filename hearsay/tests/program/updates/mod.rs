@@ -4,6 +4,7 @@ mod api;
 mod backup;
 mod packages;
 mod releases;
+mod rollbacks;
 mod schedules;
 
 use std::fs;

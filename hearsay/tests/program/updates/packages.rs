@@ -179,3 +179,74 @@ fn a_patch_names_the_old_files_that_it_lacks_and_a_repository_that_fails() {
     );
     host.ends(&format!("{apply} --no-refresh"), 0, "SUCCESSFUL");
 }
+
+#[test]
+fn a_rollback_counts_what_stayed_and_a_repetition_restores_it() {
+    if !require(&[APT]) {
+        return;
+    }
+    let host = Host::up();
+    ["held=1", "tool=1", "extra=1"].into_iter().for_each(|package| host.publish("stable", package, &[]));
+    host.shell("apt-get install --yes held tool");
+    host.publish("stable", "held=2", &[]);
+    host.publish("stable", "tool=2", &["Depends: extra"]);
+    host.ends("patch apply --on h1 --soak 0s", 0, "patch 2 SUCCESSFUL");
+    host.shell("apt-mark hold held && apt-mark manual extra");
+
+    for _ in 0..2 {
+        let undone = host.ends("patch rollback 2", 0, "ROLLED_BACK: 1 not fully restored (h1)");
+        assert!(undone.contains("h1  not restored: extra, held. "), "{undone}");
+        assert_eq!(host.state(), "extra=1 held=2 tool=1 ;");
+    }
+
+    // Somebody wants one of the upgrades after all, and no repetition may take it away.
+    host.shell("apt-get install --yes tool=2 && apt-mark unhold held");
+    assert!(host.ends("patch rollback 2", 0, "1 not fully restored").contains("not restored: extra. "));
+    assert_eq!(host.state(), "extra=1 held=1 tool=2 ;");
+
+    host.shell("apt-get install --yes --allow-downgrades tool=1 && apt-mark auto extra");
+    host.ends("patch rollback 2", 0, "ROLLED_BACK: 1 restored");
+    assert_eq!(host.state(), "held=1 tool=1 ;");
+    assert!(host.run("patch rollback 2").error.contains("is rolled back already"));
+}
+
+#[test]
+fn a_rollback_names_the_later_version_that_it_replaces_and_a_patch_the_one_that_it_keeps() {
+    if !require(&[APT]) {
+        return;
+    }
+    let host = Host::up();
+    ["web=1", "web=2"].into_iter().for_each(|package| host.publish("stable", package, &[]));
+    host.shell("apt-get install --yes web=1");
+    host.ends("update web=2 --apt --on h1 --soak 0s", 0, "update 2 SUCCESSFUL");
+    host.publish("stable", "web=3", &[]);
+    host.shell("apt-get install --yes web=3");
+
+    let undone = host.ends("update rollback 2", 0, "1 restored");
+    assert!(
+        undone.contains("somebody has installed web 3 after this update, and the rollback goes back to 1"),
+        "{undone}"
+    );
+
+    let patched = host.ends("patch apply web=0.5 --on h1 --soak 0s", 0, "1 unchanged");
+    assert!(patched.contains("web keeps 1, since a patch never downgrades"), "{patched}");
+}
+
+#[test]
+fn a_phased_upgrade_is_listed_and_installed_when_it_is_named() {
+    if !require(&[APT]) {
+        return;
+    }
+    let host = Host::up();
+    host.0.0.write("root/etc/machine-id", "0123456789abcdef0123456789abcdef\n");
+    host.publish("stable", "tool=1", &[]);
+    host.shell("apt-get install --yes tool");
+    host.publish("stable", "tool=2", &["Phased-Update-Percentage: 0"]);
+
+    assert!(host.ends("patch ls --on h1", 0, "pending packages: 1,").contains("tool     1     2   phased  h1"));
+    let skipped = host.ends("patch apply --on h1 --soak 0s", 0, "1 unchanged");
+    assert!(skipped.contains("tool does not get the update 2, since that is still being phased in"), "{skipped}");
+
+    host.ends("patch apply tool --on h1 --soak 0s", 0, "1 updated");
+    assert_eq!(host.state(), "tool=2 ;");
+}

@@ -212,11 +212,15 @@ fn set_owned(at: &Bench, folders: &[Identity]) -> Result<(), String> {
     reserved::write(&path, &folders).map_err(cannot("write", &path))
 }
 
-/// Fails if another component has the same folder.
+/// Fails if another component has the same folder, or the new one lies among another's releases, which get deleted.
 fn refuse_shared(at: &Bench, new: &Release) -> Result<(), String> {
     let folder = |release: &Release| release.into.as_ref().map(|it| Path::new(it).canonicalize().unwrap_or(it.into()));
     for other in Component::all(at.component.data()).unwrap_or_default().iter().filter(|it| it.name() != new.name) {
-        if current(&other.records().unwrap_or_default()).is_some_and(|record| folder(&record.release) == folder(new)) {
+        let records = other.records().unwrap_or_default();
+        let (Some(theirs), Some(own)) = (current(&records).and_then(|it| folder(&it.release)), folder(new)) else {
+            continue;
+        };
+        if own == theirs || ["releases", "current"].iter().any(|inner| own.starts_with(theirs.join(inner))) {
             return Err(format!("the component {} is installed in that folder: choose another one", other.name()));
         }
     }

@@ -60,7 +60,18 @@ impl Folder {
         };
         let services = data.join("services");
         let of = |service: String| names(&services.join(&service)).map(move |role| Self::new(data, &service, &role));
-        names(&services).flat_map(of).filter(|member| member.state(RECORD).exists()).collect()
+        names(&services).flat_map(of).filter(Self::has_record).collect()
+    }
+
+    /// Returns the folders of all roles of its service on this host, also those that a removed service has left.
+    pub(super) fn siblings(&self) -> Vec<Self> {
+        let roles = list(self.above(1)).unwrap_or_default().into_iter();
+        let roles = roles.filter(|name| text::check_name("", name).is_ok());
+        roles.map(|role| Self::at(self.path.with_file_name(role))).collect()
+    }
+
+    pub(super) fn has_record(&self) -> bool {
+        self.state(RECORD).exists()
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -194,10 +205,25 @@ impl Folder {
             let _ = fs::remove_dir(folder);
         }
         // A later `add` looks for the storage under the member's last role. A mount point has to stay where it is.
-        let [own, parent] =
-            [&self.storage(), &self.path].map(|path| fs::symlink_metadata(path).map(|it| it.dev()).ok());
-        let has_moved = own == parent && !renamed.path.exists() && fs::rename(&self.path, &renamed.path).is_ok();
+        let may_move = *self != renamed && !self.has_mounted_storage();
+        if may_move
+            && self.storage().exists()
+            && !renamed.has_record()
+            && renamed.path.exists()
+            && !renamed.has_mounted_storage()
+        {
+            // An earlier service has left older data there, which an `add` would take for this member's.
+            let aside = super::redis::set_aside(&self.storage(), &[]);
+            let moved = aside.and_then(|aside| fs::rename(&renamed.path, aside.join(renamed.role())));
+            moved.map_err(cannot("set aside", &renamed.path))?;
+        }
+        let has_moved = may_move && !renamed.path.exists() && fs::rename(&self.path, &renamed.path).is_ok();
         Ok(if has_moved { renamed.storage() } else { self.storage() })
+    }
+
+    fn has_mounted_storage(&self) -> bool {
+        let [storage, parent] = [&self.storage(), &self.path].map(|path| fs::symlink_metadata(path).ok());
+        storage.zip(parent).is_some_and(|(storage, parent)| storage.dev() != parent.dev())
     }
 
     /// Deletes the rendered files and the archives that no record of the service needs.

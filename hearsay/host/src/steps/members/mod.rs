@@ -3,12 +3,13 @@
 //! - `folder` has a member's files, which `prepare` fills.
 //! - `site` is the member as the steps see it, and runs its `scripts` with its `secrets`. `cause` explains an exit.
 //! - `run.sh` runs as a `unit` of systemd, or else `detached`.
-//! - `redis` keeps a primary from erasing its replicas.
+//! - `redis` keeps a primary from erasing its replicas, and `leftovers` any member from ignoring its host's data.
 //! - In the agent, `tracker` starts the health checks and reads the facts.
 
 mod cause;
 mod detached;
 mod folder;
+mod leftovers;
 mod prepare;
 mod redis;
 mod scripts;

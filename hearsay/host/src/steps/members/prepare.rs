@@ -10,8 +10,8 @@ use control::model::step::service::ServiceStep;
 use control::services::member::{Bundle, FORMAT, Rendered, Site as _};
 
 use super::folder::Folder;
-use super::secrets;
 use super::site::{Site, sync};
+use super::{leftovers, redis, secrets};
 use crate::steps::cannot;
 use crate::steps::component::{create_folder, delete};
 use crate::transfer;
@@ -39,6 +39,12 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
             let write = |(name, content): (&String, &String)| write_file(config, Path::new(name), content);
             files.iter().try_for_each(write).and_then(|()| open_up(config)).map_err(cannot("write in", config))
         })?;
+
+        // Redis compares the copies themselves, and knows which of them has all data.
+        if !redis::is_redis(folder, release) {
+            leftovers::refuse_empty_start(step, folder, &folders)?;
+        }
+
         // A missing file of secrets must fail here, before anything stops.
         let mut release = release.clone();
         for warning in secrets::take(folder, &mut release, &mut record)? {

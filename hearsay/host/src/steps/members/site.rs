@@ -150,7 +150,7 @@ impl Site {
 }
 
 /// Returns whether an entry of a storage belongs to the member. The storage may be a disk of its own.
-fn is_data(name: &str) -> bool {
+pub(super) fn is_data(name: &str) -> bool {
     name != "lost+found" && !name.starts_with("set-aside-")
 }
 

@@ -228,6 +228,10 @@ impl Kind for Packages {
         self.rehearse_restore(at, record)
     }
 
+    fn has_leftovers(&self, at: &mut Bench, record: &Record) -> Result<bool, String> {
+        self.can_restore_more(at, record)
+    }
+
     fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
         let Details { module, was_dependency, .. } = details(record)?;
         let undone = self.restore_packages(at, record)?;

@@ -130,6 +130,24 @@ impl Packages {
                 if *security { "security " } else { "" }
             ));
         }
+
+        let is_deferred = |upgrade: &&Upgrade| upgrade.phased && !upgrade.security && choice.packages.is_empty();
+        let (deferred, chosen): (Vec<&Upgrade>, Vec<_>) = chosen.into_iter().partition(is_deferred);
+        for Upgrade { name, new, .. } in deferred {
+            at.warn(&format!(
+                "{name} does not get the update {new}, since that is still being phased in: name it to get it"
+            ));
+        }
+
+        for (name, version) in choice.pinned() {
+            let own = installed.iter().map(|found| &found.package).filter(|package| package.name == name);
+            let mut others = own.filter(|package| !self.0.has_version(package, version));
+            if let Some(package) = others.find(|package| is_newer(self.0.kind(), &package.version, version)) {
+                let remedy = format!("`hearsay update {name}={version}` goes back");
+                at.warn(&format!("{name} keeps {}, since a patch never downgrades: {remedy}", package.version));
+            }
+        }
+
         for upgrade in pending.iter().filter(|it| choice.security && !it.security && choice.packages.contains(&it.name))
         {
             at.warn(&format!("{} stays, since {} is no security update", upgrade.name, upgrade.new));

@@ -1,5 +1,8 @@
 //! Undoes the changes of an update, except those on which the host has built since.
 
+use std::collections::BTreeSet;
+use std::fs;
+
 use control::installer::{Record, Side};
 use control::model::release::Kind;
 
@@ -28,9 +31,60 @@ impl Packages {
     pub(super) fn restore_packages(&self, at: &mut Bench, record: &Record) -> Result<Vec<Change>, String> {
         let (changes, kept) = self.plan_restore(at, record)?;
         kept.iter().for_each(|Need { package, reason }| at.warn(&format!("{package} stays, since {reason}")));
+        self.warn_of_later_versions(at, &changes)?;
+
         self.0.undo(at, &changes, &|at, is_whole| self.backward(at, record, &changes, is_whole))?;
         self.expect(at, &changes, Side::Old)?;
+
+        self.note_kept(at, record, &kept);
         Ok(changes)
+    }
+
+    /// Returns true if a finished restore has left packages, and the cause for one of them is gone.
+    pub(super) fn can_restore_more(&self, at: &mut Bench, record: &Record) -> Result<bool, String> {
+        if !Store::new(self.0, at, &record.ticket).kept().exists() {
+            return Ok(false);
+        }
+
+        let (changes, kept) = self.plan_restore(at, record)?;
+        let installed = self.0.state(at, &changes)?;
+        let is_due = changes.iter().any(|change| !change.is_at(Side::Old, &installed));
+        if !is_due {
+            self.note_kept(at, record, &kept);
+        }
+        Ok(is_due)
+    }
+
+    /// Saves the names of the packages that stay, for a repetition and for the update's summary.
+    fn note_kept(&self, at: &mut Bench, record: &Record, kept: &[Need]) {
+        let names: BTreeSet<String> = kept.iter().map(|need| need.package.clone()).collect();
+        let names = Vec::from_iter(names);
+        let file = Store::new(self.0, at, &record.ticket).kept();
+
+        // A full disk must not fail a restore that has worked. The warnings name the packages too.
+        let _ = if names.is_empty() { fs::remove_file(file) } else { fs::write(file, names.join("\n")) };
+        let _ = at.notes.change(|report| report.notes.kept = names);
+    }
+
+    /// Warns of each version that somebody has installed after the update, and that the restore replaces.
+    fn warn_of_later_versions(&self, at: &mut Bench, changes: &[Change]) -> Result<(), String> {
+        let installed = self.0.state(at, changes)?;
+        for change in changes {
+            for Installed { package, .. } in change.found(&installed) {
+                if package == change.new || Some(&package) == change.old.as_ref() {
+                    continue;
+                }
+
+                let effect =
+                    change.old.as_ref().map_or("removes it".to_owned(), |old| format!("goes back to {}", old.version));
+                at.warn(&format!(
+                    "somebody has installed {} {} after this update, and the rollback {effect}. If that was a \
+                     security update, install it again",
+                    package.name, package.version
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the transaction that undoes changes. Unless it `is_whole`, it leaves out what is old already.
@@ -58,14 +112,22 @@ impl Packages {
 
     /// Returns the changes that a restore undoes, and why it leaves the others.
     fn plan_restore(&self, at: &mut Bench, record: &Record) -> Result<(Vec<Change>, Vec<Need>), String> {
-        let (Details { changes, .. }, name) = (details(record)?, &record.release.name);
+        let (Details { mut changes, .. }, name) = (details(record)?, &record.release.name);
+        let store = Store::new(self.0, at, &record.ticket);
+
+        // A repetition must not touch what was restored, and what somebody may have upgraded again since.
+        let kept_before = fs::read_to_string(store.kept()).ok();
+        if let Some(listed) = &kept_before {
+            changes.retain(|change| listed.lines().any(|kept| kept == change.new.name));
+        }
+
         let installed = self.0.state(at, &changes)?;
         // Dependencies may be marked as such only at the end of an installation.
         let is_complete = changes.iter().all(|change| change.found(&installed).iter().any(|it| it.is_complete));
-        let store = Store::new(self.0, at, &record.ticket);
         // An agent of the release 0.1.2 has left no such file, and has marked only the packages of apt.
         let is_finished = is_complete && !changes.iter().any(|change| change.is_at(Side::Old, &installed));
-        let is_marked = is_finished && (store.marked().exists() || self.0.kind() == Kind::Apt);
+        let is_marked =
+            (is_finished || kept_before.is_some()) && (store.marked().exists() || self.0.kind() == Kind::Apt);
         let has_added = changes.iter().any(|change| change.old.is_none() && change.new.name != *name);
         let requested = (is_marked && has_added).then(|| self.0.requested(at)).flatten().unwrap_or_default();
         let reason_to_stay = |change: &Change| {
@@ -89,7 +151,7 @@ impl Packages {
             self.0.needs(at, undone, &old)
         })?;
         let need = |it: &Change| Some(Need { package: it.new.name.clone(), reason: reason_to_stay(it)?.to_owned() });
-        kept.extend(changes.iter().filter_map(need));
+        kept.extend(changes.iter().filter(|change| !change.is_at(Side::Old, &installed)).filter_map(need));
         Ok((undone.into_iter().cloned().collect(), kept))
     }
 }

@@ -43,6 +43,11 @@ impl Store {
         self.path.join("marked")
     }
 
+    /// Returns a file that lists the packages which a finished restore has left.
+    pub(super) fn kept(&self) -> PathBuf {
+        self.path.join("kept")
+    }
+
     pub(super) fn old_files<'a>(&self, changes: impl IntoIterator<Item = &'a Change>) -> Vec<PathBuf> {
         changes.into_iter().filter_map(|change| Some(self.file(Side::Old, change.old.as_ref()?))).collect()
     }

@@ -19,14 +19,30 @@ use crate::steps::shell::{Mode, tool};
 pub(super) const OPTIONS: [&str; 4] =
     ["--yes", "--option=quiet=1", "--option=APT::Get::AutomaticRemove=false", "--option=APT::Get::Purge=false"];
 
-pub(super) fn pending(at: &mut Bench) -> Result<Vec<Upgrade>, String> {
+/// Lets apt offer the upgrades that a distribution is still phasing in.
+const WITH_PHASED: &str = "--option=APT::Get::Always-Include-Phased-Updates=true";
+
+fn simulate_upgrade(at: &mut Bench, more_options: &[&str]) -> Result<Simulation, String> {
     let mut upgrade = tool("apt-get", &["upgrade", "--simulate", "--with-new-pkgs", "--verbose-versions"]);
-    let text = output::success(at.shell.execute("apt-get", upgrade.args(OPTIONS), Mode::Asked)?)?;
-    let Simulation { installed, kept_back, .. } = output::simulation(&text)?;
+    let ended = at.shell.execute("apt-get", upgrade.args(OPTIONS).args(more_options), Mode::Asked)?;
+    output::simulation(&output::success(ended)?)
+}
+
+pub(super) fn pending(at: &mut Bench) -> Result<Vec<Upgrade>, String> {
+    // Versions of apt list phased upgrades as kept back, under a heading of their own, or not at all. The difference
+    // between two simulations finds them with each.
+    let Simulation { installed, kept_back, .. } = simulate_upgrade(at, &[WITH_PHASED])?;
+    let released = if installed.is_empty() { Vec::new() } else { simulate_upgrade(at, &[])?.installed };
+
     let mut pending = Vec::new();
     for found in installed.iter().filter(|found| found.old.is_some()) {
+        // Until this host's turn comes, an older upgrade of the same package may be released to it.
+        let own = released.iter().find(|other| other.package.is_same(&found.package));
+        let found = own.unwrap_or(found);
+
         let mut upgrade = found.package.upgrade(found.old.as_deref());
         upgrade.security = found.is_security;
+        upgrade.phased = own.is_none();
         pending.push((upgrade, found.package.clone()));
     }
     let names = Vec::from_iter(kept_back.iter().map(|[name, ..]| &**name));

@@ -1,0 +1,70 @@
+//! The releases that somebody has rolled back, and that `update sync` therefore does not spread again.
+
+use crate::model::job::JobId;
+use crate::model::update::{HostState, SavedUpdate, State};
+
+/// Returns true if an update or a patch had succeeded, and somebody has asked for its rollback. A rollback after a
+/// failure does not count: its cause may have been one host, and a repetition reports the failure again.
+#[must_use]
+pub fn is_withdrawn(saved: &SavedUpdate) -> bool {
+    saved.update.succeeded_at.is_some() && saved.update.state != State::Successful
+}
+
+/// Returns true if an update or a patch installs this version of a component.
+#[must_use]
+pub fn installs(saved: &SavedUpdate, name: &str, version: &str) -> bool {
+    let release = &saved.update.release;
+    if !release.is_patch() {
+        return release.name == name && release.version == version;
+    }
+
+    let mut upgrades = saved.update.packages.iter().map(|planned| &planned.upgrade);
+    upgrades.any(|upgrade| upgrade.name == name && is_spelling_of(version, &upgrade.new))
+}
+
+/// Users of dnf may leave out a version's epoch and release, and the component then has that shorter form.
+fn is_spelling_of(short: &str, full: &str) -> bool {
+    let without_epoch = full.split_once(':').map_or(full, |(_, rest)| rest);
+    let without_release = without_epoch.rsplit_once('-').map_or(without_epoch, |(version, _)| version);
+    [full, without_epoch, without_release].contains(&short)
+}
+
+/// The rollbacks that concern one component on some hosts.
+pub(super) struct Rollbacks<'a> {
+    pub(super) name: &'a str,
+    pub(super) hosts: &'a [String],
+    /// The withdrawn updates and patches, and the successful ones since.
+    pub(super) history: &'a [SavedUpdate],
+}
+
+impl Rollbacks<'_> {
+    /// Returns the update or patch whose rollback forbids spreading a version, which a host has from `source`.
+    ///
+    /// A rollback on other hosts, such as a rehearsal, does not count against a version that somebody has installed
+    /// here explicitly. It does against a copy that `sync` has made.
+    pub(super) fn forbidding(&self, version: &str, source: &SavedUpdate) -> Option<JobId> {
+        let with_version = || self.history.iter().filter(|saved| installs(saved, self.name, version));
+        let is_copy = source.update.sync_of.is_some() && source.update.release.version == version;
+
+        // Another build under the same version is another release.
+        let is_same_build = |withdrawn: &&SavedUpdate| {
+            let (theirs, own) = (&withdrawn.update.release, &source.update.release);
+            let has_other_file = theirs.artifact.as_ref().zip(own.artifact.as_ref()).is_some_and(|(a, b)| a != b);
+            theirs.is_patch() || own.version != version || !(has_other_file || theirs.image != own.image)
+        };
+        let concerns_these_hosts = |withdrawn: &&SavedUpdate| {
+            let was_changed = |host: &String| withdrawn.host(host).is_some_and(|row| row.state != HostState::Untouched);
+            (is_copy && source.update.id > withdrawn.update.id) || self.hosts.iter().any(was_changed)
+        };
+        let was_asked_for_again = |withdrawn: &&SavedUpdate| {
+            with_version().any(|later| {
+                let is_later = withdrawn.update.ended_at.is_some_and(|end| later.update.created_at >= end);
+                is_later && later.update.state == State::Successful && later.update.sync_of.is_none()
+            })
+        };
+
+        let withdrawn =
+            with_version().filter(|saved| is_withdrawn(saved)).filter(is_same_build).filter(concerns_these_hosts);
+        withdrawn.filter(|saved| !was_asked_for_again(saved)).map(|saved| saved.update.id).max()
+    }
+}

@@ -1,0 +1,39 @@
+//! Keeps a new member from starting empty while its host has the service's data under another role.
+//!
+//! `rm` leaves each storage under the member's last role. After a promotion, the same `add` would look elsewhere.
+
+use control::model::step::service::ServiceStep;
+
+use super::folder::Folder;
+use super::site::is_data;
+use crate::steps::component::list;
+
+/// Fails if `member` is new and empty, and a removed member has left data beside it. `members` are all those that the
+/// service has on this host.
+pub(super) fn refuse_empty_start(step: &ServiceStep, member: &Folder, members: &[Folder]) -> Result<(), String> {
+    let may_initialise = ["add", "start", "grow", "replace"].contains(&step.operation.as_str());
+    if !may_initialise || step.manner.force || member.record()?.current.is_some() || has_data(member) {
+        return Ok(());
+    }
+
+    let others = member.siblings().into_iter().filter(|other| !members.contains(other));
+    let Some(left) = others.into_iter().find(|other| !other.has_record() && has_data(other)) else { return Ok(()) };
+
+    let (host, service) = (super::host(), member.service());
+    let remedy = match step.operation.as_str() {
+        "add" | "start" => format!("`hearsay service rm {service}`, and add"),
+        other => other.to_owned(),
+    };
+    Err(format!(
+        "{host} would start an empty {}, and has data of {service} as {}. To use that: {remedy} with \
+         --role {}={host}. --force starts empty, and leaves {}",
+        member.role(),
+        left.role(),
+        left.role(),
+        left.storage().display()
+    ))
+}
+
+fn has_data(folder: &Folder) -> bool {
+    list(&folder.storage()).is_ok_and(|names| names.iter().any(|name| is_data(name)))
+}
