@@ -229,7 +229,8 @@ fn check_replacement(old: &host::Host, cluster: &str, replaces: bool) -> Result<
         )
     } else if own != cluster {
         format!(
-            "{name} is in the cluster {own}, and not in {cluster}: run `hearsay host move {name} --cluster {cluster}` first"
+            "{name} is in the cluster {own}, and not in {cluster}: \
+             run `hearsay host move {name} --cluster {cluster}` first"
         )
     } else {
         return Ok(());

@@ -65,18 +65,10 @@ pub fn plan_after_rollbacks(
     updates: &[SavedUpdate],
     history: &[SavedUpdate],
     components: &[HostComponent],
-    (author, ticket): (String, Ticket),
+    requester: (String, Ticket),
 ) -> Result<(Plan, Option<Start>), Refusal> {
     let installed: BTreeMap<&String, &String> = components.iter().map(|it| (&it.host, &it.component.version)).collect();
-    let standing = |host: &String| {
-        let version = *installed.get(host)?;
-        // A repetition outlasts the rollback of the update that it repeats. A patch leaves a newer version.
-        let own = || successes_on(updates, host);
-        let is_patched = |Release { kind, version: own, .. }: &Release| is_newer(*kind, version, own);
-        own()
-            .find(|it| it.update.release.version == *version)
-            .or_else(|| own().find(|it| is_patched(&it.update.release)))
-    };
+    let standing = |host: &String| source_of_version(updates, host, installed.get(host)?);
     let standing: BTreeMap<&String, &SavedUpdate> = hosts.iter().filter_map(|it| Some((it, standing(it)?))).collect();
 
     let rollbacks = Rollbacks { name, hosts, history };
@@ -130,15 +122,11 @@ pub fn plan_after_rollbacks(
         }
     }
 
-    let current = components.iter().filter(|row| plan.current.contains(&row.host));
-    let failing = current.filter(|row| matches!(row.component.state, Health::Unhealthy | Health::Inconsistent));
-    plan.unhealthy = failing.map(|row| (row.host.clone(), row.component.reason.clone().unwrap_or_default())).collect();
+    plan.unhealthy = failing_among(components, &plan.current);
     if plan.lagging.is_empty() {
         return Ok((plan, None));
     }
-    let inherits = wanted.inherit;
-    // A host may have a newer package, container or module than its component says.
-    let release = Release { force: false, no_downgrade: wanted.kind != Kind::Archive, ..wanted };
+
     if let Some(new) = list_hosts(plan.lagging.iter().filter(|host| !is_complete && !installed.contains_key(host))) {
         let detail = format!(
             "{name} has inherited options that only its hosts know, so {new} would lack them: install it there with \
@@ -146,14 +134,47 @@ pub fn plan_after_rollbacks(
         );
         return Err(refuse(Problem::Conflict, detail));
     }
-    let on = Select::try_from(plan.lagging.join(",")).map_err(|detail| refuse(Problem::Invalid, detail))?;
-    let mut update = NewUpdate::new(release, on);
-    update.canary = latest.hosts.iter().filter(|row| row.canary).count().try_into().unwrap_or(u32::MAX);
-    update.parallel = Some(Parallel::Hosts(latest.update.parallel));
-    let mut start = Start::new(author, update, ticket);
-    start.sync_of = Some(origin(latest));
-    start.inherited = inherits.then(|| Inherited { is_complete: Some(is_complete), ..Inherited::default() });
+
+    let start = start_on(&plan.lagging, wanted, latest, is_complete, requester)?;
     Ok((plan, Some(start)))
+}
+
+/// Returns the update that gives some hosts the `wanted` release, in the manner of the update that it comes from.
+fn start_on(
+    hosts: &[String],
+    wanted: Release,
+    source: &SavedUpdate,
+    is_complete: bool,
+    (author, ticket): (String, Ticket),
+) -> Result<Start, Refusal> {
+    let inherits = wanted.inherit;
+    // A host may have a newer package, container or module than its component says.
+    let release = Release { force: false, no_downgrade: wanted.kind != Kind::Archive, ..wanted };
+
+    let on = Select::try_from(hosts.join(",")).map_err(|detail| refuse(Problem::Invalid, detail))?;
+    let mut update = NewUpdate::new(release, on);
+    update.canary = source.hosts.iter().filter(|row| row.canary).count().try_into().unwrap_or(u32::MAX);
+    update.parallel = Some(Parallel::Hosts(source.update.parallel));
+
+    let mut start = Start::new(author, update, ticket);
+    start.sync_of = Some(origin(source));
+    start.inherited = inherits.then(|| Inherited { is_complete: Some(is_complete), ..Inherited::default() });
+    Ok(start)
+}
+
+/// Returns the update from which a host has its version.
+fn source_of_version<'a>(updates: &'a [SavedUpdate], host: &str, version: &str) -> Option<&'a SavedUpdate> {
+    // A repetition outlasts the rollback of the update that it repeats. A patch leaves a newer version.
+    let exact = successes_on(updates, host).find(|saved| saved.update.release.version == version);
+    let is_patched = |release: &Release| is_newer(release.kind, version, &release.version);
+    exact.or_else(|| successes_on(updates, host).find(|saved| is_patched(&saved.update.release)))
+}
+
+/// Returns those of some hosts whose component fails its health check, each with the reason.
+fn failing_among(components: &[HostComponent], hosts: &[String]) -> BTreeMap<String, String> {
+    let own = components.iter().filter(|row| hosts.contains(&row.host));
+    let failing = own.filter(|row| matches!(row.component.state, Health::Unhealthy | Health::Inconsistent));
+    failing.map(|row| (row.host.clone(), row.component.reason.clone().unwrap_or_default())).collect()
 }
 
 fn nothing_to_spread(name: &str, rolled_back: &BTreeMap<String, JobId>) -> Refusal {

@@ -1,7 +1,7 @@
 //! Features that meet: state and a reused address, a sync and a restarted seed, answers and a leave, requests and
 //! events.
 
-use gossip_node::{Agent, EventKind, Events, MemoryNetwork};
+use gossip_node::{Agent, EventKind, Events, MemoryNetwork, Protocol};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{MS, S, address, builder, cluster};
@@ -42,9 +42,9 @@ async fn a_seed_that_has_just_restarted_does_not_vouch_for_the_cluster() {
         let [n1, _others @ ..]: [_; 5] = cluster(&network, |builder| builder.state("k", "v")).await;
         sleep(S(10)).await;
         if says_goodbye {
-            n1.leave().await.unwrap()
+            n1.leave().await.unwrap();
         } else {
-            n1.stop().await.unwrap()
+            n1.stop().await.unwrap();
         }
         sleep(S(pause) + MS(10)).await;
 
@@ -114,10 +114,7 @@ async fn a_leave_hands_an_accepted_answer_over() {
 async fn requests_do_not_make_a_member_miss_events() {
     let network = MemoryNetwork::seeded(1);
     let few_identities = |builder: gossip_node::Builder| {
-        let mut protocol = gossip_node::Protocol::default();
-        protocol.events_max = Some(32);
-        protocol.event_ids_max = Some(64);
-        builder.protocol(protocol)
+        builder.protocol(Protocol { events_max: Some(32), event_ids_max: Some(64), ..Protocol::default() })
     };
     let [server, client, origin, _n4] = cluster(&network, few_identities).await;
 

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Removes a voter from the ensemble.
-# shellcheck source=/dev/null
+# shellcheck source=/dev/null disable=SC2153
 . "$HEARSAY_STACK/lib.sh" && . "$HEARSAY_CONFIG/env" && . "$HEARSAY_STACK/zookeeper.sh"
 
 # Prints the address and the client port of a server. The files lack those that leave later in this operation, but the
