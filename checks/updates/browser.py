@@ -164,7 +164,7 @@ def repeat_and_follow(page: Page, demo: Demo, version: str) -> None:
 
 
 def patch(page: Page, root: Path, version: str) -> None:
-    """Searches for updates, installs those for security, and rolls them back."""
+    """Searches for updates, installs those for security, and rolls them back in two attempts."""
     run(APT_ROOT, root, "publish", "stable-security", "libdemo", version)
     run(APT_ROOT, root, "publish", "stable", "demo-tools", version)
     page.click("Patches")
@@ -183,9 +183,31 @@ def patch(page: Page, root: Path, version: str) -> None:
     page.look("patch")
     installed = run(APT_ROOT, root, "run", "dpkg-query", "--show").split()
     equal(installed, ["demo-tools", "1", "libdemo", version], "packages")
+
+    run(APT_ROOT, root, "run", "apt-mark", "hold", "libdemo")
     page.click("Roll back")
     page.order("/alert/accept", {})
+    page.see("Not restored on 1 host: libdemo.")
+    page.look("not-restored")
+
+    run(APT_ROOT, root, "run", "apt-mark", "unhold", "libdemo")
+    page.click("Roll back again")
+    page.order("/alert/accept", {})
     page.see("1 restored")
+
+
+def synced_copy(scene: Scene, page: Page, demo: Demo) -> None:
+    """The page of a rolled back update names the host that keeps its release from a sync."""
+    demo.run("update", "web=7", "--archive", pack(scene.folder, "7"), "--on", "h1", "--soak", "0s")
+    original = demo.api("GET", "updates?name=web")[0]["id"]
+    demo.run("update", "sync", "web", "--on", "h1,h2")
+    demo.api("POST", f"updates/{original}/rollback")
+
+    page.run(f"location.hash = '#/updates/{original}'")
+    for width in (WIDE, NARROW):
+        page.resize(width)
+        page.see("web 7 is still on h2, from the sync in")
+        page.look("synced-copy")
 
 
 def check(scene: Scene, page: Page, files: Path | None) -> None:
@@ -210,6 +232,7 @@ def check(scene: Scene, page: Page, files: Path | None) -> None:
         page.resize(width)
         repeat_and_follow(page, demo, version)
         patch(page, root, version)
+    synced_copy(scene, page, demo)
 
 
 if __name__ == "__main__":
