@@ -114,7 +114,7 @@ async fn a_leave_hands_an_accepted_answer_over() {
 async fn requests_do_not_make_a_member_miss_events() {
     let network = MemoryNetwork::seeded(1);
     let few_identities = |builder: gossip_node::Builder| {
-        builder.protocol(Protocol { events_max: Some(32), event_ids_max: Some(64), ..Protocol::default() })
+        builder.protocol(Protocol { event_ids_max: Some(1_024), ..Protocol::default() })
     };
     let [server, client, origin, _n4] = cluster(&network, few_identities).await;
 
@@ -125,16 +125,17 @@ async fn requests_do_not_make_a_member_miss_events() {
             responder.answer(request, "").await.unwrap();
         }
     });
-    let mut events = server.events(None);
 
     network.partition([address(3)]);
     for _ in 0..10 {
         origin.event("news", "").await.unwrap();
     }
-    for _ in 0..400 {
+    for _ in 0..1_800 {
         client.request("n1", "get", "", S(1)).await.unwrap();
-        sleep(MS(100)).await;
+        sleep(MS(20)).await;
     }
+
+    let mut events = server.events(None);
     network.heal();
 
     let mut delivered = 0;
