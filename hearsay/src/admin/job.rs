@@ -139,14 +139,22 @@ async fn remove(client: &Client, id: JobId, json: bool) -> Result<(), Error> {
         sha256: String,
     }
 
-    // A server of 0.1.3 lacks this route, and the removal explains any other refusal.
-    let listed = client.get(&format!("/api/jobs/{id}/artifacts")).await.ok();
-    let artifacts: Vec<Artifact> = listed.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
+    let listed = client.get(&format!("/api/jobs/{id}/artifacts")).await;
+    let listed = listed.and_then(|text| crate::client::parse::<Vec<Artifact>>(&text));
 
     client.send("DELETE", &format!("/api/jobs/{id}"), "").await?;
     if !json {
         output::print(format_args!("removed job {id}"))?;
     }
+
+    // The list is lacking after a passing failure, and on a server of 0.1.3, which has no such route.
+    let Ok(artifacts) = listed else {
+        output::complain(format_args!(
+            "warning: if job {id} sent a folder or a binary or large file, that stays on the server: see \
+             `hearsay artifact ls`"
+        ));
+        return Ok(());
+    };
 
     for Artifact { sha256 } in artifacts {
         output::complain(format_args!(

@@ -167,7 +167,9 @@ pub(super) fn summary(saved: &SavedUpdate) -> String {
             format!("{} {word} ({})", hosts.len(), some(hosts))
         }
     };
-    let (update, parts) = (&saved.update, groups.iter().map(part).collect::<Vec<_>>().join(", "));
+    let parts = groups.iter().map(part).collect::<Vec<_>>().join(", ");
+
+    let update = &saved.update;
     let reason = update.reason.as_deref().map(|reason| format!("; {}", escape(reason))).unwrap_or_default();
     let note = if update.state == State::Failed && update.release.no_rollback { ", no rollback" } else { "" };
     format!("{} {} {}: {parts}{note}{reason}", update.release.noun(), update.id, update.state.name())

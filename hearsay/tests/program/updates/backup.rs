@@ -9,7 +9,8 @@ fn an_update_is_rolled_back_after_a_restore() {
     assert_eq!(demo.run(&fleet.update("web=2", &[])).code, Some(0));
     assert!(demo.run(&["job", "rm", "2"]).error.contains("update 2, which can still be rolled back"));
     assert_eq!(demo.run(&["job", "rm", "1"]).code, Some(0));
-    let (data, file) = (demo.0.path("demo/server"), demo.0.write("server.tar.gz", ""));
+    let data = demo.0.path("demo/server");
+    let file = demo.0.write("server.tar.gz", "");
     let written = demo.print(&["server", "backup", &file, "--data", data.to_str().unwrap()]);
     assert!(written.contains("(hosts: 2, last job: 2, "), "{written}");
 
@@ -30,7 +31,8 @@ fn a_command_that_the_backup_knows_outlives_a_restore() {
     demo.print(&["exec", "--on", "h1", "--detach", "--shell", &script]);
     until("the command's start", || began.exists());
 
-    let (data, file) = (demo.0.path("demo/server"), demo.0.write("server.tar.gz", ""));
+    let data = demo.0.path("demo/server");
+    let file = demo.0.write("server.tar.gz", "");
     demo.print(&["server", "backup", &file, "--data", data.to_str().unwrap()]);
     demo.print(&["exec", "--on", "h1", "--shell", "true"]);
 
@@ -47,7 +49,8 @@ fn a_command_that_the_backup_knows_outlives_a_restore() {
 #[test]
 fn a_waiting_command_does_not_take_another_job_with_its_number_for_its_own() {
     let demo = Demo::up("1");
-    let (data, file) = (demo.0.path("demo/server"), demo.0.write("server.tar.gz", ""));
+    let data = demo.0.path("demo/server");
+    let file = demo.0.write("server.tar.gz", "");
     demo.print(&["server", "backup", &file, "--data", data.to_str().unwrap()]);
 
     let began = demo.0.path("began");

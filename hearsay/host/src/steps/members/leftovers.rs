@@ -16,10 +16,11 @@ pub(super) fn refuse_empty_start(step: &ServiceStep, member: &Folder, members: &
         return Ok(());
     }
 
-    let others = member.siblings().into_iter().filter(|other| !members.contains(other));
-    let Some(left) = others.into_iter().find(|other| !other.has_record() && has_data(other)) else { return Ok(()) };
+    let mut others = member.siblings().into_iter().filter(|other| !members.contains(other));
+    let Some(left) = others.find(|other| !other.has_record() && has_data(other)) else { return Ok(()) };
 
-    let (host, service) = (super::host(), member.service());
+    let host = super::host();
+    let service = member.service();
     let remedy = match step.operation.as_str() {
         "add" | "start" => format!("`hearsay service rm {service}`, and add"),
         other => other.to_owned(),

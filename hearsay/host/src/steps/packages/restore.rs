@@ -1,7 +1,6 @@
 //! Undoes the changes of an update, except those on which the host has built since.
 
 use std::collections::BTreeSet;
-use std::fs;
 
 use control::installer::{Record, Side};
 use control::model::release::Kind;
@@ -12,6 +11,7 @@ use super::store::Store;
 use super::{Details, Packages, refuse_held};
 use crate::steps::kind::{Bench, details};
 use crate::steps::stale::kernel;
+use crate::steps::{cannot, reserved};
 
 impl Packages {
     /// Fails if a restore would break other packages, or the manager would refuse it.
@@ -61,8 +61,9 @@ impl Packages {
         let names = Vec::from_iter(names);
         let file = Store::new(self.0, at, &record.ticket).kept();
 
-        // A full disk must not fail a restore that has worked. The warnings name the packages too.
-        let _ = if names.is_empty() { fs::remove_file(file) } else { fs::write(file, names.join("\n")) };
+        // A full disk must not fail a restore that has worked, since the warnings name the packages too. The file is
+        // replaced atomically, because a repetition would take a truncated list for the packages that are left.
+        let _ = if names.is_empty() { reserved::remove(&file) } else { reserved::write(&file, &names) };
         let _ = at.notes.change(|report| report.notes.kept = names);
     }
 
@@ -116,9 +117,10 @@ impl Packages {
         let store = Store::new(self.0, at, &record.ticket);
 
         // A repetition must not touch what was restored, and what somebody may have upgraded again since.
-        let kept_before = fs::read_to_string(store.kept()).ok();
+        let kept_file = store.kept();
+        let kept_before: Option<Vec<String>> = reserved::read(&kept_file).map_err(cannot("read", &kept_file))?;
         if let Some(listed) = &kept_before {
-            changes.retain(|change| listed.lines().any(|kept| kept == change.new.name));
+            changes.retain(|change| listed.contains(&change.new.name));
         }
 
         let installed = self.0.state(at, &changes)?;
