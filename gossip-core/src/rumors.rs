@@ -6,8 +6,9 @@
 //!
 //! At the bound, identities are forgotten while copies of their events still travel. Such a copy must not count as new. Otherwise it would
 //! be sent to all members, who have forgotten it too, and would circulate until the end of its lifetime. So an event that is not younger
-//! than the youngest one that was forgotten early is not accepted, known or not. Events and queries each have such a bound, so that a flood of
-//! requests displaces no event's identity.
+//! than the youngest one that was forgotten early is not accepted, known or not.
+//!
+//! Events and queries each have such a bound, so that a flood of requests displaces no event's identity.
 //!
 //! Ages are only as good as the clocks. The clock of a suspended machine stands still, and it takes old events for young ones. So the
 //! highest number that was forgotten is kept for each life of an origin. An event with a lower number is older than that one.

@@ -74,7 +74,7 @@ type Began = Option<gossip_core::Instant>;
 pub(crate) struct Progress {
     /// Time of the agent's start.
     started: Option<gossip_core::Instant>,
-    /// That time, or the last one at which the agent waited alone for its seeds, or was told to join.
+    /// The latest of three times: the agent's start, its last wait alone for its seeds, and its last order to join.
     began: Began,
     /// True if a wait has succeeded since.
     is_synced: bool,
