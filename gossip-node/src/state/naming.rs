@@ -3,7 +3,7 @@
 //! State and membership travel separately, so either can arrive first. Readers would otherwise see a new process's keys
 //! under the name of its predecessor at that address, or under the bare address.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use gossip_core::{Instant, Member};
@@ -17,6 +17,15 @@ pub(super) struct NameWaits {
     unnamed: BTreeMap<SocketAddr, Instant>,
     /// States of a later life than the member table knows.
     early: BTreeMap<SocketAddr, EarlyState>,
+    /// The ends of all waits, the next one first. The driver asks for it on each turn, and after a join every member of
+    /// the cluster may be waiting.
+    deadlines: BTreeSet<(Instant, SocketAddr, Awaited)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Awaited {
+    Metadata,
+    Life,
 }
 
 #[derive(Debug)]
@@ -39,41 +48,98 @@ impl NameWaits {
 
     /// Begins the wait for the metadata of a new life.
     pub(super) fn await_name(&mut self, owner: SocketAddr, until: Instant) {
+        self.accept_as_named(owner);
         self.unnamed.insert(owner, until);
+        self.deadlines.insert((until, owner, Awaited::Metadata));
     }
 
     /// Ends that wait. Returns false if there was none.
     pub(super) fn accept_as_named(&mut self, owner: SocketAddr) -> bool {
-        self.unnamed.remove(&owner).is_some()
+        let Some(until) = self.unnamed.remove(&owner) else { return false };
+        self.deadlines.remove(&(until, owner, Awaited::Metadata));
+        true
     }
 
     /// Follows a change of an owner or of its state. `early_life` is the state's life, if it is ahead of the owner's.
     pub(super) fn on_change(&mut self, now: Instant, owner: SocketAddr, early_life: Option<u32>) {
-        let Some(life) = early_life else {
-            self.early.remove(&owner);
+        if self.early.get(&owner).map(|early| early.life) == early_life {
             return;
-        };
-        if self.early.get(&owner).is_none_or(|early| early.life != life) {
-            self.early.insert(owner, EarlyState { life, until: Some(now + SUCCESSION_MAX) });
+        }
+
+        if let Some(until) = self.early.remove(&owner).and_then(|early| early.until) {
+            self.deadlines.remove(&(until, owner, Awaited::Life));
+        }
+        if let Some(life) = early_life {
+            let until = now + SUCCESSION_MAX;
+            self.early.insert(owner, EarlyState { life, until: Some(until) });
+            self.deadlines.insert((until, owner, Awaited::Life));
         }
     }
 
     /// Ends the waits whose time is over, and returns their owners.
     pub(super) fn take_due(&mut self, now: Instant) -> Vec<SocketAddr> {
-        let nameless = self.unnamed.extract_if(.., |_, until| *until <= now);
-        let mut owners: Vec<SocketAddr> = nameless.map(|(owner, _)| owner).collect();
-
-        for (owner, early) in &mut self.early {
-            if early.until.take_if(|until| *until <= now).is_some() {
-                owners.push(*owner);
+        let mut owners = Vec::new();
+        while let Some(&(_, owner, awaited)) = self.deadlines.first().filter(|(until, ..)| *until <= now) {
+            self.deadlines.pop_first();
+            match awaited {
+                Awaited::Metadata => {
+                    self.unnamed.remove(&owner);
+                }
+                Awaited::Life => {
+                    self.early.entry(owner).and_modify(|early| early.until = None);
+                }
             }
+            owners.push(owner);
         }
         owners
     }
 
     /// Returns the time at which the next wait ends.
     pub(super) fn next_due(&self) -> Option<Instant> {
-        let early = self.early.values().filter_map(|early| early.until);
-        self.unnamed.values().copied().chain(early).min()
+        self.deadlines.first().map(|(until, ..)| *until)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn at(seconds: u64) -> Instant {
+        Instant::ZERO + Duration::from_secs(seconds)
+    }
+
+    fn member(port: u16) -> SocketAddr {
+        SocketAddr::from(([127, 0, 0, 1], port))
+    }
+
+    #[test]
+    fn a_wait_that_was_replaced_or_ended_is_never_due() {
+        let mut waits = NameWaits::default();
+        waits.await_name(member(1), at(1));
+        waits.await_name(member(1), at(3));
+        waits.await_name(member(2), at(2));
+        assert!(waits.accept_as_named(member(2)));
+        waits.on_change(at(0), member(3), Some(7));
+        waits.on_change(at(0), member(3), None);
+
+        assert_eq!(waits.next_due(), Some(at(3)));
+        assert_eq!(waits.take_due(at(2)), []);
+        assert_eq!(waits.take_due(at(60)), [member(1)]);
+        assert!(!waits.accept_as_named(member(1)));
+    }
+
+    #[test]
+    fn only_another_life_begins_the_wait_for_an_early_state_again() {
+        let mut waits = NameWaits::default();
+        waits.on_change(at(0), member(1), Some(7));
+        waits.on_change(at(1), member(1), Some(7));
+        assert_eq!(waits.take_due(at(0) + SUCCESSION_MAX), [member(1)]);
+
+        waits.on_change(at(10), member(1), Some(7));
+        assert_eq!(waits.next_due(), None);
+        waits.on_change(at(20), member(1), Some(8));
+        assert_eq!(waits.next_due(), Some(at(20) + SUCCESSION_MAX));
     }
 }
