@@ -230,10 +230,26 @@ fn an_add_after_a_promotion_does_not_start_empty_beside_the_data() {
     let refused = cluster.ends(&[&add[..], &["--on", "h1,h2,h3"]].concat(), 1, "add q FAILED");
     assert!(refused.out.contains("with --role head=h2. --force starts empty"), "{refused:?}");
     assert!(refused.out.contains("with --role hand=h1."), "{refused:?}");
-    cluster.ends(&["start", "q"], 1, "start q FAILED");
+    let refused = cluster.ends(&["start", "q"], 1, "start q FAILED");
+    assert!(refused.out.contains("`hearsay service shrink q --on h2` and grow, or if q has never run"), "{refused:?}");
 
     cluster.ends(&["rm", "q"], 0, "");
     cluster.ends(&[&add[..], &["--role", "head=h2", "--role", "hand=h1,h3"]].concat(), 0, "add q SUCC");
+}
+
+#[test]
+fn an_add_names_the_members_that_take_over_old_data() {
+    let cluster = Cluster::with_pair();
+    cluster.ends(&["rm", "q"], 0, "");
+
+    let secrets = cluster.path("secrets");
+    let add = ["add", "q", "--stack", "pair", "--env-file", &secrets, "--role", "head=h4", "--role", "hand=h2"];
+    let added = cluster.ends(&add, 0, "add q SUCC");
+    assert!(added.out.contains("h2  warning: the new hand starts with the data that is already in"), "{added:?}");
+    assert!(!added.out.contains("h4  warning"), "{added:?}");
+
+    let restarted = cluster.ends(&["restart", "q"], 0, "restart q SUCC");
+    assert!(!restarted.out.contains("is already in"), "{restarted:?}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Keeps a new member from starting empty while its host has the service's data under another role.
+//! The data that a removed member has left on a host, and what it means for a new member there.
 //!
 //! `rm` leaves each storage under the member's last role. After a promotion, the same `add` would look elsewhere.
 
@@ -22,7 +22,12 @@ pub(super) fn refuse_empty_start(step: &ServiceStep, member: &Folder, members: &
     let host = super::host();
     let service = member.service();
     let remedy = match step.operation.as_str() {
-        "add" | "start" => format!("`hearsay service rm {service}`, and add"),
+        "add" => format!("`hearsay service rm {service}`, and add"),
+        // The member is one of a failed `add`, or it has joined a service that must not be removed for its sake.
+        "start" => format!(
+            "`hearsay service shrink {service} --on {host}` and grow, or if {service} has never run, \
+             `hearsay service rm {service}` and add, either"
+        ),
         other => other.to_owned(),
     };
     Err(format!(
@@ -33,6 +38,17 @@ pub(super) fn refuse_empty_start(step: &ServiceStep, member: &Folder, members: &
         left.role(),
         left.storage().display()
     ))
+}
+
+/// Returns a warning if `member` is new, and takes over the data of a removed one. Hosts do not know each other's
+/// storage, and only the stack knows what a member does beside an empty one, such as a standby beside its primary.
+pub(super) fn warn_of_old_data(member: &Folder) -> Option<String> {
+    if member.has_record() || !has_data(member) {
+        return None;
+    }
+
+    let storage = member.storage();
+    Some(format!("warning: the new {} starts with the data that is already in {}", member.role(), storage.display()))
 }
 
 fn has_data(folder: &Folder) -> bool {

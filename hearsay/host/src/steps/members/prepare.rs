@@ -43,6 +43,9 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
         // Redis compares the copies themselves, and knows which of them has all data.
         if !redis::is_redis(folder, release) {
             leftovers::refuse_empty_start(step, folder, &folders)?;
+            if let Some(warning) = leftovers::warn_of_old_data(folder) {
+                site.say(&warning);
+            }
         }
 
         // A missing file of secrets must fail here, before anything stops.
