@@ -180,8 +180,7 @@ async fn conclude(client: &Client, saved: &SavedUpdate, json: Option<String>, go
         print_logs(client, saved).await;
     }
     if json.is_none() {
-        let lines =
-            saved.hosts.iter().flat_map(|row| notes::aftermath(&row.notes).into_iter().map(|it| (&*row.host, it)));
+        let lines = saved.hosts.iter().flat_map(|row| notes::aftermath(row).into_iter().map(|it| (&*row.host, it)));
         notes::grouped(lines).into_iter().for_each(say);
     }
     match state {

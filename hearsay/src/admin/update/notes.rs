@@ -2,6 +2,7 @@
 
 use control::model::job::JobId;
 use control::model::report::{Notes, Staleness};
+use control::model::update::{HostState, UpdateHost};
 use serde::Deserialize;
 
 use super::show::some;
@@ -12,7 +13,14 @@ pub(super) fn warnings(notes: &Notes) -> Vec<String> {
 }
 
 /// Returns the lines about what a restore has left, what was restarted, and what still needs that.
-pub(super) fn aftermath(notes: &Notes) -> Vec<String> {
+pub(super) fn aftermath(row: &UpdateHost) -> Vec<String> {
+    if row.state == HostState::Removed {
+        return vec![
+            "warning: the host was removed, so no rollback reaches it. It keeps what was installed".to_owned(),
+        ];
+    }
+
+    let notes = &row.notes;
     let restarted = (!notes.restarted.is_empty()).then(|| format!("restarted {}", notes.restarted.join(", ")));
     let kept = (!notes.kept.is_empty())
         .then(|| format!("not restored: {}. Remove the cause, and repeat the rollback", notes.kept.join(", ")));

@@ -90,7 +90,7 @@ pub(super) fn one(text: &str, json: bool) -> Result<(), Error> {
     let head = ["HOST", "STATE", "PREVIOUS", "JOBS", "REASON"].map(String::from);
     output::print(output::table(&std::iter::once(head).chain(saved.hosts.iter().map(row)).collect::<Vec<_>>()))?;
     let lines = saved.hosts.iter().flat_map(|row| {
-        notes::warnings(&row.notes).into_iter().chain(notes::aftermath(&row.notes)).map(|line| (&*row.host, line))
+        notes::warnings(&row.notes).into_iter().chain(notes::aftermath(row)).map(|line| (&*row.host, line))
     });
     notes::grouped(lines).iter().chain(&notes::copies(text)).try_for_each(output::print)?;
     output::print(summary(&saved))

@@ -68,3 +68,16 @@ fn a_release_after_the_rollback_reaches_the_hosts_that_kept_the_bad_one() {
     assert_eq!(fleet.sync("all").code, Some(0));
     assert_eq!(fleet.versions(), "fixed fixed");
 }
+
+#[test]
+fn a_rollback_says_that_a_removed_host_keeps_the_release() {
+    let fleet = Fleet::up(2);
+    fleet.install_on("web=2", "all");
+    fleet.demo.print(&["host", "rm", "h2"]);
+
+    for command in ["rollback", "show"] {
+        let printed = fleet.demo.print(&["update", command, "2"]);
+        assert!(printed.contains("h2  warning: the host was removed, so no rollback reaches it"), "{printed}");
+    }
+    assert_eq!(fleet.versions(), "1 2");
+}
