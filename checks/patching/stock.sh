@@ -20,6 +20,9 @@ start_stock() {
     echo "deb $mirror/debian $suite main" >files/etc/apt/sources.list
     echo 'Acquire::Languages "none"; Acquire::Check-Valid-Until "false";' >files/etc/apt/apt.conf.d/mirror
     echo force-unsafe-io >files/etc/dpkg/dpkg.cfg.d/quick
+    # A daily timer that fires during the check, as logrotate's does at midnight, would change the hosts' services.
+    mkdir -p files/etc/systemd/system/timer.d
+    printf '[Unit]\nConditionPathExists=/nonexistent\n' >files/etc/systemd/system/timer.d/never.conf
     cat >files/usr/local/bin/state <<'END'
 #!/bin/sh
 # Prints the packages with their marks, the configuration that differs from theirs, and the services that run.
