@@ -25,7 +25,8 @@ def mac(host: str) -> str:
 def configuration(device: str, host: str) -> str:
     """Returns a script. Neighbours are permanent, since a failed ARP request would reveal that a machine is gone."""
     lines = [f"ip address add {host}/24 dev {device}", f"ip link set {device} up", "ip link set lo up"]
-    lines += [f"ip neighbour add {it} lladdr {mac(it)} dev {device}" for it in [*HOSTS, HUB] if it != host]
+    # A socket of an earlier part may retransmit as soon as the link is up, which creates the neighbour's entry.
+    lines += [f"ip neighbour replace {it} lladdr {mac(it)} dev {device}" for it in [*HOSTS, HUB] if it != host]
     return "\n".join(lines)
 
 
