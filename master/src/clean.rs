@@ -1,14 +1,15 @@
-//! Finds and removes what a killed master left behind.
+//! Finds and removes the processes, namespaces, containers and networks that a killed master left behind. This happens
+//! before an experiment starts its nodes, and for `gossip-master clean`.
 
 use crate::backend::process::StateFolder;
 use crate::backend::{BackendError, Instance, docker, ip, netns};
 
-/// List of what was removed, in words.
+/// A list of what was removed, as phrases such as `3 node processes`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Leftovers(pub Vec<String>);
 
 impl Leftovers {
-    /// Adds `count` things called `what`, if there are any.
+    /// Adds a phrase for `count` things, unless `count` is zero. `what` is their name in the singular.
     pub fn add(&mut self, count: usize, what: &str) {
         match count {
             0 => {}
@@ -25,21 +26,24 @@ impl std::fmt::Display for Leftovers {
     }
 }
 
-/// Removes the leftovers of all backends. `state` proves that no master of this instance runs.
+/// Removes the leftovers of all backends. `state` holds the instance's lock, which proves that no other master with
+/// this instance name is running.
 ///
-/// Processes and namespaces come first, because they need only this machine. The engine's containers follow, if an
-/// engine answers.
+/// Processes and namespaces are removed first, because they do not depend on a container engine. Containers follow, if
+/// an engine answers.
 ///
 /// # Errors
-/// The first thing that could not be removed.
+/// If something cannot be removed. The cleanup stops at the first failure.
 pub async fn sweep(instance: &Instance, state: &StateFolder) -> Result<Leftovers, BackendError> {
     let mut found = Leftovers::default();
     found.add(state.sweep()?, "node process");
     netns::sweep(instance, &mut found).await?;
     docker::sweep(instance, &mut found).await?;
+
     found.add(usize::from(ip::remove_link(&instance.interface(docker::PARENT)).await?), "pair of network interfaces");
     let reflected = instance.interface(crate::reflector::standalone::PARENT);
     found.add(usize::from(ip::remove_link(&reflected).await?), "pair of network interfaces");
+
     Ok(found)
 }
 

@@ -1,31 +1,34 @@
-//! Estimates the offset of another machine's clock, after Cristian (1989) and NTP. The remote clock was read at
-//! some time within the round trip of the question. So the middle of the round trip is the best estimate, and half
-//! of it bounds the error. The shortest of several round trips gives the tightest bound.
+//! Estimates the offset of a node's clock from the master's clock, after Cristian (1989) and NTP, so that timestamps
+//! from several machines can be compared.
 //!
-//! Nodes under the same kernel need no estimate, because they read the same clock.
+//! The remote clock is read at some time within the round trip of a request. The middle of the round trip is therefore
+//! the best estimate, and half of the round trip bounds the error. The shortest of several round trips gives the
+//! tightest bound.
+//!
+//! Nodes that run on the master's kernel need no estimate, because they read the same clock.
 
 use event_log::clock;
 
-/// Number of readings for an estimate.
+/// The number of round trips that are measured for one estimate.
 pub const EXCHANGES: usize = 10;
 
-/// One reading of the remote clock, all in nanoseconds.
+/// One round trip that reads the remote clock. All times are in nanoseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Exchange {
-    /// The local clock when the question was sent.
+    /// The local clock when the request was sent.
     pub sent_ns: u64,
-    /// The remote clock when the question was read.
+    /// The remote clock when the request was read.
     pub remote_ns: u64,
-    /// The local clock when the answer was read.
+    /// The local clock when the response was read.
     pub received_ns: u64,
 }
 
-/// Offset of a remote clock, with a bound of its error.
+/// The offset of a remote clock, with a bound on its error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Offset {
-    /// Value to add to a remote stamp to get the local clock, nanoseconds.
+    /// The value to add to a remote timestamp to get the local time, in nanoseconds.
     pub offset_ns: i64,
-    /// Bound of the error, nanoseconds.
+    /// The bound on the error, in nanoseconds.
     pub error_ns: u64,
 }
 
@@ -35,15 +38,16 @@ pub fn same_clock(boot_id: &str) -> bool {
     !boot_id.is_empty() && boot_id == clock::boot_id()
 }
 
-/// Returns the estimate from the exchange with the shortest round trip. `None` if no exchange is valid; the answer
-/// must not be older than the question.
+/// Returns the estimate from the exchange with the shortest round trip. An exchange whose response is older than its
+/// request is invalid. Returns `None` if no exchange is valid, or if the offset is too large for an `i64`.
 #[must_use]
 pub fn estimate(exchanges: &[Exchange]) -> Option<Offset> {
     let best = exchanges.iter().filter(|e| e.received_ns >= e.sent_ns).min_by_key(|e| e.received_ns - e.sent_ns)?;
     let round_trip = best.received_ns - best.sent_ns;
     let middle = i128::from(best.sent_ns) + i128::from(round_trip / 2);
     let offset = middle - i128::from(best.remote_ns);
-    // An offset of centuries does not fit, and means a broken clock.
+
+    // Only an offset of centuries overflows, and that means that a clock is broken.
     let offset_ns = i64::try_from(offset).ok()?;
     Some(Offset { offset_ns, error_ns: round_trip.div_ceil(2) })
 }
@@ -56,7 +60,7 @@ mod tests {
     fn the_shortest_round_trip_decides() {
         let exchanges = [
             Exchange { sent_ns: 1_000, remote_ns: 51_900, received_ns: 2_000 },
-            // remote = local + 50_000, 40 there and 60 back
+            // The remote clock is 50,000 ns ahead. The request takes 40 ns, and the response 60 ns.
             Exchange { sent_ns: 3_000, remote_ns: 53_040, received_ns: 3_100 },
             Exchange { sent_ns: 5_000, remote_ns: 55_001, received_ns: 6_000 },
         ];

@@ -1,4 +1,9 @@
-//! The TCP server for the nodes. It checks each new connection and turns its lines into [`Notice`]s.
+//! The master's TCP server for the nodes of an experiment. It authenticates each new connection, and turns the lines
+//! that arrive into [`Notice`]s for the *conductor*, the part of the master that runs the experiment.
+//!
+//! An *order* is a message from the master to a node, and a *report* is a message in the other direction. *Extended*
+//! orders and reports were added in later versions of the protocol, so not every node understands them. The *token* is
+//! a secret that the master and its nodes share.
 //!
 //! ```text
 //! node                          collector                       conductor
@@ -34,41 +39,44 @@ use event_log::clock;
 use event_log::lines::LineReader;
 use event_log::token::{self, Side, Token};
 
-/// Most connections at a time. Twice the largest cluster, since a node that reconnects may have two for a moment.
+/// The maximum number of open connections. It is twice the size of the largest cluster, because a node that reconnects
+/// may have two connections for a moment.
 pub const CONNECTIONS_MAX: usize = 2 * event_log::plan::SIZE_MAX as usize;
 
-/// Most orders that wait for one node. A node that does not read them is disconnected.
+/// The maximum number of orders that are queued for one node. Further orders are refused.
 pub const ORDERS_MAX: usize = 256;
 
-/// Most notices that wait for the conductor. Beyond that the connections are not read.
+/// The maximum number of notices that are queued for the conductor. While the queue is full, the connections are not
+/// read.
 const NOTICES_MAX: usize = 4096;
 
-/// Time limit for Hello and proof. Their length is limited as well.
+/// The time limit for a new connection to send its Hello and its proof.
 const HELLO_LIMIT: Duration = Duration::from_secs(5);
+/// The maximum length of a line before the peer is authenticated.
 const HELLO_BYTES_MAX: usize = 4096;
 
-/// Time limit for writing to a node, before it is disconnected.
+/// The time limit for writing one order to a node. A node that does not read it in time is disconnected.
 const WRITE_LIMIT: Duration = Duration::from_secs(20);
 
-/// A message of the collector to the conductor.
+/// A message from the collector to the conductor.
 #[derive(Debug)]
 pub enum Notice {
     /// A node connected and was accepted.
     Hello {
-        /// Its name.
+        /// The node's name.
         name: String,
-        /// Boot id of its kernel.
+        /// The boot id of the node's kernel, which shows whether the node reads the same clock as the master.
         boot_id: String,
-        /// Number that identifies this life of the node.
+        /// A number that identifies this life of the node, which lasts from the start of its process to its exit.
         life: u64,
-        /// Connection to the node.
+        /// The connection to the node.
         link: Link,
     },
     /// A node sent a report.
     Report {
-        /// Its name.
+        /// The node's name.
         name: String,
-        /// Identity of the connection.
+        /// The id of the connection on which the report arrived.
         link: u64,
         /// The master's clock when the line was read.
         at_ns: u64,
@@ -77,9 +85,9 @@ pub enum Notice {
     },
     /// The connection of a node ended.
     Closed {
-        /// Its name.
+        /// The node's name.
         name: String,
-        /// Identity of the connection.
+        /// The id of the connection that ended.
         link: u64,
         /// The master's clock when the end was noticed.
         at_ns: u64,
@@ -88,9 +96,9 @@ pub enum Notice {
     Refused {
         /// The peer's address.
         peer: SocketAddr,
-        /// Its name, if it is known.
+        /// The peer's node name, if it had been authenticated.
         name: Option<String>,
-        /// The violation.
+        /// A description of the violation.
         reason: String,
     },
 }
@@ -98,6 +106,7 @@ pub enum Notice {
 /// A [`Notice`], or an extended report with the name of its node.
 pub(crate) type AnyNotice = Any<Notice, (String, ExtendedReport)>;
 
+/// An order of any version of the protocol.
 type AnyOrder = Any<Order, DetailedOrder>;
 
 /// The sending half of a node's connection. Dropping the last clone closes the connection.
@@ -105,8 +114,9 @@ type AnyOrder = Any<Order, DetailedOrder>;
 pub struct Link {
     id: u64,
     orders: mpsc::Sender<AnyOrder>,
+    /// True if the node said in its Hello that it understands extended orders.
     is_extended: bool,
-    /// Minor version of the node's schema.
+    /// The minor version of the schema (the format of messages and records) that the node uses.
     minor: u32,
 }
 
@@ -125,7 +135,7 @@ impl Link {
     /// Queues an order without waiting.
     ///
     /// # Errors
-    /// [`LinkDown`].
+    /// [`LinkDown`] if the connection is closed or its queue is full.
     pub fn send(&self, order: Order) -> Result<(), LinkDown> {
         self.orders.try_send(Any::Basic(order)).map_err(|_| LinkDown)
     }
@@ -135,7 +145,8 @@ impl Link {
         self.is_extended
     }
 
-    /// Queues an extended order. Returns false if the node is gone or would not understand it.
+    /// Queues an extended order. Returns false if the connection is closed, its queue is full, or the node would not
+    /// understand the order.
     pub(crate) fn send_extended(&self, order: ExtendedOrder) -> bool {
         self.send_detailed(DetailedOrder::Extended(order))
     }
@@ -145,7 +156,7 @@ impl Link {
         self.is_extended && (self.minor >= detailed::SINCE_MINOR || matches!(order, DetailedOrder::Extended(_)))
     }
 
-    /// Same as [`Self::send_extended`], for any further order.
+    /// Does the same as [`Self::send_extended`] for a `DetailedOrder`, which also covers the orders of later schemas.
     pub(crate) fn send_detailed(&self, order: DetailedOrder) -> bool {
         self.understands(&order) && self.orders.try_send(Any::Extended(order)).is_ok()
     }
@@ -161,7 +172,7 @@ impl Roster {
         self.0.lock().expect("no holder of this lock panics").insert(name.to_owned(), addr);
     }
 
-    /// Returns the reason why a node with this name and address is refused, if it is.
+    /// Returns the reason to refuse a node with this name and address, or `None` if the node is expected.
     fn objection(&self, name: &str, addr: SocketAddr) -> Option<String> {
         let roster = self.0.lock().expect("no holder of this lock panics");
         match roster.get(name) {
@@ -182,7 +193,7 @@ pub struct Collector {
 }
 
 impl Collector {
-    /// Listens at `addr` (port 0: any).
+    /// Listens at `addr` for the nodes in `roster`, with a random token. Port 0 selects any free port.
     ///
     /// # Errors
     /// If the address is not available.
@@ -190,7 +201,7 @@ impl Collector {
         Self::listen_with(addr, roster, Token::random()).await
     }
 
-    /// Same as [`Self::listen`], for nodes that know this token.
+    /// Does the same as [`Self::listen`], for nodes that know the given token.
     pub(crate) async fn listen_with(addr: SocketAddr, roster: Roster, token: Token) -> std::io::Result<Self> {
         let listener = TcpListener::bind(addr).await?;
         let addr = listener.local_addr()?;
@@ -205,13 +216,13 @@ impl Collector {
         &self.token
     }
 
-    /// Returns the address at which it listens.
+    /// Returns the address at which the collector listens.
     #[must_use]
     pub fn addr(&self) -> SocketAddr {
         self.addr
     }
 
-    /// Waits for the next notice. Safe to cancel.
+    /// Waits for the next notice, and discards extended reports on the way. This method is cancel safe.
     ///
     /// # Panics
     /// Never: the accepting task holds a sender as long as `self` lives.
@@ -223,11 +234,12 @@ impl Collector {
         }
     }
 
+    /// Waits for the next notice or extended report.
     pub(crate) async fn next_any(&mut self) -> AnyNotice {
         self.notices.recv().await.expect("the accepting task holds a sender and ends only when self is dropped")
     }
 
-    /// Returns the next notice if there is one already.
+    /// Returns the next notice if one is already queued, and discards extended reports on the way.
     pub fn try_next(&mut self) -> Option<Notice> {
         loop {
             if let Any::Basic(notice) = self.try_next_any()? {
@@ -236,6 +248,7 @@ impl Collector {
         }
     }
 
+    /// Returns the next notice or extended report if one is already queued.
     pub(crate) fn try_next_any(&mut self) -> Option<AnyNotice> {
         self.notices.try_recv().ok()
     }
@@ -247,32 +260,37 @@ impl Drop for Collector {
     }
 }
 
+/// The state that the tasks of all connections share.
 #[derive(Debug, Clone)]
 struct Server {
     roster: Roster,
     token: Token,
     notices: mpsc::Sender<AnyNotice>,
+    /// The id for the next connection.
     ids: Arc<AtomicU64>,
 }
 
+/// Accepts connections, and serves each in a task of its own.
 async fn accept(listener: TcpListener, server: Server) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let (stream, peer) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                // There are no free file descriptors, or the peer is gone. An immediate retry would not help.
+                // Either there are no free file descriptors, or the peer is gone. An immediate retry would not help.
                 tracing::warn!(%error, "cannot accept a control connection");
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
             }
         };
+
         let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
             let reason = format!("there are {CONNECTIONS_MAX} control connections already");
             drop(stream);
             server.refuse(peer, None, reason).await;
             continue;
         };
+
         let server = server.clone();
         tokio::spawn(async move {
             server.serve(stream, peer).await;
@@ -281,7 +299,7 @@ async fn accept(listener: TcpListener, server: Server) {
     }
 }
 
-/// Contents of a valid Hello.
+/// The contents of a valid Hello.
 struct Hello {
     name: String,
     addr: SocketAddr,
@@ -292,12 +310,14 @@ struct Hello {
 }
 
 impl Server {
+    /// Authenticates a peer, and then forwards its reports and its orders until the connection ends.
     async fn serve(&self, stream: TcpStream, peer: SocketAddr) {
         // Orders are small and urgent. Nagle's algorithm would only delay them.
         let _ = stream.set_nodelay(true);
         let (read, mut write) = stream.into_split();
         let mut lines = LineReader::new(read);
         lines.set_length_max(HELLO_BYTES_MAX);
+
         let hello = match tokio::time::timeout(HELLO_LIMIT, self.greet(&mut lines, &mut write)).await {
             Ok(Ok(Some(hello))) => hello,
             // The peer connected and left without sending anything: a port scan, or a node that was killed.
@@ -310,6 +330,7 @@ impl Server {
                 return self.refuse(peer, None, format!("it sent no Hello with a proof within {HELLO_LIMIT:?}")).await;
             }
         };
+
         lines.set_length_max(event_log::control::LINE_MAX);
         let id = self.ids.fetch_add(1, Ordering::Relaxed);
         let (orders, queue) = mpsc::channel(ORDERS_MAX);
@@ -319,12 +340,14 @@ impl Server {
         if self.notices.send(Any::Basic(Notice::Hello { name: name.clone(), boot_id, life, link })).await.is_err() {
             return;
         }
+
         let writer = write_orders(write, queue);
         tokio::pin!(writer);
         let offence = tokio::select! {
             offence = self.read_reports(&mut lines, &name, addr, id) => offence,
             () = &mut writer => None,
         };
+
         let at_ns = clock::now_ns();
         if let Some(reason) = offence {
             self.refuse(peer, Some(name.clone()), reason).await;
@@ -342,6 +365,7 @@ impl Server {
         let Some(line) = lines.next().await.map_err(|error| error.to_string())? else { return Ok(None) };
         let report = parse(line)?;
         let is_extended = serde_json::from_slice::<ExtendedHello>(line).is_ok_and(|hello| hello.extended);
+
         let Report::Hello { schema, name, addr, boot_id, life, .. } = report else {
             return Err(format!("its first line is not a Hello but {}", excerpt(line)));
         };
@@ -353,11 +377,13 @@ impl Server {
         if let Some(objection) = self.roster.objection(&name, addr) {
             return Err(objection);
         }
+
         self.demand_proof(lines, write).await.map_err(|reason| format!("{name} is not proven: {reason}"))?;
         Ok(Some(Hello { name, addr, boot_id, life, is_extended, minor: schema.minor }))
     }
 
-    /// Returns an error if the peer does not know the token. Otherwise proves to the peer that the master knows it.
+    /// Challenges the peer to prove that it knows the token, and returns an error if it cannot. Otherwise proves to the
+    /// peer that the master knows the token too.
     async fn demand_proof(
         &self,
         lines: &mut LineReader<OwnedReadHalf>,
@@ -365,6 +391,7 @@ impl Server {
     ) -> Result<(), String> {
         let ours = token::challenge();
         send_line(write, &Order::Challenge { challenge: ours }).await.map_err(|error| error.to_string())?;
+
         let line = lines.next().await.map_err(|error| error.to_string())?.ok_or("it left")?;
         let Report::Proof { challenge, proof } = parse(line)? else {
             return Err(format!("it sent no proof but {}", excerpt(line)));
@@ -372,11 +399,13 @@ impl Server {
         if proof != self.token.prove(Side::Node, &challenge, &ours) {
             return Err("it does not know the token of this run".to_owned());
         }
+
         let proof = self.token.prove(Side::Master, &challenge, &ours);
         send_line(write, &Order::Proof { proof }).await.map_err(|error| error.to_string())
     }
 
-    /// Forwards reports until the connection ends. Returns `None` after a regular end, otherwise the violation.
+    /// Forwards reports until the connection ends. Returns a description of the protocol violation that ended it, or
+    /// `None` if there was no violation.
     async fn read_reports(
         &self,
         lines: &mut LineReader<OwnedReadHalf>,
@@ -388,10 +417,11 @@ impl Server {
             let line = match lines.next().await {
                 Ok(Some(line)) => line,
                 Ok(None) => return None,
-                // A killed node leaves an incomplete line or a reset connection, which is no violation.
+                // A node that is killed leaves an incomplete line or a reset connection, which is not a violation.
                 Err(event_log::lines::LineError::Io(_) | event_log::lines::LineError::CutOff(_)) => return None,
                 Err(error) => return Some(error.to_string()),
             };
+
             let at_ns = clock::now_ns();
             let notice = match parse(line) {
                 Ok(Report::Hello { .. } | Report::Proof { .. }) => {
@@ -401,22 +431,26 @@ impl Server {
                     return Some(format!("it sent a record that it cannot have made: {}", excerpt(line)));
                 }
                 Ok(report) => Any::Basic(Notice::Report { name: name.to_owned(), link, at_ns, report }),
+                // A line that is not a basic report may still be an extended one.
                 Err(reason) => match AnyReport::parse(line) {
                     Ok(Any::Extended(report)) => Any::Extended((name.to_owned(), report)),
                     _ => return Some(reason),
                 },
             };
+
             if self.notices.send(notice).await.is_err() {
                 return None;
             }
         }
     }
 
+    /// Notifies the conductor that a peer was refused.
     async fn refuse(&self, peer: SocketAddr, name: Option<String>, reason: String) {
         let _ = self.notices.send(Any::Basic(Notice::Refused { peer, name, reason })).await;
     }
 }
 
+/// Writes queued orders to the node, until the last `Link` is dropped or a write fails or times out.
 async fn write_orders(mut write: OwnedWriteHalf, mut queue: mpsc::Receiver<AnyOrder>) {
     while let Some(order) = queue.recv().await {
         match tokio::time::timeout(WRITE_LIMIT, send_line(&mut write, &order)).await {
@@ -461,6 +495,7 @@ mod tests {
         let addr = SocketAddr::from(([127, 77, 0, 1], 7400));
         let other = SocketAddr::from(([127, 77, 0, 2], 7400));
         roster.expect("n001", addr);
+
         assert_eq!(roster.objection("n001", addr), None);
         assert!(roster.objection("n001", other).is_some_and(|reason| reason.contains("not at 127.77.0.2:7400")));
         assert!(roster.objection("n002", addr).is_some_and(|reason| reason.contains("\"n002\"")));

@@ -1,5 +1,5 @@
-//! The terminal output: a bar for the current phase and a table of the nodes by state. If standard error is no
-//! terminal, plain lines.
+//! Shows the progress of an experiment on standard error: a bar for the current phase, and a table of the nodes by
+//! state. If standard error is not a terminal, plain lines are printed instead.
 
 use std::io::{IsTerminal, Write};
 use std::sync::{Mutex, PoisonError};
@@ -10,44 +10,51 @@ use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 
 use crate::fleet::{Fleet, State};
 
-/// Least time between two updates of the table.
+/// The minimum time between two updates of the table.
 const TABLE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Least time between two lines about the progress of a phase, if there is no terminal.
+/// The minimum time between two progress lines of a phase, if there is no terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Width of the names in the table, columns.
+/// The width of the list of node names in the table, in columns.
 const NAMES_WIDTH: usize = 60;
 
-/// The terminal output.
+/// The master's progress output.
 #[derive(Debug)]
 pub struct Display {
+    /// The live bar and table. It is `None` if there is no terminal, and after `finish`.
     screen: Option<Screen>,
     phase: String,
+    /// The number of steps in the current phase.
     total: u64,
+    /// True if nothing is printed at all.
     quiet: bool,
+    /// The time at which the current phase began.
     began: Instant,
-    /// Time within the phase of the last line about its progress.
+    /// The time of the last progress line, counted from the beginning of the phase.
     reported: Mutex<Duration>,
 }
 
+/// The progress bar and the table on a terminal.
 #[derive(Debug)]
 struct Screen {
     bars: MultiProgress,
     phase: ProgressBar,
+    /// The rows of the table, one for each node state.
     rows: Vec<ProgressBar>,
+    /// The time at which the table was last updated.
     drawn: Option<Instant>,
 }
 
 impl Display {
-    /// Makes a live display if standard error is a terminal, and plain lines otherwise.
+    /// Creates a live display if standard error is a terminal, and a display of plain lines otherwise.
     #[must_use]
     pub fn new() -> Self {
         let screen = std::io::stderr().is_terminal().then(Screen::new);
         Self { screen, quiet: false, ..Self::silent() }
     }
 
-    /// Makes a display that shows nothing, for tests.
+    /// Creates a display that shows nothing, for tests.
     #[must_use]
     pub fn silent() -> Self {
         Self {
@@ -66,6 +73,7 @@ impl Display {
         self.phase = text.to_owned();
         self.total = total;
         (self.began, self.reported) = (Instant::now(), Mutex::default());
+
         match &self.screen {
             Some(screen) => {
                 screen.phase.reset();
@@ -80,11 +88,13 @@ impl Display {
     pub fn progress(&self, done: u64) {
         let (done, elapsed) = (done.min(self.total), self.began.elapsed());
         let left = (0 < done && done < self.total).then(|| elapsed.mul_f64((self.total - done) as f64 / done as f64));
+
         if let Some(screen) = &self.screen {
             screen.phase.set_position(done);
             screen.phase.set_prefix(left.map(time_left).unwrap_or_default());
             return;
         }
+
         let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(left) = left.filter(|_| elapsed >= *reported + LINE_INTERVAL) {
             *reported = elapsed;
@@ -92,12 +102,13 @@ impl Display {
         }
     }
 
-    /// Updates the table of nodes by state, unless the last update was a moment ago.
+    /// Updates the table of nodes by state, unless the last update was less than `TABLE_INTERVAL` ago.
     pub fn table(&mut self, fleet: &Fleet) {
         let Some(screen) = &mut self.screen else { return };
         if screen.drawn.is_some_and(|drawn| drawn.elapsed() < TABLE_INTERVAL) {
             return;
         }
+
         screen.drawn = Some(Instant::now());
         for ((row, name), nodes) in screen.rows.iter().zip(State::NAMES).zip(fleet.table()) {
             row.set_message(table_row(name, &nodes));
@@ -130,9 +141,10 @@ impl Display {
         if self.quiet {
             return;
         }
+
         match &self.screen {
             Some(screen) => {
-                // A closed terminal must not end the experiment.
+                // The error is ignored, because a closed terminal must not abort the experiment.
                 let _ = screen.bars.println(text);
             }
             None => {
@@ -160,16 +172,18 @@ impl Screen {
                 row
             })
             .collect();
+
         let style = ProgressStyle::with_template("{bar:30} {pos}/{len}  {msg}  {elapsed}  {prefix}")
             .expect("the template is valid")
             .progress_chars("█▉ ");
         let phase = bars.add(ProgressBar::new(0).with_style(style));
         phase.enable_steady_tick(Duration::from_millis(200));
+
         Self { bars, phase, rows, drawn: None }
     }
 }
 
-/// Formats an estimate no more exactly than it is known.
+/// Formats an estimate of the remaining time. Longer times get coarser units, because the estimate is rough.
 pub(crate) fn time_left(left: Duration) -> String {
     match left.as_secs() + 1 {
         seconds @ ..100 => format!("about {seconds} s left"),
@@ -182,11 +196,12 @@ fn table_row(state: &str, nodes: &[usize]) -> String {
     format!("  {state:<9}{:>5}  {}", nodes.len(), ranges(nodes))
 }
 
-/// Formats nodes as `n001–n032, n040`, cut to the width of the table.
+/// Formats ascending node indices as ranges of names, such as `n001–n032, n040`, truncated to the width of the table.
 fn ranges(nodes: &[usize]) -> String {
     let name = |index: usize| node_name(u32::try_from(index).unwrap_or(u32::MAX - 1));
     let mut text = String::new();
     let mut rest = nodes;
+
     while let Some(&first) = rest.first() {
         let length = rest.iter().zip(first..).take_while(|(node, expected)| **node == *expected).count();
         let last = rest[length - 1];
@@ -195,16 +210,19 @@ fn ranges(nodes: &[usize]) -> String {
             2 => format!("{}, {}", name(first), name(last)),
             _ => format!("{}–{}", name(first), name(last)),
         };
+
         if text.chars().count() + range.chars().count() + 4 > NAMES_WIDTH {
             text.push_str(", …");
             break;
         }
+
         if !text.is_empty() {
             text.push_str(", ");
         }
         text.push_str(&range);
         rest = &rest[length..];
     }
+
     text
 }
 

@@ -1,4 +1,5 @@
-//! The nodes of the cluster and their states.
+//! The *fleet* is the master's list of the nodes in an experiment's cluster, with the state and the control connection
+//! of each node.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -7,22 +8,22 @@ use tokio::time::Instant;
 
 use crate::collector::Link;
 
-/// State of a node. The master knows it because it ordered most changes.
+/// The state of a node. The master knows the state because it orders most of the changes itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
-    /// Its process was started, or is about to be.
+    /// The node's process was started, or is about to be.
     Starting,
-    /// It has connected and was ordered to join, but not every node sees every node yet.
+    /// The node has connected and was ordered to join, but the cluster has not converged yet.
     Joining,
-    /// A member that all nodes see.
+    /// The node is a member that all nodes see.
     Alive,
-    /// A fault stops it from sending and receiving until the given time.
+    /// A fault stops the node from sending and receiving until the given time.
     Asleep(Instant),
-    /// A fault cuts it off from the others until the given time.
+    /// A partition cuts the node off from the others until the given time.
     CutOff(Instant),
-    /// It said goodbye.
+    /// The node was ordered to leave the cluster gracefully.
     Left,
-    /// It was killed.
+    /// The node was killed.
     Crashed,
 }
 
@@ -30,7 +31,7 @@ impl State {
     /// The states' names, in the order of the table on the screen.
     pub const NAMES: [&'static str; 7] = ["starting", "joining", "alive", "asleep", "cut off", "left", "crashed"];
 
-    /// Returns the index in [`Self::NAMES`].
+    /// Returns the index of this state in [`Self::NAMES`].
     #[must_use]
     pub fn row(self) -> usize {
         match self {
@@ -45,22 +46,23 @@ impl State {
     }
 }
 
-/// One node.
+/// The master's view of one node.
 #[derive(Debug)]
 pub struct Node {
-    /// Its name.
+    /// The node's name, such as `n001`.
     pub name: String,
-    /// Its gossip address.
+    /// The node's gossip address.
     pub addr: SocketAddr,
-    /// Its state.
+    /// The node's current state.
     pub state: State,
-    /// Number that identifies its present life, once it has connected.
+    /// A number that identifies the node's current process, and changes with each restart. It is `None` until the node
+    /// has connected.
     pub life: Option<u64>,
-    /// Boot id of its kernel, once it has connected.
+    /// The boot id of the node's kernel. It is empty until the node has connected.
     pub boot_id: String,
-    /// Connection to the node, while there is one.
+    /// The control connection to the node, while there is one.
     pub link: Option<Link>,
-    /// Time since when its connection is missing.
+    /// The time at which the connection was lost, if the node has not reconnected since.
     pub lost_since: Option<Instant>,
 }
 
@@ -71,7 +73,7 @@ impl Node {
         !matches!(self.state, State::Left | State::Crashed)
     }
 
-    /// Returns true if the node has been started, but is no member yet.
+    /// Returns true if the node has been started, but is not a member yet.
     pub(crate) fn is_joining(&self) -> bool {
         matches!(self.state, State::Starting | State::Joining)
     }
@@ -81,6 +83,7 @@ impl Node {
 #[derive(Debug, Default)]
 pub struct Fleet {
     nodes: Vec<Node>,
+    /// The position of each node in `nodes`, by name.
     index: BTreeMap<String, usize>,
 }
 
@@ -133,7 +136,7 @@ impl Fleet {
         self.nodes.iter()
     }
 
-    /// Returns all nodes for changes.
+    /// Returns mutable references to all nodes.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Node> {
         self.nodes.iter_mut()
     }
@@ -144,13 +147,13 @@ impl Fleet {
         self.index.get(name).map(|&index| &self.nodes[index])
     }
 
-    /// Returns the node called `name` for changes.
+    /// Returns a mutable reference to the node called `name`.
     pub fn get_mut(&mut self, name: &str) -> Option<&mut Node> {
         self.index.get(name).map(|&index| &mut self.nodes[index])
     }
 
-    /// Returns the names of the nodes that neither left nor crashed. The master waits for these, since sleeps and
-    /// partitions end.
+    /// Returns the names of the nodes that have neither left nor crashed. The master waits for all of these nodes, even
+    /// for those that are asleep or cut off, because sleeps and partitions end.
     #[must_use]
     pub fn living(&self) -> Vec<&str> {
         self.names(Node::is_living)
@@ -168,7 +171,7 @@ impl Fleet {
         self.nodes.iter().filter(|node| wanted(node)).map(|node| node.name.as_str()).collect()
     }
 
-    /// Sets nodes whose sleep or partition is over at `now` to alive. Returns true if there was one.
+    /// Marks the nodes whose sleep or partition is over at `now` as alive. Returns true if there was such a node.
     pub fn wake(&mut self, now: Instant) -> bool {
         let mut changed = false;
         for node in &mut self.nodes {
@@ -190,7 +193,7 @@ impl Fleet {
         ends.min()
     }
 
-    /// Returns for each state, in the order of [`State::NAMES`], the indices (from 0) of its nodes.
+    /// Returns the indices (from 0) of the nodes in each state. The states are in the order of [`State::NAMES`].
     #[must_use]
     pub fn table(&self) -> [Vec<usize>; 7] {
         let mut table: [Vec<usize>; 7] = Default::default();
@@ -224,6 +227,7 @@ mod tests {
         let states =
             [State::Alive, State::Asleep(later), State::CutOff(later), State::Left, State::Crashed, State::Joining];
         let fleet = fleet(&states);
+
         assert_eq!(fleet.living(), ["n001", "n002", "n003", "n006"]);
         assert_eq!(fleet.awake(), ["n001"]);
         assert_eq!(fleet.table().map(|names| names.len()), [0, 1, 1, 1, 1, 1, 1]);
@@ -234,10 +238,13 @@ mod tests {
         let now = Instant::now();
         let (soon, later) = (now + Duration::from_millis(10), now + Duration::from_millis(20));
         let mut fleet = fleet(&[State::Asleep(later), State::CutOff(soon), State::Left]);
+
         assert_eq!(fleet.next_wake(), Some(soon));
         assert!(!fleet.wake(now + Duration::from_millis(9)));
+
         assert!(fleet.wake(soon));
         assert_eq!(fleet.awake(), ["n002"]);
+
         assert!(fleet.wake(later));
         assert_eq!(fleet.next_wake(), None);
         assert_eq!(fleet.awake(), ["n001", "n002"]);

@@ -1,4 +1,5 @@
-//! `gossip-master`: runs experiments on clusters of real nodes.
+//! The command line of `gossip-master`, the laboratory's program that runs gossip experiments on clusters of real
+//! nodes. A *plan* is the TOML file that describes an experiment.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -119,12 +120,14 @@ impl From<BackendName> for Choice {
     }
 }
 
+/// Parses the numeric `user:group` of `--owner`.
 fn parse_owner(text: &str) -> Result<(u32, u32), String> {
     let parsed = text.split_once(':').and_then(|(user, group)| Some((user.parse().ok()?, group.parse().ok()?)));
     parsed.ok_or_else(|| format!("{text:?} is not user:group in numbers"))
 }
 
-/// Runs on a single thread. The master mostly waits for sockets, and the other processors are for the nodes.
+/// Runs the subcommand on a single thread. The master mostly waits for sockets, and should leave the other processors
+/// to the nodes.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     let result = match Cli::parse().command {
@@ -138,6 +141,7 @@ async fn main() -> ExitCode {
             standby::run(&options, &node_binary.unwrap_or_else(agent_beside)).await.map_err(Into::into)
         }
     };
+
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -153,6 +157,7 @@ async fn main() -> ExitCode {
 
 async fn run_plan(run: Run) -> Result<(), LaunchError> {
     raise_file_limit();
+
     let request = Request {
         plan: run.plan,
         backend: run.backend.into(),
@@ -166,19 +171,23 @@ async fn run_plan(run: Run) -> Result<(), LaunchError> {
         inside: run.inside,
         owner: run.owner,
     };
+
     launch::run_with(&request, &run.extras).await
 }
 
+/// Returns the default path of the nodes' executable: `hearsay-node` in the folder of this executable.
 fn agent_beside() -> PathBuf {
     std::env::current_exe().unwrap_or_default().with_file_name("hearsay-node")
 }
 
+/// Removes what a killed master of this instance left behind, and prints what was removed.
 async fn clean_up(instance: &Instance) -> Result<(), LaunchError> {
     let state = StateFolder::open(instance)?;
     println!("removed: {}", clean::sweep(instance, &state).await?);
     Ok(())
 }
 
+/// Validates a plan, and prints its runs.
 fn check(path: &std::path::Path) -> Result<(), LaunchError> {
     let plan = ExtendedPlan::load(path)?;
     event_log::compat::plan::warn(path);
@@ -199,12 +208,13 @@ fn check(path: &std::path::Path) -> Result<(), LaunchError> {
     if repeat > 1 {
         text += &format!("  each with {repeat} clusters\n");
     }
-    // A closed pipe does not make the plan invalid.
+
+    // The error is ignored, because a closed pipe does not make the plan invalid.
     let _ = std::io::stdout().write_all(text.as_bytes());
     Ok(())
 }
 
-/// Raises the limit of open files, since each node has a connection.
+/// Raises the limit on open files as far as possible, because the master has a connection to each node.
 fn raise_file_limit() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);

@@ -1,10 +1,11 @@
-//! Signals that end an experiment early.
+//! Catches the signals that interrupt `gossip-master`, so that it can save its records and stop its nodes before it
+//! exits.
 
 use std::io;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Ctrl-C, SIGTERM, and the end of the terminal.
+/// The handlers for SIGINT (Ctrl-C), SIGTERM and SIGHUP (the terminal was closed).
 #[derive(Debug)]
 pub struct Signals {
     interrupt: Signal,
@@ -13,7 +14,7 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Installs the handlers. From then on these signals do not end the process by themselves.
+    /// Installs the handlers. From then on, these signals no longer terminate the process by themselves.
     ///
     /// # Errors
     /// If the handlers cannot be installed.
@@ -25,7 +26,7 @@ impl Signals {
         })
     }
 
-    /// Waits for the next signal and returns its name. Safe to cancel.
+    /// Waits for the next signal, and returns its name. This method is cancel safe.
     pub async fn next(&mut self) -> &'static str {
         tokio::select! {
             _ = self.interrupt.recv() => "SIGINT",

@@ -1,4 +1,5 @@
-//! The result folder.
+//! Writes the result folder of an experiment, above all its *records*: the timestamped JSON lines in which the master
+//! and the nodes say what happened. The first line, the *manifest*, describes the experiment.
 //!
 //! ```text
 //! <out>/latest                                  → the newest result
@@ -23,13 +24,13 @@ use event_log::manifest::{ExtendedManifest, Manifest};
 use event_log::record::{Line, MASTER, Record, RecordBody};
 use event_log::write::Writer;
 
-/// Name of the file with the records of runs that were not completed and then repeated.
+/// The name of the file that receives the records of an incomplete run when that run is repeated.
 const DISCARDED: &str = "discarded.jsonl";
 
 /// Creates the folder of a result in `out`, with a subfolder for the nodes' logs, and points `latest` to it.
 ///
 /// # Errors
-/// [`StoreError`], also if the folder exists already.
+/// [`StoreError`] if the folder cannot be created, which includes the case that it exists already.
 pub fn create_folder(out: &Path, name: &str, plan_text: &str) -> Result<PathBuf, StoreError> {
     let folder = folder::create(out, name, plan_text)?;
     let nodes = folder.join("nodes");
@@ -42,7 +43,9 @@ pub fn create_folder(out: &Path, name: &str, plan_text: &str) -> Result<PathBuf,
 pub struct Store {
     path: PathBuf,
     writer: Writer,
+    /// The index of the run that new records belong to.
     run: u32,
+    /// The number of the master's next record. The master and each node number their records separately.
     number: u64,
 }
 
@@ -50,14 +53,14 @@ impl Store {
     /// Creates `records.jsonl` in `folder`.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// [`StoreError`] if the file cannot be created.
     pub fn create(folder: &Path, manifest: &Manifest) -> Result<Self, StoreError> {
         let path = folder.join(RECORDS);
         let writer = Writer::create(&path, manifest).map_err(|source| StoreError { path: path.clone(), source })?;
         Ok(Self { path, writer, run: 0, number: 0 })
     }
 
-    /// Same as [`Self::create`], with the whole first line.
+    /// Does the same as [`Self::create`], with a manifest that includes the newer fields.
     pub(crate) fn create_extended(folder: &Path, manifest: &ExtendedManifest) -> Result<Self, StoreError> {
         let path = folder.join(RECORDS);
         let writer = Writer::create_extended(&path, manifest);
@@ -65,8 +68,8 @@ impl Store {
         Ok(Self { path, writer, run: 0, number: 0 })
     }
 
-    /// Continues the log in `folder` after its last complete run. Returns the indices of the complete runs. Later
-    /// records are moved to [`DISCARDED`].
+    /// Reopens the records in `folder` to continue after the last complete run. Returns the store, and the indices of
+    /// the complete runs. The records after the last complete run are moved to [`DISCARDED`].
     pub(crate) fn resume(folder: &Path) -> Result<(Self, BTreeSet<u32>), StoreError> {
         let path = folder.join(RECORDS);
         let open = || {
@@ -98,10 +101,10 @@ impl Store {
         self.run = run;
     }
 
-    /// Writes a node's record. Returns false if it was written before.
+    /// Writes a node's record. Returns false and writes nothing if the record was written before.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// [`StoreError`] if the file cannot be written.
     pub fn node_record(&mut self, node: &str, record: Record) -> Result<bool, StoreError> {
         self.put(&Line { run: self.run, node: node.to_owned(), record })
     }
@@ -109,7 +112,7 @@ impl Store {
     /// Writes a record of the master with the present time.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// [`StoreError`] if the file cannot be written.
     pub fn tell(&mut self, what: RecordBody) -> Result<(), StoreError> {
         self.tell_at(clock::now_ns(), what)
     }
@@ -117,7 +120,7 @@ impl Store {
     /// Writes a record of the master with the time `at_ns`.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// [`StoreError`] if the file cannot be written.
     pub fn tell_at(&mut self, at_ns: u64, what: RecordBody) -> Result<(), StoreError> {
         let record = Record { number: self.number, at_ns, what };
         self.number += 1;
@@ -131,7 +134,7 @@ impl Store {
         self.writer.next(node)
     }
 
-    /// Begins a new life of a node: its records count from 0.
+    /// Notes that a node has restarted, so that its records are numbered from 0 again.
     pub fn restart(&mut self, node: &str) {
         self.writer.restart(node);
     }
@@ -139,7 +142,7 @@ impl Store {
     /// Writes all records to the file, so that they survive the end of this process.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// [`StoreError`] if the file cannot be written.
     pub fn flush(&mut self) -> Result<(), StoreError> {
         self.writer.flush().map_err(|source| StoreError { path: self.path.clone(), source })
     }
@@ -149,26 +152,32 @@ impl Store {
     }
 }
 
-/// The beginning of a log up to the end of its last complete run.
+/// The part of a record file that is kept when an experiment is resumed: everything up to the end of the last complete
+/// run.
 #[derive(Default)]
 struct Kept {
+    /// The length of the part in bytes.
     len: u64,
+    /// The indices of the complete runs.
     runs: BTreeSet<u32>,
     /// Number of the master's next record.
     next_number: u64,
 }
 
 impl Kept {
+    /// Scans the record file at `path`. Its first line, the manifest, is always kept.
     fn of(path: &Path) -> io::Result<Self> {
         let (mut input, mut line) = (BufReader::new(File::open(path)?), Vec::new());
         let mut offset = input.read_until(b'\n', &mut line)? as u64;
         let mut kept = Self { len: offset, ..Self::default() };
+
         loop {
             line.clear();
             offset += input.read_until(b'\n', &mut line)? as u64;
             if line.last() != Some(&b'\n') {
                 return Ok(kept);
             }
+
             if let Ok(Line { run, record, .. }) = serde_json::from_slice(&line)
                 && record.what == (RecordBody::RunEnded { complete: true })
             {
@@ -179,16 +188,17 @@ impl Kept {
     }
 }
 
-/// Moves the end of a log to [`DISCARDED`].
+/// Moves everything after `offset` from the record file to the end of [`DISCARDED`].
 fn discard_from(path: &Path, offset: u64) -> io::Result<()> {
     let mut log = File::options().read(true).write(true).open(path)?;
     if log.metadata()?.len() > offset {
         let mut discarded = File::options().create(true).append(true).open(path.with_file_name(DISCARDED))?;
         log.seek(SeekFrom::Start(offset))?;
-        // Each line gets its end, also one that a killed master cut off.
+        // Every line is written with a line break, even a last line that a killed master left incomplete.
         for line in BufReader::new(&log).split(b'\n') {
             io::Write::write_all(&mut discarded, &[&line?[..], b"\n"].concat())?;
         }
+
         discarded.sync_data()?;
         log.set_len(offset)?;
     }
@@ -219,6 +229,7 @@ mod tests {
             assert_eq!(fs::read_to_string(out.path().join("latest/plan.toml")).expect("a file"), "name = \"p\"");
             assert_eq!(fs::read_link(out.path().join("latest")).expect("a link"), Path::new(name));
         }
+
         let again = create_folder(out.path(), "p-local-1", "");
         assert!(again.is_err_and(|error| error.to_string().contains("p-local-1")), "a result is never overwritten");
     }
@@ -229,15 +240,18 @@ mod tests {
         let folder = create_folder(out.path(), "r", "").expect("the folder is new");
         let mut store = Store::create(&folder, &manifest()).expect("the file is new");
         let record = |number| Record { number, at_ns: 1, what: RecordBody::NodeStopped };
+
         store.tell(RecordBody::Warning { text: "w".to_owned() }).expect("written");
         assert!(store.node_record("n001", record(0)).expect("written"));
         assert!(!store.node_record("n001", record(0)).expect("written"), "a repeat is dropped");
         assert_eq!(store.next("n001"), 1);
+
         store.restart("n001");
         store.begin_run(1);
         assert!(store.node_record("n001", record(0)).expect("written"), "a new life counts from 0");
         store.tell_at(77, RecordBody::RunEnded { complete: true }).expect("written");
         store.flush().expect("flushed");
+
         let log = event_log::read::read(&folder.join("records.jsonl")).expect("the log is valid");
         assert_eq!(log.manifest, manifest_with(&log.manifest));
         let told: Vec<(u32, &str, u64)> =

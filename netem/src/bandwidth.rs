@@ -1,4 +1,5 @@
-//! A link of limited bandwidth, with a bounded queue in front of it (first in, first out; drop tail).
+//! The fault model for a link of limited bandwidth. Datagrams wait for the link in a bounded first-in, first-out queue,
+//! which drops new datagrams when it is full (drop tail).
 
 use core::fmt;
 use core::time::Duration;
@@ -11,7 +12,7 @@ use crate::spec::Direction;
 /// Bytes that the IPv4 and UDP headers add to a datagram.
 const HEADERS: u64 = 28;
 
-/// Units of a rate, with their bits per second. The last ones are those of bytes.
+/// The units of a rate, each with its value in bits per second. The first four count bits, and the last four bytes.
 const UNITS: [(&str, u64); 8] = [
     ("Gbit/s", 1_000_000_000),
     ("Mbit/s", 1_000_000),
@@ -23,17 +24,17 @@ const UNITS: [(&str, u64); 8] = [
     ("B/s", 8),
 ];
 
-/// All datagrams of one direction share a link of this rate.
+/// A fault under which all of a node's datagrams in one direction share a link of limited rate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Bandwidth {
     /// Rate of the link. A datagram counts with its IPv4 and UDP headers, 28 bytes.
     pub rate: Rate,
-    /// Most datagrams that wait behind the one on the link. Further ones are dropped.
+    /// The maximum number of datagrams that wait behind the datagram on the link. Further ones are dropped.
     #[serde(default = "default_queue")]
     pub queue: u16,
-    /// Side of the node on which the link is.
+    /// The direction of the datagrams that use the link.
     #[serde(default)]
     pub direction: Direction,
 }
@@ -42,7 +43,7 @@ fn default_queue() -> u16 {
     1_000
 }
 
-/// A rate of 1 kbit/s to 1,000 Gbit/s: `"10Mbit/s"`, `"10 Mbps"`, `"125kB/s"`.
+/// A rate between 1 kbit/s and 1,000 Gbit/s, written like `"10Mbit/s"`, `"10 Mbps"` or `"125kB/s"`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Rate(u64);
@@ -60,14 +61,17 @@ impl core::str::FromStr for Rate {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
-        // Only the case of the B tells bits from bytes.
+
+        // Units are matched regardless of case, except for the B, whose case tells bits from bytes.
         let unit = unit.trim().replace("bps", "bit/s").replace("Bps", "B/s");
         let unit = if unit.ends_with("bit") { unit + "/s" } else { unit };
         let is_named = |name: &str| name.eq_ignore_ascii_case(&unit) && name.contains('B') == unit.contains('B');
         let factor = UNITS.iter().find(|(name, _)| is_named(name)).map(|(_, factor)| *factor as f64);
+
         let Some(bits) = number.trim().parse::<f64>().ok().zip(factor).map(|(number, factor)| number * factor) else {
             return Err(format!("{text:?} is not a rate such as \"500kbit/s\", \"10Mbit/s\" or \"125kB/s\""));
         };
+
         if !(1e3..=1e12).contains(&bits) {
             return Err(format!("{text:?} is not between 1kbit/s and 1000Gbit/s"));
         }
@@ -104,12 +108,12 @@ pub struct BandwidthCounts {
     pub passed: u64,
     /// Datagrams that found the queue full.
     pub dropped: u64,
-    /// Sum of the times in the queue and on the link, nanoseconds.
+    /// The sum of the times that datagrams spent in the queue and on the link, in nanoseconds.
     pub wait_ns: u64,
 }
 
 impl BandwidthCounts {
-    /// Returns the counts that are not zero, with their names in records.
+    /// Returns the counts that are not zero, each with the name that it has in an experiment's records.
     pub fn named(self) -> impl Iterator<Item = (&'static str, u64)> {
         [("bandwidth_passed", self.passed), ("bandwidth_dropped", self.dropped), ("bandwidth_wait_ns", self.wait_ns)]
             .into_iter()
@@ -130,12 +134,14 @@ impl Link {
         Self { bandwidth, departures: VecDeque::new() }
     }
 
-    /// Returns the time at which a datagram that arrives at `now` has left the link. `None` if the queue is full.
+    /// Queues a datagram of `len` bytes that arrives at `now`, and returns the time at which it will have left the
+    /// link. Returns `None` if the queue is full.
     pub(crate) fn enqueue(&mut self, now: Duration, len: usize) -> Option<Duration> {
         while self.departures.pop_front_if(|departure| *departure <= now).is_some() {}
         if self.departures.len() > usize::from(self.bandwidth.queue) {
             return None;
         }
+
         let bits = (len as u64).saturating_add(HEADERS).saturating_mul(8);
         let sending = Duration::from_nanos(bits.saturating_mul(1_000_000_000).div_ceil(self.bandwidth.rate.0));
         let departure = self.departures.back().map_or(now, |last| *last) + sending;

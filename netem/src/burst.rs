@@ -1,5 +1,5 @@
-//! Loss in bursts (Gilbert's model). A chain of two states, which takes one step per datagram, loses all datagrams in
-//! one state and none in the other.
+//! The fault model for loss in bursts (Gilbert's model). A Markov chain with two states takes one step for each
+//! datagram. It loses all datagrams in one state, and none in the other.
 
 use rand_core::SeedableRng;
 use rand_xoshiro::Xoshiro256PlusPlus;
@@ -9,10 +9,10 @@ use thiserror::Error;
 use crate::spec::Probability;
 use crate::streams::unit;
 
-/// Longest mean burst, datagrams.
+/// The largest allowed mean length of a burst, in datagrams.
 const LENGTH_MAX: f64 = 1e6;
 
-/// Mean number of consecutive datagrams that are lost, at least 1.
+/// The mean length of a burst: the number of consecutive datagrams that are lost. It is at least 1.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "f64", into = "f64")]
 pub struct Burst(f64);
@@ -24,7 +24,8 @@ pub enum BurstError {
     /// The value is out of range.
     #[error("burst = {0} is not a mean number of datagrams (1 to {LENGTH_MAX})")]
     Length(f64),
-    /// Even bursts with one datagram between them would lose too few.
+    /// The bursts are too short for the probability: even with only one delivered datagram between two bursts, too few
+    /// datagrams would be lost.
     #[error("bursts of {length} cannot lose {probability} of all datagrams: raise burst to {least} or more")]
     TooShort {
         /// The mean length.
@@ -34,16 +35,16 @@ pub enum BurstError {
         /// The shortest possible mean length.
         least: f64,
     },
-    /// All datagrams are lost.
+    /// The probability is 1, so a burst would never end.
     #[error("with probability = 1 a burst never ends: remove burst")]
     Endless,
 }
 
 impl Burst {
-    /// Checks a mean length.
+    /// Creates a burst length from a mean number of datagrams.
     ///
     /// # Errors
-    /// [`BurstError::Length`].
+    /// [`BurstError::Length`] if the length is not between 1 and one million.
     pub fn new(length: f64) -> Result<Self, BurstError> {
         if (1.0..=LENGTH_MAX).contains(&length) { Ok(Self(length)) } else { Err(BurstError::Length(length)) }
     }
@@ -57,13 +58,14 @@ impl Burst {
     /// Checks that bursts of this length can lose this share of all datagrams.
     ///
     /// # Errors
-    /// [`BurstError`].
+    /// [`BurstError`] if the bursts are too short, or if the probability is 1.
     pub fn check(self, probability: Probability) -> Result<(), BurstError> {
         let probability = probability.value();
         if probability >= 1.0 {
             return Err(BurstError::Endless);
         }
-        // Rounding must not refuse the limit itself, such as 0.8 with bursts of 4.
+
+        // The small margin keeps a rounding error from refusing the exact limit, such as 0.8 with bursts of 4.
         let least = probability / (1.0 - probability) - 1e-9;
         if self.0 < least {
             return Err(BurstError::TooShort { length: self.0, probability, least: (least * 100.0).ceil() / 100.0 });
@@ -86,26 +88,27 @@ impl From<Burst> for f64 {
     }
 }
 
-/// The chain of one fault.
+/// The Markov chain of one fault.
 #[derive(Debug, Clone)]
 pub(crate) struct Chain {
     /// Probability that a burst begins after a delivered datagram.
     begin: f64,
     /// Probability that a burst ends after a lost datagram.
     end: f64,
+    /// True during a burst.
     losing: bool,
     rng: Xoshiro256PlusPlus,
 }
 
 impl Chain {
-    /// Starts in the stationary distribution, so that the first datagram is lost with `probability` too.
+    /// Creates a chain in its stationary distribution, so that even the first datagram is lost with `probability`.
     pub(crate) fn new(seed: u64, probability: Probability, burst: Burst) -> Self {
         let (p, end) = (probability.value(), 1.0 / burst.0);
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
         Self { begin: p * end / (1.0 - p), end, losing: unit(&mut rng) < p, rng }
     }
 
-    /// Returns true if the next datagram is lost.
+    /// Advances the chain by one datagram, and returns true if that datagram is lost.
     pub(crate) fn step(&mut self) -> bool {
         let lost = self.losing;
         let change = if lost { self.end } else { self.begin };

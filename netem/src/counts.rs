@@ -1,37 +1,38 @@
-//! Counts of what the fault models did, to be compared with the configured faults.
+//! Counts what the fault models of a node did to its datagrams, so that an experiment's report can compare the effects
+//! with the configured faults.
 
 use core::time::Duration;
 
 use crate::fate::Cause;
 use crate::spec::Direction;
 
-/// Cumulative counts of one node's models. The sums of squares are floating point numbers, which suffice for 10¹²
-/// delays of a second.
+/// The cumulative counts of one node's fault models. The sums of squares are floating point numbers, which suffice for
+/// 10¹² delays of a second.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Counts {
-    /// Outgoing datagrams that were judged, including dropped ones.
+    /// Outgoing datagrams that the models decided about, including dropped ones.
     pub judged_out: u64,
-    /// Incoming datagrams that were judged, including dropped ones.
+    /// Incoming datagrams that the models decided about, including dropped ones.
     pub judged_in: u64,
-    /// Datagrams that could be lost with a probability p > 0.
+    /// Datagrams that were exposed to a loss with a probability p > 0.
     pub loss_trials: u64,
-    /// Sum of these probabilities, which is the expected number of losses. If several losses are active, p is their
-    /// combination.
+    /// The sum of the probabilities p of all loss trials, which is the expected number of losses. If several loss
+    /// faults are active, p is their combined probability.
     pub loss_expected: f64,
     /// Datagrams that were lost.
     pub loss_dropped: u64,
-    /// Datagrams dropped by "drop the next n".
+    /// Datagrams dropped by a fault of the kind "drop the next n datagrams".
     pub next_dropped: u64,
-    /// Datagrams dropped while asleep.
+    /// Datagrams dropped while the node was asleep, a fault under which it sends and receives nothing.
     pub sleep_dropped: u64,
     /// Datagrams dropped because of a partition.
     pub partition_dropped: u64,
-    /// Datagrams for which a delay was drawn. Delays that were cut to zero count, so that sum / count is the mean
-    /// of the draws.
+    /// Datagrams for which a delay was drawn. Negative delays that were raised to zero are included, so that the sum
+    /// divided by this count is the mean of the draws.
     pub delayed: u64,
-    /// Sum of the delays drawn, nanoseconds.
+    /// The sum of the delays that were drawn, in nanoseconds.
     pub delay_sum_ns: f64,
-    /// Sum of the squared delays, ns².
+    /// The sum of the squared delays, in ns².
     pub delay_square_sum_ns2: f64,
     /// Bytes of all datagrams dropped.
     pub dropped_bytes: u64,

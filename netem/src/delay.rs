@@ -1,4 +1,4 @@
-//! Extra one-way delay of a datagram, independent of all others.
+//! The fault model for delay. It draws an extra one-way delay for each datagram, independently of all other datagrams.
 //!
 //! # Portability
 //! The same seed gives the same delays on every machine. Uniform delays use exact arithmetic. Normal delays use the
@@ -37,9 +37,11 @@ pub fn expected_mean(delay: &Delay) -> Duration {
     if delay.jitter.get().is_zero() || delay.distribution == Distribution::Fixed {
         return delay.mean.get();
     }
+
     match delay.distribution {
-        // Plans are checked so that the jitter is at most the mean, and nothing is cut. Otherwise the part of the
-        // interval below zero contributes nothing, and the rest has its middle at (mean + jitter) / 2.
+        // The validation of a plan ensures that the jitter is at most the mean, so that nothing is cut. For a larger
+        // jitter, the part of the interval below zero contributes nothing, and the rest has its middle at (mean +
+        // jitter) / 2.
         Distribution::Uniform if jitter > mean => from_ns((mean + jitter) * (mean + jitter) / (4.0 * jitter)),
         Distribution::Fixed | Distribution::Uniform => delay.mean.get(),
         Distribution::Normal => {
@@ -68,12 +70,13 @@ fn standard_normal(rng: &mut impl Rng) -> f64 {
     }
 }
 
-/// Converts to nanoseconds. This is exact, since a span is at most one day, below 2⁵³ ns.
+/// Converts a duration to nanoseconds. This is exact, because a configured time is at most one day, which is below 2⁵³
+/// ns.
 fn ns(time: Duration) -> f64 {
     time.as_nanos() as f64
 }
 
-/// Rounds to a nanosecond. Negative values become zero.
+/// Converts nanoseconds to a duration, rounded to a whole nanosecond. Negative values become zero.
 fn from_ns(ns: f64) -> Duration {
     Duration::from_nanos(libm::round(ns.max(0.0)) as u64)
 }
@@ -115,11 +118,12 @@ mod tests {
             .fold(0.0, |d: f64, (i, &x)| d.max((cdf(x) - i as f64 / n).abs()).max(((i + 1) as f64 / n - cdf(x)).abs()))
     }
 
-    /// Returns the critical value of that distance at a level of 0.1 %.
+    /// Returns the critical value of the Kolmogorov-Smirnov distance for `DRAWS` values, at a level of 0.1 %.
     fn critical() -> f64 {
         1.95 / f64::from(DRAWS).sqrt()
     }
 
+    /// Returns Φ(z), the distribution function of the standard normal distribution.
     fn phi(z: f64) -> f64 {
         0.5 * libm::erfc(-z / core::f64::consts::SQRT_2)
     }
@@ -142,6 +146,7 @@ mod tests {
     fn normal_has_the_shape_the_mean_and_the_deviation_asked_for() {
         let values = draws(&delay(20, 5, Distribution::Normal));
         let (mean, deviation) = mean_and_deviation(&values);
+
         // Four standard errors: 5/√40,000 = 0.025 for the mean, 5/√80,000 = 0.018 for the deviation.
         assert!((mean - 20.0).abs() < 0.1, "mean {mean}");
         assert!((deviation - 5.0).abs() < 0.07, "deviation {deviation}");
@@ -152,9 +157,11 @@ mod tests {
     fn a_wide_normal_is_cut_at_zero_and_its_mean_grows_as_documented() {
         let wide = delay(20, 20, Distribution::Normal);
         let values = draws(&wide);
+
         let zeros = values.iter().filter(|&&ms| ms == 0.0).count() as f64 / f64::from(DRAWS);
         // Φ(−1) = 0.1587; four standard errors are 0.0073.
         assert!((zeros - 0.1587).abs() < 0.0073, "{zeros} were cut");
+
         let (mean, _) = mean_and_deviation(&values);
         let expected = expected_mean(&wide).as_secs_f64() * 1e3;
         assert!((expected - 20.0 * 1.083_315).abs() < 1e-3, "expected mean {expected}");
@@ -168,6 +175,7 @@ mod tests {
             let raised = (expected_mean(&delay).as_secs_f64() / 20.0 - 1.0) * 100.0;
             assert!((raised - percent).abs() < 0.001 + percent * 0.01, "jitter {jitter}: raised by {raised} %");
         }
+
         for distribution in [Distribution::Fixed, Distribution::Uniform] {
             assert_eq!(expected_mean(&delay(20, 0, distribution)), Duration::from_millis(20));
         }
@@ -178,9 +186,11 @@ mod tests {
     fn a_uniform_interval_that_reaches_below_zero_is_cut_there_too() {
         let wide = delay(20, 40, Distribution::Uniform);
         let values = draws(&wide);
+
         // A quarter of −20..60 lies below zero. The rest has its mean at 30 ms, and 30 · 3/4 = 22.5.
         let zeros = values.iter().filter(|&&ms| ms == 0.0).count() as f64 / f64::from(DRAWS);
         assert!((zeros - 0.25).abs() < 4.0 * (0.25 * 0.75 / f64::from(DRAWS)).sqrt(), "{zeros} were cut");
+
         assert_eq!(expected_mean(&wide), Duration::from_micros(22_500));
         let (mean, deviation) = mean_and_deviation(&values);
         assert!((mean - 22.5).abs() < 4.0 * deviation / f64::from(DRAWS).sqrt(), "mean {mean}");
@@ -191,9 +201,11 @@ mod tests {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(2026);
         let normal = delay(20, 5, Distribution::Normal);
         let uniform = delay(50, 20, Distribution::Uniform);
+
         let drawn: Vec<u128> = (0..3)
             .flat_map(|_| [sample(&normal, &mut rng).as_nanos(), sample(&uniform, &mut rng).as_nanos()])
             .collect();
+
         // These values come from a second implementation of the generator and of the samplers.
         assert_eq!(drawn, [13_840_653, 58_878_390, 19_717_653, 53_458_557, 18_625_372, 57_056_339]);
     }

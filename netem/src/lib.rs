@@ -1,8 +1,10 @@
-//! Fault models for datagrams.
+//! Seeded models of network faults for datagrams: loss, delay, limited bandwidth and partitions. Hearsay's laboratory
+//! uses them in its experiments.
 //!
-//! [`Netem::judge`] decides the fate of every datagram. Its answer is a value, a [`Fate`], and the caller carries it
-//! out. The socket shim of a real node and the simulated network use the same models, so a fault means the same in
-//! both. netem sees the length, the link and the time of a datagram, but never its contents.
+//! [`Netem::judge`] decides whether a datagram is dropped or delivered, and after what delay. It returns that decision
+//! as a [`Fate`], and the caller carries it out. The socket shim of a real node and the simulated network use the same
+//! models, so a fault means the same in both. netem sees the length, the link and the time of a datagram, but never its
+//! contents.
 //!
 //! # How to drive it
 //! ```
@@ -70,15 +72,18 @@ use crate::streams::Streams;
 
 /// The fault models of one node.
 ///
-/// Every call takes the time since an origin that the caller chooses. The time must not go back. The models are
-/// applied in this order, and the first that drops the datagram ends it: asleep, partitioned, drop the next, loss.
-/// Then it waits for the bandwidth, and the delays come last.
+/// Every call takes the time since an origin that the caller chooses. The time must not go back. The models are applied
+/// in this order, and no further model sees a datagram once one has dropped it: sleep, partition, "drop the next",
+/// loss. A datagram that survives then waits for any link of limited bandwidth, and the delays come last.
 #[derive(Debug, Clone)]
 pub struct Netem {
-    /// Parent of the seeds of bursts.
+    /// The seed from which the seed of the next loss in bursts is derived.
     burst_seed: u64,
+    /// The active faults, with their ends.
     schedule: Schedule,
+    /// The random streams for losses, one for each directed link.
     loss: Streams,
+    /// The random streams for delays, one for each directed link.
     delay: Streams,
     counts: Counts,
     bandwidth: BandwidthCounts,
@@ -105,12 +110,13 @@ impl Netem {
     }
 
     /// Starts a loss that comes in bursts. The bursts affect all links of the node in the direction of the loss.
-    /// [`Burst::check`] says whether the loss can reach its probability.
+    /// [`Burst::check`] says whether bursts of this length can reach the probability of the loss.
     pub fn impair_in_bursts(&mut self, now: Duration, id: u32, loss: spec::Loss, burst: Burst) {
         self.start(now, id, &Fault::new(Effect::Loss(loss, Some(burst))));
     }
 
-    /// Starts a fault as [`Netem::impair`] does. It can affect single links, and can have an end.
+    /// Starts a fault, as [`Netem::impair`] does. Unlike an impairment, a `Fault` of any kind can have a duration, and
+    /// can be limited to the links to certain peers.
     pub fn start(&mut self, now: Duration, id: u32, fault: &Fault<Endpoint>) {
         let model = match fault.effect {
             Effect::Loss(loss, burst) => Model::Loss(loss, burst.map(|burst| self.chain(loss, burst))),
@@ -120,22 +126,24 @@ impl Netem {
             Effect::Block(direction) => Model::Block(direction),
             Effect::Bandwidth(bandwidth) => Model::Bandwidth(bandwidth::Link::new(bandwidth)),
         };
+
         let peers = fault.peers.as_ref().map(|peers| peers.iter().copied().collect());
         self.schedule.start_model(now, id, model, peers, fault.duration.map(spec::Span::get));
     }
 
+    /// Creates the Markov chain that decides about a loss in bursts.
     fn chain(&mut self, loss: spec::Loss, burst: Burst) -> burst::Chain {
-        // A later fault with the same id must not repeat the draws.
+        // The seed changes each time, so that a later fault with the same id does not repeat the draws.
         self.burst_seed = seed::child(self.burst_seed, "next");
         burst::Chain::new(self.burst_seed, loss.probability, burst)
     }
 
-    /// Ends a fault at `end`, unless it ends before. [`Netem::poll_ended`] reports it.
+    /// Makes the fault `id` end at `end`, unless it ends earlier. [`Netem::poll_ended`] reports the end.
     pub fn end_at(&mut self, id: u32, end: Duration) {
         self.schedule.end_at(id, end);
     }
 
-    /// Ends all faults. [`Netem::poll_ended`] does not report them, since the caller knows.
+    /// Ends all faults. [`Netem::poll_ended`] does not report these ends, because the caller knows of them.
     pub fn heal(&mut self) {
         self.schedule.heal();
     }
@@ -146,34 +154,41 @@ impl Netem {
     pub fn judge(&mut self, now: Duration, direction: Direction, peer: Endpoint, len: usize) -> Fate {
         self.schedule.expire(now);
         self.counts.on_judged(direction);
+
         if let Some(cause) = self.drops(direction, peer) {
             self.counts.on_dropped(cause, len);
             return Fate::Drop(cause);
         }
+
         let Some(queued) = self.queues(now, direction, peer, len) else {
             self.counts.dropped_bytes += len as u64;
             return Fate::Drop(Cause::Loss);
         };
+
         Fate::Deliver { delay: queued + self.delays(direction, peer) }
     }
 
-    /// Returns the time until the datagram has passed its links of limited bandwidth. `None` if a queue is full.
+    /// Queues a datagram on its links of limited bandwidth, and returns the time until it has passed them. Returns
+    /// `None` if a queue is full.
     fn queues(&mut self, now: Duration, direction: Direction, peer: Endpoint, len: usize) -> Option<Duration> {
         let mut links = self.schedule.links(direction, peer).peekable();
         if links.peek().is_none() {
             return Some(Duration::ZERO);
         }
-        // Each link limits the rate, so the slowest decides.
+
+        // Each link limits the rate, so the latest departure counts.
         let departure = links.try_fold(now, |latest, link| Some(latest.max(link.enqueue(now, len)?)));
         let Some(wait) = departure.map(|departure| departure - now) else {
             self.bandwidth.dropped += 1;
             return None;
         };
+
         self.bandwidth.passed += 1;
         self.bandwidth.wait_ns = self.bandwidth.wait_ns.saturating_add(wait.as_nanos() as u64);
         Some(wait)
     }
 
+    /// Returns the cause if a fault drops the datagram, and `None` if the datagram survives.
     fn drops(&mut self, direction: Direction, peer: Endpoint) -> Option<Cause> {
         if self.schedule.is_asleep() {
             return Some(Cause::Asleep);
@@ -184,10 +199,12 @@ impl Netem {
         if self.schedule.take_next(direction, peer) {
             return Some(Cause::DropNext);
         }
+
         let probability = loss::combined(self.schedule.losses(direction, peer).map(|(probability, _)| probability));
         if probability <= 0.0 {
             return None;
         }
+
         self.counts.on_loss_trial(probability);
         let in_burst = self.schedule.step_chains(direction, peer);
         let independent = self.schedule.losses(direction, peer).filter(|(_, has_bursts)| !has_bursts);
@@ -196,26 +213,31 @@ impl Netem {
         (in_burst || struck).then_some(Cause::Loss)
     }
 
+    /// Draws a delay from each delay fault that applies to the datagram, and returns their sum.
     fn delays(&mut self, direction: Direction, peer: Endpoint) -> Duration {
         if self.schedule.delays(direction, peer).next().is_none() {
             return Duration::ZERO;
         }
-        // One value of the link's stream seeds all draws for this datagram. So the number of draws does not affect
-        // the next datagram, and a second model does not change the delays of the first.
+
+        // One value from the link's stream seeds all draws for this datagram. The number of draws therefore does not
+        // affect the next datagram, and adding a second delay fault does not change the delays of the first.
         let word = self.delay.of(peer, direction).next_u64();
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(word);
         let sum = self.schedule.delays(direction, peer).map(|delay| delay::sample(delay, &mut rng)).sum();
+
         self.counts.on_delayed(sum);
         sum
     }
 
-    /// Returns the id of a fault that has ended by itself: its time is over, or a "drop the next" is used up. Each id comes once, in the order of the ends. Call it until it returns `None`.
+    /// Returns the id of a fault that has ended by itself, because its time is over or it has dropped all the datagrams
+    /// that it was to drop. Each id is returned once, in the order of the ends. Call this method until it returns
+    /// `None`.
     pub fn poll_ended(&mut self, now: Duration) -> Option<u32> {
         self.schedule.expire(now);
         self.schedule.poll_ended()
     }
 
-    /// Returns the time of the next end among the faults with a duration.
+    /// Returns the earliest time at which a fault with a duration ends.
     #[must_use]
     pub fn next_end(&self) -> Option<Duration> {
         self.schedule.next_end()

@@ -1,4 +1,5 @@
-//! Runs the program `ip`, which manages links, addresses and namespaces.
+//! Runs the program `ip`, which manages network interfaces, addresses and namespaces. The master's backends use it to
+//! create and remove the veth pairs that carry the nodes' traffic.
 
 use std::io;
 use std::process::{Output, Stdio};
@@ -10,7 +11,7 @@ use super::BackendError;
 /// Runs `ip` with these arguments and returns its output.
 ///
 /// # Errors
-/// If it fails or is not installed, with its error text.
+/// If `ip` fails or is not installed. The error includes the text that `ip` printed.
 pub async fn ip(arguments: &[&str]) -> Result<String, BackendError> {
     let what = || format!("ip {}", arguments.join(" "));
     match output(arguments).await {
@@ -29,7 +30,8 @@ pub async fn ip(arguments: &[&str]) -> Result<String, BackendError> {
 
 async fn output(arguments: &[&str]) -> io::Result<Output> {
     let mut command = Command::new("ip");
-    // The process group of its own protects it from a Ctrl-C. If the caller stops waiting, it is killed.
+    // A process group of its own protects `ip` from a Ctrl-C in the terminal. It is killed if the caller stops waiting
+    // for it.
     command.args(arguments).stdin(Stdio::null()).process_group(0).kill_on_drop(true);
     command.output().await
 }
@@ -45,20 +47,22 @@ pub fn link_exists(name: &str) -> bool {
     std::path::Path::new("/sys/class/net").join(name).exists()
 }
 
-/// Group of the interfaces that this program made. No others are removed. An interface has its group from the
-/// beginning; an alias would follow later, and a master that is killed in between would leave a stranger.
+/// The interface group that marks the interfaces that this program created. No other interfaces are removed.
+///
+/// The group is set by the command that creates the interface. An alias would need a second command, so a master that
+/// was killed between the two would leave an unmarked interface behind.
 const GROUP: &str = "18515";
 
-/// Returns true if an interface of this name exists and is in the group.
+/// Returns true if an interface of this name exists and was created by this program, according to its group.
 fn is_ours(name: &str) -> bool {
     std::fs::read_to_string(format!("/sys/class/net/{name}/netdev_group")).is_ok_and(|group| group.trim() == GROUP)
 }
 
-/// Makes a pair of connected interfaces (veth), both up. One end is the parent of macvlan interfaces; their traffic
-/// to the host arrives at the other.
+/// Creates a pair of connected interfaces (veth), and brings both up. One end serves as the parent of macvlan
+/// interfaces, whose traffic to the host then arrives at the other end.
 ///
 /// # Errors
-/// [`BackendError`].
+/// [`BackendError`] if an interface with one of the names exists already, or if `ip` fails.
 pub async fn make_pair(one: &str, other: &str) -> Result<(), BackendError> {
     for name in [one, other] {
         if link_exists(name) {
@@ -67,20 +71,23 @@ pub async fn make_pair(one: &str, other: &str) -> Result<(), BackendError> {
             return Err(BackendError::new(format!("make the network interface {name}"), why));
         }
     }
+
     add_pair(one, other).await?;
     ip(&["link", "set", one, "up"]).await?;
     ip(&["link", "set", other, "up"]).await?;
     Ok(())
 }
 
+/// Creates a veth pair in this program's interface group, without bringing it up.
 async fn add_pair(one: &str, other: &str) -> Result<String, BackendError> {
     ip(&["link", "add", one, "group", GROUP, "type", "veth", "peer", "name", other, "group", GROUP]).await
 }
 
-/// Removes a network interface that [`make_pair`] made. Returns true if it existed. Other interfaces stay.
+/// Removes a network interface that [`make_pair`] created, and returns true. Returns false and removes nothing if the
+/// interface does not exist or was created by someone else.
 ///
 /// # Errors
-/// [`BackendError`].
+/// [`BackendError`] if `ip` fails.
 pub async fn remove_link(name: &str) -> Result<bool, BackendError> {
     if !is_ours(name) {
         return Ok(false);
@@ -100,15 +107,17 @@ mod tests {
         if !require(&[need::INTERFACES]) {
             return;
         }
+
         let (one, other) = (format!("hst{}a", std::process::id()), format!("hst{}b", std::process::id()));
         ip(&["link", "add", &one, "type", "veth", "peer", "name", &other]).await.unwrap();
+
         assert!(!remove_link(&one).await.unwrap(), "it is not ours");
         assert!(link_exists(&one));
         let error = make_pair(&one, &other).await.unwrap_err().to_string();
         assert!(error.contains(&one) && error.contains("--instance"), "{error}");
         ip(&["link", "del", &one]).await.unwrap();
 
-        // The first step alone, as if the master had been killed after it.
+        // Only the first step of `make_pair` runs, as if the master had been killed after that step.
         add_pair(&one, &other).await.unwrap();
         assert!(remove_link(&other).await.unwrap(), "it is ours, at either end");
         assert!(!link_exists(&one));

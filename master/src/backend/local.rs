@@ -1,4 +1,5 @@
-//! Runs nodes as plain processes, each on a loopback address of its own: `127.77.0.1:7400`, `127.77.0.2:7400`, …
+//! The backend that runs the nodes of an experiment as plain processes. Each node has a loopback address of its own:
+//! `127.77.0.1:7400`, `127.77.0.2:7400`, …
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -8,16 +9,19 @@ use tokio::process::Command;
 use super::process::{Processes, StateFolder};
 use super::{Backend, BackendError, GOSSIP_PORT, Instance, NodeSpec};
 
-/// Nodes as processes on this machine.
+/// The backend whose nodes are processes on this machine.
 #[derive(Debug)]
 pub struct Local {
     program: PathBuf,
+    /// The second octet of the nodes' addresses. It depends on the instance name, so that several masters can run at
+    /// once.
     octet: u8,
     processes: Processes,
 }
 
 impl Local {
-    /// Makes the backend. Nodes run the agent's `program` and write their output to `logs`.
+    /// Creates the backend. The nodes run the executable `program`, and write their output to files in the folder
+    /// `logs`.
     #[must_use]
     pub fn new(instance: &Instance, state: StateFolder, program: PathBuf, logs: PathBuf) -> Self {
         Self { program, octet: instance.octet(), processes: Processes::new(state, logs) }

@@ -1,4 +1,4 @@
-//! Runs nodes in network namespaces of their own, without a container engine.
+//! The backend that runs each node of an experiment in a network namespace of its own, without a container engine.
 //!
 //! ```text
 //! namespace hearsay-n001        namespace hearsay-n002            host
@@ -6,8 +6,9 @@
 //!     └───────── macvlan ───────────────┴──────── hsv0 ═══ veth ═══┘
 //! ```
 //!
-//! The macvlan interfaces reach each other directly (bridge mode), and the master through the veth pair. With a
-//! reflector at `hsv1` they reach each other through it (VEPA mode). This needs root and the program `ip`.
+//! In bridge mode the macvlan interfaces reach each other directly, and they reach the master through the veth pair. In
+//! VEPA mode they reach each other through a *reflector* at `hsv1`, which injects faults by dropping or delaying
+//! frames. The backend needs root and the program `ip`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -20,27 +21,30 @@ use super::{Backend, BackendError, CONTROL_PORT, Instance, NodeSpec, Subnet};
 use crate::clean::Leftovers;
 use crate::reflector::Reflector;
 
-/// Names of the two ends of the pair: the parent of the macvlan interfaces, and the master's side.
+/// The name of the veth pair's end that is the parent of the macvlan interfaces.
 const PARENT: &str = "hsv0";
+/// The name of the veth pair's other end, at which the master and the reflector listen.
 const OUTSIDE: &str = "hsv1";
 
-/// Nodes in network namespaces of this machine.
+/// The backend whose nodes run in network namespaces of this machine.
 #[derive(Debug)]
 pub struct Netns {
     instance: Instance,
     program: PathBuf,
     subnet: Subnet,
     processes: Processes,
+    /// The names of the namespaces that were created so far.
     namespaces: Vec<String>,
-    /// Mode of the macvlan interfaces.
+    /// The mode of the macvlan interfaces: `bridge`, or `vepa` if there is a reflector.
     mode: &'static str,
 }
 
 impl Netns {
-    /// Makes the pair of interfaces. Nodes run the agent's `program` and write their output to `logs`.
+    /// Creates the backend and its veth pair. The nodes run the executable `program`, and write their output to files
+    /// in the folder `logs`.
     ///
     /// # Errors
-    /// [`BackendError`]: without root or `ip`, or if the machine has a route into `subnet` already.
+    /// [`BackendError`] without root or `ip`, or if the machine already has a route into `subnet`.
     pub async fn set_up(
         instance: &Instance,
         state: StateFolder,
@@ -49,6 +53,7 @@ impl Netns {
         logs: PathBuf,
     ) -> Result<Self, BackendError> {
         refuse_used(subnet).await?;
+
         let mut netns = Self {
             instance: instance.clone(),
             program,
@@ -57,6 +62,7 @@ impl Netns {
             namespaces: Vec::new(),
             mode: "bridge",
         };
+
         match netns.make_links().await {
             Ok(()) => Ok(netns),
             Err(error) => {
@@ -66,12 +72,14 @@ impl Netns {
         }
     }
 
-    /// Starts a reflector, through which all frames between the nodes will go.
+    /// Starts a reflector, through which all frames between the nodes will go. Call this before any node starts,
+    /// because it changes the mode only of the interfaces that are created later.
     pub(crate) async fn reflect(&mut self, seed: u64) -> Result<Reflector, BackendError> {
         self.mode = "vepa";
         Reflector::start_behind(&self.instance.interface(PARENT), &self.instance.interface(OUTSIDE), seed).await
     }
 
+    /// Creates the veth pair, and gives the master's end its address.
     async fn make_links(&self) -> Result<(), BackendError> {
         let outside = self.instance.interface(OUTSIDE);
         make_pair(&self.instance.interface(PARENT), &outside).await?;
@@ -80,20 +88,25 @@ impl Netns {
         Ok(())
     }
 
+    /// Returns the name of the namespace for the node called `name`.
     fn namespace(&self, name: &str) -> String {
         format!("{}-{name}", self.instance.as_str())
     }
 
+    /// Creates a node's namespace with its macvlan interface, unless an earlier start of the node has created it.
     async fn make_namespace(&mut self, node: &NodeSpec) -> Result<(), BackendError> {
         let namespace = self.namespace(&node.name);
         if self.namespaces.contains(&namespace) {
             return Ok(());
         }
+
         ip(&["netns", "add", &namespace]).await?;
         self.namespaces.push(namespace.clone());
+
         let parent = self.instance.interface(PARENT);
         let link = ["link", "add", "link", &parent, "name", "eth0", "netns", &namespace];
         ip(&[link.as_slice(), &["type", "macvlan", "mode", self.mode]].concat()).await?;
+
         let address = format!("{}/{}", node.addr.ip(), self.subnet.prefix());
         ip(&["-n", &namespace, "addr", "add", &address, "dev", "eth0"]).await?;
         ip(&["-n", &namespace, "link", "set", "eth0", "up"]).await?;
@@ -118,8 +131,9 @@ impl Backend for Netns {
     async fn start(&mut self, nodes: &[NodeSpec]) -> Result<(), BackendError> {
         for node in nodes {
             self.make_namespace(node).await?;
+
             let mut command = Command::new("ip");
-            // `ip netns exec` replaces itself by the agent, so its process id is that of the agent.
+            // `ip netns exec` replaces itself with the node's program, so killing this process kills the node.
             command.args(["netns", "exec", &self.namespace(&node.name)]).arg(&self.program).args(&node.arguments);
             command.current_dir(&node.folder);
             self.processes.start(&node.name, &node.token, command).await?;
@@ -137,6 +151,8 @@ impl Backend for Netns {
 
     async fn stop_all(&mut self) -> Result<(), BackendError> {
         self.processes.stop_all().await;
+
+        // A failure does not stop the cleanup, so that as little as possible is left behind.
         let mut first_error = None;
         for namespace in std::mem::take(&mut self.namespaces) {
             if let Err(error) = ip(&["netns", "del", &namespace]).await {
@@ -146,11 +162,13 @@ impl Backend for Netns {
         if let Err(error) = remove_link(&self.instance.interface(PARENT)).await {
             first_error.get_or_insert(error);
         }
+
         first_error.map_or(Ok(()), Err)
     }
 }
 
-/// Refuses a subnet into which this machine has a route, since one of the two would hide the other.
+/// Refuses a subnet into which this machine already has a route, because that route and the nodes' route would hide
+/// each other.
 async fn refuse_used(subnet: Subnet) -> Result<(), BackendError> {
     let routes = ip(&["-4", "route", "show", "root", &subnet.to_string()]).await?;
     match routes.lines().next() {
@@ -162,32 +180,35 @@ async fn refuse_used(subnet: Subnet) -> Result<(), BackendError> {
     }
 }
 
-/// Removes the namespaces and the pair of interfaces that a killed master left behind.
+/// Removes the namespaces and the veth pair that a killed master left behind, and counts them in `found`.
 ///
 /// # Errors
-/// [`BackendError`], also if this user may not remove them.
+/// [`BackendError`] if they cannot be removed, for example because this user lacks the permission.
 pub async fn sweep(instance: &Instance, found: &mut Leftovers) -> Result<(), BackendError> {
     if !is_installed().await {
         return Ok(());
     }
+
     let namespaces = leftovers(&ip(&["netns", "list"]).await?, instance);
     for namespace in &namespaces {
         let pids = ip(&["netns", "pids", namespace]).await?;
         kill_all(pids.split_whitespace().filter_map(|pid| pid.parse().ok()))?;
         ip(&["netns", "del", namespace]).await?;
     }
+
     found.add(namespaces.len(), "network namespace");
     found.add(usize::from(remove_link(&instance.interface(PARENT)).await?), "pair of network interfaces");
     Ok(())
 }
 
-/// Finds the instance's namespaces in the output of `ip netns list`, which has lines like `name (id: 3)`.
+/// Returns the instance's namespaces from the output of `ip netns list`, which has lines like `name (id: 3)`.
 fn leftovers(list: &str, instance: &Instance) -> Vec<String> {
     let prefix = format!("{}-n", instance.as_str());
     let ours = |name: &&str| {
         let number = name.strip_prefix(&prefix);
         number.is_some_and(|number| number.len() >= 3 && number.bytes().all(|byte| byte.is_ascii_digit()))
     };
+
     let names = list.lines().filter_map(|line| line.split_whitespace().next());
     names.filter(ours).map(str::to_owned).collect()
 }

@@ -1,5 +1,8 @@
-//! Processes on this machine. Each has the token of its run in its environment. A note of the token is made before
-//! the first process starts, so a later master finds and kills all processes of a killed one.
+//! Starts and stops the nodes of an experiment as processes on this machine, for the local and netns backends.
+//!
+//! Each process has the *token* of its experiment, a secret that the master and its nodes share, in its environment.
+//! The token is recorded in a state folder before the first process starts, so that a later master can find and kill
+//! all processes that a killed master left behind.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -18,13 +21,14 @@ use tokio::process::{Child, Command};
 
 use super::{BackendError, Instance};
 
-/// Time limit for a process that shall end by itself, before it is killed.
+/// The time that an earlier process of a node gets to exit by itself, before it is killed and replaced.
 const END_LIMIT: Duration = Duration::from_secs(5);
 
-/// Folder in which the tokens of the present run are noted.
+/// The subfolder of the state folder that records the tokens in use. Each token is the name of an empty file.
 const TOKENS: &str = "tokens";
 
-/// Folder in which an instance notes its processes. Locked as long as its master lives.
+/// The folder in which a master records the tokens of its processes. There is one for each instance, the name that
+/// keeps several masters on one machine apart. The folder is locked for as long as its master runs.
 #[derive(Debug)]
 pub struct StateFolder {
     path: PathBuf,
@@ -42,7 +46,7 @@ impl StateFolder {
         Self::open_in(&base, instance)
     }
 
-    /// Same as [`Self::open`], below `base`.
+    /// Does the same as [`Self::open`], with the instance's folder inside `base`.
     ///
     /// # Errors
     /// See [`Self::open`].
@@ -51,6 +55,7 @@ impl StateFolder {
         let tokens = path.join(TOKENS);
         let fail = |why: io::Error| BackendError::new(format!("use {}", tokens.display()), why);
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&tokens).map_err(fail)?;
+
         let lock_path = path.join("lock");
         let lock = OpenOptions::new()
             .create(true)
@@ -58,6 +63,7 @@ impl StateFolder {
             .write(true)
             .open(&lock_path)
             .map_err(|why| BackendError::new(format!("open {}", lock_path.display()), why))?;
+
         rustix::fs::flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|error| {
             let why = match error {
                 rustix::io::Errno::WOULDBLOCK => {
@@ -68,13 +74,15 @@ impl StateFolder {
             };
             BackendError::new(format!("take over instance {:?} ({})", instance.as_str(), lock_path.display()), why)
         })?;
+
         Ok(Self { path, _lock: lock })
     }
 
-    /// Makes an empty folder for temporary files. Files of a killed master are removed.
+    /// Creates an empty folder for temporary files, and returns its path. Files that an earlier master left there are
+    /// removed.
     ///
     /// # Errors
-    /// If it cannot be made.
+    /// If the folder cannot be removed or created.
     pub fn scratch(&self) -> Result<PathBuf, BackendError> {
         let path = self.path.join("scratch");
         let fail = |why: io::Error| BackendError::new(format!("use {}", path.display()), why);
@@ -82,17 +90,18 @@ impl StateFolder {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(fail(error)),
             _ => {}
         }
+
         fs::create_dir(&path).map_err(fail)?;
         Ok(path)
     }
 
-    /// Notes that processes with this token are about to start.
+    /// Records that processes with this token are about to start.
     fn note(&self, token: &Token) -> io::Result<()> {
         fs::File::create(self.path.join(TOKENS).join(token.secret()))?;
         Ok(())
     }
 
-    /// Kills the processes that an earlier master left behind. Returns their number.
+    /// Kills the processes that an earlier master left behind, and returns how many there were.
     ///
     /// # Errors
     /// If the folder cannot be read or a process cannot be killed.
@@ -102,6 +111,7 @@ impl StateFolder {
         let noted: io::Result<Vec<OsString>> =
             fs::read_dir(&folder).and_then(|notes| notes.map(|note| note.map(|note| note.file_name())).collect());
         let noted = noted.map_err(fail)?;
+
         let mut killed = 0;
         if !noted.is_empty() {
             let processes = fs::read_dir("/proc").map_err(fail)?.flatten();
@@ -111,6 +121,7 @@ impl StateFolder {
                     usize::from(kill_if(pid, || has_token(pid, &noted)).map_err(|why| BackendError::new(what(), why))?);
             }
         }
+
         for note in &noted {
             fs::remove_file(folder.join(note)).map_err(fail)?;
         }
@@ -118,19 +129,21 @@ impl StateFolder {
     }
 }
 
-/// Returns `XDG_RUNTIME_DIR/hearsay`, or else a folder in `/tmp` whose name has the user's id. Every user can write
-/// to `/tmp`, so a folder that belongs to another user is refused.
+/// Returns `XDG_RUNTIME_DIR/hearsay`, or else a folder in `/tmp` whose name contains the user's id, and creates it if
+/// necessary. Every user can write to `/tmp`, so the folder is refused if another user owns it or may write to it.
 fn base_folder() -> Result<PathBuf, BackendError> {
     let user = rustix::process::geteuid().as_raw();
     let runtime = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from).filter(|path| path.is_dir());
     let path = runtime.map_or_else(|| PathBuf::from(format!("/tmp/hearsay-{user}")), |dir| dir.join("hearsay"));
     let fail = |why: io::Error| BackendError::new(format!("use {}", path.display()), why);
     fs::DirBuilder::new().recursive(true).mode(0o700).create(&path).map_err(fail)?;
+
     let owner = fs::symlink_metadata(&path).map_err(fail)?;
     if owner.uid() != user || !owner.is_dir() || owner.mode() & 0o022 != 0 {
         let why = "others own it or may write to it: set XDG_RUNTIME_DIR to a folder of your own";
         return Err(BackendError::new(format!("use {}", path.display()), why));
     }
+
     Ok(path)
 }
 
@@ -143,15 +156,19 @@ fn has_token(pid: u32, tokens: &[OsString]) -> bool {
     })
 }
 
-/// Kills process `pid` if `wanted` returns true. Returns true if it did.
+/// Kills the process `pid` if `wanted` returns true, and waits up to five seconds for it to exit. Returns true if the
+/// signal was sent.
 fn kill_if(pid: u32, wanted: impl FnOnce() -> bool) -> io::Result<bool> {
     let Some(id) = i32::try_from(pid).ok().and_then(Pid::from_raw) else { return Ok(false) };
-    // The handle stays valid for this process even if its id is used again.
+
+    // A pidfd keeps referring to this process even if its id is reused. It is opened before `wanted` checks the
+    // process, so that the signal cannot hit a different one.
     let fd = match pidfd_open(id, PidfdFlags::empty()) {
         Ok(fd) => fd,
         Err(rustix::io::Errno::SRCH) => return Ok(false),
         Err(error) => return Err(error.into()),
     };
+
     if !wanted() {
         return Ok(false);
     }
@@ -160,17 +177,18 @@ fn kill_if(pid: u32, wanted: impl FnOnce() -> bool) -> io::Result<bool> {
         Err(rustix::io::Errno::SRCH) => return Ok(false),
         Err(error) => return Err(error.into()),
     }
-    // A pidfd becomes readable when the process has ended. Only then are its addresses free.
+
+    // A pidfd becomes readable when the process has exited. Only then can its network addresses be bound again.
     let mut poll = [rustix::event::PollFd::new(&fd, rustix::event::PollFlags::IN)];
     let limit = rustix::event::Timespec { tv_sec: 5, tv_nsec: 0 };
     rustix::event::poll(&mut poll, Some(&limit))?;
     Ok(true)
 }
 
-/// Kills these processes now.
+/// Kills these processes with SIGKILL.
 ///
 /// # Errors
-/// If one cannot be killed.
+/// If a process cannot be killed.
 pub fn kill_all(pids: impl Iterator<Item = u32>) -> Result<(), BackendError> {
     for pid in pids {
         kill_if(pid, || true).map_err(|why| BackendError::new(format!("kill process {pid}"), why))?;
@@ -178,54 +196,62 @@ pub fn kill_all(pids: impl Iterator<Item = u32>) -> Result<(), BackendError> {
     Ok(())
 }
 
-/// Processes that this master started.
+/// The node processes that this master started.
 #[derive(Debug)]
 pub struct Processes {
     state: StateFolder,
+    /// The folder for the output of the processes.
     logs: PathBuf,
+    /// The processes by node name.
     running: BTreeMap<String, Child>,
-    /// Number of processes that were started.
+    /// The number of processes started so far, which selects the processor core of the next one.
     started: usize,
 }
 
 impl Processes {
-    /// Makes an empty list. The processes write their output to `logs/<name>.log`.
+    /// Creates an empty set of processes. The processes will write their output to `logs/<name>.log`.
     #[must_use]
     pub fn new(state: StateFolder, logs: PathBuf) -> Self {
         Self { state, logs, running: BTreeMap::new(), started: 0 }
     }
 
-    /// Starts `command` as `name`, with this token. Its process group of its own protects it from a Ctrl-C in the
-    /// terminal, which reaches only the master. An earlier process of this name is ended first.
+    /// Starts `command` as the node `name`, with `token` in its environment. An earlier process of that name is stopped
+    /// first.
+    ///
+    /// The process gets a process group of its own, so that a Ctrl-C in the terminal reaches only the master.
     ///
     /// # Errors
-    /// [`BackendError`].
+    /// [`BackendError`] if the log cannot be opened, the token cannot be recorded, or the process cannot be started.
     pub async fn start(&mut self, name: &str, token: &Token, mut command: Command) -> Result<(), BackendError> {
         if let Some(mut before) = self.running.remove(name) {
             end(&mut before).await;
         }
+
         let path = self.logs.join(format!("{name}.log"));
         let fail = |why: io::Error| BackendError::new(format!("start {name}"), why);
         let log = OpenOptions::new().create(true).append(true).open(&path);
         let log = log.map_err(|why| BackendError::new(format!("open {}", path.display()), why))?;
+
         give_token(&mut command, token);
-        // This master can be killed at any time, so the note comes before the process.
+        // This master can be killed at any time, so the token must be recorded before the process exists.
         self.state.note(token).map_err(fail)?;
+
         command.stdin(Stdio::null()).stdout(log.try_clone().map_err(fail)?).stderr(log).process_group(0);
         let child = command.spawn().map_err(|why| {
             let program = command.as_std().get_program().to_string_lossy().into_owned();
             BackendError::new(format!("start {name} with {program}"), why)
         })?;
+
         bind_to_core(child.id(), self.started);
         self.started += 1;
         self.running.insert(name.to_owned(), child);
         Ok(())
     }
 
-    /// Kills `name` and waits until it is gone.
+    /// Kills the process of the node `name`, and waits until it has exited.
     ///
     /// # Errors
-    /// [`BackendError`].
+    /// [`BackendError`] if there is no such process, or if it cannot be killed.
     pub async fn kill(&mut self, name: &str) -> Result<(), BackendError> {
         let Some(child) = self.running.get_mut(name) else {
             return Err(BackendError::new(format!("kill {name}"), "it was not started"));
@@ -235,7 +261,7 @@ impl Processes {
         Ok(())
     }
 
-    /// Returns the processes that have ended, each with the cause.
+    /// Returns the name of each node whose process has exited, together with a description of the cause.
     pub fn ended(&mut self) -> Vec<(String, String)> {
         let mut ended = Vec::new();
         for (name, child) in &mut self.running {
@@ -246,12 +272,13 @@ impl Processes {
         ended
     }
 
-    /// Ends all processes. Kills those that do not end by themselves within the time limit.
+    /// Waits up to one second for all processes to exit by themselves, and then kills the remaining ones.
     pub async fn stop_all(&mut self) {
         let deadline = tokio::time::Instant::now() + Duration::from_secs(1);
         for child in self.running.values_mut() {
             let _ = tokio::time::timeout_at(deadline, child.wait()).await;
         }
+
         for child in self.running.values_mut() {
             let _ = child.start_kill();
         }
@@ -270,35 +297,39 @@ impl Drop for Processes {
     }
 }
 
-/// Puts the token into the environment of an agent.
+/// Puts the token into the environment of a node's command, and removes all other `HEARSAY_` variables.
 pub(crate) fn give_token(command: &mut Command, token: &Token) {
-    // The agent also reads its settings from the environment. Variables of the user are meant for other agents.
+    // The node also reads its settings from the environment, but the user's variables are meant for other agents.
     for (variable, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"HEARSAY_")) {
         command.env_remove(variable);
     }
     command.env(token::VARIABLE, token.secret());
 }
 
-/// Binds a process to one of this master's processor cores, the next one each time. The kernel leaves most nodes where they were
-/// woken, so one core would have much more work than the others while an event spreads.
+/// Pins a process to one of the processor cores that this master may use. `turn` selects the core, round robin.
+///
+/// The kernel leaves most nodes on the core where they were woken, so without pinning one core would have much more
+/// work than the others while an event spreads.
 fn bind_to_core(pid: Option<u32>, turn: usize) {
     let pid = pid.and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
     let Ok(allowed) = sched_getaffinity(None) else { return };
     let cores = (0..CpuSet::MAX_CPU).filter(|&core| allowed.is_set(core));
     let Some(core) = cores.cycle().nth(turn % allowed.count().max(1) as usize) else { return };
+
     let mut one = CpuSet::new();
     one.set(core);
-    // Without it the node only answers later.
+    // A failure is ignored, because the only consequence is that the node may respond more slowly.
     let _ = sched_setaffinity(pid, &one);
 }
 
+/// Waits up to `END_LIMIT` for a process to exit, and kills the process if it is still running then.
 async fn end(child: &mut Child) {
     if tokio::time::timeout(END_LIMIT, child.wait()).await.is_err() {
         let _ = child.kill().await;
     }
 }
 
-/// Returns the last line of a node's log, for an error text.
+/// Returns a clause for an error message that quotes the last line of a node's log. It is empty if the log is empty.
 fn last_words(logs: &Path, name: &str) -> String {
     let text = fs::read_to_string(logs.join(format!("{name}.log"))).unwrap_or_default();
     text.lines()
@@ -329,10 +360,12 @@ mod tests {
         let base = tempfile::tempdir().expect("a temporary folder");
         let state = StateFolder::open_in(base.path(), &instance()).expect("the folder is free");
         let mut processes = Processes::new(state, base.path().to_owned());
+
         processes.start("n001", &Token::random(), sleeper()).await.expect("sleep is there");
         let process = format!("/proc/{}", processes.running["n001"].id().expect("it runs"));
         assert!(Path::new(&process).exists());
         assert!(processes.ended().is_empty());
+
         processes.kill("n001").await.expect("it runs");
         assert!(!Path::new(&process).exists());
         assert!(processes.kill("n001").await.is_err(), "it cannot be killed twice");
@@ -346,10 +379,12 @@ mod tests {
         let token = Token::random();
         state.note(&token).expect("written");
         let (mut left, mut stranger) = (with(&token), with(&Token::random()));
+
         assert_eq!(state.sweep().expect("the folder can be read"), 1);
         assert!(!left.wait().await.expect("it was ours").success());
         assert!(stranger.try_wait().expect("it is ours").is_none(), "the stranger lives");
         stranger.kill().await.expect("it is ours");
+
         assert_eq!(state.sweep().expect("the folder can be read"), 0, "nothing is left to sweep");
     }
 
@@ -362,8 +397,10 @@ mod tests {
         let mark = base.path().join("mark");
         let mut command = Command::new("touch");
         command.arg(&mark);
+
         let error = processes.start("n001", &Token::random(), command).await.expect_err("there is no place for notes");
         assert!(error.to_string().contains("start n001"), "{error}");
+
         tokio::time::sleep(Duration::from_millis(300)).await;
         assert!(!mark.exists());
     }
@@ -374,8 +411,9 @@ mod tests {
         let first = StateFolder::open_in(base.path(), &instance()).expect("the folder is free");
         let second = StateFolder::open_in(base.path(), &instance());
         assert!(second.is_err_and(|error| error.to_string().contains("--instance")));
+
         drop(first);
-        // A process that another test starts right now holds the lock until its program is loaded.
+        // A process that another test is starting right now inherits the lock, and holds it until its `exec`.
         until("the lock ends with its master", || StateFolder::open_in(base.path(), &instance()).is_ok());
     }
 
@@ -387,6 +425,7 @@ mod tests {
         let mut command = Command::new("sh");
         command.args(["-c", "echo no such flag >&2; exit 3"]);
         processes.start("n001", &Token::random(), command).await.expect("sh is there");
+
         let ended = until_seen_async("its end", async || processes.ended(), |ended| !ended.is_empty()).await;
         assert_eq!(ended.len(), 1);
         assert!(ended[0].1.contains("exit status: 3") && ended[0].1.ends_with("no such flag"), "{ended:?}");

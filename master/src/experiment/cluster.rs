@@ -1,4 +1,8 @@
-//! Brings the cluster to a size, also after a run in which nodes left or crashed.
+//! Brings the cluster to the size that the next run needs, which includes restarting the nodes that left or crashed in
+//! the previous run. These are methods of the conductor, the part of the master that runs an experiment.
+//!
+//! Nodes join either one by one as they connect, or all at once in a *burst*. A plan may also name a *program*, a
+//! Maelstrom node that runs instead of Hearsay. A program does not join, but is sent the list of all nodes.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,14 +20,15 @@ use crate::backend::{Backend, NodeSpec};
 use crate::fleet::State;
 use event_log::clock;
 
-/// Interval at which nodes are asked for the number of members that they see, until the cluster converges.
+/// The interval at which the nodes are asked how many members they see, until the cluster has converged.
 const VIEW_INTERVAL: Duration = Duration::from_millis(100);
 
 impl<B: Backend> Conductor<B> {
-    /// Brings the cluster to `size` members that all see each other. Starts new nodes, and those again that left or
-    /// were killed.
+    /// Brings the cluster to `size` members that all see each other. Starts new nodes, and restarts the nodes that left
+    /// or were killed.
     pub(super) async fn prepare(&mut self, size: u32) -> Result<(), ExperimentError> {
         let mut first_start_ns = clock::now_ns();
+
         for name in owned(&self.fleet.names(|node| !node.is_living())) {
             self.fleet.revive(&name);
         }
@@ -33,24 +38,30 @@ impl<B: Backend> Conductor<B> {
             self.roster.expect(&name, addr);
             self.fleet.add(name, addr);
         }
+
         let new = owned(&self.fleet.names(|node| node.state == State::Starting));
-        // The burst of joins may begin as soon as the last batch is started.
+        // The time is reset before `start`, because `start` may already order the burst after its last batch.
         self.burst_ns = None;
         let began = Instant::now();
         self.start(&new).await?;
         self.sweep.pace.started(new.len(), began.elapsed());
+
         let burst_ns = self.await_joined(&new).await?;
-        // In a burst all processes run before the first node joins.
+        // In a burst all processes are running before the first node joins, so the measurement begins at the order to
+        // join.
         first_start_ns = burst_ns.unwrap_or(first_start_ns);
+
         self.converge().await?;
         for node in self.fleet.iter_mut() {
             node.state = State::Alive;
         }
+
         let took_ns = clock::now_ns() - first_start_ns;
         let joined = u32::try_from(new.len()).expect("the plan bounds the size");
         self.store.tell(RecordBody::Converged { size, took_ns, joined })?;
         self.sync_clocks().await?;
         self.store.flush()?;
+
         let seconds = Duration::from_nanos(took_ns).as_secs_f64();
         self.display.note(&match self.program() {
             Some(program) => format!("{size} nodes run `{}` after {seconds:.1} s", program.join(" ")),
@@ -59,12 +70,16 @@ impl<B: Backend> Conductor<B> {
         Ok(())
     }
 
+    /// Starts the processes of these nodes in batches. After each batch, the nodes that have connected are ordered to
+    /// join.
     async fn start(&mut self, names: &[String]) -> Result<(), ExperimentError> {
         if names.is_empty() {
             return Ok(());
         }
+
         let plural = if names.len() == 1 { "" } else { "s" };
         self.display.phase(&format!("starting {} node{plural}", names.len()), names.len() as u64);
+
         let mut started = 0;
         for batch in names.chunks(self.backend.batch().max(1)) {
             let specs: Vec<NodeSpec> = batch.iter().map(|name| self.spec(name)).collect();
@@ -77,12 +92,14 @@ impl<B: Backend> Conductor<B> {
         Ok(())
     }
 
+    /// Returns the command line and the other parameters with which the backend starts the node `name`.
     pub(super) fn spec(&self, name: &str) -> NodeSpec {
         let addr = self.fleet.get(name).expect("only nodes of the fleet are started").addr;
         let protocol =
             serde_json::to_string(self.extended().protocol(&self.setting)).expect("a configuration is plain data");
         let seed = schedule::node_seed(self.seed, name);
         let orphan = humantime::format_duration(self.options.orphan_timeout).to_string();
+
         let arguments = [
             ("--name", name.to_owned()),
             ("--bind", addr.to_string()),
@@ -92,6 +109,7 @@ impl<B: Backend> Conductor<B> {
             ("--orphan-timeout", orphan),
             ("--log", self.options.node_log.clone()),
         ];
+
         let record = self.options.inputs.iter().filter(|_| self.program().is_none()).flat_map(|folder| {
             let max = self.plan().record.inputs_max_mib.to_string();
             [("--record", folder.to_string_lossy().into_owned()), ("--record-max", max)]
@@ -99,6 +117,7 @@ impl<B: Backend> Conductor<B> {
         let obey = self.sweep.has_datagram_orders().then(|| ("--obey", "network".to_owned()));
         let arguments = arguments.into_iter().chain(record).chain(obey);
         let mut arguments: Vec<String> = arguments.flat_map(|(flag, value)| [flag.to_owned(), value]).collect();
+
         if let Some(program) = self.program() {
             arguments.extend(["--maelstrom", "--"].map(str::to_owned));
             arguments.extend_from_slice(program);
@@ -106,12 +125,14 @@ impl<B: Backend> Conductor<B> {
             arguments.push("--".to_owned());
             arguments.extend_from_slice(&self.plan().application);
         }
+
         let (folder, token) = (self.options.folder.clone(), self.collector.token().clone());
         NodeSpec { name: name.to_owned(), addr, arguments, folder, token }
     }
 
-    /// Orders every connected node to join, as soon as one of its seeds has joined or was ordered to. The first
-    /// node begins the cluster alone. In a burst all nodes wait for the last one to connect.
+    /// Orders each node that has connected to join. Its seeds are chosen among the nodes that have joined or were
+    /// ordered to join. The first node founds the cluster alone, and the others wait for it. In a burst all nodes wait
+    /// until the last one has connected.
     pub(super) fn join_ready(&mut self) {
         if self.program().is_some() {
             self.initialise_programs();
@@ -121,13 +142,16 @@ impl<B: Backend> Conductor<B> {
             self.join_at_once();
             return;
         }
+
         let mut members = owned(&self.fleet.names(|node| node.is_living() && node.state != State::Starting));
         let ready = owned(&self.fleet.names(|node| node.state == State::Starting && node.link.is_some()));
         let first = self.fleet.iter().next().map(|node| node.name.clone());
+
         for name in ready {
             if members.is_empty() && first.as_ref() != Some(&name) {
                 return;
             }
+
             let seeds = self.seeds(&name, &members);
             if self.order(&name, Order::Join { seeds }) {
                 self.fleet.get_mut(&name).expect("it is in the fleet").state = State::Joining;
@@ -136,11 +160,13 @@ impl<B: Backend> Conductor<B> {
         }
     }
 
-    /// Tells the new nodes of a program their cluster as soon as all have connected, so that no first message is lost.
+    /// Sends the list of nodes and the topology to the new nodes of a program. Does nothing until all of them have
+    /// connected, so that none of the program's first messages is lost.
     fn initialise_programs(&mut self) {
         if self.fleet.iter().any(|node| node.state == State::Starting && node.link.is_none()) {
             return;
         }
+
         let topology = self.extended().topology(&self.setting).clone();
         let init = DetailedOrder::Init { nodes: self.fleet.addresses(), topology };
         for node in self.fleet.iter_mut().filter(|node| node.state == State::Starting) {
@@ -150,17 +176,19 @@ impl<B: Backend> Conductor<B> {
         }
     }
 
-    /// Orders all nodes to join the first member as soon as every node has connected. If there is no member, the
-    /// first node begins the cluster.
+    /// Orders all new nodes to join through the first member, as soon as all of them have connected. If there is no
+    /// member yet, the first node founds the cluster.
     fn join_at_once(&mut self) {
         let starting = owned(&self.fleet.names(|node| node.state == State::Starting));
         let member = self.fleet.iter().find(|node| node.is_living() && node.state != State::Starting);
         let seed = member.or_else(|| self.fleet.iter().next()).map(|node| (node.name.clone(), node.addr));
         let Some(seed) = seed else { return };
+
         let connected = |name: &String| self.fleet.get(name).is_some_and(|node| node.link.is_some());
         if !starting.iter().all(connected) || starting.is_empty() {
             return;
         }
+
         self.burst_ns = Some(clock::now_ns());
         for name in starting {
             let seeds = if name == seed.0 { Vec::new() } else { vec![seed.1] };
@@ -170,27 +198,30 @@ impl<B: Backend> Conductor<B> {
         }
     }
 
-    /// Draws up to three of `members` as seeds of this node.
+    /// Draws up to three of `members` as the seeds through which the node `name` joins.
     fn seeds(&self, name: &str, members: &[String]) -> Vec<SocketAddr> {
         let chosen = schedule::seeds(self.seed, name, members.len());
         chosen.into_iter().filter_map(|index| self.fleet.get(&members[index])).map(|node| node.addr).collect()
     }
 
-    /// Waits until all of `names` have connected and were ordered to join. In a burst, returns the time of the
-    /// order.
+    /// Waits until all nodes in `names` have connected and were ordered to join. Returns the time of that order if the
+    /// nodes join in a burst, and `None` otherwise.
     async fn await_joined(&mut self, names: &[String]) -> Result<Option<u64>, ExperimentError> {
         let limit = self.options.connect_limit;
         let deadline = Instant::now() + limit;
+
         loop {
             self.join_ready();
             let silent = self.fleet.names(|node| node.state == State::Starting);
             if silent.is_empty() {
                 return Ok(self.burst_ns);
             }
+
             self.display.progress((names.len() - silent.len().min(names.len())) as u64);
             if Instant::now() >= deadline {
                 return Err(ExperimentError::Silent { limit, names: convergence::list(&silent) });
             }
+
             let step = (Instant::now() + Duration::from_millis(250)).min(deadline);
             while Instant::now() < step && self.fleet.iter().any(|node| node.state == State::Starting) {
                 self.pump(step).await?;
@@ -200,7 +231,7 @@ impl<B: Backend> Conductor<B> {
         }
     }
 
-    /// Finds nodes whose process ended without an order.
+    /// Returns an error if the process of a node has exited although the master did not order that.
     pub(super) async fn check_ended(&mut self) -> Result<(), ExperimentError> {
         for (name, reason) in self.backend.ended().await {
             if self.fleet.get(&name).is_some_and(crate::fleet::Node::is_living) {
@@ -217,15 +248,18 @@ impl<B: Backend> Conductor<B> {
         let count = u32::try_from(size).expect("the plan bounds the size");
         let limit = self.plan().cluster.convergence_limit.get();
         let deadline = Instant::now() + limit;
+
         self.display.phase(&format!("waiting until each of {size} nodes sees all"), size as u64);
         self.views.clear();
         let mut ask = everybody.clone();
+
         loop {
             let round = Instant::now();
             self.barrier(&ask).await?;
             let names = everybody.iter().map(String::as_str);
             let behind = owned(&convergence::behind(count, names, &self.views));
             self.display.progress((size - behind.len()) as u64);
+
             let asked_all = ask.len() == size;
             match (behind.is_empty(), asked_all) {
                 (true, true) => return Ok(()),
@@ -233,9 +267,11 @@ impl<B: Backend> Conductor<B> {
                 (true, false) => ask.clone_from(&everybody),
                 (false, _) => ask = behind,
             }
+
             if Instant::now() >= deadline {
                 return Err(ExperimentError::NotConverged { size, limit, text: self.who_misses_whom(&ask).await? });
             }
+
             let next = round + VIEW_INTERVAL;
             while Instant::now() < next {
                 self.pump(next).await?;
@@ -244,15 +280,19 @@ impl<B: Backend> Conductor<B> {
         }
     }
 
+    /// Asks the nodes in `behind` for their member lists, and returns a text that says which members each of them
+    /// lacks.
     async fn who_misses_whom(&mut self, behind: &[String]) -> Result<String, ExperimentError> {
         self.view_lists.clear();
         for name in behind {
             self.order(name, Order::View { list: true });
         }
+
         let limit = Instant::now() + Duration::from_secs(3);
         while self.view_lists.len() < behind.len() && Instant::now() < limit {
             self.pump(limit).await?;
         }
+
         let nodes: BTreeMap<String, SocketAddr> =
             self.fleet.iter().map(|node| (node.name.clone(), node.addr)).collect();
         Ok(convergence::explain(&nodes, behind, &self.view_lists))

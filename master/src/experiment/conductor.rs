@@ -1,6 +1,12 @@
-//! The conductor. It owns the fleet, the store and the connections, sends orders and handles reports.
+//! The *conductor* is the part of the master that runs an experiment. It owns the *fleet* (the nodes and their states),
+//! the store of records and the connections. It sends *orders* to the nodes, and handles the *reports* that they send
+//! back. The other files of this folder add methods for the steps of a run.
 //!
-//! Everything runs in one task. All waiting happens in `Conductor::pump`, which handles notices meanwhile.
+//! A *run* measures one *setting* of the plan (a named set of faults, optionally with its own protocol) at one cluster
+//! size. A setting may name a *program*, a Maelstrom node that runs behind an adapter instead of Hearsay.
+//!
+//! Everything runs in one task. The conductor waits for nodes by calling `Conductor::pump`, which handles incoming
+//! messages in the meantime.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -28,7 +34,7 @@ use crate::fleet::{Fleet, State};
 use crate::store::{Store, StoreError};
 use event_log::clock;
 
-/// Reason why an experiment was broken off.
+/// The reason why an experiment was aborted.
 #[derive(Debug, Error)]
 pub enum ExperimentError {
     /// The backend failed.
@@ -40,12 +46,12 @@ pub enum ExperimentError {
     /// The plan has a fault for more nodes than there are.
     #[error(transparent)]
     Schedule(#[from] ScheduleError),
-    /// The control address is not available.
+    /// The address at which the master should listen for nodes is not available.
     #[error("cannot listen for nodes at {addr}: {source}")]
     Listen {
         /// The address.
         addr: SocketAddr,
-        /// Cause.
+        /// The error of the operating system.
         source: std::io::Error,
     },
     /// Nodes were started but did not connect.
@@ -54,27 +60,27 @@ pub enum ExperimentError {
          --node-binary of the first release, 0.1.0, see docs/compatibility.md)"
     )]
     Silent {
-        /// Time limit.
+        /// The time limit for connecting.
         limit: Duration,
-        /// Names of the nodes.
+        /// The names of the nodes that did not connect.
         names: String,
     },
-    /// Nodes do not see each other.
+    /// Some nodes did not see all members within the time limit.
     #[error("the cluster of {size} did not converge within {limit:?}: {text}")]
     NotConverged {
-        /// Number of nodes.
+        /// The number of nodes.
         size: usize,
-        /// Time limit.
+        /// The time limit for converging.
         limit: Duration,
-        /// The missing members, by node.
+        /// A description of the members that each node lacks.
         text: String,
     },
-    /// A node ended without an order.
+    /// A node exited or lost its connection although the master had not ordered that.
     #[error("{name} ended without an order: {reason} (see nodes/{name}.log)")]
     Vanished {
-        /// Name of the node.
+        /// The name of the node.
         name: String,
-        /// The known cause.
+        /// The cause, as far as it is known.
         reason: String,
     },
 }
@@ -82,17 +88,17 @@ pub enum ExperimentError {
 /// Parameters of the conductor.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Time after which a node without a master ends by itself.
+    /// The time after which a node that has lost its master exits.
     pub orphan_timeout: Duration,
     /// Time limit for a new node to connect.
     pub connect_limit: Duration,
-    /// Time limit for a node to connect again.
+    /// Time limit for a node to reconnect after it has lost its connection.
     pub reconnect_limit: Duration,
     /// Log level of the nodes.
     pub node_log: String,
-    /// Folder in which the nodes run: that of the plan, beside which the files of an application are.
+    /// The working directory of the nodes. It is the plan's folder, because an application's files are beside the plan.
     pub folder: PathBuf,
-    /// Folder in which the nodes record their inputs, if they shall.
+    /// The folder in which the nodes record their inputs, or `None` if they record nothing.
     pub inputs: Option<PathBuf>,
 }
 
@@ -112,63 +118,72 @@ impl Default for Options {
 /// Time limit for a node to send its records.
 const COLLECT_LIMIT: Duration = Duration::from_secs(10);
 
-/// Most warnings about peers in the log. Further ones are only counted.
+/// The maximum number of warnings about misbehaving peers. Further ones are omitted.
 const PEER_WARNINGS_MAX: u32 = 100;
 
 /// Runs a plan on a backend. See the module's documentation.
 #[derive(Debug)]
 pub struct Conductor<B> {
     pub(super) backend: B,
+    /// The plan, and the runs that this master has to conduct.
     pub(super) sweep: Sweep,
-    /// Seed of the present cluster.
+    /// The seed of the current cluster.
     pub(super) seed: u64,
-    /// Name of the setting that the present cluster is for.
+    /// The name of the setting that the current cluster is for.
     pub(super) setting: String,
-    /// Set if the datagrams pass a reflector.
+    /// The connection to the reflector, which injects faults in the network. It is `None` if the plan has no such
+    /// faults.
     pub(super) network: Option<Network>,
     pub(super) options: Options,
+    /// The TCP server to which the nodes connect.
     pub(super) collector: Collector,
+    /// The nodes that the collector accepts.
     pub(super) roster: Roster,
     pub(super) fleet: Fleet,
+    /// The events and member states that the nodes have reported.
     pub(super) knowledge: Knowledge,
     pub(super) store: Store,
     /// The terminal output. The owner of the conductor prints the last lines.
     pub display: Display,
-    /// Answers to the last round of [`Order::View`].
+    /// The number of live members that each node reported in its last response to [`Order::View`].
     pub(super) views: BTreeMap<String, u32>,
+    /// The member lists of the nodes that were asked for them.
     pub(super) view_lists: BTreeMap<String, Vec<SocketAddr>>,
     /// Nodes that were asked for their records and have not sent all of them yet.
     collecting: BTreeSet<String>,
+    /// The clock readings of each node whose clock offset is being estimated.
     clocks: BTreeMap<String, Vec<Exchange>>,
     /// Time at which the last connection of each node ended.
     pub(super) closed_at_ns: BTreeMap<String, u64>,
+    /// The number of warnings about misbehaving peers so far.
     peer_warnings: u32,
     /// The current run.
     pub(super) run: Option<Run>,
-    /// Time at which all nodes were ordered to join, if the plan joins them in a burst.
+    /// The time at which all nodes were ordered to join, if the plan has them join all at once.
     pub(super) burst_ns: Option<u64>,
-    /// Faults of the run that are still to come, ordered by time.
+    /// The run's faults that are still to come, ordered by time. A `Strike` is a fault with its time and its nodes.
     pub(super) strikes: Vec<Strike>,
-    /// Faults of the run, including those that applications asked for.
+    /// All faults of the run, including those that applications have requested so far.
     pub(super) all_strikes: Vec<Strike>,
-    /// The outages that each node's application has asked for, until they are ordered.
+    /// The outages (sleep, leave or crash) that each node's application has requested, and that have not been ordered
+    /// yet.
     pub(super) requests: BTreeMap<String, Vec<Outage>>,
-    /// True while the events of a run are under way. At other times requests wait.
+    /// True while the events of a run are under way. At other times, the requests of applications stay queued.
     pub(super) takes_requests: bool,
-    /// Responses to the last round of questions for the membership updates that a node still spreads.
+    /// The number of membership updates that each node still has to spread, according to the last poll.
     pub(super) backlogs: BTreeMap<String, u64>,
-    /// Start of the run's first event.
+    /// The start of the run's first event, from which the times of the faults count.
     pub(super) run_start: Option<Instant>,
     pub(super) restarts: Restarts,
-    /// True once the program of a node of the present cluster has failed.
+    /// True once the program of a node in the current cluster has failed.
     pub(super) has_failed_program: bool,
 }
 
 impl<B: Backend> Conductor<B> {
-    /// Starts to listen for nodes.
+    /// Creates a conductor for all runs of `plan`, and starts listening for nodes.
     ///
     /// # Errors
-    /// [`ExperimentError::Listen`]. The backend has then removed everything that was made.
+    /// [`ExperimentError::Listen`]. In that case the backend has removed everything that it created.
     pub async fn new(
         backend: B,
         plan: Plan,
@@ -179,7 +194,7 @@ impl<B: Backend> Conductor<B> {
         Self::with_sweep(backend, Sweep::of(plan), options, store, display).await
     }
 
-    /// Same as [`Self::new`], for some or all runs of an extended plan.
+    /// Does the same as [`Self::new`], for the runs in `sweep`. These may be only some of a plan's runs.
     pub(crate) async fn with_sweep(
         mut backend: B,
         mut sweep: Sweep,
@@ -196,6 +211,7 @@ impl<B: Backend> Conductor<B> {
                 return Err(ExperimentError::Listen { addr, source });
             }
         };
+
         Ok(Self {
             backend,
             seed: sweep.plan.plan.seed,
@@ -238,16 +254,17 @@ impl<B: Backend> Conductor<B> {
         &self.extended().plan
     }
 
+    /// Returns the plan together with the newer settings that `Plan` has no fields for.
     pub(super) fn extended(&self) -> &ExtendedPlan {
         &self.sweep.plan
     }
 
-    /// Returns the program that the present cluster runs instead of Hearsay.
+    /// Returns the command line of the program that the current cluster runs instead of Hearsay, if there is one.
     pub(super) fn program(&self) -> Option<&[String]> {
         self.extended().program(&self.setting)
     }
 
-    /// Adds the cause of a node's end to the error, if the backend knows it.
+    /// Replaces the reason in a `Vanished` error with the cause of the node's exit, if the backend knows that cause.
     pub(super) async fn with_cause(&mut self, error: ExperimentError) -> ExperimentError {
         match error {
             ExperimentError::Vanished { name, reason } => {
@@ -258,30 +275,33 @@ impl<B: Backend> Conductor<B> {
         }
     }
 
-    /// Saves the records after an error or an interrupt. Collects once more, within a few seconds, and records that
-    /// the run is not complete.
+    /// Saves the records after an error or an interrupt. If a run is under way, collects the nodes' records once more,
+    /// for at most three seconds, and records that the run is incomplete.
     pub async fn break_off(&mut self) {
         if self.run.take().is_none() {
             let _ = self.store.flush();
             return;
         }
+
         let limit = Instant::now() + Duration::from_secs(3);
-        // A node that is gone must not prevent the collection from the others.
+        // The time limits of disconnected nodes are cleared, so that their expiry cannot abort the collection from the
+        // other nodes.
         for node in self.fleet.iter_mut() {
             node.lost_since = None;
         }
         let names = owned(&self.fleet.names(|node| node.is_living() && node.link.is_some()));
         self.collect_within(&names, limit).await.unwrap_or_else(|error| tracing::warn!("the last collection: {error}"));
+
         let end = self.store.tell(RecordBody::RunEnded { complete: false }).and_then(|()| self.store.flush());
         if let Err(error) = end {
             self.display.warn(&error.to_string());
         }
     }
 
-    /// Stops all nodes and removes everything that was made for them.
+    /// Stops all nodes, and removes everything that was created for them.
     ///
     /// # Errors
-    /// [`BackendError`]: something may be left. The records are safe in any case.
+    /// [`BackendError`] if the backend may have left something behind. The records are safe in any case.
     pub async fn shut_down(&mut self) -> Result<(), BackendError> {
         let _ = self.store.flush();
         self.display.phase("stopping all nodes", 1);
@@ -291,13 +311,14 @@ impl<B: Backend> Conductor<B> {
         result
     }
 
-    /// Orders all nodes to stop, and waits a moment for the ends of their connections.
+    /// Orders all nodes to stop, and waits up to two seconds for their connections to close.
     pub(super) async fn stop_nodes(&mut self) {
         for node in self.fleet.iter() {
             if let Some(link) = &node.link {
                 let _ = link.send(Order::Stop);
             }
         }
+
         let limit = Instant::now() + Duration::from_secs(2);
         while self.fleet.iter().any(|node| node.link.is_some()) && Instant::now() < limit {
             let Ok(notice) = tokio::time::timeout_at(limit, self.collector.next()).await else { break };
@@ -309,18 +330,20 @@ impl<B: Backend> Conductor<B> {
 
     // ---- orders ----
 
-    /// Sends an order. Returns false if the node is not connected.
+    /// Sends an order. Returns false if the node is not connected, or if its queue of orders is full.
     pub(super) fn order(&self, name: &str, order: Order) -> bool {
         let link = self.fleet.get(name).and_then(|node| node.link.as_ref());
         link.is_some_and(|link| link.send(order).is_ok())
     }
 
-    /// Same as [`Self::order`], for a further order. It is an error if the node's program is too old for it.
+    /// Does the same as [`Self::order`], for an order that was added in a later version of the protocol. Returns an
+    /// error if the node's executable is too old to understand the order.
     pub(super) fn order_detailed(&self, name: &str, order: DetailedOrder) -> Result<bool, BackendError> {
         let Some(link) = self.fleet.get(name).and_then(|node| node.link.as_ref()) else { return Ok(false) };
         if link.understands(&order) {
             return Ok(link.send_detailed(order));
         }
+
         let (what, remedy) = match order {
             DetailedOrder::Extended(_) => {
                 ("a loss in bursts", "let the network lose the datagrams, with place = \"network\"")
@@ -333,21 +356,25 @@ impl<B: Backend> Conductor<B> {
         Err(BackendError::new(format!("order {what} at {name}"), format!("its program has none: {remedy}")))
     }
 
-    /// Collects the records of `names`.
+    /// Collects the records of the nodes in `names`, and flushes them to the file.
     pub(super) async fn collect(&mut self, names: &[String]) -> Result<(), ExperimentError> {
         self.collect_within(names, Instant::now() + COLLECT_LIMIT).await?;
         self.store.flush()?;
         Ok(())
     }
 
+    /// Asks the nodes in `names` for their records, and waits for them until `limit`. A late node causes only a
+    /// warning.
     async fn collect_within(&mut self, names: &[String], limit: Instant) -> Result<(), ExperimentError> {
         self.collecting = names.iter().cloned().collect();
         for name in names {
             self.order_collect(name);
         }
+
         while !self.collecting.is_empty() && Instant::now() < limit {
             self.pump(limit).await?;
         }
+
         let late: Vec<String> = std::mem::take(&mut self.collecting).into_iter().collect();
         if !late.is_empty() {
             let late: Vec<&str> = late.iter().map(String::as_str).collect();
@@ -357,17 +384,20 @@ impl<B: Backend> Conductor<B> {
         Ok(())
     }
 
+    /// Orders a node to send its new records. The order also acknowledges the records that are stored already.
     fn order_collect(&self, name: &str) {
         // A node that is not connected now gets the order when it returns (see `take_hello`).
         self.order(name, Order::Collect { acknowledged: self.store.next(name) });
     }
 
-    /// Waits until `names` have carried out all their orders. A node answers only after them.
+    /// Waits, for at most two seconds, until the nodes in `names` have carried out all earlier orders. A node handles
+    /// its orders in sequence, so its response to a `View` order proves that. The responses are left in `views`.
     pub(super) async fn barrier(&mut self, names: &[String]) -> Result<(), ExperimentError> {
         for name in names {
             self.views.remove(name);
             self.order(name, Order::View { list: false });
         }
+
         let limit = Instant::now() + Duration::from_secs(2);
         while Instant::now() < limit && !names.iter().all(|name| self.views.contains_key(name)) {
             self.pump(limit).await?;
@@ -377,20 +407,23 @@ impl<B: Backend> Conductor<B> {
 
     // ---- reports ----
 
-    /// Handles the next notice. Returns without one at `until`.
+    /// Waits for the next message from the collector, and handles it. Returns at `until` if none arrives. Returns an
+    /// error if a node has been disconnected for too long.
     pub(super) async fn pump(&mut self, until: Instant) -> Result<(), ExperimentError> {
-        // While a node is missing, its time limit is checked even if nothing else happens.
+        // While a node is disconnected, the wait ends at that node's time limit even if no message arrives.
         let living = self.fleet.iter().filter(|node| node.is_living());
         let lost = living.filter_map(|node| node.lost_since).min();
         let target = lost.map_or(until, |since| until.min(since + self.options.reconnect_limit));
         if lost.is_some() && target <= Instant::now() {
             self.check_lost()?;
         }
+
         match tokio::time::timeout_at(target, self.collector.next_any()).await {
             Ok(notice) => self.take(notice)?,
             Err(_) if lost.is_some() => self.check_lost()?,
             Err(_) => {}
         }
+
         self.display.table(&self.fleet);
         Ok(())
     }
@@ -404,6 +437,7 @@ impl<B: Backend> Conductor<B> {
         Ok(())
     }
 
+    /// Returns an error if a node has been disconnected for longer than the time limit for reconnecting.
     fn check_lost(&self) -> Result<(), ExperimentError> {
         let limit = self.options.reconnect_limit;
         let gone = |since: Instant| since.elapsed() >= limit;
@@ -416,6 +450,7 @@ impl<B: Backend> Conductor<B> {
         }
     }
 
+    /// Handles one message from the collector.
     fn take(&mut self, notice: AnyNotice) -> Result<(), ExperimentError> {
         match notice {
             Any::Basic(notice) => return self.take_basic(notice),
@@ -426,6 +461,7 @@ impl<B: Backend> Conductor<B> {
         Ok(())
     }
 
+    /// Handles a message that is not an extended report.
     fn take_basic(&mut self, notice: Notice) -> Result<(), ExperimentError> {
         match notice {
             Notice::Hello { name, boot_id, life, link } => self.take_hello(&name, boot_id, life, link),
@@ -446,24 +482,31 @@ impl<B: Backend> Conductor<B> {
         }
     }
 
+    /// Handles a node that has connected: for the first time, again after losing its connection, or after a restart.
+    /// `life` identifies the node's process, and thus tells a reconnect from a restart.
     fn take_hello(&mut self, name: &str, boot_id: String, life: u64, link: Link) -> Result<(), ExperimentError> {
         let Some(node) = self.fleet.get_mut(name) else { return Ok(()) };
         // A node that left or was killed must not connect. Dropping the link closes the connection.
         if !node.is_living() {
             return Ok(());
         }
+
         let same_clock = clock_sync::same_clock(&boot_id);
         let known = node.life.replace(life);
         node.boot_id = boot_id;
         node.link = Some(link);
         node.lost_since = None;
         let addr = node.addr;
+
+        // The same process has reconnected, and may have missed the order to send its records.
         if known == Some(life) {
             if self.collecting.contains(name) {
                 self.order_collect(name);
             }
             return Ok(());
         }
+
+        // This is a new process, so nothing that was known of an earlier one applies any more.
         self.store.restart(name);
         self.knowledge.forget_node(name);
         self.knowledge.forget_member(addr);
@@ -471,6 +514,8 @@ impl<B: Backend> Conductor<B> {
         if same_clock {
             self.tell_offset(name, Offset::default())?;
         }
+
+        // The master resets `life` when it restarts a node, so a different known value means that something else did.
         if known.is_some() {
             self.warn(format!(
                 "{name} was restarted, but not by the master: the records that it had not sent are lost"
@@ -483,33 +528,38 @@ impl<B: Backend> Conductor<B> {
         Ok(())
     }
 
+    /// Handles a report of the node `name`, which the master read at the time `at_ns`.
     fn take_report(&mut self, name: String, at_ns: u64, report: Report) -> Result<(), ExperimentError> {
         match report {
             Report::Record { record } => {
-                // A repeated record is ignored. Repeating a receipt would be harmless, but old member states would
-                // replace new ones.
+                // A record that was seen before is ignored. Repeating the receipt of an event would be harmless, but
+                // old member states would replace newer ones.
                 if record.number >= self.store.next(&name) {
                     self.knowledge.learn(&name, &record);
                     self.store.node_record(&name, record)?;
                 }
             }
+
             Report::Collected { next } => {
                 let stored = self.store.next(&name);
                 if next > stored {
                     self.warn(format!("{name} reports {next} records, but {stored} arrived"))?;
                 }
+
                 self.collecting.remove(&name);
-                // A node that leaves sends its last records by itself, and ends when they are acknowledged.
+                // A node that leaves sends its last records unasked, and exits once they are acknowledged.
                 if self.fleet.get(&name).is_some_and(|node| node.state == State::Left) {
                     self.order_collect(&name);
                 }
             }
+
             Report::View { alive, members } => {
                 if !members.is_empty() {
                     self.view_lists.insert(name.clone(), members);
                 }
                 self.views.insert(name, alive);
             }
+
             Report::Clock { sent_ns, clock_ns } => {
                 let exchange = Exchange { sent_ns, remote_ns: clock_ns, received_ns: at_ns };
                 let exchanges = self.clocks.entry(name).or_default();
@@ -517,7 +567,8 @@ impl<B: Backend> Conductor<B> {
                     exchanges.push(exchange);
                 }
             }
-            // The adapter of a program has no other reason to refuse than its failure. The first one ends the run.
+
+            // A program's adapter refuses an order only if the program has failed. The first such failure ends the run.
             Report::Refused { reason } if self.program().is_some() => {
                 tracing::error!(name, reason, "the program failed");
                 if !std::mem::replace(&mut self.has_failed_program, true) {
@@ -525,12 +576,13 @@ impl<B: Backend> Conductor<B> {
                 }
             }
             Report::Refused { reason } => self.warn(format!("{name} refused an order: {reason}"))?,
-            // The collector allows these only at the beginning.
+            // The collector accepts these only during the handshake, and never forwards them.
             Report::Hello { .. } | Report::Proof { .. } => {}
         }
         Ok(())
     }
 
+    /// Marks a node as disconnected, unless the connection `link` has already been replaced by a newer one.
     fn take_closed(&mut self, name: &str, link: u64) {
         let Some(node) = self.fleet.get_mut(name) else { return };
         if node.link.as_ref().map(Link::id) == Some(link) {
@@ -543,7 +595,7 @@ impl<B: Backend> Conductor<B> {
 
     // ---- clocks ----
 
-    /// Estimates the clocks of the nodes that run under another kernel than the master.
+    /// Estimates and records the clock offsets of the nodes that do not read the same clock as the master.
     pub(super) async fn sync_clocks(&mut self) -> Result<(), ExperimentError> {
         let names = owned(&self.fleet.names(|node| node.is_living() && !clock_sync::same_clock(&node.boot_id)));
         for name in names {
@@ -555,6 +607,7 @@ impl<B: Backend> Conductor<B> {
                     self.pump(limit).await?;
                 }
             }
+
             match clock_sync::estimate(&self.clocks.remove(&name).unwrap_or_default()) {
                 Some(offset) => self.tell_offset(&name, offset)?,
                 None => self.warn(format!("{name} did not answer with its clock: its stamps cannot be compared"))?,
@@ -563,6 +616,7 @@ impl<B: Backend> Conductor<B> {
         Ok(())
     }
 
+    /// Writes a record with the clock offset of a node.
     fn tell_offset(&mut self, name: &str, offset: Offset) -> Result<(), StoreError> {
         let Offset { offset_ns, error_ns } = offset;
         self.store.tell(RecordBody::ClockOffset { name: name.to_owned(), offset_ns, error_ns })
@@ -570,15 +624,15 @@ impl<B: Backend> Conductor<B> {
 
     // ---- warnings ----
 
-    /// Writes a warning to the screen and to the log.
+    /// Shows a warning on the screen, and writes it to the records.
     pub(super) fn warn(&mut self, text: String) -> Result<(), ExperimentError> {
         self.display.warn(&text);
         self.store.tell(RecordBody::Warning { text })?;
         Ok(())
     }
 
-    /// Same as [`Self::warn`], for events that any stranger can cause. After many warnings the rest are only
-    /// counted.
+    /// Does the same as [`Self::warn`], for problems that a peer can cause any number of times. Warnings beyond
+    /// `PEER_WARNINGS_MAX` are omitted.
     pub(super) fn warn_peer(&mut self, text: String) -> Result<(), ExperimentError> {
         self.peer_warnings = self.peer_warnings.saturating_add(1);
         match self.peer_warnings {

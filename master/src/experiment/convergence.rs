@@ -1,22 +1,23 @@
-//! Checks whether every node sees every node, and explains which members are missing.
+//! Checks whether a cluster has converged, which means that every node sees every node as a live member. If it has not,
+//! the functions here build the error message that says which members are missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-/// Most nodes that an error text names.
+/// The maximum number of names in one list of an error message, and of complaints in the whole message.
 const NAMED_MAX: usize = 10;
 
-/// Returns the nodes that do not see `size` live members, by the numbers that they reported. A node without a
-/// report is included.
+/// Returns the nodes that do not see exactly `size` live members. `alive` has the number that each node reported. A
+/// node that has not reported a number is included.
 #[must_use]
 pub fn behind<'a>(size: u32, nodes: impl IntoIterator<Item = &'a str>, alive: &BTreeMap<String, u32>) -> Vec<&'a str> {
     nodes.into_iter().filter(|name| alive.get(*name) != Some(&size)).collect()
 }
 
-/// Explains which nodes miss which members. `nodes` maps all names to gossip addresses. `behind` are the nodes that
-/// saw too few or too many members. `views` has the member lists that they sent.
+/// Explains which nodes lack which members. `nodes` maps all node names to gossip addresses. `behind` lists the nodes
+/// that saw too few or too many members, and `views` has the member lists that those nodes sent.
 ///
-/// Names at most ten nodes, and at most ten missing members of each.
+/// The text names at most ten nodes, and at most ten missing members of each.
 #[must_use]
 pub fn explain(
     nodes: &BTreeMap<String, SocketAddr>,
@@ -30,12 +31,14 @@ pub fn explain(
             complaints.push(format!("{name} did not send its member list"));
             continue;
         };
+
         let seen: BTreeSet<SocketAddr> = view.iter().copied().collect();
         let missing: Vec<&str> =
             nodes.iter().filter(|(_, addr)| !seen.contains(addr)).map(|(name, _)| name.as_str()).collect();
         if !missing.is_empty() {
             complaints.push(format!("{name} misses {}", list(&missing)));
         }
+
         let strange: Vec<String> = seen.difference(&everybody).map(ToString::to_string).collect();
         if !strange.is_empty() {
             complaints.push(format!(
@@ -44,9 +47,11 @@ pub fn explain(
             ));
         }
     }
+
     if complaints.is_empty() {
         return "now every node sees every node: it only took longer than the limit".to_owned();
     }
+
     let more = complaints.len().saturating_sub(NAMED_MAX);
     complaints.truncate(NAMED_MAX);
     let mut text = complaints.join("; ");
@@ -56,7 +61,7 @@ pub fn explain(
     text
 }
 
-/// Formats names as `a, b, c`. After ten names only the number of the others follows.
+/// Formats names as `a, b, c`. If there are more than ten, the rest are replaced by their number.
 #[must_use]
 pub fn list(names: &[&str]) -> String {
     if names.len() <= NAMED_MAX {
@@ -96,6 +101,7 @@ mod tests {
             ("n002".to_owned(), vec![addr(1)]),
             ("n004".to_owned(), vec![addr(0), addr(1), addr(2), addr(3), addr(9)]),
         ]);
+
         assert_eq!(
             explain(&nodes(4), &names(4), &views),
             "n001 misses n004; n002 misses n001, n003, n004; n003 did not send its member list; \
@@ -107,6 +113,7 @@ mod tests {
     fn the_explanation_stays_short_in_a_large_cluster() {
         let views = (0..100).map(|index| (node_name(index), vec![addr(index)])).collect();
         let text = explain(&nodes(100), &names(100), &views);
+
         assert!(text.contains("n001 misses n002, n003, n004, n005, n006, n007, n008, n009, n010, n011 and 89 more; "));
         assert!(text.ends_with("; and 90 more"), "{text}");
     }

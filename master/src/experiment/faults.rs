@@ -1,4 +1,8 @@
-//! Orders the faults of a run at their times: those of the plan, and those that applications ask for.
+//! Injects the faults of a run at their times. They come from the plan, or from a request of an application that runs
+//! beside a node. These are methods of the conductor, the part of the master that runs an experiment.
+//!
+//! A *strike* is one occurrence of a fault, with its time and its *victims*, the nodes that suffer it. The *place* of a
+//! fault says what carries it out: the node itself, or the reflector, through which all frames of the network pass.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -18,23 +22,24 @@ use super::conductor::{Conductor, ExperimentError};
 use crate::backend::{Backend, BackendError};
 use crate::fleet::State;
 
-/// Most requests of one application that wait.
+/// The maximum number of queued requests from the application of one node.
 const REQUESTS_MAX: usize = 16;
 
-/// Time limit for the end of a connection after its node was killed.
+/// The time limit for a node's connection to close after the node was killed.
 const KILL_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Time limit for a node to obey the network's order to crash.
+/// The time limit for a node to exit after the reflector has sent it the order to crash.
 const OBEY_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl<B: Backend> Conductor<B> {
-    /// Waits until `until`. Meanwhile starts faults that are due, and counts sleepers as awake when their sleep
-    /// ends.
+    /// Waits until `until`. Meanwhile it starts the faults that are due, restarts crashed nodes, and marks sleeping
+    /// nodes as awake when their sleep ends.
     pub(super) async fn wait_until(&mut self, until: Instant) -> Result<(), ExperimentError> {
         loop {
             let now = Instant::now();
             self.fleet.wake(now);
             self.advance_restarts().await?;
+
             if let Some(due) = self.next_strike()
                 && due <= now
             {
@@ -42,11 +47,13 @@ impl<B: Backend> Conductor<B> {
                 self.strike(strike).await?;
                 continue;
             }
+
             if let Some(strike) = self.next_request() {
                 self.all_strikes.push(strike.clone());
                 self.strike(strike).await?;
                 continue;
             }
+
             if now >= until {
                 return Ok(());
             }
@@ -60,7 +67,7 @@ impl<B: Backend> Conductor<B> {
         Some(self.run_start? + self.strikes.first()?.at)
     }
 
-    /// Keeps the request of an application until its node is awake in a run.
+    /// Queues an application's request for an outage, until the application's node is awake during a run.
     pub(super) fn take_request(&mut self, name: String, outage: Outage) -> Result<(), ExperimentError> {
         if self.requests.get(&name).is_some_and(|waiting| waiting.len() >= REQUESTS_MAX) {
             return self
@@ -70,22 +77,27 @@ impl<B: Backend> Conductor<B> {
         Ok(())
     }
 
-    /// Turns a request that can be carried out now into a fault.
+    /// Removes the next queued request that can be carried out now, and returns it as a strike.
     fn next_request(&mut self) -> Option<Strike> {
         let at = self.run_start.filter(|_| self.takes_requests)?.elapsed();
         let is_awake = |name: &&String| self.fleet.get(name).is_some_and(|node| node.state == State::Alive);
         let name = self.requests.keys().find(is_awake)?.clone();
+
         let waiting = self.requests.get_mut(&name)?;
         let outage = waiting.remove(0);
+        // A leave or a crash ends the application's process, so its further requests are dropped.
         if waiting.is_empty() || !matches!(outage, Outage::Sleep(_)) {
             self.requests.remove(&name);
         }
+
         let (action, text) = match outage {
             Outage::Sleep(duration) => (Action::Sleep(Sleep { duration }), format!("sleep {duration}")),
             Outage::Leave => (Action::Leave, "leave".to_owned()),
             Outage::Crash => (Action::Crash(Crash::default()), "crash".to_owned()),
             _ => return None,
         };
+
+        // Requested faults are numbered from `APPLICATION_FAULTS`, above the indices of the plan's faults.
         let earlier = self.all_strikes.iter().filter(|strike| strike.fault >= APPLICATION_FAULTS).count();
         let fault = APPLICATION_FAULTS + u32::try_from(earlier).ok()?;
         Some(Strike {
@@ -97,22 +109,25 @@ impl<B: Backend> Conductor<B> {
         })
     }
 
-    /// Returns the place of a fault of the present run.
+    /// Returns where a fault of the current run is carried out: at the node or in the network.
     fn place_of(&self, strike: &Strike) -> Place {
         if strike.fault < APPLICATION_FAULTS { self.extended().place(&self.setting, strike.fault) } else { Place::Node }
     }
 
+    /// Carries out a strike on those of its victims that have neither left nor crashed.
     async fn strike(&mut self, mut strike: Strike) -> Result<(), ExperimentError> {
         let nodes = self.fleet.addresses();
         let model = self.run.as_ref().and_then(|run| self.extended().model(run, &strike, run.key.size));
         let model = model.map(|model| model.map(|&peer| nodes[peer as usize]));
+
         let living: BTreeSet<&str> = self.fleet.living().into_iter().collect();
         strike.victims.retain(|name| living.contains(name.as_str()));
         tracing::info!(fault = strike.fault, text = strike.text, victims = ?strike.victims, "fault");
+
         let until = |duration: Span| Instant::now() + duration.get();
         let state = match strike.action {
             Action::Sleep(sleep) => Some(State::Asleep(until(sleep.duration))),
-            // The fault models of one side suffice, because they stop both directions.
+            // It is enough to give the fault to one side of the partition, because it blocks both directions there.
             Action::Partition(partition) => Some(State::CutOff(until(partition.duration))),
             Action::Loss(_) | Action::Delay(_) | Action::DropNext(_) => None,
             Action::Leave => return self.let_leave(&strike).await,
@@ -122,6 +137,7 @@ impl<B: Backend> Conductor<B> {
         self.impair(&strike, &model.expect("it affects the datagrams of a run"), state).await
     }
 
+    /// Writes the record that the fault was ordered for the node `target`.
     fn tell_ordered(&mut self, strike: &Strike, target: &str) -> Result<(), ExperimentError> {
         let (fault, text) = (strike.fault, strike.text.clone());
         self.store.tell(RecordBody::FaultOrdered { fault, text, target: target.to_owned() })?;
@@ -132,6 +148,8 @@ impl<B: Backend> Conductor<B> {
         self.fleet.get_mut(name).expect("victims are nodes").state = state;
     }
 
+    /// Starts a fault that affects the datagrams of the victims. `state` is the state that the victims have while the
+    /// fault lasts, if it changes their state.
     async fn impair(
         &mut self,
         strike: &Strike,
@@ -141,15 +159,20 @@ impl<B: Backend> Conductor<B> {
         let in_network = self.place_of(strike) == Place::Network;
         let has_restarts =
             self.all_strikes.iter().any(|it| matches!(it.action, Action::Crash(it) if it.restart.is_some()));
+
         for name in &strike.victims {
             self.tell_ordered(strike, name)?;
+
             let is_starting = self.fleet.get(name).is_some_and(|node| node.state == State::Starting);
             let by_node = !in_network || model.effect == Effect::Sleep;
+            // A fault that the node carries out itself would end with its process, so it is saved for a possible
+            // restart.
             if has_restarts && by_node && !matches!(model.effect, Effect::DropNext(_)) {
                 self.restarts.note_fault(name, strike.fault, model);
             }
+
             let is_ordered = match strike.action {
-                // It gets its faults when it has connected.
+                // A node that is restarting is sent its saved faults once it has connected.
                 _ if is_starting => continue,
                 Action::Sleep(sleep) if in_network => {
                     self.order_by_datagram(name, strike.fault, Outage::Sleep(sleep.duration)).await?;
@@ -157,20 +180,23 @@ impl<B: Backend> Conductor<B> {
                 }
                 _ => in_network || self.order_fault(name, strike.fault, model)?,
             };
+
             if !is_ordered {
                 self.warn(format!("{name} does not suffer \"{}\": it is not connected just now", strike.text))?;
             } else if let Some(state) = state {
                 self.set_state(name, state);
             }
         }
+
         if in_network && model.effect != Effect::Sleep {
             self.impair_network(strike, model).await?;
         }
-        // The live page reads the log.
+
+        // The records are flushed now, because the live web page follows their file.
         Ok(self.store.flush()?)
     }
 
-    /// Orders a node to start a fault. Returns false if it is not connected.
+    /// Orders a node to start a fault. Returns false if the node is not connected.
     pub(super) fn order_fault(&self, name: &str, fault: u32, model: &Fault<SocketAddr>) -> Result<bool, BackendError> {
         match detailed::order_for(fault, model) {
             Any::Basic(order) => Ok(self.order(name, order)),
@@ -179,12 +205,13 @@ impl<B: Backend> Conductor<B> {
         }
     }
 
-    /// Collects the records of nodes that are about to end, which would be lost.
+    /// Collects the records of the victims before they exit, because the records would otherwise be lost.
     async fn collect_victims(&mut self, strike: &Strike) -> Result<(), ExperimentError> {
         let has_connected = |name: &&String| self.fleet.get(name).is_some_and(|node| node.life.is_some());
         self.collect(&strike.victims.iter().filter(has_connected).cloned().collect::<Vec<_>>()).await
     }
 
+    /// Orders the victims to leave the cluster gracefully.
     async fn let_leave(&mut self, strike: &Strike) -> Result<(), ExperimentError> {
         self.collect_victims(strike).await?;
         for name in &strike.victims {
@@ -197,17 +224,22 @@ impl<B: Backend> Conductor<B> {
             }
             self.set_state(name, State::Left);
         }
+
         Ok(self.store.flush()?)
     }
 
+    /// Crashes the victims, and records when each of them died. If `restart` is given, schedules their restart after
+    /// that time.
     async fn crash(&mut self, strike: &Strike, restart: Option<Span>) -> Result<(), ExperimentError> {
         self.collect_victims(strike).await?;
         let by_datagram = self.place_of(strike) == Place::Network;
+
         for name in &strike.victims {
             self.tell_ordered(strike, name)?;
             self.closed_at_ns.remove(name);
             self.set_state(name, State::Crashed);
             restart.inspect(|after| self.restarts.schedule(name, Instant::now() + after.get()));
+
             let killed_ns = if by_datagram {
                 self.order_by_datagram(name, strike.fault, Outage::Crash).await?;
                 None
@@ -215,8 +247,9 @@ impl<B: Backend> Conductor<B> {
                 self.backend.kill(name).await?;
                 Some(clock::now_ns())
             };
-            // The kernel closes the connection of a dead process at once, while some engines report its end later.
-            // The earlier time is closer to the truth.
+
+            // The kernel closes the connection of a dead process at once, whereas some container engines confirm the
+            // kill later. The earlier of the two times is closer to the real time of death.
             let limit = Instant::now() + if by_datagram { OBEY_TIMEOUT } else { KILL_TIMEOUT };
             while !self.closed_at_ns.contains_key(name) && Instant::now() < limit {
                 self.pump(limit).await?;
@@ -226,6 +259,7 @@ impl<B: Backend> Conductor<B> {
             })?;
             self.store.tell_at(at_ns, RecordBody::NodeKilled { name: name.clone() })?;
         }
+
         Ok(self.store.flush()?)
     }
 }

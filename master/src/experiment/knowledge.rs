@@ -1,25 +1,27 @@
-//! Tracks from the records of a run which nodes have received which event, and which members they declared dead.
+//! Tracks which nodes have received which event, and which members they have declared dead. The master feeds it the
+//! nodes' records, and uses it to decide when it can stop waiting in a run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use event_log::record::{EventKey, MemberState, Record, RecordBody};
 
-/// Reports of the nodes during the current run.
+/// The facts that the nodes have reported about events and members.
 #[derive(Debug, Clone, Default)]
 pub struct Knowledge {
-    /// Event and origin by the event's index within the run.
+    /// The key of each event and the name of the node that started it, by the event's index within the run.
     started: BTreeMap<u32, (EventKey, String)>,
-    /// Names of the nodes that have received an event.
+    /// For each event, the names of the nodes that have started or received it.
     informed: BTreeMap<EventKey, BTreeSet<String>>,
-    /// Last reported state by observer and member.
+    /// For each observing node, the last state that it reported for each member.
     opinions: BTreeMap<String, BTreeMap<SocketAddr, MemberState>>,
-    /// Nodes of a program that have received a message.
+    /// The nodes that have received a message through their adapter. Only nodes that run a Maelstrom program instead of
+    /// Hearsay report this.
     addressed: BTreeSet<String>,
 }
 
 impl Knowledge {
-    /// Adds a record of `node`.
+    /// Updates the knowledge with a record from `node`.
     pub fn learn(&mut self, node: &str, record: &Record) {
         match &record.what {
             RecordBody::EventStarted { event, index, .. } => {
@@ -39,7 +41,7 @@ impl Knowledge {
         }
     }
 
-    /// Forgets all reports of a node, because it begins a new life.
+    /// Forgets what `node` has received and observed. It is called when the node has restarted.
     pub fn forget_node(&mut self, node: &str) {
         self.opinions.remove(node);
         for informed in self.informed.values_mut() {
@@ -47,26 +49,26 @@ impl Knowledge {
         }
     }
 
-    /// Forgets all reports about `member`, because it begins a new life.
+    /// Forgets the states that were reported for `member`. It is called when that member has restarted.
     pub fn forget_member(&mut self, member: SocketAddr) {
         for opinions in self.opinions.values_mut() {
             opinions.remove(&member);
         }
     }
 
-    /// Begins a new run without events. Member states stay.
+    /// Forgets all events, because a new run begins. The member states are kept.
     pub fn next_run(&mut self) {
         self.started.clear();
         self.informed.clear();
     }
 
-    /// Returns the event with this index, if its origin has reported the start.
+    /// Returns the event with this index, if the node that started it has reported the start.
     #[must_use]
     pub fn event(&self, index: u32) -> Option<&EventKey> {
         self.started.get(&index).map(|(event, _)| event)
     }
 
-    /// Returns all events of the run, by index.
+    /// Returns all events of the run with their indices, in the order of the indices.
     pub fn events(&self) -> impl Iterator<Item = (u32, &EventKey)> {
         self.started.iter().map(|(index, (event, _))| (*index, event))
     }
@@ -78,7 +80,8 @@ impl Knowledge {
         invented.flat_map(|(_, nodes)| nodes.iter().map(String::as_str)).collect()
     }
 
-    /// Returns the nodes of a program that have the event of another node, but have never received a message.
+    /// Returns the nodes that know another node's event although their adapter has never delivered a message to them.
+    /// This is meaningful only for Maelstrom programs, where it shows that traffic bypasses the adapter.
     pub(super) fn informed_without_messages(&self) -> Vec<&str> {
         let receivers = self.started.values().flat_map(|(event, origin)| {
             self.informed.get(event).into_iter().flatten().filter(move |node| *node != origin)
@@ -88,14 +91,14 @@ impl Knowledge {
         nodes.into_iter().collect()
     }
 
-    /// Returns those of `awaited` that have not received `event`.
+    /// Returns the nodes in `awaited` that have not received `event`.
     #[must_use]
     pub fn missing<'a>(&self, event: &EventKey, awaited: &[&'a str]) -> Vec<&'a str> {
         let informed = self.informed.get(event);
         awaited.iter().filter(|name| informed.is_none_or(|set| !set.contains(**name))).copied().collect()
     }
 
-    /// Returns those of `observers` that have not declared `member` dead, or have seen it alive since.
+    /// Returns the nodes in `observers` that have not declared `member` dead, or have seen it alive since.
     #[must_use]
     pub fn not_declared_dead<'a>(&self, member: SocketAddr, observers: &[&'a str]) -> Vec<&'a str> {
         let holds_dead = |observer: &str| {
@@ -137,11 +140,13 @@ mod tests {
     fn an_event_is_known_by_its_origin_and_by_those_who_learnt_it() {
         let mut knowledge = Knowledge::default();
         assert_eq!(knowledge.event(3), None);
-        // The record of a receipt may be collected before that of the start.
+
+        // The record of an event's receipt may be collected before the record of its start.
         knowledge.learn("n002", &learnt());
         knowledge.learn("n001", &started());
         assert_eq!(knowledge.event(3), Some(&event()));
         assert_eq!(knowledge.missing(&event(), &["n001", "n002", "n003"]), ["n003"]);
+
         knowledge.learn("n003", &learnt());
         assert!(knowledge.missing(&event(), &["n001", "n002", "n003"]).is_empty());
     }
@@ -151,6 +156,7 @@ mod tests {
         let mut knowledge = Knowledge::default();
         knowledge.learn("n001", &started());
         knowledge.learn("n002", &learnt());
+
         knowledge.forget_node("n002");
         assert_eq!(knowledge.missing(&event(), &["n001", "n002"]), ["n002"]);
     }
@@ -161,9 +167,11 @@ mod tests {
         let mut knowledge = Knowledge::default();
         knowledge.learn("n001", &started());
         knowledge.learn("n001", &changed(member, MemberState::Dead));
+
         knowledge.next_run();
         assert_eq!(knowledge.events().count(), 0);
         assert!(knowledge.not_declared_dead(member, &["n001"]).is_empty());
+
         knowledge.forget_member(member);
         assert_eq!(knowledge.not_declared_dead(member, &["n001"]), ["n001"]);
     }
@@ -179,6 +187,7 @@ mod tests {
             (vec![MemberState::Dead, MemberState::Alive], false),
             (vec![MemberState::Left], false),
         ];
+
         for (states, dead) in table {
             let mut knowledge = Knowledge::default();
             for state in &states {

@@ -1,10 +1,10 @@
-//! Conducts an experiment: grows the cluster, waits until it has converged, runs each setting, restores the
-//! cluster, and stops it.
+//! Conducts an experiment of the laboratory on real nodes: grows the cluster, waits until it has converged, runs
+//! each *setting* (a named set of faults in the plan), restores the cluster, and stops it.
 //!
-//! Decisions are separate from actions. [`convergence`] (which members a node misses) and [`knowledge`] (which
-//! events and deaths a node reported) are pure functions of plan, seed and reports. So is the choice of origins and
-//! of the nodes that suffer faults, which all backends share ([`event_log::plan::schedule`],
-//! [`event_log::plan::origins`]). [`conductor`] talks to the nodes.
+//! Decisions are kept separate from actions. [`convergence`] finds the members that a node does not see, and
+//! [`knowledge`] tracks the events and deaths that each node has reported. Both are pure functions of the plan, the
+//! seed and the reports. So is the choice of the nodes that start events and of those that suffer faults, which all
+//! backends share ([`event_log::plan::schedule`], [`event_log::plan::origins`]). [`conductor`] talks to the nodes.
 
 pub mod cluster;
 pub mod conductor;

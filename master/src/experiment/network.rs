@@ -1,4 +1,6 @@
-//! Lets the reflector carry out the faults of a run, and records what it did.
+//! Injects the faults that a plan places in the network. The *reflector*, through which all frames between the nodes
+//! pass, carries them out. These methods of the conductor (the part of the master that runs an experiment) instruct the
+//! reflector, and record what it did.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -14,13 +16,13 @@ use super::conductor::{Conductor, ExperimentError};
 use crate::backend::{Backend, BackendError};
 use crate::reflector::{Client, Fault, Instruction, Tally};
 
-/// The master's side of the reflector.
+/// The master's connection to the reflector.
 #[derive(Debug)]
 pub(crate) struct Network {
     client: Client,
-    /// Source address of the datagrams with orders.
+    /// The source address of the datagrams that order a node to sleep, leave or crash.
     source: IpAddr,
-    /// Number of these datagrams so far.
+    /// The number of such datagrams so far, which serves as their sequence number.
     orders: u64,
 }
 
@@ -35,18 +37,22 @@ impl<B: Backend> Conductor<B> {
         self.network.as_mut().ok_or_else(|| BackendError::new("order a fault in the network", "there is no reflector"))
     }
 
-    /// Begins the reflector's counts and random fates for a run.
+    /// Resets the reflector's counters and random seed for a run, and records counts of zero for each node. Does
+    /// nothing if there is no reflector.
     pub(super) async fn reset_network(&mut self, run: &Run) -> Result<(), ExperimentError> {
         let (judge, nodes) = (self.extended().extensions.judge, Some(self.network_names().into_keys().collect()));
         let Some(network) = &mut self.network else { return Ok(()) };
+
         let seed = netem::seed::child(run.seed, &format!("reflector/{}/{}", run.key.size, run.key.setting));
         network.client.call(&Instruction::Reset { seed, judge, nodes }).await?;
+
         for name in self.network_names().into_values() {
             self.tell_network(&name, clock::now_ns(), RecordBody::Faults(FaultCounts::default()))?;
         }
         Ok(())
     }
 
+    /// Starts a fault in the reflector for the nodes that `strike` names as its victims.
     pub(super) async fn impair_network(
         &mut self,
         strike: &Strike,
@@ -58,7 +64,7 @@ impl<B: Backend> Conductor<B> {
         Ok(())
     }
 
-    /// Lets the network send a node the order to sleep, leave or crash.
+    /// Has the reflector send a node a datagram with the order to sleep, leave or crash.
     pub(super) async fn order_by_datagram(
         &mut self,
         name: &str,
@@ -67,24 +73,28 @@ impl<B: Backend> Conductor<B> {
     ) -> Result<(), BackendError> {
         let node = self.fleet.get(name).expect("victims are nodes");
         let (to, life, token) = (node.addr, node.life.unwrap_or_default(), self.collector.token().clone());
+
         let network = self.network()?;
         network.orders += 1;
         let payload = DatagramOrder::new(life, network.orders, fault, outage).encode(&token);
         network.client.call(&Instruction::Inject { from: network.source, to, payload }).await.map(drop)
     }
 
-    /// Ends the faults in the network, and writes the reflector's records of this run.
+    /// Ends all faults in the network, and writes the records of what the reflector did in this run.
     pub(super) async fn collect_network(&mut self) -> Result<(), ExperimentError> {
         let Some(network) = &mut self.network else { return Ok(()) };
+
         network.client.call(&Instruction::Heal).await?;
         let tally = network.client.call(&Instruction::Collect).await?.unwrap_or_default();
         let Tally { changes, counts, bandwidth, frames_dropped, .. } = tally;
+
         let (names, now_ns) = (self.network_names(), clock::now_ns());
         for change in changes {
             let Some(name) = names.get(&change.host) else { continue };
             let applied = RecordBody::FaultApplied { fault: change.fault, active: change.active };
             self.tell_network(name, change.at_ns, applied)?;
         }
+
         let counts: BTreeMap<IpAddr, FaultCounts> = counts.into_iter().collect();
         for (host, name) in &names {
             self.tell_network(name, now_ns, RecordBody::Faults(counts.get(host).copied().unwrap_or_default()))?;
@@ -93,6 +103,7 @@ impl<B: Backend> Conductor<B> {
             let counts = counts.named().map(|(name, count)| (name.to_owned(), count)).collect();
             self.tell_network(name, now_ns, RecordBody::Counters { counts })?;
         }
+
         let counters = [
             ("unjudged_packets", tally.unjudged),
             ("frames", tally.frames),
@@ -102,6 +113,7 @@ impl<B: Backend> Conductor<B> {
         ];
         let counts = counters.into_iter().map(|(name, count)| (name.to_owned(), count)).collect();
         self.tell_network(NETWORK, now_ns, RecordBody::Counters { counts })?;
+
         if frames_dropped > 0 {
             self.warn(format!(
                 "the reflector lost {frames_dropped} frames beside the faults: the machine is too busy"
@@ -110,11 +122,12 @@ impl<B: Backend> Conductor<B> {
         Ok(())
     }
 
-    /// Returns the name of the reflector's records about each node.
+    /// Returns, by node address, the name under which the reflector's records about that node are stored.
     fn network_names(&self) -> BTreeMap<IpAddr, String> {
         self.fleet.iter().map(|node| (node.addr.ip(), format!("{NETWORK}/{}", node.name))).collect()
     }
 
+    /// Writes a record on behalf of the reflector, under `name` and with the next free record number.
     fn tell_network(&mut self, name: &str, at_ns: u64, what: RecordBody) -> Result<(), ExperimentError> {
         self.store.node_record(name, Record { number: self.store.next(name), at_ns, what })?;
         Ok(())

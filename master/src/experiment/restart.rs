@@ -1,4 +1,5 @@
-//! Starts crashed nodes again during a run, and brings them back into the cluster.
+//! Restarts crashed nodes during a run, and brings them back into the cluster. The conductor, the part of the master
+//! that runs an experiment, drives these steps while it waits for events and faults.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,13 +20,14 @@ const JOIN_INTERVAL: Duration = Duration::from_millis(20);
 /// The restarts of one run.
 #[derive(Debug, Default)]
 pub(super) struct Restarts {
-    /// Crashed nodes, with the time of their restart.
+    /// The crashed nodes that await a restart, each with the time at which it is due.
     due: BTreeMap<String, Instant>,
-    /// Begin of the present life of each restarted node.
+    /// The time at which each restarted node was last started.
     born: BTreeMap<String, Instant>,
-    /// Time of the next question to those that have not joined.
+    /// The time at which the restarted nodes are next asked whether they have joined. It is `None` if all have joined.
     next_question: Option<Instant>,
-    /// The faults that each node carries out itself, with their index and beginning. They outlast its process.
+    /// The faults that each node carries out itself, with their index and start time. They must continue after a
+    /// restart, so the new process is sent them again.
     faults: BTreeMap<String, Vec<(u32, Fault<SocketAddr>, Instant)>>,
 }
 
@@ -34,6 +36,7 @@ impl Restarts {
         self.due.insert(name.to_owned(), at);
     }
 
+    /// Saves a fault that the node `name` begins now, so that it can be resumed after a restart.
     pub(super) fn note_fault(&mut self, name: &str, fault: u32, model: &Fault<SocketAddr>) {
         let faults = self.faults.entry(name.to_owned()).or_default();
         faults.retain(|(earlier, ..)| *earlier != fault);
@@ -50,15 +53,15 @@ impl Restarts {
         self.next_due().into_iter().chain(self.next_question).min()
     }
 
-    /// Returns true if the present life of a node began after `time`.
+    /// Returns true if the node was restarted after `time`.
     pub(super) fn is_born_after(&self, name: &str, time: Instant) -> bool {
         self.born.get(name).is_some_and(|born| *born > time)
     }
 }
 
 impl<B: Backend> Conductor<B> {
-    /// Starts the nodes that are due, orders those that have connected to join, and counts those that have joined as
-    /// members.
+    /// Advances all restarts by one step: starts the nodes that are due, orders the nodes that have connected to join,
+    /// and marks the nodes that have joined as members.
     pub(super) async fn advance_restarts(&mut self) -> Result<(), ExperimentError> {
         let now = Instant::now();
         let due: Vec<String> = self.restarts.due.extract_if(.., |_, at| *at <= now).map(|(name, _)| name).collect();
@@ -69,6 +72,7 @@ impl<B: Backend> Conductor<B> {
             self.backend.start(&[self.spec(&name)]).await?;
             self.restarts.next_question = Some(now);
         }
+
         let Some(is_time) = self.restarts.next_question.map(|at| at <= now) else { return Ok(()) };
         for name in self.rejoining() {
             let node = self.fleet.get_mut(&name).expect("it is in the fleet");
@@ -77,6 +81,7 @@ impl<B: Backend> Conductor<B> {
                 State::Starting if self.restarts.born[&name] + self.options.connect_limit < now => {
                     return Err(ExperimentError::Silent { limit: self.options.connect_limit, names: name });
                 }
+                // The count includes the node itself, so a second member shows that the node has joined.
                 State::Joining if self.views.get(&name).is_some_and(|alive| *alive > 1) => {
                     node.state = State::Alive;
                     self.start_traffic(&[name])?;
@@ -85,6 +90,7 @@ impl<B: Backend> Conductor<B> {
                 _ => {}
             }
         }
+
         self.join_ready();
         if self.rejoining().is_empty() {
             self.restarts.next_question = None;
@@ -100,7 +106,7 @@ impl<B: Backend> Conductor<B> {
         self.restarts.born.keys().filter(is_outside).cloned().collect()
     }
 
-    /// Orders a new process to suffer what is left of its node's faults.
+    /// Orders a restarted node to resume its earlier faults, for the time that remains of each.
     fn resume_faults(&mut self, name: &str) -> Result<(), ExperimentError> {
         for (fault, model, since) in self.restarts.faults.get(name).into_iter().flatten() {
             let mut rest = model.clone();

@@ -1,4 +1,9 @@
-//! Conducts one run: starts events and faults at their time, then waits until their effects are complete.
+//! Conducts one *run*, the measurement of one set of faults at one cluster size. It starts the events and the faults at
+//! their times, and then waits until their effects are complete.
+//!
+//! An *event* is a message that one node, its *origin*, broadcasts to the cluster. A *strike* is one occurrence of a
+//! fault. A *program* is a Maelstrom node that runs instead of Hearsay. The nodes keep their records until the
+//! master *collects* them.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -13,19 +18,20 @@ use super::conductor::{Conductor, ExperimentError, owned};
 use crate::backend::{Backend, BackendError};
 use crate::fleet::State;
 
-/// Interval between two collections from the nodes that have not received an event yet.
+/// The interval at which records are collected from the nodes that have not received an event yet.
 const COLLECT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Interval between two collections from the survivors that have not declared a crashed node dead.
+/// The interval at which records are collected from the survivors that have not declared a crashed node dead yet.
 const DEATH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Least time that survivors get to declare a crashed node dead.
+/// The minimum time that the survivors get to declare a crashed node dead.
 const DEATH_LIMIT_MIN: Duration = Duration::from_secs(60);
 
-/// Most names in [`RecordBody::EventCompleted`].
+/// The maximum number of missing nodes that [`RecordBody::EventCompleted`] names.
 const MISSING_MAX: usize = 32;
 
-/// Longest period of a program's timers that the random phase of an event covers.
+/// The upper limit of the random wait before an event if the nodes run a program, whose timers the master does not
+/// know. The wait covers timers with a period up to this length.
 const PROGRAM_ROUND: Duration = Duration::from_secs(1);
 
 /// An event that a node was ordered to start.
@@ -46,12 +52,14 @@ impl<B: Backend> Conductor<B> {
         let faults = self.extended().describe_faults(&key.setting);
         self.store.tell(RecordBody::RunStarted { key: key.clone(), faults })?;
 
-        // The counters start here. Earlier traffic belongs to no event.
+        // This collection is the baseline of the run's counters, because earlier traffic belongs to no event.
         self.collect(&names).await?;
         self.reset_network(run).await?;
-        // This comes before the faults, because their times count from the first event.
+
+        // The random wait for the first event comes before the faults, because their times count from that event.
         self.await_phase(key, 0).await?;
         self.begin_faults().await?;
+
         let count = self.plan().events.count;
         self.display.phase(&format!("{count} events"), u64::from(count));
         if let Some(every) = self.plan().events.every {
@@ -65,12 +73,13 @@ impl<B: Backend> Conductor<B> {
                 self.display.progress(u64::from(index) + 1);
             }
         }
+
         self.await_faults().await?;
         self.end_run().await
     }
 
-    /// Waits for a random part of a gossip round. Otherwise a `quiet` time of whole rounds would start all events at
-    /// the same phase of the nodes' timers.
+    /// Waits for a random fraction of a gossip round. Without this wait, a `quiet` time of a whole number of rounds
+    /// would start all events at the same phase of the nodes' timers.
     async fn await_phase(&mut self, key: &RunKey, index: u32) -> Result<(), ExperimentError> {
         let round = match self.program() {
             Some(_) => PROGRAM_ROUND.min(self.plan().events.quiet.get()),
@@ -79,23 +88,28 @@ impl<B: Backend> Conductor<B> {
         self.wait_until(Instant::now() + origins::phase(self.seed, key, index, round)).await
     }
 
-    /// Starts the faults that last from the first event on, before it starts.
+    /// Starts the run's clock and the faults that are due at time zero. Waits until the nodes have applied these
+    /// faults, so that they are in effect before the first event.
     async fn begin_faults(&mut self) -> Result<(), ExperimentError> {
         let now = Instant::now();
         self.run_start = Some(now);
         self.takes_requests = true;
         self.wait_until(now).await?;
+
         let living = owned(&self.fleet.living());
         self.barrier(&living).await
     }
 
+    /// Ends all faults, collects the last records, and records that the run is complete.
     async fn end_run(&mut self) -> Result<(), ExperimentError> {
         for name in self.fleet.living() {
             self.order(name, Order::Heal);
         }
+
         let living = owned(&self.fleet.names(|node| node.is_living() && node.life.is_some()));
         self.collect(&living).await?;
         self.collect_network().await?;
+
         let bypassing = super::convergence::list(&self.knowledge.informed_without_messages());
         if self.program().is_some() && !bypassing.is_empty() {
             self.warn(format!(
@@ -107,6 +121,7 @@ impl<B: Backend> Conductor<B> {
             let names = super::convergence::list(&self.requests.keys().map(String::as_str).collect::<Vec<_>>());
             self.warn(format!("the applications of {names} asked for outages too late for this run"))?;
         }
+
         self.run = None;
         self.run_start = None;
         self.store.tell(RecordBody::RunEnded { complete: true })?;
@@ -134,11 +149,12 @@ impl<B: Backend> Conductor<B> {
         self.await_events(&started, Instant::now()).await
     }
 
-    /// Orders a node to start event `index`. If no node can, returns `None` and writes a warning.
+    /// Orders a node to start the event `index`. If no node can start it, writes a warning and returns `None`.
     async fn start_event(&mut self, key: &RunKey, index: u32) -> Result<Option<Started>, ExperimentError> {
         let Some(origin) = self.choose_origin(key, index).await? else {
             return self.warn(origins::not_started(index, self.extended().origin(&key.setting))).map(|()| None);
         };
+
         let payload_bytes = self.plan().events.payload_bytes;
         if !self.order(&origin, Order::StartEvent { index, payload_bytes }) {
             let text = format!("event {index} was not started: {origin} lost its connection just now");
@@ -147,29 +163,34 @@ impl<B: Backend> Conductor<B> {
         Ok(Some(Started { index, origin, at: Instant::now() }))
     }
 
-    /// Waits until all nodes have received these events, but at most until the plan's limit. `start` is the time of
-    /// the last one.
+    /// Waits until all nodes have received these events, or until the plan's time limit, and then records how far each
+    /// event has spread. `start` is the time at which the last of the events was started.
     async fn await_events(&mut self, started: &[Started], start: Instant) -> Result<(), ExperimentError> {
         let events = self.plan().events.clone();
-        // No questions are sent during this time, because they would disturb the spread.
+        // No records are collected during the quiet time, because that traffic would disturb the spread.
         self.wait_until(start + events.quiet.get()).await?;
+
         let deadline = start + events.limit.get();
         let mut pending = owned(&self.fleet.members());
         loop {
             self.collect_members(&pending).await?;
             let ignorant: BTreeSet<String> = started.iter().flat_map(|event| self.ignorant_of(event)).collect();
             pending = ignorant.into_iter().collect();
+
             let now = Instant::now();
             if pending.is_empty() || now >= deadline {
                 break;
             }
             self.wait_until((now + COLLECT_INTERVAL).min(deadline)).await?;
         }
+
+        // An event that seems to have no origin is an error only if the starts of all events have been reported.
         let inventors = super::convergence::list(&Vec::from_iter(self.knowledge.inventors()));
         let are_all_known = started.iter().all(|event| self.knowledge.event(event.index).is_some());
         if self.program().is_some() && are_all_known && !inventors.is_empty() {
             return Err(BackendError::new(inventors, "the program returned values that nobody broadcast").into());
         }
+
         for event in started {
             self.settle(event)?;
         }
@@ -177,24 +198,27 @@ impl<B: Backend> Conductor<B> {
         Ok(())
     }
 
-    /// Collects the records of those of `names` that are still members.
+    /// Collects the records of the nodes in `names` that are still members.
     async fn collect_members(&mut self, names: &[String]) -> Result<(), ExperimentError> {
         let members: BTreeSet<&str> = self.fleet.members().into_iter().collect();
         let names: Vec<String> = names.iter().filter(|name| members.contains(name.as_str())).cloned().collect();
         self.collect(&names).await
     }
 
-    /// Returns the nodes that were members at `time`, and have been ever since.
+    /// Returns the current members, except those that were restarted after `time`.
     fn awaited(&self, time: Instant) -> Vec<&str> {
         self.fleet.members().into_iter().filter(|name| !self.restarts.is_born_after(name, time)).collect()
     }
 
-    /// Chooses the origin of event `index`: a node that is awake, and that no fault strikes before the quiet time
-    /// ends.
+    /// Chooses the node that starts the event `index`. If the plan names no origin, it draws a node that is awake, and
+    /// prefers nodes that no fault will strike before the quiet time ends.
+    ///
+    /// Returns `None` if the named origin is not a member, or if no node is awake within the plan's time limit.
     async fn choose_origin(&mut self, key: &RunKey, index: u32) -> Result<Option<String>, ExperimentError> {
         if let Some(chosen) = self.extended().origin(&key.setting) {
             return Ok(self.fleet.members().contains(&chosen).then(|| chosen.to_owned()));
         }
+
         let limit = Instant::now() + self.plan().events.limit.get();
         loop {
             let since = self.run_start.map_or(Duration::ZERO, |start| start.elapsed());
@@ -202,10 +226,12 @@ impl<B: Backend> Conductor<B> {
             let connected = |name: &&str| self.fleet.get(name).is_some_and(|node| node.link.is_some());
             let awake: Vec<&str> = self.fleet.awake().into_iter().filter(connected).collect();
             let lasting: Vec<&str> = awake.iter().filter(|name| !soon.contains(*name)).copied().collect();
+
             let eligible = if lasting.is_empty() { &awake } else { &lasting };
             if let Some(origin) = origins::choose(self.seed, key, index, eligible) {
                 return Ok(Some(origin.to_owned()));
             }
+
             if Instant::now() >= limit {
                 return Ok(None);
             }
@@ -213,8 +239,8 @@ impl<B: Backend> Conductor<B> {
         }
     }
 
-    /// Returns the nodes to collect from again: those that have not received the event, and the origin until it has
-    /// reported the event's identity.
+    /// Returns the nodes whose records must be collected again: the nodes that have not received the event. Until the
+    /// origin has reported the event's identity, these are all awaited nodes, or none if the origin is gone.
     fn ignorant_of(&self, Started { index, origin, at }: &Started) -> Vec<String> {
         let living = self.awaited(*at);
         match self.knowledge.event(*index) {
@@ -224,15 +250,18 @@ impl<B: Backend> Conductor<B> {
         }
     }
 
+    /// Records how many nodes have received an event, and warns of the nodes that have not.
     fn settle(&mut self, Started { index, origin, at }: &Started) -> Result<(), ExperimentError> {
         let living = self.awaited(*at);
         let Some(event) = self.knowledge.event(*index).cloned() else {
             return self.warn(format!("{origin} was ordered to start event {index} but has not reported it"));
         };
+
         let missing = self.knowledge.missing(&event, &living);
         let expected = u32::try_from(living.len()).expect("the plan bounds the size");
         let informed = expected - u32::try_from(missing.len()).expect("the plan bounds the size");
         let missing = owned(&missing[..missing.len().min(MISSING_MAX)]);
+
         if !missing.is_empty() {
             let names: Vec<&str> = missing.iter().map(String::as_str).collect();
             self.display.warn(&format!(
@@ -241,31 +270,36 @@ impl<B: Backend> Conductor<B> {
                 super::convergence::list(&names)
             ));
         }
+
         self.store.tell(RecordBody::EventCompleted { event, expected, informed, missing })?;
         Ok(())
     }
 
     // ---- the end of a run ----
 
-    /// Waits for the remaining faults, for sleepers to wake up and to catch up, and until every survivor has
-    /// declared every crashed node dead.
+    /// Waits until the remaining faults are over, restarted nodes have rejoined, nodes that slept have caught up, and
+    /// every survivor has declared every crashed node dead.
     async fn await_faults(&mut self) -> Result<(), ExperimentError> {
         let pending =
             |it: &Self| [it.next_strike(), it.fleet.next_wake(), it.restarts.next_due()].into_iter().flatten().max();
         if pending(self).is_some() {
             self.display.phase("waiting for faults to begin and to end", 1);
         }
-        // An application that asks for one outage after another must not keep the run from ending.
+
+        // The requests that are queued now are the last to be carried out. Otherwise an application that asks for one
+        // outage after another could keep the run from ending.
         self.wait_until(Instant::now()).await?;
         self.takes_requests = false;
         while let Some(until) = pending(self) {
             self.wait_until(until).await?;
         }
+
         self.await_rejoins().await?;
         self.await_catching_up().await?;
         self.await_deaths().await
     }
 
+    /// Waits until all restarted nodes have joined again, and warns if that takes longer than the convergence limit.
     async fn await_rejoins(&mut self) -> Result<(), ExperimentError> {
         let limit = self.plan().cluster.convergence_limit;
         let deadline = Instant::now() + limit.get();
@@ -289,6 +323,7 @@ impl<B: Backend> Conductor<B> {
         if away.is_empty() {
             return Ok(());
         }
+
         self.display.phase("waiting until sleepers have caught up", 1);
         let deadline = Instant::now() + self.plan().events.limit.get();
         loop {
@@ -300,17 +335,20 @@ impl<B: Backend> Conductor<B> {
             if behind.is_empty() {
                 return Ok(());
             }
+
             let behind: Vec<&str> = behind.into_iter().collect();
             if Instant::now() >= deadline {
                 let names = super::convergence::list(&behind);
                 return self
                     .warn(format!("{names} did not catch up with all events within {}", self.plan().events.limit));
             }
+
             self.collect(&owned(&behind)).await?;
             self.wait_until(Instant::now() + COLLECT_INTERVAL).await?;
         }
     }
 
+    /// Waits until every survivor has declared every crashed node dead, and warns if that takes too long.
     async fn await_deaths(&mut self) -> Result<(), ExperimentError> {
         let crashed: Vec<(String, SocketAddr)> = self
             .all_strikes
@@ -320,16 +358,18 @@ impl<B: Backend> Conductor<B> {
             .filter_map(|name| self.fleet.get(name).filter(|node| node.state == State::Crashed))
             .map(|node| (node.name.clone(), node.addr))
             .collect();
-        // A program has no membership.
+        // A program has no membership protocol, so it never declares a node dead.
         if crashed.is_empty() || self.program().is_some() {
             return Ok(());
         }
+
         self.display.phase("waiting until all survivors have declared the crashed dead", crashed.len() as u64);
         let limit = DEATH_LIMIT_MIN.max(self.plan().events.limit.get());
         let deadline = Instant::now() + limit;
         let mut pending = owned(&self.fleet.living());
         loop {
             self.collect(&pending).await?;
+
             // A restarted node may never have known the crashed ones.
             let living = self.awaited(self.run_start.unwrap_or(deadline));
             let unaware: Vec<(&str, Vec<&str>)> = crashed
@@ -337,10 +377,12 @@ impl<B: Backend> Conductor<B> {
                 .map(|(name, addr)| (name.as_str(), self.knowledge.not_declared_dead(*addr, &living)))
                 .filter(|(_, observers)| !observers.is_empty())
                 .collect();
+
             self.display.progress((crashed.len() - unaware.len()) as u64);
             if unaware.is_empty() {
                 return Ok(());
             }
+
             if Instant::now() >= deadline {
                 let complaints: Vec<String> = unaware
                     .iter()
@@ -350,6 +392,7 @@ impl<B: Backend> Conductor<B> {
                     .collect();
                 return self.warn(format!("within {limit:?} {}", complaints.join("; ")));
             }
+
             let observers: BTreeSet<&str> = unaware.iter().flat_map(|(_, observers)| observers).copied().collect();
             pending = owned(&observers.into_iter().collect::<Vec<_>>());
             self.wait_until(Instant::now() + DEATH_INTERVAL).await?;

@@ -1,5 +1,5 @@
-//! Separates the traffic of joins from that of events: waits until the news of the joins has ended, and then measures
-//! the idle traffic.
+//! Keeps the traffic of joins out of the measurement of events. Before each run, the master waits until the nodes have
+//! stopped gossiping about the joins, and then measures the traffic of the idle cluster.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::conductor::{Conductor, ExperimentError, owned};
 use crate::backend::Backend;
 
-/// Interval at which nodes are asked for the membership updates that they still spread.
+/// The interval at which the nodes are asked how many membership updates they still have to spread.
 const BACKLOG_INTERVAL: Duration = Duration::from_millis(200);
 
 impl<B: Backend> Conductor<B> {
@@ -18,25 +18,30 @@ impl<B: Backend> Conductor<B> {
     pub(super) async fn settle_cluster(&mut self) -> Result<(), ExperimentError> {
         self.await_join_news().await?;
         self.start_traffic(&owned(&self.fleet.living()))?;
+
         let idle = self.extended().extensions.idle;
         if idle.get().is_zero() {
             return Ok(());
         }
+
         if self.fleet.iter().any(|node| node.link.as_ref().is_some_and(|link| !link.is_extended())) {
             self.display.phase(&format!("waiting {idle}, since these nodes cannot say when their join news ends"), 1);
             self.pause(Instant::now() + idle.get()).await?;
         }
+
         self.display.phase(&format!("measuring idle traffic for {idle}"), 1);
-        // The collection at the start of the run ends the measurement.
+        // This collection of records starts the measurement, and the collection at the start of the run ends it.
         self.collect(&owned(&self.fleet.living())).await?;
         self.pause(Instant::now() + idle.get()).await
     }
 
-    /// Starts the application traffic of these nodes, if the setting has any.
+    /// Orders these nodes to start the requests and responses of a simulated application, if the plan's current setting
+    /// has such traffic.
     pub(super) fn start_traffic(&mut self, names: &[String]) -> Result<(), ExperimentError> {
         let Some(traffic) = self.extended().traffic(&self.setting) else { return Ok(()) };
         let seed = netem::seed::child(self.seed, &format!("run/{}/{}", self.fleet.len(), self.setting));
         let order = DetailedOrder::StartTraffic { traffic, seed, nodes: self.fleet.addresses() };
+
         for name in names {
             if !self.order_detailed(name, order.clone())? {
                 self.warn(format!("{name} sends no requests: it is not connected just now"))?;
@@ -45,18 +50,23 @@ impl<B: Backend> Conductor<B> {
         Ok(())
     }
 
+    /// Waits until no node has membership updates left to spread, and warns if that takes longer than the convergence
+    /// limit. Nodes that are too old to report their updates are not asked.
     async fn await_join_news(&mut self) -> Result<(), ExperimentError> {
         let limit = self.plan().cluster.convergence_limit;
         let deadline = Instant::now() + limit.get();
         let mut is_announced = false;
+
         loop {
             self.backlogs.clear();
             let links = self.fleet.iter().filter_map(|node| node.link.as_ref());
             let asked = links.filter(|link| link.send_extended(ExtendedOrder::Backlog)).count();
+
             let next = Instant::now() + BACKLOG_INTERVAL;
             while self.backlogs.len() < asked && Instant::now() < deadline {
                 self.pump(deadline).await?;
             }
+
             let busy = asked.saturating_sub(self.backlogs.values().filter(|updates| **updates == 0).count());
             if busy == 0 {
                 return Ok(());
@@ -66,6 +76,7 @@ impl<B: Backend> Conductor<B> {
                     "after {limit} {busy} nodes still spread membership updates, which count as traffic of this run"
                 ));
             }
+
             if !std::mem::replace(&mut is_announced, true) {
                 self.display.phase("waiting until the news of the joins has ended", asked as u64);
             }
@@ -74,6 +85,7 @@ impl<B: Backend> Conductor<B> {
         }
     }
 
+    /// Waits until `until`, and handles the nodes' messages meanwhile.
     async fn pause(&mut self, until: Instant) -> Result<(), ExperimentError> {
         while Instant::now() < until {
             self.pump(until).await?;

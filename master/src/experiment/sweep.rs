@@ -1,5 +1,8 @@
-//! Conducts the runs of a plan one after the other. Consecutive runs of one repetition and protocol share a cluster,
-//! which grows. Every other run gets a new one, so it does not depend on what ran before.
+//! Conducts the runs of a plan one after the other. A *run* measures one *setting* (a named set of faults) at one
+//! cluster size, and a *sweep* is the list of runs that one master conducts.
+//!
+//! Consecutive runs with the same repetition and protocol share a cluster, which grows as needed. Any other run gets a
+//! new cluster, so that it does not depend on what ran before.
 
 use std::time::Duration;
 
@@ -16,7 +19,7 @@ use crate::backend::Backend;
 use crate::display::time_left;
 use crate::fleet::Fleet;
 
-/// The work of one master.
+/// The runs that one master has to conduct, and what it needs for them.
 #[derive(Debug)]
 pub(crate) struct Sweep {
     pub(crate) plan: ExtendedPlan,
@@ -24,8 +27,9 @@ pub(crate) struct Sweep {
     pub(crate) runs: Vec<Run>,
     /// True if a failed run is tried a second time.
     pub(crate) retries: bool,
-    /// Secret of master and nodes.
+    /// The secret with which the master and its nodes authenticate each other.
     pub(crate) token: Token,
+    /// The connection to the reflector, which injects faults in the network, if the plan has such faults.
     pub(crate) network: Option<Network>,
     pub(super) pace: Pace,
 }
@@ -35,7 +39,7 @@ impl Sweep {
         Self { plan, runs, retries: false, token: Token::random(), network: None, pace: Pace::default() }
     }
 
-    /// Returns all runs of a plan without extensions, which measures no idle traffic.
+    /// Returns a sweep over all runs of a plan that has no extensions. Such a sweep does not measure idle traffic.
     pub(super) fn of(plan: Plan) -> Self {
         let mut plan = ExtendedPlan::from(plan);
         plan.extensions.idle = Span::default();
@@ -43,7 +47,7 @@ impl Sweep {
         Self::new(plan, runs)
     }
 
-    /// Returns true if the network will order a node to sleep, leave or crash.
+    /// Returns true if the reflector will send a node a datagram with the order to sleep, leave or crash.
     pub(super) fn has_datagram_orders(&self) -> bool {
         self.plan.plan.settings.iter().any(|setting| {
             (0..).zip(&setting.faults).any(|(index, fault)| {
@@ -54,7 +58,10 @@ impl Sweep {
     }
 }
 
-/// A program learns its cluster only once, and traffic lasts for a node's life. So neither can share a cluster.
+/// Returns true if `run` can reuse the cluster of the run `before`.
+///
+/// A setting with a Maelstrom program never shares a cluster, because a program is sent the list of nodes only once.
+/// Neither does a setting with application traffic, because that traffic lasts until the node exits.
 fn shares_cluster(plan: &ExtendedPlan, before: &Run, run: &Run) -> bool {
     let settings = [&before.key.setting, &run.key.setting];
     before.index + 1 == run.index
@@ -63,25 +70,32 @@ fn shares_cluster(plan: &ExtendedPlan, before: &Run, run: &Run) -> bool {
         && settings.iter().all(|setting| plan.program(setting).is_none() && plan.traffic(setting).is_none())
 }
 
-/// The speed so far, from which the time left is estimated.
+/// The speed of the experiment so far, from which the remaining time is estimated.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
+    /// The number of nodes that were started.
     nodes: usize,
+    /// The time that starting these nodes took.
     starting: Duration,
+    /// The number of finished runs.
     runs: u32,
+    /// The time that these runs took, including the starts of their nodes.
     total: Duration,
 }
 
 impl Pace {
+    /// Records that starting this number of nodes took the time `took`.
     pub(super) fn started(&mut self, nodes: usize, took: Duration) {
         self.nodes += nodes;
         self.starting += took;
     }
 
-    /// Estimates the time for the runs after the first of `runs`, which has ended.
+    /// Estimates the time for all of `runs` except the first, which must be the run that has just finished. Returns
+    /// `None` if there are no measurements yet.
     fn left(&self, plan: &ExtendedPlan, runs: &[Run]) -> Option<Duration> {
         let per_node = self.starting.checked_div(u32::try_from(self.nodes).ok()?)?;
         let per_run = self.total.saturating_sub(self.starting).checked_div(self.runs)?;
+
         let each = runs.windows(2).map(|pair| {
             let present = if shares_cluster(plan, &pair[0], &pair[1]) { pair[0].key.size } else { 0 };
             per_run + per_node * pair[1].key.size.saturating_sub(present)
@@ -94,7 +108,8 @@ impl<B: Backend> Conductor<B> {
     /// Runs the whole plan.
     ///
     /// # Errors
-    /// [`ExperimentError`]. Call [`Self::break_off`] then, and [`Self::shut_down`] in any case.
+    /// [`ExperimentError`] if a run fails. Call [`Self::break_off`] after an error, and [`Self::shut_down`] in any
+    /// case.
     pub async fn run_plan(&mut self) -> Result<(), ExperimentError> {
         let (runs, count) = (self.sweep.runs.clone(), self.extended().runs().len());
         for (position, run) in runs.iter().enumerate() {
@@ -108,38 +123,47 @@ impl<B: Backend> Conductor<B> {
             };
             let (number, key) = (run.index + 1, &run.key);
             self.display.note(&format!("run {number} of {count}: {} nodes, {}{cluster}{left}", key.size, key.setting));
+
             let began = tokio::time::Instant::now();
             self.store.begin_run(run.index);
             if before.is_some_and(|before| !shares_cluster(self.extended(), &runs[before], run)) {
                 self.discard_cluster().await?;
             }
+
             if let Err(error) = self.run_with_retry(run).await {
-                // For the report. The terminal gets the error itself.
+                // This record is for the report. The caller prints the returned error on the terminal.
                 let _ = self.store.tell(RecordBody::Warning { text: error.to_string() });
                 return Err(error);
             }
+
             self.store.sync()?;
             self.sweep.pace.runs += 1;
             self.sweep.pace.total += began.elapsed();
         }
+
         Ok(())
     }
 
+    /// Conducts a run. If it fails and retries are enabled, conducts it once more on a new cluster, unless the failure
+    /// was in writing the records.
     async fn run_with_retry(&mut self, run: &Run) -> Result<(), ExperimentError> {
         let error = match self.attempt(run).await {
             Err(ExperimentError::Store(error)) => return Err(error.into()),
             Err(error) if self.sweep.retries => error,
             result => return result,
         };
+
         self.discard_cluster().await?;
         self.store.discard_run()?;
         self.warn(format!("run {} is tried a second time, after this failure: {error}", run.index + 1))?;
         self.attempt(run).await
     }
 
+    /// Makes one attempt at a run: prepares the cluster, lets it settle, and measures.
     async fn attempt(&mut self, run: &Run) -> Result<(), ExperimentError> {
         (self.seed, self.setting) = (run.seed, run.key.setting.clone());
         self.restarts = Restarts::default();
+
         let result = async {
             self.prepare(run.key.size).await?;
             self.settle_cluster().await?;
@@ -151,14 +175,17 @@ impl<B: Backend> Conductor<B> {
         }
     }
 
-    /// Ends all nodes, so that the next run forms a new cluster.
+    /// Stops all nodes and forgets them, so that the next run forms a new cluster.
     async fn discard_cluster(&mut self) -> Result<(), ExperimentError> {
         self.display.phase("stopping the cluster", 1);
         self.stop_nodes().await;
         let names = owned(&self.fleet.names(|_| true));
         self.backend.discard(&names).await?;
-        // Nodes that were still connecting must not be taken for those of the next cluster.
+
+        // Queued messages are dropped, so that nodes that were still connecting are not mistaken for nodes of the next
+        // cluster.
         while self.collector.try_next_any().is_some() {}
+
         (self.fleet, self.knowledge) = (Fleet::default(), Knowledge::default());
         (self.run, self.run_start) = (None, None);
         self.requests.clear();
@@ -176,6 +203,7 @@ mod tests {
         let plan = ExtendedPlan::parse("p", "name = \"p\"\nrepeat = 2\n[cluster]\nsizes = [4, 10]").unwrap();
         let runs = plan.runs();
         assert_eq!(Pace::default().left(&plan, &runs), None);
+
         let pace = Pace { nodes: 4, starting: Duration::from_secs(4), runs: 1, total: Duration::from_secs(104) };
         assert_eq!(pace.left(&plan, &runs), Some(Duration::from_secs(300 + 6 + 4 + 6)));
     }

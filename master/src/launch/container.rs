@@ -1,4 +1,5 @@
-//! The two halves of a run on Docker: the host starts the master's container, and that runs the plan.
+//! The two halves of an experiment on Docker. The master on the host starts a second master in a container, and that
+//! second master runs the plan.
 
 use std::path::Path;
 
@@ -15,15 +16,19 @@ use crate::experiment::sweep::Network;
 use crate::reflector::Client;
 use crate::signals::Signals;
 
+/// Runs the host's half: passes the request on as the command line of the master's container, and waits for that
+/// container to exit.
 pub(super) async fn run_host(job: &Job<'_>, state: &StateFolder, signals: &mut Signals) -> Result<(), LaunchError> {
     let (request, plan) = (job.request, &job.plan.plan);
     let system = |what| move |error| LaunchError::System(what, error);
+
     let resume = job.extras.resume.as_deref().map(Path::canonicalize).transpose().map_err(system("find the result"))?;
     let out = resume.as_deref().and_then(Path::parent).unwrap_or(&request.out);
     std::fs::create_dir_all(out).map_err(system("create the folder of results"))?;
     let out = out.canonicalize().map_err(system("find the folder of results"))?;
     let plan_path = request.plan.canonicalize().map_err(system("find the plan"))?;
     let files = ExtendedPlan::inputs(&plan_path).map_err(|why| BackendError::new("find the plan's files", why))?;
+
     let build = built(request);
     let text = |path: &Path| path.to_string_lossy().into_owned();
     let (user, group) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
@@ -41,6 +46,7 @@ pub(super) async fn run_host(job: &Job<'_>, state: &StateFolder, signals: &mut S
         arguments.into_iter().chain(sweep.into_iter().flatten()).flat_map(|(flag, value)| [flag.to_owned(), value]);
     let arguments = arguments.chain(plan.record.inputs.then(|| "--record-inputs".to_owned()));
     let head = ["run".to_owned(), text(&plan_path), "--inside".to_owned()];
+
     let launch = host::Launch {
         instance: request.instance.clone(),
         subnet: request.subnet,
@@ -59,6 +65,7 @@ pub(super) async fn run_host(job: &Job<'_>, state: &StateFolder, signals: &mut S
             format!("TERM={}", std::env::var("TERM").unwrap_or_default()),
         ],
     };
+
     let additions = Additions { reflector: job.plan.uses_reflector(), image: job.plan.extensions.image.clone(), files };
     match host::run_with(&launch, &additions, signals, &say).await? {
         Ending::Exit(0) => Ok(()),
@@ -69,6 +76,7 @@ pub(super) async fn run_host(job: &Job<'_>, state: &StateFolder, signals: &mut S
     }
 }
 
+/// Runs the container's half: conducts the experiment, and then hands the result over to the user, even after an error.
 pub(super) async fn run_inside(job: &Job<'_>, signals: &mut Signals) -> Result<(), LaunchError> {
     let request = job.request;
     let mut folder = Folder::open(job, Kind::Docker, None)?;
@@ -77,27 +85,31 @@ pub(super) async fn run_inside(job: &Job<'_>, signals: &mut Signals) -> Result<(
         Ok(backend) => conduct(backend, folder, signals).await,
         Err(error) => Err(error.into()),
     };
+
     if let Some(owner) = request.owner {
         let latest = Some(request.out.join("latest")).filter(|latest| latest.is_symlink());
         let given = [Some(path), latest].iter().flatten().try_for_each(|path| give_away(path, owner));
         given.map_err(|error| LaunchError::System("give the result to its owner", error))?;
     }
+
     result
 }
 
-/// Connects to the engine, and to the reflector if the plan needs it.
+/// Connects to the container engine, and to the reflector (which injects faults in the network) if the plan needs it.
 async fn connect(job: &Job<'_>, folder: &mut Folder) -> Result<Containers, BackendError> {
     let request = job.request;
     if job.plan.uses_reflector() {
         let client = Client::connect(Path::new(REFLECTOR_SOCKET)).await?;
         folder.sweep.network = Some(Network::new(client, request.subnet.gateway()));
     }
+
     let user = job.runs_in_plan_folder().then(|| request.owner.map_or(0, |(user, _)| user));
     let backend = Containers::connect(&request.instance, request.subnet, folder.path.join("nodes")).await?;
     backend.with_application(user).with_folder(folder.inputs.clone())
 }
 
-/// Makes the user who asked for the result its owner, since the container runs as root.
+/// Changes the owner of `path`, recursively, to the user who started the experiment. This is needed because the
+/// master's container runs as root.
 fn give_away(path: &Path, (user, group): (u32, u32)) -> std::io::Result<()> {
     if std::fs::symlink_metadata(path)?.is_dir() {
         for entry in std::fs::read_dir(path)? {

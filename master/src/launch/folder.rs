@@ -1,4 +1,5 @@
-//! Opens the folder of a result: a new one, or an unfinished one that is resumed.
+//! Opens the result folder of an experiment, in which the master stores its records and logs. The folder is either new,
+//! or belongs to an unfinished experiment that `--resume` continues.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -21,25 +22,28 @@ use crate::store::{self, Store, StoreError};
 
 const MASTER_LOG: &str = "master.log";
 
-/// The folder of a result, and the runs that it still lacks.
+/// An open result folder, and the runs that it still lacks.
 pub(super) struct Folder {
     pub(super) path: PathBuf,
     pub(super) store: Store,
-    /// Folder of the plan.
+    /// The folder that contains the plan.
     pub(super) plan: PathBuf,
-    /// Folder in which the nodes record their inputs, if they shall.
+    /// The folder in which the nodes record their inputs, or `None` if they record nothing.
     pub(super) inputs: Option<PathBuf>,
+    /// The runs that remain to be conducted.
     pub(super) sweep: Sweep,
-    /// Keeps a second master from resuming this result.
+    /// The lock that keeps a second master from resuming this result.
     pub(super) _lock: File,
 }
 
 impl Folder {
-    /// Opens the folder and its logs. `awaited` describes nodes that the master does not start itself.
+    /// Opens the folder and its logs. If the master does not start the nodes itself (`--await-nodes`), `awaited` is
+    /// their description for the manifest.
     pub(super) fn open(job: &Job<'_>, kind: Kind, awaited: Option<String>) -> Result<Self, LaunchError> {
         let request = job.request;
         let fail = |source| StoreError { path: request.plan.clone(), source };
         let plan_folder = std::path::absolute(&request.plan).map_err(fail)?.with_file_name("");
+
         let (path, lock, store, done) = if let Some(path) = &job.extras.resume {
             let lock = lock(path)?;
             let (store, done) = Store::resume(path)?;
@@ -51,32 +55,40 @@ impl Folder {
             let part = job.part.map(|part| format!("-part-{}-of-{}", part.number(), part.count())).unwrap_or_default();
             let name = format!("{}-{kind}-{}{part}", job.plan.plan.name, circumstances::stamp(started));
             let path = store::create_folder(&request.out, &name, &text)?;
+
             let manifest = circumstances::describe(name, &job.plan.plan, kind, built(request), started);
             let mut manifest = ExtendedManifest::new(manifest, job.plan.extensions.clone(), job.part);
             (manifest.awaited, manifest.node_program) = (awaited, job.node_program.clone());
             (path.clone(), lock(&path)?, Store::create_extended(&path, &manifest)?, BTreeSet::new())
         };
+
         log_to(&path.join(MASTER_LOG))?;
         tracing::info!(plan = %request.plan.display(), seed = job.plan.plan.seed, backend = %kind, "begin");
         let inputs = job.plan.plan.record.inputs.then(|| make_inputs(&path)).transpose()?;
+
         let mut runs = job.plan.runs();
         runs.retain(|run| job.part.is_none_or(|part| part.takes(run.index)) && !done.contains(&run.index));
         let mut sweep = Sweep::new(job.plan.clone(), runs);
         sweep.retries = job.plan.extensions.repeat > 1 || job.part.is_some() || job.extras.resume.is_some();
+
         Ok(Self { path, store, plan: plan_folder, inputs, sweep, _lock: lock })
     }
 }
 
-/// Takes the options that the user did not repeat from a result that shall be resumed, and refuses any difference.
-/// Returns its backend.
+/// Prepares `job` to resume the unfinished `result`, and returns the backend of that result.
+///
+/// Options that the user did not repeat are taken from the result's manifest. Any remaining difference between the job
+/// and the result is an error.
 pub(super) fn adopt(job: &mut Job<'_>, result: &Path) -> Result<Choice, BackendError> {
     let fail = |why: String| BackendError::new(format!("resume {}", result.display()), why);
     let stored = event_log::read::extended_manifest_of(&result.join(RECORDS)).map_err(|why| fail(why.to_string()))?;
     let (request, old) = (job.request, &stored.manifest);
+
     job.plan.plan.seed = request.seed.unwrap_or(old.seed);
     job.plan.plan.record.inputs |= old.plan.record.inputs;
     job.plan.extensions.place = job.extras.place.unwrap_or(stored.extensions.place);
     job.part = job.part.or(stored.part);
+
     let build = built(request);
     let part = stored.part.map_or("all runs".to_owned(), |part| format!("--part {part}"));
     let backend =
@@ -84,12 +96,14 @@ pub(super) fn adopt(job: &mut Job<'_>, result: &Path) -> Result<Choice, BackendE
     let is_same_backend = job.extras.await_nodes.is_some() == stored.awaited.is_some()
         && old.backend != Kind::Sim
         && [Choice::Auto, Choice::Fixed(old.backend)].contains(&request.backend);
+
     let is_copy = request.plan.canonicalize().ok() == result.join(PLAN).canonicalize().ok();
     if is_copy && job.runs_in_plan_folder() {
         return Err(fail(
             "an application or program runs in the folder of its plan: name the original plan, not the copy".to_owned(),
         ));
     }
+
     let files = &stored.extensions.program_files;
     let changed = files.iter().find(|(name, hash)| job.plan.extensions.program_files.get(*name) != Some(hash));
     let differences = [
@@ -97,47 +111,53 @@ pub(super) fn adopt(job: &mut Job<'_>, result: &Path) -> Result<Choice, BackendE
         (build.commit != old.commit, format!("commit {}, and this is {}", old.commit, build.commit)),
         (job.plan.plan.seed != old.seed, format!("--seed {}", old.seed)),
         (job.part != stored.part, part),
-        // Earlier schemas did not record the program.
+        // Results with a schema before 1.5 did not record the nodes' executable.
         (job.node_program != stored.node_program && old.schema.minor >= 5, "another --node-binary".to_owned()),
         (job.plan.extensions.place != stored.extensions.place, format!("--place {}", stored.extensions.place)),
         (changed.is_some(), format!("another version of {}", changed.map_or("", |(name, _)| name))),
         (job.plan != stored.plan(), format!("another plan, of which {} is a copy", result.join(PLAN).display())),
     ];
+
     if let Some((_, made_with)) = differences.into_iter().find(|(differs, _)| *differs) {
         return Err(fail(format!("it was made with {made_with}: use the same, or begin a new result")));
     }
+
     if (build.dirty || old.dirty) && !request.inside {
         say("warning: a build had local changes, so the commit does not prove that all runs have the same code");
     }
     Ok(Choice::Fixed(old.backend))
 }
 
+/// Locks a result against other masters, by locking its log file. The lock lasts until the returned file is dropped.
 fn lock(result: &Path) -> Result<File, StoreError> {
     let path = result.join(MASTER_LOG);
     let locked = File::options().create(true).append(true).open(&path).and_then(|file| match file.try_lock() {
         Err(std::fs::TryLockError::WouldBlock) => Err(std::io::Error::other("another master is writing this result")),
-        // Some network file systems have no locks.
+        // Other errors are ignored, because some network file systems have no locks.
         _ => Ok(file),
     });
     locked.map_err(|source| StoreError { path, source })
 }
 
-/// Makes the folder for the nodes' recordings and returns its absolute path. Containers have it under the same
-/// path.
+/// Creates the folder for the recordings of the nodes' inputs, and returns its absolute path. Containers mount the
+/// folder under the same path.
 fn make_inputs(result: &Path) -> Result<PathBuf, StoreError> {
     let path = result.join(INPUTS);
     let made = std::fs::create_dir_all(&path).and_then(|()| path.canonicalize());
     made.map_err(|source| StoreError { path, source })
 }
 
+/// Sends this process's `tracing` output to the file at `path`. The variable `HEARSAY_LOG` can set the filter.
 fn log_to(path: &Path) -> Result<(), StoreError> {
     let fail = |source| StoreError { path: path.to_owned(), source };
     let file = File::options().append(true).open(path).map_err(fail)?;
+
     let asked = std::env::var("HEARSAY_LOG").ok().and_then(|filter| filter.parse::<Targets>().ok());
     let filter = asked.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO));
+
     let lines = tracing_subscriber::fmt().log_internal_errors(false).with_max_level(LevelFilter::TRACE);
     let lines = lines.with_writer(Mutex::new(file)).finish();
-    // In tests many masters run in one process, and the first log stays.
+    // The error is ignored, because tests run many masters in one process. The first master's log then stays in use.
     let _ = lines.with(filter).try_init();
     Ok(())
 }

@@ -1,4 +1,8 @@
-//! Turns a request from the command line into a finished result folder.
+//! Carries out `gossip-master run`: loads the *plan* that describes an experiment, chooses a *backend* (the place where
+//! the nodes run), and conducts the experiment into a result folder.
+//!
+//! Faults in the network need the *reflector*, through which all frames between the nodes pass. With `--await-nodes`
+//! the nodes are run by *standbys*, helper processes on other machines that connect to the master.
 
 mod container;
 mod folder;
@@ -29,16 +33,16 @@ use crate::signals::Signals;
 use crate::standby::{self, Awaited};
 use crate::store::StoreError;
 
-/// Exit code after a signal. Shells report the same for a program that Ctrl-C ended, so that a surrounding script
-/// ends as well.
+/// The exit code after a signal. Shells report the same code for a program that was stopped by Ctrl-C, so a script that
+/// runs the master stops as well.
 pub const INTERRUPTED: i64 = 130;
 
-/// Requested backend.
+/// The backend that the user requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Choice {
     /// Docker if possible, local processes otherwise.
     Auto,
-    /// This one.
+    /// Exactly this backend.
     Fixed(Kind),
 }
 
@@ -47,25 +51,25 @@ pub enum Choice {
 pub struct Request {
     /// The plan's file.
     pub plan: PathBuf,
-    /// Requested backend.
+    /// The requested backend.
     pub backend: Choice,
-    /// Folder of results.
+    /// The folder in which the result folder is created.
     pub out: PathBuf,
-    /// Seed that replaces the plan's.
+    /// A seed that replaces the seed in the plan.
     pub seed: Option<u64>,
-    /// Record the nodes' inputs even if the plan does not ask for it.
+    /// True to record the nodes' inputs even if the plan does not ask for it.
     pub record_inputs: bool,
-    /// Name of the instance.
+    /// The name that keeps this master's processes, containers and networks apart from those of other masters.
     pub instance: Instance,
     /// The nodes' network (docker and netns).
     pub subnet: Subnet,
     /// The interface that carries the macvlan network (docker).
     pub parent: Option<String>,
-    /// The agent's program.
+    /// The executable that the nodes run.
     pub node_program: PathBuf,
-    /// True in the master's own container. The host has then prepared everything else.
+    /// True if this master runs in its own Docker container. The master on the host has then prepared everything else.
     pub inside: bool,
-    /// User and group that shall own the result (only in the container).
+    /// The user and group that should own the result. It is set only in the master's container.
     pub owner: Option<(u32, u32)>,
 }
 
@@ -98,17 +102,18 @@ pub struct Extras {
 /// Time limit for all standbys to connect, unless the user gives one.
 const AWAIT_TIMEOUT: Span = Span::from_millis(600_000);
 
-/// A request with its plan.
+/// A request together with its loaded plan.
 struct Job<'a> {
     request: &'a Request,
     extras: &'a Extras,
     plan: ExtendedPlan,
+    /// The share of the plan's runs to conduct, or `None` for all runs.
     part: Option<Part>,
-    /// Set if the nodes are not Hearsay's.
+    /// The description of the nodes' executable, if that is not Hearsay's own node.
     node_program: Option<NodeProgram>,
 }
 
-/// Reason why there is no complete result.
+/// The reason why an experiment has no complete result.
 #[derive(Debug, Error)]
 pub enum LaunchError {
     /// The plan cannot be used.
@@ -120,19 +125,19 @@ pub enum LaunchError {
     /// The result cannot be written.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The experiment was broken off.
+    /// The experiment was aborted.
     #[error(transparent)]
     Experiment(#[from] ExperimentError),
-    /// A signal ended it.
+    /// The signal with this name interrupted the experiment.
     #[error("interrupted by {0}")]
     Interrupted(&'static str),
     /// The container engine cannot be used.
     #[error("docker: {0}")]
     Unprepared(BackendError),
-    /// The master in the container has failed and printed the cause.
+    /// The master in the container has failed with this exit code, and has already printed the cause.
     #[error("the master's container ended with exit code {0}")]
     Container(i64),
-    /// A system call failed.
+    /// A system call failed. The text names the action that needed it.
     #[error("{0}: {1}")]
     System(&'static str, std::io::Error),
 }
@@ -140,12 +145,13 @@ pub enum LaunchError {
 /// Runs a plan and prints the path of the result.
 ///
 /// # Errors
-/// [`LaunchError`]. Records that were collected before the error are in the result folder.
+/// [`LaunchError`] if the experiment does not complete. Records that were collected before the error are in the result
+/// folder.
 pub async fn run(request: &Request) -> Result<(), LaunchError> {
     run_with(request, &Extras::default()).await
 }
 
-/// Same as [`run`], with further options.
+/// Does the same as [`run`], with further options.
 ///
 /// # Errors
 /// See [`run`].
@@ -153,6 +159,7 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
     let plan = ExtendedPlan::load(&request.plan)?;
     let node_program = if extras.await_nodes.is_some() { None } else { node_program::identify(request).await? };
     let mut job = Job { request, extras, plan, part: extras.part, node_program };
+
     job.plan.plan.seed = request.seed.unwrap_or(job.plan.plan.seed);
     job.plan.plan.record.inputs |= request.record_inputs;
     job.plan.extensions.place = extras.place.unwrap_or(job.plan.extensions.place);
@@ -160,18 +167,23 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
         Some(result) => folder::adopt(&mut job, result)?,
         None => request.backend,
     };
+
     let mut signals = Signals::install().map_err(|error| LaunchError::System("watch for signals", error))?;
     if request.inside {
         return container::run_inside(&job, &mut signals).await;
     }
+
+    // The master in the container has returned above, so these warnings are printed only once.
     event_log::compat::plan::warn(&request.plan);
     job.plan.warn_of_formula_names(&request.plan);
     for line in job.plan.describe_edge_files() {
         let _ = std::io::Write::write_all(&mut std::io::stderr(), format!("{line}\n").as_bytes());
     }
+
     if let Some(listen) = extras.await_nodes {
         return run_awaited(&job, listen, &mut signals).await;
     }
+
     let kind = choose(&job, backend).await?;
     job.plan.check_backend(&request.plan, kind)?;
     job.node_program.iter().try_for_each(|program| node_program::check(&job.plan, program))?;
@@ -179,11 +191,13 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
         let why = "the reflector needs the other end of the parent, and a physical interface has none: omit --parent";
         return Err(BackendError::new("--parent with faults in the network", why).into());
     }
+
     let state = StateFolder::open(&request.instance)?;
     let found = clean::sweep(&request.instance, &state).await?;
     if !found.0.is_empty() {
         say(&format!("removed what an earlier run left behind: {found}"));
     }
+
     match kind {
         Kind::Docker => match container::run_host(&job, &state, &mut signals).await {
             Err(LaunchError::Unprepared(reason)) if backend == Choice::Auto && !job.needs_docker() => {
@@ -204,16 +218,18 @@ impl Job<'_> {
         self.plan.uses_reflector() || self.plan.extensions.image.is_some()
     }
 
-    /// Returns true if the nodes start an application or a program, in the folder of the plan.
+    /// Returns true if the nodes start a user's application or a Maelstrom program. Both run in the folder of the plan.
     fn runs_in_plan_folder(&self) -> bool {
         !self.plan.plan.application.is_empty() || self.plan.has_programs()
     }
 
+    /// Returns the number of nodes in the plan's largest cluster.
     fn size_max(&self) -> u32 {
         self.plan.plan.cluster.sizes.iter().copied().max().unwrap_or(0)
     }
 }
 
+/// Runs the experiment on processes of this machine.
 async fn run_local(job: &Job<'_>, state: StateFolder, signals: &mut Signals) -> Result<(), LaunchError> {
     let program = find_agent(&job.request.node_program)?;
     let folder = Folder::open(job, Kind::Local, None)?;
@@ -221,25 +237,30 @@ async fn run_local(job: &Job<'_>, state: StateFolder, signals: &mut Signals) -> 
     conduct(backend, folder, signals).await
 }
 
+/// Runs the experiment in network namespaces, and starts a reflector if the plan needs one.
 async fn run_netns(job: &Job<'_>, state: StateFolder, signals: &mut Signals) -> Result<(), LaunchError> {
     let request = job.request;
     if let Some(note) = arp::make_room(job.size_max()).note() {
         say(&note);
     }
+
     let program = find_agent(&request.node_program)?;
     let socket = state.scratch()?.join("reflector.sock");
     let mut folder = Folder::open(job, Kind::Netns, None)?;
     let logs = folder.path.join("nodes");
     let mut backend = Netns::set_up(&request.instance, state, request.subnet, program, logs).await?;
+
     if !job.plan.uses_reflector() {
         return conduct(backend, folder, signals).await;
     }
+
     let start = async {
         let reflector = backend.reflect(job.plan.plan.seed).await?;
         reflector.warning.iter().for_each(|warning| say(&format!("warning: {warning}")));
         Ok::<_, BackendError>((Server::listen(reflector, &socket)?, Client::connect(&socket).await?))
     };
     match start.await {
+        // The reflector runs until `_server` is dropped, at the end of this arm.
         Ok((_server, client)) => {
             folder.sweep.network = Some(Network::new(client, request.subnet.gateway()));
             conduct(backend, folder, signals).await
@@ -251,6 +272,7 @@ async fn run_netns(job: &Job<'_>, state: StateFolder, signals: &mut Signals) -> 
     }
 }
 
+/// Waits at `listen` for one standby for each node, and then runs the experiment on their nodes.
 async fn run_awaited(job: &Job<'_>, listen: SocketAddr, signals: &mut Signals) -> Result<(), LaunchError> {
     let plan = &job.plan.plan;
     let unsupported = [
@@ -263,6 +285,7 @@ async fn run_awaited(job: &Job<'_>, listen: SocketAddr, signals: &mut Signals) -
         return Err(BackendError::new("--await-nodes cannot run this plan", why).into());
     }
     job.plan.check_backend(&job.request.plan, Kind::Local)?;
+
     let token = standby::shared_token(job.extras.token_file.as_deref())?;
     let (limit, mut display) = (job.extras.await_timeout.unwrap_or(AWAIT_TIMEOUT).get(), Display::new());
     let gathered = tokio::select! {
@@ -271,6 +294,7 @@ async fn run_awaited(job: &Job<'_>, listen: SocketAddr, signals: &mut Signals) -
     };
     display.finish();
     let backend = gathered?;
+
     let (kind, description) = backend.describe();
     say(&format!("backend: {description}"));
     let mut folder = Folder::open(job, kind, Some(description))?;
@@ -278,18 +302,19 @@ async fn run_awaited(job: &Job<'_>, listen: SocketAddr, signals: &mut Signals) -
     conduct(backend, folder, signals).await
 }
 
-/// Returns the commit that the programs were built from: that of the checkout that holds them, or else of the one
-/// that holds the plan.
+/// Returns the commit that the executables were built from. It is taken from the Git checkout that contains the
+/// master's executable, or else from the checkout that contains the plan.
 fn built(request: &Request) -> Build {
     let program = std::env::current_exe().unwrap_or_default();
     Build::find(&[&program, &request.plan])
 }
 
+/// Prints a line on standard error, and ignores a closed terminal.
 fn say(text: &str) {
     let _ = writeln!(std::io::stderr(), "{text}");
 }
 
-/// Returns the absolute path of the agent's program, since it is started from other folders.
+/// Returns the absolute path of the nodes' executable, which is needed because the nodes run in other folders.
 pub(crate) fn find_agent(program: &Path) -> Result<PathBuf, BackendError> {
     program.canonicalize().map_err(|why| {
         let hint = "build it with: cargo build --release -p hearsay-node, or name it with --node-binary";
@@ -297,16 +322,19 @@ pub(crate) fn find_agent(program: &Path) -> Result<PathBuf, BackendError> {
     })
 }
 
+/// Returns the backend to use. If the user left the choice open, also prints which backend was chosen and why.
 async fn choose(job: &Job<'_>, choice: Choice) -> Result<Kind, LaunchError> {
     if let Choice::Fixed(kind) = choice {
         return Ok(kind);
     }
+
     if job.runs_in_plan_folder() && job.plan.extensions.image.is_none() {
         let kind = if job.plan.uses_reflector() { Kind::Netns } else { Kind::Local };
         let what = if job.plan.has_programs() { "a program" } else { "an application" };
         say(&format!("backend: {kind} processes, because the plan has {what} and no image"));
         return Ok(kind);
     }
+
     match host::feasible(job.request.parent.as_deref()).await {
         Ok(()) => {
             say("backend: docker (an engine answers)");
@@ -324,15 +352,17 @@ async fn choose(job: &Job<'_>, choice: Choice) -> Result<Kind, LaunchError> {
     }
 }
 
-/// Conducts the experiment until its end, an error or a signal, then stops all nodes.
+/// Conducts the experiment until it finishes, fails or is interrupted by a signal, and then stops all nodes.
 async fn conduct<B: Backend>(backend: B, folder: Folder, signals: &mut Signals) -> Result<(), LaunchError> {
     let Folder { path, store, plan: plan_folder, inputs, sweep, _lock } = folder;
     let options = Options { folder: plan_folder, inputs, ..Options::default() };
     let mut conductor = Conductor::with_sweep(backend, sweep, options, store, Display::new()).await?;
+
     let outcome = tokio::select! {
         result = conductor.run_plan() => result.map_err(LaunchError::from),
         name = signals.next() => Err(LaunchError::Interrupted(name)),
     };
+
     if let Err(error) = &outcome {
         tracing::error!(%error, "broken off");
         conductor.display.note("broken off: saving what was recorded, then stopping all nodes");
@@ -342,13 +372,16 @@ async fn conduct<B: Backend>(backend: B, folder: Folder, signals: &mut Signals) 
             _ = signals.next() => {}
         }
     }
-    // From here on signals have no effect, so that all nodes are stopped.
+
+    // Signals are ignored from here on, so that they cannot interrupt the stopping of the nodes.
     let stopped = conductor.shut_down().await;
+
     // A closed terminal does not change the outcome.
     let _ = writeln!(std::io::stdout(), "result: {}", path.display());
     if outcome.is_err() {
         say("to continue after the last complete run, repeat the command with --resume and this result");
     }
+
     outcome?;
     Ok(stopped?)
 }

@@ -1,4 +1,5 @@
-//! Tells Hearsay's node from another program that `--node-binary` names.
+//! Finds out whether the executable that `--node-binary` names is Hearsay's own node or another implementation, such as
+//! the node for Serf. Another implementation is named in the result's manifest, and cannot run every plan.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -11,7 +12,8 @@ use tokio::process::Command;
 use super::{Request, find_agent};
 use crate::backend::BackendError;
 
-/// Variable in which the host passes the description to the master's container.
+/// The environment variable in which the master on the host passes the executable's description to the master in the
+/// Docker container.
 pub(super) const VARIABLE: &str = "HEARSAY_NODE_PROGRAM";
 
 /// Names under which Hearsay's node is built.
@@ -20,20 +22,23 @@ const OWN_NAMES: [&str; 3] = ["hearsay-node", "hearsay-node-application", "gossi
 /// Time limit for a program to print its version.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Describes the nodes' program, unless it is Hearsay's.
+/// Returns the name and hash of the nodes' executable, or `None` if the executable is Hearsay's own node.
 pub(super) async fn identify(request: &Request) -> Result<Option<NodeProgram>, BackendError> {
     if request.inside {
         return Ok(std::env::var(VARIABLE).ok().and_then(|json| serde_json::from_str(&json).ok()));
     }
-    // The start of the nodes reports a missing program.
+
+    // A missing executable is not an error here, because it is reported when the nodes are started.
     let Ok(path) = find_agent(&request.node_program) else { return Ok(None) };
     if OWN_NAMES.iter().any(|name| path.ends_with(name)) || has_own_version(&path).await {
         return Ok(None);
     }
+
     NodeProgram::of(&path).map(Some).map_err(|why| BackendError::new(format!("read {}", path.display()), why))
 }
 
-/// Recognises a renamed copy of Hearsay's node, or a script that runs it.
+/// Returns true if the executable's `--version` prints the name of Hearsay's node. This recognises a renamed copy of
+/// the node, and a script that runs it.
 async fn has_own_version(path: &Path) -> bool {
     let mut command = Command::new(path);
     let output = command.arg("--version").stdin(Stdio::null()).kill_on_drop(true).output();
@@ -41,7 +46,7 @@ async fn has_own_version(path: &Path) -> bool {
     OWN_NAMES.iter().any(|name| output.stdout.starts_with(format!("{name} ").as_bytes()))
 }
 
-/// Refuses a plan that needs what only Hearsay's node can do.
+/// Returns an error if the plan needs a feature that only Hearsay's own node has.
 pub(super) fn check(plan: &ExtendedPlan, program: &NodeProgram) -> Result<(), BackendError> {
     let refuse = |why: &str| Err(BackendError::new(format!("run this plan with {}", program.name), why));
     for setting in &plan.plan.settings {
@@ -49,6 +54,7 @@ pub(super) fn check(plan: &ExtendedPlan, program: &NodeProgram) -> Result<(), Ba
         if plan.program(name).is_some() || plan.traffic(name).is_some() {
             return refuse("program and traffic need hearsay-node: remove --node-binary");
         }
+
         for (index, text) in (0..).zip(plan.describe_faults(name)) {
             let it = plan.fault_options(name, index);
             let is_detailed = it.bandwidth.is_some() || it.duration.is_some() || it.direction.is_some();

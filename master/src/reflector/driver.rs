@@ -1,4 +1,7 @@
-//! Runs the switch on a packet socket, in a thread with real-time priority.
+//! Runs the reflector, which injects faults by dropping or delaying the frames between the nodes of an experiment.
+//!
+//! A thread with real-time priority reads each frame from a packet socket, asks the `Switch` what to do with the frame,
+//! and sends it back at the right time. The socket puts a header of the kernel, the *prefix*, before each frame.
 
 use std::io;
 use std::net::IpAddr;
@@ -20,32 +23,37 @@ use super::switch::{Switch, Verdict};
 use crate::backend::BackendError;
 use crate::backend::ip::ip;
 
-/// Most delayed frames. With frames of 1,500 bytes they need about 400 MB.
+/// The maximum number of frames that are being delayed. With frames of 1,500 bytes they need about 400 MB.
 const HELD_MAX: usize = 1 << 18;
 
-/// Most frames that are read before delayed ones and instructions get their turn.
+/// The maximum number of frames that are read before delayed frames and instructions get their turn.
 const BATCH: usize = 16;
 
-/// Priority under `SCHED_FIFO`.
+/// The thread's priority under `SCHED_FIFO`.
 const PRIORITY: &str = "50";
 
+/// An instruction for the reflector's thread, with the channel for its response.
 type Call = (Instruction, oneshot::Sender<Response>);
 
-/// A running reflector. It ends when this is dropped or its interface is removed.
+/// The handle of a running reflector. The reflector stops when the handle is dropped or its interface is removed.
 #[derive(Debug)]
 pub(crate) struct Reflector {
-    /// `None` only while it is dropped.
+    /// The channel to the thread. It is `None` only while the handle is being dropped.
     calls: Option<mpsc::Sender<Call>>,
+    /// An eventfd that wakes the thread from its `poll`.
     wake: Arc<OwnedFd>,
-    /// A warning, if the thread has no real-time priority.
+    /// A warning for the user, if the thread did not get real-time priority.
     pub(crate) warning: Option<String>,
 }
 
 impl Reflector {
-    /// Starts to reflect the frames that leave through `parent` and arrive at `interface`, the other end of its pair.
+    /// Starts to reflect the frames that leave through `parent` and arrive at `interface`, the other end of the veth
+    /// pair.
     pub(crate) async fn start_behind(parent: &str, interface: &str, seed: u64) -> Result<Self, BackendError> {
-        // A sender can pass many datagrams to the kernel as one (UDP_SEGMENT). Each needs a fate of its own.
+        // A sender can pass many datagrams to the kernel as one (UDP_SEGMENT). They must be split before they reach the
+        // reflector, so that each is judged separately.
         ip(&["link", "set", parent, "gso_max_segs", "1"]).await?;
+
         let fail = |error: io::Error| {
             let hint = if error.kind() == io::ErrorKind::PermissionDenied { " (this needs root)" } else { "" };
             BackendError::new(format!("start the reflector at {interface}"), format!("{error}{hint}"))
@@ -53,11 +61,13 @@ impl Reflector {
         let socket = PacketSocket::open(interface).map_err(fail)?;
         let wake = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK).map_err(|error| fail(error.into()))?;
         let wake = Arc::new(wake);
+
         let (calls, received) = mpsc::channel();
         let (started, has_started) = mpsc::channel();
         let mut driver = Driver::new(socket, seed);
         let thread = std::thread::Builder::new().name("reflector".to_owned());
         let woken = Arc::clone(&wake);
+
         let run = move || {
             let _ = started.send(raise_priority());
             if let Err(error) = driver.run(&received, &woken) {
@@ -65,18 +75,21 @@ impl Reflector {
             }
         };
         thread.spawn(run).map_err(fail)?;
+
         let warning = has_started.recv().ok().and_then(Result::err).map(|reason| {
             format!("the reflector has no real-time priority ({reason}), so a busy machine will delay its frames")
         });
         Ok(Self { calls: Some(calls), wake, warning })
     }
 
+    /// Passes an instruction to the thread, and waits for the response.
     pub(crate) async fn call(&self, instruction: Instruction) -> Response {
         let (respond, response) = oneshot::channel();
         if let Some(calls) = &self.calls {
             let _ = calls.send((instruction, respond));
         }
         self.wake();
+
         response
             .await
             .unwrap_or_else(|_| Err("it has ended: was its network interface removed or shut down?".to_owned()))
@@ -89,12 +102,14 @@ impl Reflector {
 
 impl Drop for Reflector {
     fn drop(&mut self) {
+        // The thread exits when it wakes and finds the channel closed.
         self.calls = None;
         self.wake();
     }
 }
 
-/// Lets the calling thread run before all ordinary processes, and makes its timers exact.
+/// Gives the calling thread priority over all ordinary processes, and reduces its timer slack to one nanosecond.
+/// Returns the reason if the priority is refused.
 fn raise_priority() -> Result<(), String> {
     let _ = rustix::thread::set_current_timer_slack(NonZero::new(1));
     let thread = rustix::thread::gettid().as_raw_nonzero().to_string();
@@ -106,17 +121,23 @@ fn raise_priority() -> Result<(), String> {
     }
 }
 
-/// A delayed frame with its prefix, the host whose fault delays it, and true if its receiver's faults are yet to come.
+/// A frame that is being delayed. The fields are the frame with its prefix, the host whose fault delays it, and a flag
+/// that is true if the receiver's faults have yet to be applied.
 type Held = (Vec<u8>, Option<IpAddr>, bool);
 
+/// The state of the reflector's thread.
 struct Driver {
     socket: PacketSocket,
     switch: Switch,
+    /// The delayed frames, ordered by the time at which they are due.
     held: Shaper<Held>,
+    /// The times by which datagrams were sent later than they were due.
     lateness: Lateness,
+    /// The number of frames that were read since the last reset.
     frames: u64,
+    /// The number of frames since the last reset that could not be sent, or for which `held` had no room.
     unsent: u64,
-    /// Overflows of the socket at the last reset.
+    /// The socket's count of receive buffer overflows at the last reset.
     overflows_before: u32,
 }
 
@@ -126,6 +147,7 @@ impl Driver {
         Self { socket, switch, held, lateness: Lateness::default(), frames: 0, unsent: 0, overflows_before: 0 }
     }
 
+    /// Handles frames, timers and instructions, until the channel of instructions is closed or the socket fails.
     fn run(&mut self, calls: &mpsc::Receiver<Call>, wake: &OwnedFd) -> io::Result<()> {
         let mut buffer = vec![0; BUFFER];
         loop {
@@ -137,11 +159,13 @@ impl Driver {
                 Err(error) => return Err(error.into()),
             }
             let [has_frames, is_called] = sources.map(|source| !source.revents().is_empty());
+
             self.release();
             if has_frames {
                 self.read(&mut buffer)?;
             }
             self.switch.advance(now());
+
             if is_called {
                 let _ = rustix::io::read(wake, &mut [0; 8]);
                 loop {
@@ -155,19 +179,22 @@ impl Driver {
         }
     }
 
+    /// Reads and handles up to `BATCH` frames.
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<()> {
         for _ in 0..BATCH {
             let Some(received) = self.socket.receive(buffer)? else { break };
             let (now, frame) = (now(), &buffer[..received.len]);
             let arrival = now.saturating_sub(received.age);
             self.frames += 1;
+
             let fate = self.switch.judge(now, frame.get(PREFIX..).unwrap_or_default());
             self.carry_out(now, arrival, frame, fate);
         }
         Ok(())
     }
 
-    /// Carries out the fate of a frame, whose delay counts from `since`.
+    /// Drops, sends or delays a frame, as the verdict says. A delay counts from `since`, and `cause` is the host whose
+    /// fault causes the delay.
     fn carry_out(&mut self, now: Duration, since: Duration, frame: &[u8], (verdict, cause): (Verdict, Option<IpAddr>)) {
         match verdict {
             Verdict::Drop => {}
@@ -183,6 +210,7 @@ impl Driver {
         }
     }
 
+    /// Sends the delayed frames that are due. A frame that has not passed its receiver's faults yet is judged again.
     fn release(&mut self) {
         while let Some((due, (frame, cause, is_forwarded))) = self.held.pop_due(now()) {
             if is_forwarded {
@@ -194,7 +222,7 @@ impl Driver {
         }
     }
 
-    /// Sends a datagram that was due at `due`.
+    /// Sends a datagram that was due at `due`, and records how late it is.
     fn send(&mut self, frame: &[u8], due: Duration, cause: Option<IpAddr>) {
         let late = now().saturating_sub(due);
         self.unsent += u64::from(self.socket.send(frame).is_err());
@@ -204,6 +232,7 @@ impl Driver {
         }
     }
 
+    /// Carries out an instruction.
     fn obey(&mut self, instruction: Instruction) -> Response {
         let now = now();
         match instruction {
@@ -226,6 +255,7 @@ impl Driver {
         Ok(None)
     }
 
+    /// Returns the counts since the last reset.
     fn tally(&self) -> Tally {
         Tally {
             changes: self.switch.changes(),

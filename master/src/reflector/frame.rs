@@ -1,4 +1,5 @@
-//! Reads and builds Ethernet frames.
+//! Parses and builds Ethernet frames for the reflector, which injects faults by dropping or delaying the frames between
+//! the nodes of an experiment.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -7,37 +8,40 @@ use etherparse::{IpNumber, Ipv6ExtensionSlice, LaxNetSlice, LaxSlicedPacket, Pac
 /// A hardware address.
 pub(super) type Mac = [u8; 6];
 
-/// The parts of a frame with an IP packet that decide its fate.
+/// The properties of an IP packet that the fault models need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Packet {
     pub(super) from: IpAddr,
     pub(super) to: IpAddr,
     pub(super) kind: Kind,
-    /// Length without the headers of IP and UDP. A first fragment has that of its whole datagram.
+    /// The length without the IP and UDP headers. For a first fragment, it is the length of the whole datagram.
     pub(super) len: usize,
     /// Set if the packet is one of several fragments.
     pub(super) fragment: Option<Fragment>,
 }
 
+/// The kind of an IP packet, which decides whether faults apply to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Udp,
-    /// ICMP other than an echo: errors and neighbour discovery, which the kernel sends by itself.
+    /// An ICMP message other than an echo, such as an error or neighbour discovery. The kernel sends these by itself.
     Control,
+    /// Any other packet, such as TCP or an ICMP echo.
     Other,
 }
 
-/// Bytes of a UDP header.
+/// The length of a UDP header in bytes.
 const UDP_HEADER: usize = 8;
 
+/// The fields of an IP fragment that tie it to its datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Fragment {
-    /// Equal in all fragments of one datagram.
+    /// The identification, which is the same in all fragments of one datagram.
     pub(super) id: u32,
     pub(super) is_last: bool,
 }
 
-/// Returns the destination and the source of a frame.
+/// Returns the destination and the source address of a frame, or `None` if the frame is too short.
 pub(super) fn addresses(frame: &[u8]) -> Option<(Mac, Mac)> {
     let (to, rest) = frame.split_first_chunk()?;
     Some((*to, *rest.first_chunk()?))
@@ -55,7 +59,8 @@ pub(super) fn packet(frame: &[u8]) -> Option<Packet> {
         LaxNetSlice::Ipv6(ip) => {
             let fragment = ip.extensions().clone().into_iter().find_map(|extension| match extension {
                 Ipv6ExtensionSlice::Fragment(it) => {
-                    // The flag is the lowest bit (RFC 8200, 4.5). `more_fragments` of etherparse 0.19 reads the highest.
+                    // The "more fragments" flag is the lowest bit (RFC 8200, 4.5). It is read directly, because
+                    // `more_fragments` of etherparse 0.19 reads the highest bit.
                     Some(Fragment { id: it.identification(), is_last: it.slice()[3] & 1 == 0 })
                 }
                 _ => None,
@@ -64,19 +69,23 @@ pub(super) fn packet(frame: &[u8]) -> Option<Packet> {
         }
         LaxNetSlice::Arp(_) => return None,
     };
+
     let kind = match (payload.ip_number, payload.payload.first()) {
         (IpNumber::UDP, _) => Kind::Udp,
         _ if fragment.is_some() => Kind::Other,
+        // These ICMP types are echo request and echo reply.
         (IpNumber::ICMP, Some(0 | 8)) | (IpNumber::IPV6_ICMP, Some(128 | 129)) => Kind::Other,
         (IpNumber::ICMP | IpNumber::IPV6_ICMP, _) => Kind::Control,
         _ => Kind::Other,
     };
+
     let stated = UdpHeaderSlice::from_slice(payload.payload).ok().filter(|_| kind == Kind::Udp);
     let len = stated.map_or(payload.payload.len(), |udp| udp.length().into()).saturating_sub(UDP_HEADER);
     Some(Packet { from, to, kind, len, fragment })
 }
 
-/// Builds a frame with one UDP datagram. `None` if the addresses are of different families or the payload is too long.
+/// Builds a frame with one UDP datagram. Returns `None` if the addresses are of different families or the payload is
+/// too long.
 pub(super) fn build(from: (Mac, SocketAddr), to: (Mac, SocketAddr), payload: &[u8]) -> Option<Vec<u8>> {
     const HOPS: u8 = 64;
     let ethernet = PacketBuilder::ethernet2(from.0, to.0);
@@ -85,6 +94,7 @@ pub(super) fn build(from: (Mac, SocketAddr), to: (Mac, SocketAddr), payload: &[u
         (IpAddr::V6(from), IpAddr::V6(to)) => ethernet.ipv6(from.octets(), to.octets(), HOPS),
         _ => return None,
     };
+
     let mut frame = Vec::new();
     ip.udp(from.1.port(), to.1.port()).write(&mut frame, payload).ok()?;
     Some(frame)

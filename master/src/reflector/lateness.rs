@@ -1,14 +1,16 @@
-//! Quantiles of many times, in bounded memory.
+//! Computes quantiles of many durations in bounded memory. The reflector, which delays datagrams to inject faults, uses
+//! it to report how much later than intended it sent them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Number of leading bits that are kept of each time, so that a quantile is at most 1/128 too high.
+/// The number of leading bits that are kept of each duration, so that a quantile is at most 1/128 too high.
 const BITS: u32 = 8;
 
+/// A histogram of durations, whose buckets grow wider as the durations grow.
 #[derive(Debug, Default)]
 pub(super) struct Lateness {
-    /// Number of times by the upper end of their bucket, nanoseconds.
+    /// The number of durations in each bucket. The key is the bucket's upper end in nanoseconds.
     buckets: BTreeMap<u64, u64>,
     count: u64,
 }
@@ -17,11 +19,13 @@ impl Lateness {
     pub(super) fn add(&mut self, time: Duration) {
         let nanos = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         let dropped = (u64::BITS - nanos.leading_zeros()).saturating_sub(BITS);
+        // Setting the dropped bits rounds up, so that a quantile is never too low.
         *self.buckets.entry(nanos | ((1 << dropped) - 1)).or_default() += 1;
         self.count += 1;
     }
 
-    /// Returns the time that `percent` of all times do not exceed, nanoseconds. 0 if there are none.
+    /// Returns the duration in nanoseconds that `percent` per cent of all durations do not exceed. Returns 0 if there
+    /// are no durations.
     pub(super) fn quantile_ns(&self, percent: u64) -> u64 {
         let (rank, mut seen) = ((self.count * percent).div_ceil(100), 0);
         let reached = self.buckets.iter().find(|(_, count)| {
@@ -40,6 +44,7 @@ mod tests {
     fn quantiles_are_never_too_low_and_within_one_percent() {
         let mut lateness = Lateness::default();
         assert_eq!(lateness.quantile_ns(50), 0);
+
         (1..=10_000).for_each(|micros| lateness.add(Duration::from_micros(micros)));
         assert!((5_000_000..5_050_000).contains(&lateness.quantile_ns(50)));
         assert!((9_900_000..9_999_000).contains(&lateness.quantile_ns(99)));

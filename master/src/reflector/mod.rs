@@ -1,4 +1,5 @@
-//! Faults in the network.
+//! The *reflector* injects faults in the network, outside the nodes of an experiment. All frames between the nodes pass
+//! through it, and it drops, delays or returns each of them.
 //!
 //! ```text
 //!  node ── macvlan (VEPA) ──┐
@@ -6,13 +7,14 @@
 //!  node ── macvlan (VEPA) ──┘
 //! ```
 //!
-//! In VEPA mode macvlan interfaces do not reach each other directly: every frame leaves through the parent. The
-//! reflector reads it at the other end, asks the fault models for the fate of each UDP datagram, and sends it back.
-//! Other frames pass unchanged. The programs on the network need no support for this.
+//! In VEPA mode, macvlan interfaces do not reach each other directly: every frame leaves through the parent interface.
+//! The reflector reads the frame at the other end of the veth pair, asks the fault models whether to drop or delay it
+//! if it is a UDP datagram, and sends it back. Other frames pass unchanged by default. The programs on the network need
+//! no support for this.
 //!
-//! `switch` decides, without IO. `driver` runs it on a packet socket, in a thread of its own. `remote` carries the
-//! master's orders over a Unix socket, because on Docker the master is in a container. [`standalone`] runs the
-//! reflector without a master.
+//! `switch` makes the decisions, without IO. `driver` runs the switch on a packet socket, in a thread of its own.
+//! `remote` carries the master's instructions over a Unix socket, because on Docker the master is in a container.
+//! [`standalone`] runs the reflector without a master.
 
 mod driver;
 mod frame;

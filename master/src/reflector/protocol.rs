@@ -1,4 +1,7 @@
-//! Instructions to the reflector and its responses. Both ends are the same program, so they have no version.
+//! The master's instructions to the reflector, and the reflector's responses. The reflector injects faults by dropping
+//! or delaying the frames between the nodes of an experiment. To *judge* a packet is to apply the faults to it.
+//!
+//! Both ends are the same executable, so the messages have no version.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -8,17 +11,21 @@ use event_log::record::FaultCounts;
 use netem::BandwidthCounts;
 use serde::{Deserialize, Serialize};
 
-/// One fault of the network.
+/// One fault in the network, with the id under which its start and end are reported.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Fault {
     pub(crate) id: u32,
     pub(crate) model: netem::Fault<IpAddr>,
 }
 
+/// A message from the master to the reflector.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Instruction {
-    /// Ends all faults, and draws later fates from this seed. Packets other than UDP matter only between `nodes`, so
-    /// that the master's connections are never judged. `None` means all hosts.
+    /// Ends all faults, clears the counts, and seeds the later random draws. `judge` says whether faults apply only to
+    /// UDP or also to other IP packets.
+    ///
+    /// Packets other than UDP are judged or counted only between `nodes`, so that faults never affect the master's
+    /// connections. `None` stands for all hosts.
     Reset { seed: u64, judge: Judge, nodes: Option<BTreeSet<IpAddr>> },
     /// Starts a fault for the datagrams of these hosts.
     Impair { hosts: Vec<IpAddr>, fault: Fault },
@@ -32,26 +39,30 @@ pub(crate) enum Instruction {
     Collect,
 }
 
-/// Only [`Instruction::Collect`] has a tally.
+/// The response to an instruction, or the reason why it failed. Only the response to [`Instruction::Collect`] has a
+/// tally.
 pub(crate) type Response = Result<Option<Tally>, String>;
 
-/// The work of the reflector since the last [`Instruction::Reset`].
+/// A summary of what the reflector has done since the last [`Instruction::Reset`].
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Tally {
-    /// Beginnings and ends of faults, in order.
+    /// The starts and ends of faults, in order.
     pub(crate) changes: Vec<Change>,
     /// Counts of the fault models, by host.
     pub(crate) counts: Vec<(IpAddr, FaultCounts)>,
-    /// Counts of the hosts that had a limited bandwidth.
+    /// The queue counts of the hosts that had a limited bandwidth.
     pub(crate) bandwidth: Vec<(IpAddr, BandwidthCounts)>,
-    /// IP packets between nodes that passed because they were not UDP.
+    /// The number of IP packets between nodes that passed without being judged, because they were not UDP.
     pub(crate) unjudged: u64,
-    /// Frames of all kinds that it read.
+    /// The number of frames of all kinds that the reflector read.
     pub(crate) frames: u64,
-    /// Frames that it lost without a fault: it did not read them in time, or could not send them.
+    /// The number of frames that were lost without a fault, because the reflector did not read them in time or could
+    /// not send them.
     pub(crate) frames_dropped: u64,
-    /// Time by which UDP datagrams were sent later than the fault models asked, from their arrival in the kernel.
+    /// The median time by which datagrams were sent later than the fault models asked. A datagram's delay counts from
+    /// its arrival in the kernel.
     pub(crate) lateness_median_ns: u64,
+    /// The 99th percentile of the same lateness.
     pub(crate) lateness_p99_ns: u64,
 }
 
@@ -60,6 +71,7 @@ pub(crate) struct Tally {
 pub(crate) struct Change {
     pub(crate) host: IpAddr,
     pub(crate) fault: u32,
+    /// True if the fault began, and false if it ended.
     pub(crate) active: bool,
     pub(crate) at_ns: u64,
 }

@@ -1,4 +1,5 @@
-//! Carries instructions to the reflector over a Unix socket, one JSON object per line.
+//! Carries the master's instructions to the reflector, which injects faults in the network. They travel over a Unix
+//! socket, one JSON object per line, because on Docker the master is in a container and the reflector is on the host.
 
 use std::io;
 use std::path::Path;
@@ -17,7 +18,7 @@ use crate::backend::BackendError;
 /// Time limit for a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A reflector that takes instructions at a socket. It ends when this is dropped.
+/// A reflector that takes instructions from a Unix socket. Dropping the server stops the reflector.
 #[derive(Debug)]
 pub(crate) struct Server(JoinHandle<()>);
 
@@ -26,6 +27,7 @@ impl Server {
     pub(crate) fn listen(reflector: Reflector, path: &Path) -> Result<Self, BackendError> {
         let listener = UnixListener::bind(path)
             .map_err(|why| BackendError::new(format!("listen for the reflector at {}", path.display()), why))?;
+
         Ok(Self(tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let mut stream = BufReader::new(stream);
@@ -55,12 +57,13 @@ impl Client {
         Ok(Self(BufReader::new(UnixStream::connect(path).await.map_err(fail)?)))
     }
 
-    /// Returns when the reflector has carried out the instruction.
+    /// Sends an instruction, and waits until the reflector has carried it out. Only `Collect` returns a tally.
     pub(crate) async fn call(&mut self, instruction: &Instruction) -> Result<Option<Tally>, BackendError> {
         let exchange = async {
             write(&mut self.0, instruction).await?;
             read::<Response>(&mut self.0).await
         };
+
         let response = tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await.unwrap_or_else(|late| Err(late.into()));
         response
             .unwrap_or_else(|error| Err(error.to_string()))

@@ -1,4 +1,5 @@
-//! `gossip-master reflect`: a faulty network for any program.
+//! Implements `gossip-master reflect`, which provides a faulty network for any program, without an experiment. Hosts
+//! attach to it with macvlan interfaces, and the *reflector* drops or delays the frames between them.
 
 use std::io::Write as _;
 
@@ -12,8 +13,9 @@ use crate::backend::process::StateFolder;
 use crate::backend::{BackendError, Instance, ip};
 use crate::signals::Signals;
 
-/// Names of the two ends of the pair: the parent of the macvlan interfaces, and the reflector's side.
+/// The name of the veth pair's end that is the parent of the macvlan interfaces.
 pub(crate) const PARENT: &str = "hsr0";
+/// The name of the veth pair's other end, at which the reflector reads the frames.
 const OUTSIDE: &str = "hsr1";
 
 /// Faults of every UDP datagram between two hosts of the network.
@@ -58,51 +60,64 @@ fn parse_burst(text: &str) -> Result<Burst, String> {
 }
 
 impl Options {
+    /// Returns the faults that the options ask for. They apply to outgoing datagrams, so each datagram suffers them
+    /// once.
     fn faults(&self) -> Result<Vec<Fault>, BackendError> {
         if let (Some(loss), Some(burst)) = (self.loss, self.burst) {
             burst.check(loss).map_err(|why| BackendError::new("--burst", why))?;
         }
+
         let (direction, jitter) = (Direction::Out, self.jitter.unwrap_or_default());
         let distribution = if jitter.get().is_zero() { Distribution::Fixed } else { Distribution::Normal };
         let loss = self.loss.map(|probability| Effect::Loss(Loss { probability, direction }, self.burst));
         let delay = self.delay.map(|mean| Effect::Delay(Delay { mean, jitter, distribution, direction }));
+
         let fault = |(id, effect)| Fault { id, model: netem::Fault::new(effect) };
         Ok((0..).zip(loss.into_iter().chain(delay)).map(fault).collect())
     }
 }
 
-/// Makes a parent interface and reflects its frames until a signal. Then prints what it did, and removes the interface.
+/// Creates a parent interface, and reflects its frames until a signal arrives or `options.duration` is over. Then
+/// removes the interface, and prints a summary.
 ///
 /// # Errors
-/// [`BackendError`]: without root, or if the interface was removed meanwhile.
+/// [`BackendError`] without root, or if someone else removes the interface in the meantime.
 pub async fn run(instance: &Instance, options: &Options) -> Result<(), BackendError> {
     let faults = options.faults()?;
     let mut signals = Signals::install().map_err(|why| BackendError::new("watch for signals", why))?;
     let _lock = StateFolder::open(instance)?;
+
     let (parent, outside) = (instance.interface(PARENT), instance.interface(OUTSIDE));
+    // A reflector that was killed may have left its interface behind.
     ip::remove_link(&parent).await?;
+
     let reflect = async {
         ip::make_pair(&parent, &outside).await?;
         let reflector = Reflector::start_behind(&parent, &outside, options.seed).await?;
+
         let call =
             async |instruction| reflector.call(instruction).await.map_err(|why| BackendError::new("reflect", why));
         call(Instruction::Reset { seed: options.seed, judge: options.judge, nodes: None }).await?;
         for fault in faults {
             call(Instruction::ImpairAll(fault)).await?;
         }
+
         let warning = reflector.warning.as_ref().map(|warning| format!("warning: {warning}\n"));
         let _ = write!(std::io::stderr(), "{}{}", warning.unwrap_or_default(), advice(&parent));
         let _ = writeln!(std::io::stdout(), "parent: {parent}");
+
         let duration = options.duration.map_or(std::time::Duration::MAX, Span::get);
         let _ = tokio::time::timeout(duration, signals.next()).await;
         call(Instruction::Collect).await
     };
+
     let tally = reflect.await;
     ip::remove_link(&parent).await?;
     let _ = write!(std::io::stdout(), "{}", summary(options, &tally?.unwrap_or_default()));
     Ok(())
 }
 
+/// Returns the text that tells the user how to attach hosts to the interface `parent`.
 fn advice(parent: &str) -> String {
     format!(
         "Reflecting until Ctrl-C. Attach hosts in VEPA mode, in one of these ways:\n  \
@@ -111,26 +126,32 @@ fn advice(parent: &str) -> String {
     )
 }
 
+/// Returns the text that compares the requested faults with what the reflector did.
 fn summary(options: &Options, tally: &Tally) -> String {
     let sum = |count: fn(&FaultCounts) -> f64| tally.counts.iter().map(|(_, counts)| count(counts)).sum::<f64>();
     let (datagrams, lost) = (sum(|it| it.judged_out as f64), sum(|it| it.loss_dropped as f64));
+
     let mut text = format!("frames: {}, of which the reflector itself lost {}\n", tally.frames, tally.frames_dropped);
     if tally.unjudged > 0 {
         text +=
             &format!("warning: {} packets were not UDP, and no fault judged them: add --judge ip\n", tally.unjudged);
     }
+
     if datagrams == 0.0 {
         return text + "datagrams: 0. No UDP datagram came by: are the macvlan interfaces in the mode vepa?\n";
     }
+
     text += &format!("datagrams: {datagrams}\n");
     if let Some(loss) = options.loss {
         text += &format!("loss: asked {:.2} %, done {:.2} %\n", loss.value() * 100.0, lost / datagrams * 100.0);
     }
+
     let delayed = sum(|it| it.delayed as f64);
     if let Some(delay) = options.delay.filter(|_| delayed > 0.0) {
         let done = (sum(|it| it.delay_sum_ns) + sum(|it| it.delay_late_sum_ns)) / delayed / 1e6;
         text += &format!("delay: asked {:.3} ms, done {done:.3} ms\n", delay.get().as_secs_f64() * 1e3);
     }
+
     let [median, p99] = [tally.lateness_median_ns, tally.lateness_p99_ns].map(|nanos| nanos as f64 / 1e3);
     text + &format!("lateness: median {median:.0} µs, 99 % {p99:.0} µs\n")
 }

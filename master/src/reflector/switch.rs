@@ -1,4 +1,8 @@
-//! Decides the fate of frames. It has no IO and no clock.
+//! Makes the decisions of the reflector, which injects faults in the network between the nodes of an experiment.
+//! To *judge* a frame is to decide whether it is dropped, delayed or sent back at once.
+//!
+//! Each host has its own fault models (`Netem`), and a datagram passes first the sender's and then the receiver's. This
+//! module has no IO and no clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -12,61 +16,74 @@ use netem::{BandwidthCounts, Effect, Endpoint, Fate, Netem};
 use super::frame::{self, Kind, Mac, Packet};
 use super::protocol::{Change, Fault};
 
-/// Most hosts that are told apart. Further senders share the fault models of one host.
+/// The maximum number of hosts that have their own fault models. All further hosts share one set of models.
 const HOSTS_MAX: usize = 1 << 14;
 
-/// Stands for all senders beyond [`HOSTS_MAX`].
+/// The address that stands for all hosts beyond [`HOSTS_MAX`].
 const OTHERS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED);
 
-/// Most datagrams whose further fragments are expected.
+/// The maximum number of fragmented datagrams whose verdict is kept for their further fragments.
 const FRAGMENTED_MAX: usize = 1 << 10;
 
-/// The fate of a frame.
+/// The decision about a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// No fault judges it, and it goes back at once.
+    /// Faults do not apply to the frame, so it is sent back at once.
     Pass,
-    /// It goes back after this time.
+    /// The frame is sent back after this delay.
     Deliver(Duration),
-    /// It reaches its receiver's faults after this time. Then [`Switch::judge_arrival`] decides.
+    /// The frame has passed its sender's faults, and reaches its receiver's faults after this delay.
+    /// [`Switch::judge_arrival`] then decides about it.
     Forward(Duration),
-    /// A fault loses it, or it is for the reflector's own interface.
+    /// The frame is dropped, because a fault loses it, it is addressed to the reflector's own interface, or it is too
+    /// short.
     Drop,
 }
 
+/// The fault models and the counts of one host.
 #[derive(Debug)]
 struct Host {
     netem: Netem,
+    /// The ids of the active faults that were started for this host in particular.
     active: BTreeSet<u32>,
-    /// Delayed datagrams for which the queue had no room.
+    /// The number of delayed datagrams for which the reflector's delay queue had no room.
     queue_dropped: u64,
+    /// The sum of the times by which delayed datagrams were sent too late.
     late_sum: Duration,
-    /// True once its incoming bandwidth was limited. Its queue must then see the datagrams in the order of arrival.
+    /// True once a fault has limited the host's incoming bandwidth. The queue of that limit must see datagrams in the
+    /// order of their arrival, so a datagram that its sender delays is judged here only after that delay.
     has_queue: bool,
 }
 
 /// The fault models of all hosts on the network.
 #[derive(Debug)]
 pub(super) struct Switch {
+    /// The hardware address of the reflector's own interface.
     own: Mac,
     seed: u64,
+    /// The kinds of packet that faults apply to.
     judged: Judge,
-    /// See [`Instruction::Reset`](super::protocol::Instruction::Reset).
+    /// The hosts between which packets other than UDP are judged or counted, or `None` for all hosts. See
+    /// [`Instruction::Reset`](super::protocol::Instruction::Reset).
     nodes: Option<BTreeSet<IpAddr>>,
+    /// The number of IP packets between nodes that passed without being judged, because they were not UDP.
     pub(super) unjudged: u64,
+    /// The hardware address of each host, learnt from the frames that the host sent.
     macs: BTreeMap<IpAddr, Mac>,
     hosts: BTreeMap<IpAddr, Host>,
     /// Faults that every new host gets.
     common: Vec<Fault>,
-    /// Times at which a fault of a host ends.
+    /// The times at which faults end, each with the fault's host.
     ends: BTreeSet<(Duration, IpAddr)>,
-    /// All fragments of a datagram share the fate of the first.
+    /// The verdict on the first fragment of each incomplete datagram, which its further fragments share. The key is the
+    /// sender, the receiver, the fragment id, and the side on which the judging began.
     fragmented: BTreeMap<(IpAddr, IpAddr, u32, Direction), Verdict>,
+    /// The starts and ends of faults so far.
     changes: Vec<Change>,
 }
 
 impl Switch {
-    /// Makes a switch without faults on the interface with the address `own`.
+    /// Creates a switch without faults, for the interface with the hardware address `own`.
     pub(super) fn new(own: Mac, seed: u64) -> Self {
         Self {
             own,
@@ -88,16 +105,18 @@ impl Switch {
         *self = Self { judged, nodes, macs: std::mem::take(&mut self.macs), ..Self::new(self.own, seed) };
     }
 
-    /// Returns the fate of a frame, and the host whose fault delays it.
+    /// Returns the verdict on a frame that was just read, and the host whose fault delays the frame, if there is one.
     pub(super) fn judge(&mut self, now: Duration, frame: &[u8]) -> (Verdict, Option<IpAddr>) {
         let Some((to, from)) = frame::addresses(frame) else { return (Verdict::Drop, None) };
         let packet = frame::packet(frame);
         if let Some(packet) = packet.filter(|it| self.macs.len() < HOSTS_MAX || self.macs.contains_key(&it.from)) {
             self.macs.insert(packet.from, from);
         }
+
         if to == self.own {
             return (Verdict::Drop, None);
         }
+
         let Some(packet) = packet else { return (Verdict::Pass, None) };
         let is_node = |host| self.nodes.as_ref().is_none_or(|nodes| nodes.contains(host));
         let is_other = packet.kind == Kind::Other && is_node(&packet.from) && is_node(&packet.to);
@@ -108,17 +127,21 @@ impl Switch {
         (Verdict::Pass, None)
     }
 
-    /// Returns the fate of a frame that was [forwarded](Verdict::Forward) to its receiver.
+    /// Returns the verdict of the receiver's faults on a frame that was [forwarded](Verdict::Forward), and the host
+    /// whose fault delays the frame further, if there is one.
     pub(super) fn judge_arrival(&mut self, now: Duration, frame: &[u8]) -> (Verdict, Option<IpAddr>) {
         frame::packet(frame).map_or((Verdict::Pass, None), |packet| self.judge_packet(now, packet, Direction::In))
     }
 
-    /// Passes a packet through the faults of its two hosts, beginning on the side `first`.
+    /// Judges a packet, which may be a fragment. With `first` set to `Out` the packet passes the faults of both its
+    /// hosts, and with `In` only those of its receiver.
     fn judge_packet(&mut self, now: Duration, packet: Packet, first: Direction) -> (Verdict, Option<IpAddr>) {
         let Some(fragment) = packet.fragment else { return self.judge_datagram(now, packet, first) };
+
         let key = (packet.from, packet.to, fragment.id, first);
         let known = self.fragmented.remove(&key).map(|verdict| (verdict, None));
         let (verdict, cause) = known.unwrap_or_else(|| self.judge_datagram(now, packet, first));
+
         if !fragment.is_last {
             if self.fragmented.len() >= FRAGMENTED_MAX {
                 self.fragmented.pop_first();
@@ -128,6 +151,7 @@ impl Switch {
         (verdict, cause)
     }
 
+    /// Passes a datagram through the faults of its hosts, beginning on the side `first`, and adds up the delays.
     fn judge_datagram(&mut self, now: Duration, packet: Packet, first: Direction) -> (Verdict, Option<IpAddr>) {
         let (mut total, mut cause) = (Duration::ZERO, None);
         let sides = [(packet.from, Direction::Out, packet.to), (packet.to, Direction::In, packet.from)];
@@ -136,6 +160,7 @@ impl Switch {
             if !total.is_zero() && self.host(host).has_queue {
                 return (Verdict::Forward(total), cause);
             }
+
             let fate = self.host(host).netem.judge(now, direction, endpoint(peer), packet.len);
             self.note_ends(now, host);
             match fate {
@@ -144,10 +169,12 @@ impl Switch {
                 Fate::Deliver { delay } => (total, cause) = (total + delay, Some(host)),
             }
         }
+
         (Verdict::Deliver(total), cause)
     }
 
-    /// Makes the fault models of a new host. Returns the address under which they are kept.
+    /// Creates the fault models of a host, unless it has them already. Returns the address under which they are kept,
+    /// which is `OTHERS` if there are too many hosts.
     fn admit(&mut self, now: Duration, host: IpAddr) -> IpAddr {
         let host = if self.hosts.len() < HOSTS_MAX || self.hosts.contains_key(&host) { host } else { OTHERS };
         if !self.hosts.contains_key(&host) {
@@ -172,6 +199,7 @@ impl Switch {
         self.host(host).active.insert(fault.id);
         self.host(host).has_queue |=
             matches!(fault.model.effect, Effect::Bandwidth(it) if it.direction == Direction::In);
+
         self.changes.push(Change { host, fault: fault.id, active: true, at_ns: nanos(now) });
         self.note_ends(now, host);
     }
@@ -206,6 +234,7 @@ impl Switch {
         }
     }
 
+    /// Records the faults of `host` that have ended by `now`, and schedules the next end.
     fn note_ends(&mut self, now: Duration, host: IpAddr) {
         while let Some(fault) = self.host(host).netem.poll_ended(now) {
             self.host(host).active.remove(&fault);
@@ -216,7 +245,8 @@ impl Switch {
         }
     }
 
-    /// Notes what became of a datagram that a fault of `host` delayed: it was sent so much too late, or else lost.
+    /// Records what became of a datagram that a fault of `host` delayed. `late` is the time by which the datagram was
+    /// sent too late, or `None` if the delay queue had no room for it.
     pub(super) fn note_delayed(&mut self, host: IpAddr, late: Option<Duration>) {
         match (self.hosts.get_mut(&host), late) {
             (Some(host), Some(late)) => host.late_sum += late,
@@ -225,7 +255,8 @@ impl Switch {
         }
     }
 
-    /// Returns a frame with a datagram to `to`.
+    /// Builds a frame with a UDP datagram for `to`. Returns an error if the hardware address of `to` is not known yet,
+    /// or if the datagram cannot be built.
     pub(super) fn address(&self, from: IpAddr, to: SocketAddr, payload: &[u8]) -> Result<Vec<u8>, String> {
         let mac = self.macs.get(&to.ip()).ok_or_else(|| format!("no frame of {} has passed the reflector", to.ip()))?;
         frame::build((self.own, SocketAddr::new(from, to.port())), (*mac, to), payload)
@@ -251,11 +282,12 @@ impl Switch {
     }
 }
 
+/// Starts a fault in the models of one host.
 fn start(netem: &mut Netem, now: Duration, fault: &Fault) {
     netem.start(now, fault.id, &fault.model.map(|peer| endpoint(*peer)));
 }
 
-/// A host is one endpoint, whatever ports its programs use.
+/// Returns the endpoint by which the fault models know a host. A host is one endpoint, whatever ports its programs use.
 fn endpoint(host: IpAddr) -> Endpoint {
     Endpoint(match host {
         IpAddr::V4(host) => host.to_bits().into(),

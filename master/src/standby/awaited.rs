@@ -1,4 +1,5 @@
-//! The backend whose nodes are run by standbys.
+//! The master's backend for `--await-nodes`. It starts no processes itself, but waits for *standbys*: processes,
+//! usually on other machines, that connect to the master and each run one node on its command.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -19,20 +20,24 @@ use crate::display::Display;
 /// Time limit for a response of a standby.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Most connections that have not proven the token yet.
+/// The maximum number of connections that have not yet proven that they know the token. It also limits the number of
+/// warnings about refused standbys.
 const GREETINGS_MAX: usize = 256;
 
-/// Least time between two rounds of questions for ended nodes.
+/// The minimum time between two polls of the standbys for nodes that have exited.
 const ENDED_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The master's view of one authenticated standby.
 #[derive(Debug)]
 struct Standby {
     offer: Offer,
     connection: Connection,
+    /// True if the standby was told to start its node, and has not been told to kill it since.
     is_started: bool,
 }
 
 impl Standby {
+    /// Sends a command, and returns the node's status: `None` if it runs, and otherwise the reason why it does not.
     async fn call(&mut self, command: &Command) -> io::Result<Status> {
         let exchange = async {
             self.connection.send(command).await?;
@@ -42,16 +47,20 @@ impl Standby {
     }
 }
 
-/// The standbys, in the order of their nodes.
+/// The backend whose nodes are run by standbys.
 #[derive(Debug)]
 pub(crate) struct Awaited {
+    /// The address at which the master listens for the nodes.
     control: SocketAddr,
+    /// The standbys, in the order of their nodes.
     standbys: Vec<Standby>,
+    /// The time of the last poll for nodes that have exited.
     asked_ended: Instant,
+    /// The tasks that keep accepting further standbys and dismiss them as surplus.
     _tasks: [Task; 2],
 }
 
-/// A task that ends when this is dropped.
+/// A task that is aborted when this handle is dropped.
 #[derive(Debug)]
 struct Task(JoinHandle<()>);
 
@@ -61,10 +70,11 @@ impl Drop for Task {
     }
 }
 
+/// A standby that has been authenticated, or the reason why a connection was refused.
 type Arrival = Result<Standby, String>;
 
 impl Awaited {
-    /// Waits at `listen` until `count` standbys have connected.
+    /// Waits at `listen` until `count` standbys have connected, for at most `limit`.
     pub(crate) async fn gather(
         listen: SocketAddr,
         token: Token,
@@ -75,8 +85,10 @@ impl Awaited {
         let fail = |why: String| BackendError::new(format!("await {count} standbys at {listen}"), why);
         let control_port = listen.port().checked_add(1).ok_or_else(|| fail("the nodes need the next port".into()))?;
         let listener = TcpListener::bind(listen).await.map_err(|why| fail(why.to_string()))?;
+
         let (arrived, mut arrivals) = mpsc::channel(GREETINGS_MAX);
         let accepting = Task(tokio::spawn(accept(listener, token, arrived)));
+
         display.phase(&format!("waiting at {listen} for {count} standbys"), count.into());
         let (deadline, mut standbys, mut warned) = (Instant::now() + limit, Vec::new(), BTreeSet::new());
         while standbys.len() < count as usize {
@@ -84,19 +96,25 @@ impl Awaited {
                 let advice = "start `gossip-master standby --master HOST` once for each node, or raise --await-timeout";
                 return Err(fail(format!("only {} have connected within {limit:?}: {advice}", standbys.len())));
             };
+
+            // A refused standby may keep retrying, so each reason is shown only once.
             if let Err(reason) = admit(&mut standbys, arrival).await
                 && warned.len() < GREETINGS_MAX
                 && warned.insert(reason.clone())
             {
                 display.warn(&reason);
             }
+
+            // A standby that connected early may have gone in the meantime.
             if standbys.len() == count as usize {
                 standbys = still_there(standbys).await;
             }
             display.progress(standbys.len() as u64);
         }
-        // The same addresses then have the same names in every run.
+
+        // Sorting gives the same addresses the same node names in every experiment.
         standbys.sort_by_key(|standby| standby.offer.addr);
+
         let dismissing = Task(tokio::spawn(async move {
             while let Some(arrival) = arrivals.recv().await {
                 if let Ok(mut surplus) = arrival {
@@ -104,12 +122,16 @@ impl Awaited {
                 }
             }
         }));
+
         let control = SocketAddr::new(listen.ip(), control_port);
         Ok(Self { control, standbys, asked_ended: Instant::now(), _tasks: [accepting, dismissing] })
     }
 
-    /// Returns the backend that is closest to the standbys, and their description for the manifest.
+    /// Returns the kind of backend that the standbys resemble most, and a description of them for the result's
+    /// manifest.
     pub(crate) fn describe(&self) -> (Kind, String) {
+        // The part of a boot id after a slash is the offset of a time namespace, which does not make it another
+        // machine.
         let kernels = self.standbys.iter().map(|standby| standby.offer.boot_id.split('/').next());
         let machines = kernels.collect::<BTreeSet<_>>().len();
         let are_containers = self.standbys.iter().all(|standby| standby.offer.is_container);
@@ -117,16 +139,19 @@ impl Awaited {
         (kind, format!("awaited {noun} on {machines} machine{}", if machines == 1 { "" } else { "s" }))
     }
 
+    /// Sends a command to the standby of the node `name`, and returns the node's status.
     async fn call(&mut self, name: &str, command: &Command) -> Result<Status, BackendError> {
         let index = (0..).zip(&mut self.standbys).find(|(index, _)| node_name(*index) == name);
         let (_, standby) = index.ok_or_else(|| BackendError::new(format!("find {name}"), "it has no standby"))?;
+
         standby.is_started = matches!(command, Command::Start { .. });
         let what = format!("reach the standby of {name} ({})", standby.offer.addr);
         standby.call(command).await.map_err(|why| BackendError::new(what, why))
     }
 }
 
-/// Adds a standby, unless a living one has its address.
+/// Adds a standby that has arrived. If another standby offers the same address, the new one replaces it only if the old
+/// one no longer responds. Returns the reason if the new standby is refused.
 async fn admit(standbys: &mut Vec<Standby>, arrival: Arrival) -> Result<(), String> {
     let mut new = arrival?;
     let addr = new.offer.addr;
@@ -138,10 +163,12 @@ async fn admit(standbys: &mut Vec<Standby>, arrival: Arrival) -> Result<(), Stri
         }
         standbys.remove(index);
     }
+
     standbys.push(new);
     Ok(())
 }
 
+/// Returns the standbys that still respond.
 async fn still_there(standbys: Vec<Standby>) -> Vec<Standby> {
     let mut kept = Vec::new();
     for mut standby in standbys {
@@ -152,6 +179,7 @@ async fn still_there(standbys: Vec<Standby>) -> Vec<Standby> {
     kept
 }
 
+/// Accepts connections, authenticates each in a task of its own, and sends the outcomes to `arrived`.
 async fn accept(listener: TcpListener, token: Token, arrived: mpsc::Sender<Arrival>) {
     let mut greetings = JoinSet::new();
     loop {
@@ -159,11 +187,13 @@ async fn accept(listener: TcpListener, token: Token, arrived: mpsc::Sender<Arriv
         if greetings.len() >= GREETINGS_MAX {
             greetings.join_next().await;
         }
+
         let Ok((stream, peer)) = listener.accept().await else {
-            // There are no free file descriptors, or the peer is gone. An immediate retry would not help.
+            // Either there are no free file descriptors, or the peer is gone. An immediate retry would not help.
             tokio::time::sleep(Duration::from_millis(50)).await;
             continue;
         };
+
         let (token, arrived) = (token.clone(), arrived.clone());
         greetings.spawn(async move {
             let greeted =
@@ -173,16 +203,19 @@ async fn accept(listener: TcpListener, token: Token, arrived: mpsc::Sender<Arriv
     }
 }
 
+/// Performs the handshake, in which first the standby and then the master proves that it knows the token.
 async fn greet(stream: TcpStream, token: &Token) -> io::Result<Standby> {
     let mut connection = Connection::new(stream)?;
     let ours = token::challenge();
     connection.send(&Command::Challenge(ours)).await?;
+
     let offer: Offer = connection.receive().await?;
     if offer.proof != token.prove(Side::Node, &offer.challenge, &ours) {
         let reason = "its token differs from the master's";
         connection.send(&Command::Reject(reason.to_owned())).await?;
         return Err(io::Error::other(reason));
     }
+
     connection.send(&Command::Proof(token.prove(Side::Master, &offer.challenge, &ours))).await?;
     Ok(Standby { offer, connection, is_started: false })
 }
@@ -219,6 +252,7 @@ impl Backend for Awaited {
         if self.asked_ended.elapsed() < ENDED_INTERVAL {
             return Vec::new();
         }
+
         let mut ended = Vec::new();
         for (index, standby) in (0..).zip(&mut self.standbys).filter(|(_, standby)| standby.is_started) {
             let status = standby.call(&Command::Status).await;
@@ -226,13 +260,15 @@ impl Backend for Awaited {
                 status.unwrap_or_else(|why| Some(format!("its standby at {} is lost: {why}", standby.offer.addr)));
             ended.extend(reason.map(|reason| (node_name(index), reason)));
         }
+
         self.asked_ended = Instant::now();
         ended
     }
 
     async fn stop_all(&mut self) -> Result<(), BackendError> {
         for mut standby in self.standbys.drain(..) {
-            // A standby that misses this ends its node when the connection closes.
+            // The error is ignored, because a standby that misses this command stops its node when the connection
+            // closes.
             let _ = standby.connection.send(&Command::Finish).await;
         }
         Ok(())

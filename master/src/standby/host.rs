@@ -1,4 +1,5 @@
-//! `gossip-master standby`: runs one node for a master on another machine.
+//! Implements `gossip-master standby`. A *standby* connects to the master of an experiment on another machine, and
+//! starts, kills and restarts one node on that master's command.
 
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
@@ -17,15 +18,17 @@ use super::{PORT, shared_token};
 use crate::backend::{BackendError, GOSSIP_PORT};
 use crate::signals::Signals;
 
-/// Time limit for one attempt to connect, with the proofs.
+/// The time limit for one attempt to connect, including the authentication.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The pause between two attempts to connect.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Time limit for a node that shall end by itself, before it is killed.
+/// The time that a node gets to exit by itself, before it is killed.
 const END_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The flags that a master may give to the node. Others would let it run programs or write files on this machine.
+/// The flags that a master may pass to the node. Other flags would let the master run programs or write files on this
+/// machine.
 const FLAGS: [&str; 7] = ["--name", "--bind", "--master", "--seed", "--protocol", "--orphan-timeout", "--log"];
 
 /// Parameters of a standby.
@@ -49,15 +52,16 @@ pub struct Options {
     pub timeout: Span,
 }
 
-/// Serves one master until it has finished. `program` is the agent.
+/// Serves one master until that master has finished. `program` is the node's executable.
 ///
 /// # Errors
-/// [`BackendError`]: there is no master, it refuses this standby, or it is lost.
+/// [`BackendError`] if no master responds, the master refuses this standby, or the connection to it is lost.
 pub async fn run(options: &Options, program: &Path) -> Result<(), BackendError> {
     let token = shared_token(options.token_file.as_deref())?;
     let program = crate::launch::find_agent(program)?;
     let fail = |why: io::Error| BackendError::new(format!("stand by for the master at {}", options.master), why);
     let mut signals = Signals::install().map_err(fail)?;
+
     let serve = async {
         let (connection, master) = connect(options, &token).await?;
         Host { program, token, master, node: None }.serve(connection).await
@@ -68,27 +72,32 @@ pub async fn run(options: &Options, program: &Path) -> Result<(), BackendError> 
     }
 }
 
-/// Tries until the master responds. An engine may start the standbys before the master or its name exist.
+/// Connects to the master, and returns the connection and the master's address. It retries until the timeout, because a
+/// scheduler may start the standbys before the master or its DNS name exists.
 async fn connect(options: &Options, token: &Token) -> io::Result<(Connection, SocketAddr)> {
     let master = match options.master.parse::<std::net::IpAddr>() {
         Ok(ip) => SocketAddr::new(ip, PORT).to_string(),
         Err(_) if options.master.contains(':') => options.master.clone(),
         Err(_) => format!("{}:{PORT}", options.master),
     };
+
     let deadline = Instant::now() + options.timeout.get();
     let mut reported = String::new();
     loop {
         let attempt = timeout(CONNECT_TIMEOUT, offer(&master, options, token)).await;
         let error = match attempt.unwrap_or_else(|late| Err(late.into())) {
             Ok(accepted) => return Ok(accepted),
+            // A retry cannot mend a refusal or a malformed address.
             Err(error) if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidInput) => {
                 return Err(error);
             }
             Err(error) => error.to_string(),
         };
+
         if Instant::now() >= deadline {
             return Err(io::Error::other(format!("no master responded within {}: {error}", options.timeout)));
         }
+
         if error != reported {
             say(&format!("waiting for the master at {master}: {error}"));
             reported = error;
@@ -97,11 +106,14 @@ async fn connect(options: &Options, token: &Token) -> io::Result<(Connection, So
     }
 }
 
+/// Makes one attempt to connect: offers to run a node, and checks that the master knows the token. A refusal or a wrong
+/// proof is an error of the kind `PermissionDenied`.
 async fn offer(master: &str, options: &Options, token: &Token) -> io::Result<(Connection, SocketAddr)> {
     let stream = TcpStream::connect(master).await?;
     let (local, master) = (stream.local_addr()?, stream.peer_addr()?);
     let addr = options.bind.unwrap_or(SocketAddr::new(local.ip(), options.port));
     let mut connection = Connection::new(stream)?;
+
     let Command::Challenge(theirs) = connection.receive().await? else {
         return Err(io::Error::other("it sent no challenge"));
     };
@@ -109,6 +121,7 @@ async fn offer(master: &str, options: &Options, token: &Token) -> io::Result<(Co
     let proof = token.prove(Side::Node, &challenge, &theirs);
     let is_container = Path::new("/.dockerenv").exists();
     connection.send(&Offer { challenge, proof, addr, boot_id: event_log::clock::boot_id(), is_container }).await?;
+
     let refusal = match connection.receive().await? {
         Command::Proof(proof) if proof == token.prove(Side::Master, &challenge, &theirs) => {
             say(&format!("standing by at {addr} for the master at {master}"));
@@ -120,15 +133,18 @@ async fn offer(master: &str, options: &Options, token: &Token) -> io::Result<(Co
     Err(io::Error::new(io::ErrorKind::PermissionDenied, refusal))
 }
 
+/// The state of a standby that is connected to its master.
 struct Host {
+    /// The node's executable.
     program: PathBuf,
     token: Token,
     master: SocketAddr,
-    /// Killed when it is dropped.
+    /// The node's process, which is killed when it is dropped.
     node: Option<Child>,
 }
 
 impl Host {
+    /// Carries out the master's commands, until the master has finished or the connection fails.
     async fn serve(mut self, mut connection: Connection) -> io::Result<()> {
         loop {
             let status: Status = match connection.receive().await? {
@@ -156,11 +172,13 @@ impl Host {
         }
     }
 
+    /// Starts the node. `arguments` are pairs of a flag and its value, and a flag that is not in `FLAGS` is an error.
     fn start(&mut self, arguments: &[String], control_port: u16) -> io::Result<()> {
         let mut command = tokio::process::Command::new(&self.program);
         for pair in arguments.chunks(2) {
             match pair {
-                // The master does not know the address at which this machine reaches it.
+                // The master's value is replaced, because the master does not know the address at which this machine
+                // reaches it.
                 [flag, _] if flag == "--master" => {
                     command.arg(format!("{flag}={}", SocketAddr::new(self.master.ip(), control_port)))
                 }
@@ -168,11 +186,13 @@ impl Host {
                 _ => return Err(io::Error::other(format!("a standby does not pass on {:?}", pair[0]))),
             };
         }
+
         crate::backend::process::give_token(&mut command, &self.token);
         self.node = Some(command.stdin(Stdio::null()).process_group(0).kill_on_drop(true).spawn()?);
         Ok(())
     }
 
+    /// Returns `None` while the node runs, and otherwise the reason why it does not.
     fn status(&mut self) -> Status {
         match self.node.as_mut().map(Child::try_wait) {
             Some(Ok(None)) => None,
@@ -182,6 +202,7 @@ impl Host {
         }
     }
 
+    /// Waits up to `END_TIMEOUT` for the node to exit, and kills the node if it is still running then.
     async fn end_node(&mut self) {
         if let Some(mut node) = self.node.take()
             && timeout(END_TIMEOUT, node.wait()).await.is_err()

@@ -1,9 +1,10 @@
-//! One cluster on several machines.
+//! Runs the cluster of an experiment on several machines. A *standby* is a process that runs one node on behalf of a
+//! master on another machine.
 //!
-//! An existing engine, such as Docker Swarm or Slurm, starts `gossip-master standby` once for each node. Every standby
-//! connects to a master that runs with `--await-nodes`, and both prove that they know a shared token. The master then
-//! lets each standby start, kill and restart its node, so a plan runs as on one machine. The token never crosses the
-//! network, but the connections are not encrypted.
+//! An existing scheduler, such as Docker Swarm or Slurm, starts `gossip-master standby` once for each node. Every
+//! standby connects to a master that runs with `--await-nodes`, and both prove that they know a shared token. The
+//! master then has each standby start, kill and restart its node, so a plan runs as it does on one machine. The token
+//! never crosses the network, but the connections are not encrypted.
 
 mod awaited;
 mod host;
@@ -17,10 +18,10 @@ pub(crate) use self::awaited::Awaited;
 pub use self::host::{Options, run};
 use crate::backend::BackendError;
 
-/// TCP port at which a master waits for standbys. Their nodes use the next one.
+/// The default TCP port at which a master waits for standbys. Their nodes connect to the port after it.
 pub const PORT: u16 = 7402;
 
-/// Least length of a token, so that it cannot be guessed from a captured proof.
+/// The minimum length of a token, so that the token cannot be guessed from a captured proof.
 const TOKEN_MIN: usize = 16;
 
 /// Reads the shared token from a file, or else from the environment.
@@ -30,12 +31,14 @@ pub(crate) fn shared_token(file: Option<&Path>) -> Result<Token, BackendError> {
         Some(file) => (file.display().to_string(), event_log::file::read_text(file).map_err(|why| why.to_string())),
         None => (token::VARIABLE.to_owned(), std::env::var(token::VARIABLE).map_err(|why| why.to_string())),
     };
+
     let fail = |why| BackendError::new(format!("read the token from {source}"), format!("{why}: {advice}"));
     let secret = secret.map_err(fail)?;
     let secret = base::text::strip_mark(&secret).trim();
     if secret.len() < TOKEN_MIN || secret.contains(char::is_control) {
         return Err(fail(format!("a token is one line of {TOKEN_MIN} characters or more")));
     }
+
     Ok(Token::new(secret.to_owned()))
 }
 
@@ -50,6 +53,7 @@ mod tests {
             std::fs::write(file.path(), text).unwrap();
             shared_token(Some(file.path())).map(|token| token.secret().to_owned()).map_err(|error| error.to_string())
         };
+
         for text in ["0123456789abcdef", "0123456789abcdef\n", "\u{feff}0123456789abcdef \r\n\r\n"] {
             assert_eq!(read(text).unwrap(), "0123456789abcdef");
         }

@@ -1,4 +1,5 @@
-//! Messages between a standby and its master, one JSON object per line. Both are the same program.
+//! The messages between the master of an experiment and a *standby*, a process that runs one node for the master on
+//! another machine. Each message is one line of JSON. Both sides are the same executable.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,23 +13,23 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
-/// Longest line, bytes.
+/// The maximum length of a line in bytes.
 const LINE_MAX: usize = 1 << 16;
 
-/// Seconds of silence after which the kernel asks whether the other machine is still there, and between its questions.
+/// The seconds of silence after which the kernel sends a TCP keepalive probe, and the seconds between further probes.
 const KEEPALIVE_SECONDS: u32 = 10;
 
 /// A message from the master.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Command {
-    /// First line of a connection. The response is an [`Offer`].
+    /// Opens a connection by challenging the standby to prove that it knows the token. The response is an [`Offer`].
     Challenge(Challenge),
-    /// Response to an offer with the right proof.
+    /// Accepts an offer whose proof was right, and proves that the master knows the token too.
     Proof(Proof),
-    /// The standby cannot be used, for this reason. It exits with an error.
+    /// Refuses the standby for this reason. The standby then exits with an error.
     Reject(String),
-    /// Starts the node, after an earlier one has ended. The response is a [`Status`].
+    /// Starts the node, once any earlier process of it has exited. The response is a [`Status`].
     Start {
         arguments: Vec<String>,
         /// Port at which the node reaches the master.
@@ -38,24 +39,28 @@ pub(super) enum Command {
     Kill,
     /// Asks for the [`Status`].
     Status,
-    /// The standby is no longer needed. It exits without an error.
+    /// Tells the standby that it is no longer needed. The standby then exits without an error.
     Finish,
 }
 
 /// A standby's offer to run a node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Offer {
+    /// The standby's challenge to the master.
     pub(super) challenge: Challenge,
+    /// The proof that the standby knows the token.
     pub(super) proof: Proof,
     /// Gossip address of the node.
     pub(super) addr: SocketAddr,
+    /// The boot id of the standby's kernel, by which the master counts the machines.
     pub(super) boot_id: String,
     pub(super) is_container: bool,
 }
 
-/// `None` while the node runs. Otherwise the reason why it does not.
+/// The status of a node: `None` while it runs, and otherwise the reason why it does not.
 pub(super) type Status = Option<String>;
 
+/// A TCP connection that carries lines of JSON, on either side.
 #[derive(Debug)]
 pub(super) struct Connection {
     lines: LineReader<OwnedReadHalf>,
@@ -68,6 +73,7 @@ impl Connection {
         setsockopt(&stream, sockopt::KeepAlive, &true)?;
         setsockopt(&stream, sockopt::TcpKeepIdle, &KEEPALIVE_SECONDS)?;
         setsockopt(&stream, sockopt::TcpKeepInterval, &KEEPALIVE_SECONDS)?;
+
         let (read, write) = stream.into_split();
         let mut lines = LineReader::new(read);
         lines.set_length_max(LINE_MAX);

@@ -1,4 +1,8 @@
-//! Calls to the API of the container engine.
+//! Wraps the calls to the container engine's HTTP API (Docker) that the laboratory's master needs: it creates, starts,
+//! kills and removes containers and their network.
+//!
+//! Everything that is created carries the label of its *instance*, the name that keeps the resources of one master
+//! apart from those of other masters on the same machine.
 
 use std::collections::HashMap;
 use std::io::Write;
@@ -14,47 +18,49 @@ use super::in_pairs;
 use crate::backend::{BackendError, Instance, Subnet};
 use crate::clean::Leftovers;
 
-/// Label of everything that is created. A second label has the instance's name.
+/// The label that marks every container, network and image that the master creates.
 const LABEL: &str = "hearsay";
+/// The label whose value is the name of the instance.
 const INSTANCE_LABEL: &str = "hearsay.instance";
 
-/// Time limit for the engine's first answer.
+/// The time limit for the engine's first response.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 
-/// Advice if no engine answers.
+/// The advice that is added to the error if no engine answers.
 const HINT: &str =
     "is Docker installed and running, and may this user speak to it? On Debian: apt-get install docker.io";
 
-/// A container to be created.
+/// The description of a container that is to be created.
 #[derive(Debug)]
 pub struct Spec<'a> {
-    /// Its name.
+    /// The container's name, which is also its host name.
     pub name: &'a str,
-    /// The image.
+    /// The name of the image to run.
     pub image: &'a str,
     /// Arguments for the image's program.
     pub arguments: Vec<String>,
-    /// Its address on the instance's network.
+    /// The container's address on the instance's network.
     pub ip: Ipv4Addr,
-    /// Folders and files of the host, as `host:container[:ro]`.
+    /// The folders and files of the host to mount, each as `host:container[:ro]`.
     pub binds: Vec<String>,
     /// Environment variables as `NAME=value`.
     pub environment: Vec<String>,
-    /// True if its output is a terminal.
+    /// True if the container's output is a terminal.
     pub tty: bool,
-    /// User and group that it runs as.
+    /// The number of both the user and the group that the container runs as.
     pub user: u32,
-    /// Capabilities that it keeps. All others are dropped.
+    /// The Linux capabilities that the container keeps. All others are dropped.
     pub capabilities: &'a [&'a str],
 }
 
-/// Returns the engine that `DOCKER_HOST` or the current context names, after it has answered.
+/// Connects to the engine that `DOCKER_HOST` or the current Docker context names, and checks that it answers.
 ///
 /// # Errors
 /// If no engine answers.
 pub async fn connect() -> Result<Engine, BackendError> {
     let unusable = |why| BackendError::new("choose a container engine", why);
     let engine = Engine::new(Endpoint::find().await.map_err(unusable)?.socket().map_err(unusable)?, None);
+
     let fail = |why: String| BackendError::new(format!("reach a container engine at {}", engine.socket()), why);
     match tokio::time::timeout(ANSWER_LIMIT, engine.call("GET", "/version", &Value::Null)).await {
         Ok(Ok(version)) => Ok(Engine::new(engine.socket(), endpoint::api_version(&version).as_deref())),
@@ -63,7 +69,7 @@ pub async fn connect() -> Result<Engine, BackendError> {
     }
 }
 
-/// Checks that the engine can have a macvlan network on an interface of this machine.
+/// Checks that the engine can create a macvlan network on an interface of this machine.
 pub(super) async fn check_macvlan(engine: &Engine) -> Result<(), BackendError> {
     let fail = |why: String| BackendError::new(format!("use the container engine at {}", engine.socket()), why);
     let info = engine.call("GET", "/info", &Value::Null).await.map_err(|why| fail(why.to_string()))?;
@@ -82,7 +88,7 @@ pub fn labels(instance: &Instance) -> HashMap<String, String> {
     HashMap::from([(LABEL.to_owned(), "1".to_owned()), (INSTANCE_LABEL.to_owned(), instance.as_str().to_owned())])
 }
 
-/// Returns the part of a path that selects what belongs to the instance, and has all of `more`.
+/// Returns the query parameter that selects the objects of the instance that also match all filters in `more`.
 fn filters(instance: &Instance, more: &[(&str, &str)]) -> String {
     let mut filters = json!({ "label": [format!("{INSTANCE_LABEL}={}", instance.as_str())] });
     for (key, value) in more {
@@ -94,12 +100,13 @@ fn filters(instance: &Instance, more: &[(&str, &str)]) -> String {
 /// Creates a container, without starting it.
 ///
 /// # Errors
-/// [`BackendError`].
+/// [`BackendError`] if the request to the engine fails.
 pub async fn create(engine: &Engine, instance: &Instance, spec: Spec<'_>) -> Result<(), BackendError> {
     create_in(engine, instance, spec, None).await
 }
 
-/// Same as [`create`]. A container with a working `folder` runs an application, which also gets a writable `/tmp`.
+/// Does the same as [`create`], with an optional working directory. A container that is given a `folder` runs a user's
+/// application beside the node, so it also gets a writable `/tmp`.
 pub(super) async fn create_in(
     engine: &Engine,
     instance: &Instance,
@@ -130,10 +137,12 @@ pub(super) async fn create_in(
             "EndpointsConfig": { instance.as_str(): { "IPAMConfig": { "IPv4Address": spec.ip } } },
         },
     });
+
     if let Some(folder) = folder {
         body["WorkingDir"] = folder.into();
         body["HostConfig"]["Tmpfs"] = json!({ "/tmp": "mode=1777" });
     }
+
     let fail = |why| BackendError::new(format!("create container {}", spec.name), why);
     engine.call("POST", &format!("/containers/create?name={}", spec.name), &body).await.map_err(fail)?;
     Ok(())
@@ -142,14 +151,14 @@ pub(super) async fn create_in(
 /// Starts a container.
 ///
 /// # Errors
-/// [`BackendError`].
+/// [`BackendError`] if the request to the engine fails.
 pub async fn start(engine: &Engine, container: &str) -> Result<(), BackendError> {
     let fail = |why| BackendError::new(format!("start container {container}"), why);
     engine.call("POST", &format!("/containers/{container}/start"), &Value::Null).await.map_err(fail)?;
     Ok(())
 }
 
-/// Ignores that a container does not exist, does not run, or is being removed already.
+/// Ignores the errors which say that a container does not exist, is not running, or is already being removed.
 fn unless_gone(result: Result<Value, ApiError>) -> Result<(), ApiError> {
     match result {
         Ok(_) | Err(ApiError::Refused { status: 404 | 409, .. }) => Ok(()),
@@ -157,20 +166,20 @@ fn unless_gone(result: Result<Value, ApiError>) -> Result<(), ApiError> {
     }
 }
 
-/// Sends a signal to a container. It is no error if the container has ended already.
+/// Sends a signal to a container. It is not an error if the container has already exited.
 ///
 /// # Errors
-/// [`BackendError`].
+/// [`BackendError`] if the request to the engine fails.
 pub async fn kill(engine: &Engine, container: &str, signal: &str) -> Result<(), BackendError> {
     let path = format!("/containers/{container}/kill?signal={signal}");
     let result = unless_gone(engine.call("POST", &path, &Value::Null).await);
     result.map_err(|why| BackendError::new(format!("send {signal} to container {container}"), why))
 }
 
-/// Waits until a container has ended. Kills it after `limit`.
+/// Waits until a container has exited, and kills it if it is still running after `limit`.
 ///
 /// # Errors
-/// [`BackendError`].
+/// [`BackendError`] if a request to the engine fails.
 pub async fn await_end(engine: &Engine, container: &str, limit: Duration) -> Result<(), BackendError> {
     let deadline = tokio::time::Instant::now() + limit;
     while exit_code(engine, container).await?.is_none() {
@@ -185,7 +194,7 @@ pub async fn await_end(engine: &Engine, container: &str, limit: Duration) -> Res
 /// Returns the exit code of a container, or `None` while it runs.
 ///
 /// # Errors
-/// [`BackendError`].
+/// [`BackendError`] if the request to the engine fails.
 pub async fn exit_code(engine: &Engine, container: &str) -> Result<Option<i64>, BackendError> {
     let fail = |why| BackendError::new(format!("look at container {container}"), why);
     let found = engine.call("GET", &format!("/containers/{container}/json"), &Value::Null).await.map_err(fail)?;
@@ -193,36 +202,38 @@ pub async fn exit_code(engine: &Engine, container: &str) -> Result<Option<i64>, 
     Ok(if state["Running"] == true { None } else { Some(state["ExitCode"].as_i64().unwrap_or(0)) })
 }
 
-/// Returns the instance's containers that have ended, with the engine's status text.
+/// Returns the name and the engine's status text of each container of the instance that has exited.
 ///
 /// # Errors
-/// [`BackendError`].
+/// [`BackendError`] if the request to the engine fails.
 pub async fn ended(engine: &Engine, instance: &Instance) -> Result<Vec<(String, String)>, BackendError> {
     let containers = list(engine, &filters(instance, &[("status", "exited")])).await?;
     Ok(containers.into_iter().map(|(_, name, status)| (name, status)).collect())
 }
 
-/// Returns identity, name and status of the containers that match the filters.
+/// Returns the id, the name and the status text of each container that matches the filters.
 async fn list(engine: &Engine, filters: &str) -> Result<Vec<(String, String, String)>, BackendError> {
     let fail = |why| BackendError::new("list containers", why);
     let found = engine.call("GET", &format!("/containers/json?all=1&{filters}"), &Value::Null).await.map_err(fail)?;
+
+    // The engine puts a slash before the name of a container.
     let text = |value: &Value| value.as_str().unwrap_or_default().trim_start_matches('/').to_owned();
     let describe =
         |container: &Value| (text(&container["Id"]), text(&container["Names"][0]), text(&container["Status"]));
     Ok(found.as_array().into_iter().flatten().map(describe).collect())
 }
 
-/// Returns the output of a container from now on, until it ends.
+/// Returns a stream of the container's output, from now until the container exits.
 ///
 /// # Errors
-/// [`BackendError`].
+/// [`BackendError`] if the request to the engine fails.
 pub(super) async fn attach(engine: &Engine, container: &str, tty: bool) -> Result<Output, BackendError> {
     let path = format!("/containers/{container}/attach?stream=1&stdout=1&stderr=1");
     let fail = |why| BackendError::new(format!("attach to container {container}"), why);
     Ok(Output::new(engine.open("POST", &path, &Value::Null).await.map_err(fail)?, tty))
 }
 
-/// Gives the terminal of a container this size. Does nothing if the container has no terminal.
+/// Sets the size of a container's terminal. Does nothing if the container has no terminal.
 pub(super) async fn resize(engine: &Engine, container: &str, rows: u16, columns: u16) {
     let path = format!("/containers/{container}/resize?h={rows}&w={columns}");
     let _ = engine.call("POST", &path, &Value::Null).await;
@@ -231,12 +242,13 @@ pub(super) async fn resize(engine: &Engine, container: &str, rows: u16, columns:
 /// Appends the output of a container to `path`.
 ///
 /// # Errors
-/// [`BackendError`].
+/// [`BackendError`] if the output cannot be fetched or the file cannot be written.
 pub async fn save_log(engine: &Engine, container: &str, path: &Path) -> Result<(), BackendError> {
     let request = format!("/containers/{container}/logs?stdout=1&stderr=1");
     let copy = async {
         let mut output = Output::new(engine.open("GET", &request, &Value::Null).await?, false);
         let mut file = std::fs::File::options().create(true).append(true).open(path)?;
+
         loop {
             let (_, piece) = output.next().await?;
             if piece.is_empty() {
@@ -245,14 +257,15 @@ pub async fn save_log(engine: &Engine, container: &str, path: &Path) -> Result<(
             file.write_all(&piece)?;
         }
     };
+
     let what = || format!("save the output of container {container} to {}", path.display());
     copy.await.map_err(|why| BackendError::new(what(), why))
 }
 
-/// Removes a container, running or not. It is no error if the container does not exist.
+/// Removes a container, whether it is running or not. It is not an error if the container does not exist.
 ///
 /// # Errors
-/// [`BackendError`].
+/// [`BackendError`] if the request to the engine fails.
 pub async fn remove(engine: &Engine, container: &str) -> Result<(), BackendError> {
     let path = format!("/containers/{container}?force=1&v=1");
     let result = unless_gone(engine.call("DELETE", &path, &Value::Null).await);
@@ -262,7 +275,7 @@ pub async fn remove(engine: &Engine, container: &str) -> Result<(), BackendError
 /// Creates the instance's macvlan network on the interface `parent`.
 ///
 /// # Errors
-/// [`BackendError`].
+/// [`BackendError`] if the request to the engine fails, for example because the subnet or the parent is in use.
 pub async fn create_network(
     engine: &Engine,
     instance: &Instance,
@@ -272,7 +285,7 @@ pub async fn create_network(
     create_network_in_mode(engine, instance, subnet, parent, "bridge").await
 }
 
-/// Same as [`create_network`], with this mode of macvlan.
+/// Does the same as [`create_network`], with the given macvlan mode (`bridge` or `vepa`).
 pub(super) async fn create_network_in_mode(
     engine: &Engine,
     instance: &Instance,
@@ -287,6 +300,7 @@ pub(super) async fn create_network_in_mode(
         "Options": { "parent": parent, "macvlan_mode": mode },
         "Labels": labels(instance),
     });
+
     let fail = |why| {
         let hint = "is the subnet or the parent in use by another network? See --subnet and --parent";
         let what = format!("create network {} ({subnet} on {parent})", instance.as_str());
@@ -304,22 +318,26 @@ pub async fn prune_images(engine: &Engine, instance: &Instance) {
     }
 }
 
-/// Removes the containers and the network of the instance. Does nothing if there is no engine.
+/// Removes the containers and the network of the instance, and counts them in `found`. Does nothing if no engine
+/// answers.
 ///
 /// # Errors
-/// [`BackendError`].
+/// [`BackendError`] if something cannot be listed or removed.
 pub async fn sweep(instance: &Instance, found: &mut Leftovers) -> Result<(), BackendError> {
     let Ok(engine) = connect().await else { return Ok(()) };
-    // The master goes first, because it starts new nodes as long as it lives.
+
+    // The master's container is removed first, because it keeps starting nodes for as long as it runs.
     let mut masters = list(&engine, &filters(instance, &[])).await?;
     masters.retain(|(_, name, _)| *name == master_name(instance));
     for (id, _, _) in &masters {
         remove(&engine, id).await?;
     }
+
     let nodes = list(&engine, &filters(instance, &[])).await?;
     found.add(masters.len(), "master container");
     found.add(nodes.len(), "node container");
     in_pairs(&nodes, async |(id, _, _)| remove(&engine, id).await).await?;
+
     let fail = |why| BackendError::new("list networks", why);
     let path = format!("/networks?{}", filters(instance, &[]));
     let networks = engine.call("GET", &path, &Value::Null).await.map_err(fail)?;
@@ -329,6 +347,7 @@ pub async fn sweep(instance: &Instance, found: &mut Leftovers) -> Result<(), Bac
         let fail = |why| BackendError::new(format!("remove network {}", instance.as_str()), why);
         engine.call("DELETE", &format!("/networks/{id}"), &Value::Null).await.map_err(fail)?;
     }
+
     Ok(())
 }
 

@@ -1,5 +1,9 @@
-//! The part of the docker backend that runs on the host. It prepares everything for the master's container, runs
-//! the container, and removes everything afterwards.
+//! The part of the Docker backend that runs on the host. The host cannot reach containers on a macvlan network, so the
+//! laboratory's master runs in a container too. This module prepares everything for that container, runs it, and
+//! removes everything afterwards.
+//!
+//! If the plan (the description of the experiment) has faults in the network, this module also starts the *reflector*,
+//! which receives all frames of the nodes and drops, delays or returns them.
 //!
 //! ```text
 //! preflight:  engine answers · room in the neighbour table · parent interface · reflector · network · images
@@ -29,34 +33,34 @@ pub(crate) const REFLECTOR_SOCKET: &str = "/reflector.sock";
 /// The parts of a plan that [`Launch`] has no field for.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Additions {
-    /// True if all frames shall pass a reflector.
+    /// True if all frames between the nodes must pass through a reflector.
     pub(crate) reflector: bool,
-    /// Image that the nodes' image is based on.
+    /// The image that the nodes' image is based on, if the plan names one.
     pub(crate) image: Option<String>,
-    /// Files that are read with the plan.
+    /// The files that are read when the plan is loaded. They are mounted into the master's container.
     pub(crate) files: Vec<PathBuf>,
 }
 
-/// Parameters of the master's container and its surroundings.
+/// The parameters for the master's container, its network and the images.
 #[derive(Debug, Clone)]
 pub struct Launch {
-    /// Name of the instance.
+    /// The name that keeps this master's containers, network and images apart from those of other masters.
     pub instance: Instance,
     /// The nodes' network.
     pub subnet: Subnet,
-    /// Network interface that carries the nodes' network. A veth pair is made if there is none.
+    /// The network interface that carries the nodes' network. If it is `None`, a veth pair is created.
     pub parent: Option<String>,
-    /// The agent's program.
+    /// The executable that the nodes run.
     pub node_program: PathBuf,
-    /// The master's program, which is this one.
+    /// The master's executable, which is the one that is running.
     pub master_program: PathBuf,
-    /// Folder of results, mounted into the master's container under the same path.
+    /// The folder for results. It is mounted into the master's container under the same path.
     pub out: PathBuf,
-    /// The plan's file, mounted under the same path.
+    /// The plan's file. It is mounted into the master's container under the same path.
     pub plan: PathBuf,
-    /// Folder for the build contexts of the images.
+    /// The folder for the build contexts of the images, and for the reflector's socket.
     pub scratch: PathBuf,
-    /// The largest cluster.
+    /// The number of nodes in the plan's largest cluster.
     pub size_max: u32,
     /// Arguments for the master in the container.
     pub arguments: Vec<String>,
@@ -67,12 +71,14 @@ pub struct Launch {
 /// Checks whether this machine can run the docker backend. Changes nothing.
 ///
 /// # Errors
-/// The missing part.
+/// If a requirement is missing. The error names the requirement.
 pub async fn feasible(parent: Option<&str>) -> Result<(), BackendError> {
     let engine = engine::connect().await?;
     engine::check_macvlan(&engine).await?;
+
     let said = image::docker_cli(&engine, &["version", "--format", "{{.Client.Version}}"]).await;
     said.map_err(|why| BackendError::new("run the docker command", why))?;
+
     if parent.is_none() && !ip::is_installed().await {
         let why = "the command ip is not installed (on Debian: apt-get install iproute2)";
         return Err(BackendError::new("make a parent interface for macvlan", why));
@@ -83,28 +89,31 @@ pub async fn feasible(parent: Option<&str>) -> Result<(), BackendError> {
             "this needs root; otherwise name a spare network interface with --parent",
         ));
     }
+
     Ok(())
 }
 
-/// End of the host's part.
+/// The outcome of the host's part of an experiment.
 #[derive(Debug)]
 pub enum Ending {
-    /// The master's container ended with this exit code.
+    /// The master's container exited with this code.
     Exit(i64),
-    /// This signal came before the master's container started.
+    /// The signal with this name arrived before the master's container started.
     Interrupted(&'static str),
-    /// The engine answers, but cannot do what is needed. Nothing was started.
+    /// The preparation failed, so the master's container was not started.
     Unprepared(BackendError),
 }
 
-/// Runs the experiment in the master's container. Everything is removed before it returns, also after an error.
+/// Runs the experiment in the master's container, and passes notes for the user to `say`. Everything that was created
+/// is removed before the function returns, even after an error.
 ///
 /// # Errors
-/// [`BackendError`].
+/// [`BackendError`] if a request to the engine fails after the preparation, or if the cleanup fails.
 pub async fn run(launch: &Launch, signals: &mut Signals, say: &dyn Fn(&str)) -> Result<Ending, BackendError> {
     run_with(launch, &Additions::default(), signals, say).await
 }
 
+/// Does the same as `run`, with the additional parts of a plan.
 pub(crate) async fn run_with(
     launch: &Launch,
     additions: &Additions,
@@ -115,16 +124,21 @@ pub(crate) async fn run_with(
         prepared = prepare(launch, additions, say) => prepared.map_err(Ending::Unprepared),
         name = signals.next() => Err(Ending::Interrupted(name)),
     };
+
     let result = match prepared {
         Ok((engine, _reflector)) => attached(&engine, launch, signals).await.map(Ending::Exit),
         Err(ending) => Ok(ending),
     };
+
+    // The cleanup runs in every case, but an error of the experiment takes precedence over an error of the cleanup.
     let swept = tear_down(&launch.instance).await;
     let ending = result?;
     swept?;
     Ok(ending)
 }
 
+/// Creates the network, the images and the master's container, without starting the container. Returns the engine, and
+/// the reflector's server if the plan needs one. The reflector runs until that server is dropped.
 async fn prepare(
     launch: &Launch,
     additions: &Additions,
@@ -132,9 +146,11 @@ async fn prepare(
 ) -> Result<(Engine, Option<Server>), BackendError> {
     feasible(launch.parent.as_deref()).await?;
     let engine = engine::connect().await?;
+
     if let Some(note) = arp::make_room(launch.size_max).note() {
         say(&note);
     }
+
     let parent = match &launch.parent {
         Some(parent) if ip::link_exists(parent) => parent.clone(),
         Some(parent) => {
@@ -146,18 +162,25 @@ async fn prepare(
             parent
         }
     };
+
     let socket = launch.scratch.join("reflector.sock");
     let mut reflector = None;
     if additions.reflector {
+        // The seed does not matter here, because the master sends a new one before each run.
         let started = Reflector::start_behind(&parent, &launch.instance.interface(PARENT_PEER), 0).await?;
         started.warning.iter().for_each(|warning| say(&format!("warning: {warning}")));
         reflector = Some(Server::listen(started, &socket)?);
     }
+
+    // In VEPA mode all frames leave through the parent and reach the reflector. In bridge mode they go directly from
+    // node to node.
     let mode = if additions.reflector { "vepa" } else { "bridge" };
     engine::create_network_in_mode(&engine, &launch.instance, launch.subnet, &parent, mode).await?;
+
     image::build_node(&engine, launch, additions.image.as_deref()).await?;
     image::build_master(&engine, launch).await?;
     engine::prune_images(&engine, &launch.instance).await;
+
     let IpAddr::V4(address) = launch.subnet.master() else { unreachable!("a subnet is IPv4") };
     let same_place = |path: &Path, mode: &str| format!("{0}:{0}{mode}", path.display());
     let mut spec = Spec {
@@ -169,23 +192,28 @@ async fn prepare(
         environment: launch.environment.clone(),
         tty: std::io::stderr().is_terminal(),
         user: 0,
-        // The results belong to the user who asked for them, so the master writes into foreign folders.
+        // The result folder belongs to the user who started the experiment, so the master must be able to write into
+        // another user's folders, and to hand its files over to that user.
         capabilities: &["CHOWN", "DAC_OVERRIDE"],
     };
-    // The plan may be the copy in a result that is resumed, which must stay writable.
+
+    // Files inside the result folder get no read-only mount: the plan may be the copy in a result that is being
+    // resumed, and that result must stay writable.
     let files: BTreeSet<&PathBuf> = additions.files.iter().chain([&launch.plan]).collect();
     spec.binds.extend(files.iter().filter(|file| !file.starts_with(&launch.out)).map(|file| same_place(file, ":ro")));
     spec.binds.extend(additions.reflector.then(|| format!("{}:{REFLECTOR_SOCKET}", socket.display())));
+
     engine::create(&engine, &launch.instance, spec).await?;
     Ok((engine, reflector))
 }
 
-/// Starts the master's container, shows its output, passes signals on and waits for its end.
+/// Starts the master's container, shows its output and forwards signals to it. Returns its exit code.
 async fn attached(engine: &Engine, launch: &Launch, signals: &mut Signals) -> Result<i64, BackendError> {
     let name = engine::master_name(&launch.instance);
     let output = engine::attach(engine, &name, std::io::stderr().is_terminal()).await?;
     engine::start(engine, &name).await?;
     resize(engine, &name).await;
+
     let mut window =
         signal(SignalKind::window_change()).map_err(|why| BackendError::new("watch the size of the terminal", why))?;
     let shown = show(output);
@@ -200,7 +228,9 @@ async fn attached(engine: &Engine, launch: &Launch, signals: &mut Signals) -> Re
             _ = window.recv() => resize(engine, &name).await,
         }
     }
-    // The stream also ends if the engine loses it, so only the end of the container counts.
+
+    // The output stream also ends if the engine loses it, so the end of the stream does not prove that the container
+    // has exited.
     loop {
         if let Some(code) = engine::exit_code(engine, &name).await? {
             return Ok(code);
@@ -212,15 +242,15 @@ async fn attached(engine: &Engine, launch: &Launch, signals: &mut Signals) -> Re
     }
 }
 
-/// Gives the container's terminal the size of this one.
+/// Sets the container's terminal to the size of this process's terminal.
 async fn resize(engine: &Engine, container: &str) {
     if let Ok(size) = rustix::termios::tcgetwinsize(std::io::stderr()) {
         engine::resize(engine, container, size.ws_row, size.ws_col).await;
     }
 }
 
-/// Shows the output of a container until its end. Errors are ignored, so that a closed terminal does not end the
-/// experiment.
+/// Copies the output of a container to this process's output until the stream ends. Errors are ignored, so that a
+/// closed terminal does not abort the experiment.
 async fn show(mut output: Output) {
     while let Ok((standard, piece)) = output.next().await {
         if piece.is_empty() {
@@ -230,6 +260,7 @@ async fn show(mut output: Output) {
     }
 }
 
+/// Removes the instance's containers and network, and the parent interface if the master created it.
 async fn tear_down(instance: &Instance) -> Result<(), BackendError> {
     engine::sweep(instance, &mut Leftovers::default()).await?;
     ip::remove_link(&instance.interface(PARENT)).await?;

@@ -1,4 +1,5 @@
-//! Builds the images of the master and the nodes from the programs of this machine.
+//! Builds the Docker images for the laboratory's master and for its nodes. Each image gets an executable of this
+//! machine, together with the shared libraries that the executable needs.
 
 use std::fs;
 use std::path::Path;
@@ -14,32 +15,35 @@ use crate::backend::BackendError;
 const DOCKERFILE_NODE: &str = include_str!("../../../../docker/Dockerfile.node");
 const DOCKERFILE_MASTER: &str = include_str!("../../../../docker/Dockerfile.master");
 
-/// Folder of the agent and its libraries in the image of an application.
+/// The folder for the agent (the node's executable) and its libraries, when they are added to an application's image.
 const AGENT_FOLDER: &str = "/.hearsay";
 
 pub(super) async fn build_master(engine: &Engine, launch: &Launch) -> Result<(), BackendError> {
     build(engine, launch, "master", "gossip-master", &launch.master_program, |_| DOCKERFILE_MASTER.to_owned()).await
 }
 
-/// Builds the image of the nodes: the agent alone, or on top of `base`.
+/// Builds the image of the nodes. It contains only the agent, or the agent on top of the image `base`.
 pub(super) async fn build_node(engine: &Engine, launch: &Launch, base: Option<&str>) -> Result<(), BackendError> {
     let dockerfile = |libraries: &[String]| base.map_or(DOCKERFILE_NODE.to_owned(), |base| on_top_of(base, libraries));
     build(engine, launch, "node", "hearsay-node", &launch.node_program, dockerfile).await
 }
 
-/// Returns a Dockerfile that adds the agent to an image. The agent runs with its own loader and libraries, so the image
-/// may have another C library, or none.
+/// Returns a Dockerfile that adds the agent to the image `base`. The agent runs with its own dynamic loader and
+/// libraries, so the image may have a different C library, or none.
 fn on_top_of(base: &str, libraries: &[String]) -> String {
     let moved = |path: &str| format!("{AGENT_FOLDER}{path}");
     let is_loader = |path: &&String| path.rsplit('/').next().is_some_and(|name| name.starts_with("ld"));
+
     let folders: Vec<String> = libraries.iter().filter_map(|path| Some(moved(path.rsplit_once('/')?.0))).collect();
     let loader = libraries.iter().find(is_loader).map(|path| [moved(path), "--library-path".into(), folders.join(":")]);
     let command: Vec<String> = loader.into_iter().flatten().chain([moved("/hearsay-node")]).collect();
+
     format!("FROM {base}\nCOPY root {AGENT_FOLDER}\nENTRYPOINT {}\n", serde_json::json!(command))
 }
 
-/// Builds an image with one program, which is called `name` there, and the shared libraries that it needs, under the
-/// same paths as here. `dockerfile` gets these paths.
+/// Builds the instance's image of this `kind` (`master` or `node`). The image contains `program` under the file name
+/// `name`, and the program's shared libraries under the same paths as on this machine. `dockerfile` receives the paths
+/// of the libraries, and returns the text of the Dockerfile.
 async fn build(
     engine: &Engine,
     launch: &Launch,
@@ -50,6 +54,7 @@ async fn build(
 ) -> Result<(), BackendError> {
     let tag = engine::image(&launch.instance, kind);
     let fail = |why: String| BackendError::new(format!("build image {tag}"), why);
+
     // The context is sent to the engine as a whole, so it holds only what the image needs.
     let context = launch.scratch.join(kind);
     let libraries = libraries(program).await.map_err(fail)?;
@@ -65,6 +70,7 @@ async fn build(
         fs::write(context.join("Dockerfile"), dockerfile(&libraries))
     };
     fill().map_err(|why| fail(format!("{}: {why}", context.display())))?;
+
     let labels = engine::labels(&launch.instance);
     let labels: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let folder = context.to_string_lossy().into_owned();
@@ -72,17 +78,18 @@ async fn build(
     arguments.extend(labels.iter().flat_map(|label| ["--label", label.as_str()]));
     arguments.push(&folder);
     docker_cli(engine, &arguments).await.map_err(fail)?;
+
     let _ = fs::remove_dir_all(&context);
     Ok(())
 }
 
-/// Runs the command `docker` against `engine`.
+/// Runs the `docker` command against `engine`. Returns its standard output, or its error output if it fails.
 pub(super) async fn docker_cli(engine: &Engine, arguments: &[&str]) -> Result<String, String> {
     let output = Command::new("docker")
         .args(arguments)
         .env("DOCKER_HOST", format!("unix://{}", engine.socket()))
         .env_remove("DOCKER_CONTEXT")
-        // Another builder would keep the image to itself.
+        // A builder other than the default one would keep the image in its own store, where the engine cannot run it.
         .env_remove("BUILDX_BUILDER")
         .stdin(Stdio::null())
         .process_group(0)
@@ -90,6 +97,7 @@ pub(super) async fn docker_cli(engine: &Engine, arguments: &[&str]) -> Result<St
         .output()
         .await
         .map_err(|error| format!("docker: {error}"))?;
+
     if output.status.success() {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     } else {
