@@ -1,4 +1,8 @@
-//! An order as its runner sees it: its log, its time limit, and its cancellation.
+//! Gives a runner the log, the time limit and the cancellation of its task.
+//!
+//! A runner is the process that carries out one order, the server's message that tells a host to run a task. The code
+//! of each action writes its output through `Task`, which masks secrets and wakes the agent to send the new output to
+//! the server.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -14,35 +18,36 @@ use super::machine::Folder;
 use super::mask::Mask;
 use super::wake;
 
-/// Longest time between two looks for `cancel`, in case nothing wakes the runner.
+/// The longest interval between two checks for the file `cancel`, in case nothing wakes the runner.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Shortest time between two announcements of output, so that many small writes do not become as many messages.
+/// The shortest interval at which the agent is woken for new output, so that many small writes do not become as many
+/// messages.
 const PACE: Duration = Duration::from_millis(10);
 
-/// Most bytes of the log that are kept in memory.
+/// The most bytes that are kept in memory of the end of the log, and of held-back standard error.
 const TAIL_MAX: usize = 8192;
 
-/// The order of this runner.
+/// The order that this runner carries out, with the state of its log.
 pub(super) struct Task<'a> {
     pub(super) order: &'a Order,
     pub(super) folder: &'a Folder<'a>,
     begin: Instant,
     log: Writer,
-    /// The end of the log, which a full disk cannot take.
+    /// The end of the log, kept in memory so that it is available even if the disk is full.
     tail: Vec<u8>,
-    /// The end of standard error and the warnings, while they are kept out of the log.
+    /// The end of standard error and of the warnings while they are held back from the log, and otherwise `None`.
     errors: Option<Vec<u8>>,
-    /// For the output, and for standard error while that is apart.
+    /// The filters that hide secrets: one for the log, and one for standard error while it is held back.
     masks: Option<[Mask; 2]>,
-    /// Length of the log that the agent was woken for.
+    /// The length of the log when the agent was last woken.
     announced: u64,
     next_announcement: Instant,
     /// The pipe by which the agent wakes this runner.
     bell: Option<File>,
 }
 
-/// The end of an order that has a reason instead of an exit code.
+/// The end of an order that failed or was cancelled, with a reason instead of an exit code.
 #[derive(Debug)]
 pub(super) struct Stop {
     pub(super) outcome: Outcome,
@@ -84,18 +89,19 @@ impl<'a> Task<'a> {
         self.append(masked.as_deref().unwrap_or(bytes));
     }
 
-    /// Appends the output that was held because a secret begins like it.
+    /// Appends the output that the mask has held back because it could be the beginning of a secret.
     pub(super) fn flush(&mut self) {
         let held = self.masks.as_mut().map(|[mask, _]| mask.finish());
         self.append(&held.unwrap_or_default());
     }
 
-    /// Returns whether the log differs from the output, since that had a secret.
+    /// Returns whether a secret has been masked, so that the log differs from the real output.
     pub(super) fn has_masked(&mut self) -> bool {
         self.flush();
         self.masks.as_ref().is_some_and(|[mask, _]| mask.has_replaced)
     }
 
+    /// Appends bytes to the log and to its tail in memory, without masking them.
     fn append(&mut self, bytes: &[u8]) {
         if !bytes.is_empty() {
             self.tail.extend(&bytes[bytes.len().saturating_sub(TAIL_MAX)..]);
@@ -109,19 +115,20 @@ impl<'a> Task<'a> {
         String::from_utf8_lossy(&self.tail).lines().next_back().unwrap_or_default().to_owned()
     }
 
-    /// Appends a line of its own to the log.
+    /// Appends a message to the log, on a line of its own.
     pub(super) fn say(&mut self, line: &str) {
         self.flush();
         let before = if self.tail.last().is_none_or(|&last| last == b'\n') { "" } else { "\n" };
         self.write(format!("{before}{line}\n").as_bytes());
     }
 
+    /// Writes a warning to the log, or adds it to standard error while that is held back.
     pub(super) fn warn(&mut self, warning: &str) {
         let line = format!("hearsay: warning: {warning}");
         if self.holds_errors() { self.write_error(format!("{line}\n").as_bytes()) } else { self.say(&line) }
     }
 
-    /// Keeps standard error and warnings out of the log from now on.
+    /// Holds standard error and warnings back from the log, until `release_errors` is called.
     pub(super) fn hold_errors(&mut self) {
         self.errors = Some(Vec::new());
     }
@@ -130,17 +137,19 @@ impl<'a> Task<'a> {
         self.errors.is_some()
     }
 
-    /// Takes standard error while that is held. Only its end stays, from the start of a line if it has several.
+    /// Collects standard error while it is held back. Only the last `TAIL_MAX` bytes are kept, and the cut is made at
+    /// the start of a line if possible.
     pub(super) fn write_error(&mut self, bytes: &[u8]) {
         let Some(errors) = &mut self.errors else { return };
         errors.extend(self.masks.as_mut().map(|[_, mask]| mask.push(bytes)).as_deref().unwrap_or(bytes));
+
         if let Some(excess) = errors.len().checked_sub(TAIL_MAX) {
             let line = errors[excess..errors.len() - 1].iter().position(|byte| b"\r\n".contains(byte));
             errors.drain(..excess + line.map_or(0, |end| end + 1));
         }
     }
 
-    /// Appends what was held to the log.
+    /// Appends the held-back standard error and warnings to the log, and stops holding them back.
     pub(super) fn release_errors(&mut self) {
         let Some(mut errors) = self.errors.take() else { return };
         errors.extend(self.masks.iter_mut().flat_map(|[_, mask]| mask.finish()));
@@ -149,7 +158,7 @@ impl<'a> Task<'a> {
         }
     }
 
-    /// Returns the rest of the order's time.
+    /// Returns the time that remains until the order's timeout.
     pub(super) fn time_left(&self) -> Duration {
         Duration::from_secs(self.order.timeout_seconds.into()).saturating_sub(self.begin.elapsed())
     }
@@ -162,7 +171,7 @@ impl<'a> Task<'a> {
         Ok(())
     }
 
-    /// Fails if the order is cancelled or its time is over. For long work of the runner itself.
+    /// Fails if the order is cancelled or has timed out. The runner calls it regularly during long work of its own.
     pub(super) fn check_stop(&self) -> Result<(), Stop> {
         self.check_cancel("cancelled")?;
         if self.time_left().is_zero() {
@@ -171,23 +180,29 @@ impl<'a> Task<'a> {
         Ok(())
     }
 
-    /// Waits for a cancellation or until a source is readable, at most for `time`. It may return earlier. Returns which
-    /// sources are readable.
+    /// Waits until the order is cancelled or one of the `sources` is readable, for at most `time`. It may return
+    /// earlier. The result says for each source whether it is readable.
+    ///
+    /// It also wakes the agent if the log has new output.
     pub(super) fn wait<const N: usize>(&mut self, time: Duration, sources: [Option<BorrowedFd<'_>>; N]) -> [bool; N] {
         let time = time.min(self.announce());
         let time = Timespec { tv_sec: time.as_secs().cast_signed(), tv_nsec: time.subsec_nanos().into() };
+
         let all = sources.iter().copied().chain([self.bell.as_ref().map(File::as_fd)]).flatten();
         let mut all: Vec<_> = all.map(|source| PollFd::from_borrowed_fd(source, PollFlags::IN)).collect();
         let _ = poll(&mut all, Some(&time));
+
         let mut ready = all.iter().map(|source| !source.revents().is_empty());
         let readable = sources.map(|source| source.is_some() && ready.next() == Some(true));
+        // The wake-up pipe comes last. It is emptied, so that the next call blocks again.
         if let (Some(true), Some(mut bell)) = (ready.next(), self.bell.as_ref()) {
             let _ = bell.read(&mut [0; 64]);
         }
         readable
     }
 
-    /// Wakes the agent for new output, unless that is too soon. Returns the longest time until the next call.
+    /// Wakes the agent if the log has new output, unless it was woken too recently. Returns the longest time that may
+    /// pass until the next call.
     fn announce(&mut self) -> Duration {
         let now = Instant::now();
         if self.announced < self.log.length() {
@@ -200,7 +215,7 @@ impl<'a> Task<'a> {
         LOOK
     }
 
-    /// Returns the result for an exit code, or for the lack of one.
+    /// Builds the task's result from its exit code, or from the reason why it has none.
     pub(super) fn result(&self, end: Result<i32, Stop>) -> TaskResult {
         let (order, log_bytes) = (self.order.number, self.log.length());
         match end {

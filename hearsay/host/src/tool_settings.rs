@@ -1,8 +1,10 @@
-//! The variables of the agent that choose its Docker engine and its proxy.
+//! Passes the agent's environment variables for Docker and for proxies on to the system tools that the steps of updates
+//! run.
 //!
-//! They are for the tools that steps run. Commands, hooks and the scripts of stacks do not get them: a proxy would
-//! capture their health checks, and its address may have a password. So on their way through the runner and the step
-//! they have a prefix, and a step removes those variables from all that it starts.
+//! Commands, hooks and the scripts of stacks must not get these variables: a proxy would capture their health checks,
+//! and its address may contain a password. So the variables travel under a prefixed name through the runner (the
+//! process of a task) and the step. The step removes the prefixed variables from everything that it starts, and sets
+//! the real ones only for the tools that need them.
 
 use std::env::var_os;
 use std::ffi::OsString;
@@ -32,7 +34,7 @@ const PROXY: &[&str] = &[
     "NO_PROXY",
 ];
 
-/// Returns the variables, with their prefix, for a runner or a step that this process starts.
+/// Returns the variables under their prefixed names, for a runner or a step that this process starts.
 pub(super) fn forward() -> impl Iterator<Item = (String, OsString)> {
     DOCKER.iter().chain(PROXY).filter_map(|name| {
         let forwarded = forwarded_name(name);
@@ -41,15 +43,15 @@ pub(super) fn forward() -> impl Iterator<Item = (String, OsString)> {
     })
 }
 
-/// Returns the names with which a step has got them.
+/// Returns the prefixed names under which a step receives the variables.
 pub(super) fn forwarded_names() -> impl Iterator<Item = String> {
     DOCKER.iter().chain(PROXY).map(|name| forwarded_name(name))
 }
 
-/// Returns the variables for a program that a step runs.
+/// Returns the variables that a program needs, under their real names.
 pub(super) fn of_program(program: &str) -> impl Iterator<Item = (&'static str, OsString)> + use<> {
     let names = match program {
-        // The engine pulls the images, with a proxy of its own.
+        // Docker's client needs no proxy, because the engine pulls the images and has a proxy setting of its own.
         "docker" => DOCKER,
         "apt-get" | "dnf" | "yum" => PROXY,
         _ => &[],

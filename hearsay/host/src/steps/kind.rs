@@ -1,4 +1,8 @@
-//! The interface of the ways to install a component.
+//! Defines `Kind`, the interface of the ways to install a component: archive, apt, dnf, container and driver.
+//!
+//! A component is a piece of software that `hearsay update` manages on a host. The steps of an update call the methods
+//! of its kind, and pass along the `Record` in which the host stores the update's progress. This file also has the
+//! helpers that all kinds share.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -20,12 +24,14 @@ use super::usage::merged;
 use super::{archive, container, driver, packages};
 use crate::transfer;
 
-/// A way to install. Stopping and starting the services, the release's `check` and syncing are not its concern.
+/// A way to install a component. The caller stops and starts the services, runs the release's `check` command and syncs
+/// the file systems, so an implementation does none of that.
 ///
-/// It stores versions in the component's `releases`, under an update's ticket or an artifact's [`short`] name. They are
-/// deleted when no record needs them.
+/// An implementation stores versions in the component's folder `releases`, named after the update's ticket (its random
+/// identifier) or an artifact's [`short`] name. They are deleted when no record needs them.
 pub(super) trait Kind {
-    /// Checks that the release can be installed and undone, and stores both versions. Returns [`findings`].
+    /// Checks that the release can be installed and undone, and stores both versions. `current` is the record of the
+    /// update that installed the present version, if there is one. The result is built with [`findings`].
     fn prepare(
         &self,
         at: &mut Bench,
@@ -34,7 +40,8 @@ pub(super) trait Kind {
         current: Option<&Record>,
     ) -> Result<Findings, String>;
 
-    /// Waits until it may install or restore, before any service stops.
+    /// Waits until installing or restoring may begin, for example for the package manager's lock. It is called before
+    /// any service stops.
     fn acquire(&self, _at: &mut Bench) -> Result<(), String> {
         Ok(())
     }
@@ -47,9 +54,10 @@ pub(super) trait Kind {
         Ok(Footprint::default())
     }
 
+    /// Installs the new version from the files that `prepare` has stored.
     fn install(&self, at: &mut Bench, record: &Record) -> Result<(), String>;
 
-    /// Takes over a version that was installed already.
+    /// Takes over a version that was already installed. It is called instead of `install`.
     fn keep(&self, _at: &mut Bench, _record: &Record) -> Result<(), String> {
         Ok(())
     }
@@ -59,7 +67,7 @@ pub(super) trait Kind {
         Ok(())
     }
 
-    /// Fails if something that a restore needs is gone. The new version then keeps running.
+    /// Fails if something that a restore needs is missing. The new version then keeps running.
     fn confirm_way_back(&self, _at: &mut Bench, _record: &Record) -> Result<(), String> {
         Ok(())
     }
@@ -69,18 +77,19 @@ pub(super) trait Kind {
         Ok(())
     }
 
-    /// Returns true if a finished restore has left something that another one would now undo.
+    /// Returns true if a finished restore has left changes in place that a second restore could now undo.
     fn has_leftovers(&self, _at: &mut Bench, _record: &Record) -> Result<bool, String> {
         Ok(false)
     }
 
-    /// Brings back the old version or its absence, from any part of an installation or of an earlier restore.
+    /// Brings back the old version, or removes the component if there was none. It must cope with a partial
+    /// installation and with a partial earlier restore.
     fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String>;
 
     /// Checks the health of one version, once.
     fn check(&self, at: &mut Bench, record: &Record, side: Side) -> Result<(), String>;
 
-    /// Deletes what it stores outside of `releases`, unless one of these records needs it.
+    /// Deletes what this kind stores outside the folder `releases`, unless one of the kept records needs it.
     fn prune(&self, _at: &mut Bench, _kept: &[&Record]) -> Result<(), String> {
         Ok(())
     }
@@ -100,12 +109,12 @@ pub(super) fn of(release: &Release) -> Result<&'static dyn Kind, String> {
     }
 }
 
-/// Some installed files.
+/// The installed files that an update or its restore replaces.
 #[derive(Debug, Default)]
 pub(super) struct Footprint {
-    /// [`merged`] paths.
+    /// The paths of single files, without a leading `/usr`, as [`merged`] returns them.
     pub(super) files: BTreeSet<String>,
-    /// All below these folders.
+    /// Folders whose whole content belongs to the footprint.
     pub(super) folders: Vec<PathBuf>,
 }
 
@@ -115,26 +124,28 @@ impl Footprint {
     }
 }
 
-/// The means of a kind.
+/// The context in which a step works: the component's folder, a shell for commands, and the notes for the user.
 pub(super) struct Bench {
     pub(super) component: Component,
     pub(super) shell: Shell,
-    /// A lock of the package manager, which is held while packages change.
+    /// The package manager's lock, which is held while packages change.
     pub(super) guard: Option<File>,
     pub(super) notes: Notes,
 }
 
 impl Bench {
-    /// `has_task` says that standard output is the log of a task. The notes are for the update with this `ticket`.
+    /// Creates the context of a step. `has_task` is true if standard output is the log of a task. `ticket` identifies
+    /// the update that the notes are for, and without it no notes are saved.
     pub(super) fn new(component: Component, has_task: bool, ticket: Option<&Ticket>) -> Result<Self, String> {
         let shell = Shell::new(component.path(), Output::new(component.state("output.log"), has_task))?;
         Ok(Self { notes: Notes::new(component.data(), ticket), component, shell, guard: None })
     }
 
-    /// Tells the update's author about an effect that they may not expect.
+    /// Warns the person who started the update of an effect that they may not expect, in the log and in the notes.
     pub(super) fn warn(&mut self, warning: &str) {
         self.shell.say(&format!("warning: {warning}"));
-        // The log has it too, so a full disk must not fail the step.
+
+        // The warning is in the log too, so a failure to save the notes on a full disk must not fail the step.
         let _ = self.notes.change(|report| {
             if report.notes.warnings.iter().all(|known| known != warning) {
                 report.notes.warnings.push(warning.to_owned());
@@ -142,11 +153,13 @@ impl Bench {
         });
     }
 
-    /// Fetches and verifies an artifact. Unless it is moved away, the next download or the end of preparing deletes it.
+    /// Downloads and verifies an artifact, and returns the path of its file. Unless the caller moves the file away, the
+    /// next download or the end of the prepare step deletes it.
     pub(super) fn download(&mut self, artifact: &Digest) -> Result<PathBuf, String> {
         let folder = self.component.state("downloads");
         delete(&folder)?;
         create_folder(&folder, 0o700)?;
+
         let file = folder.join(artifact.as_str());
         self.shell.say(&format!("downloading {}", &artifact.as_str()[..12]));
         transfer::fetch(self.component.data(), artifact, &file, &mut |line| self.shell.say(line))?;
@@ -154,7 +167,7 @@ impl Bench {
     }
 }
 
-/// Fails unless the agent is root and has these programs.
+/// Fails unless these programs are installed and the agent runs as root.
 pub(super) fn require(release: &Release, programs: &[&str]) -> Result<(), String> {
     let kind = release.kind.name();
     match programs.iter().find(|program| !has(program)) {
@@ -164,12 +177,16 @@ pub(super) fn require(release: &Release, programs: &[&str]) -> Result<(), String
     }
 }
 
-/// Returns the name under which an artifact is stored. A link to it fits into an inode, and so needs no free block.
+/// Returns the name under which an artifact is stored: the first 32 characters of its digest. A symbolic link to such a
+/// name fits into an inode, so creating the link needs no free disk block.
 pub(super) fn short(artifact: &Digest) -> &str {
     &artifact.as_str()[..32]
 }
 
-/// Returns the result of preparing. The details must be a struct without the fields of `health::Common`.
+/// Builds the result of the prepare step. `previous` is the installed version, and `is_identical` is true if exactly
+/// this release is installed already.
+///
+/// `details` must serialise as a struct without the fields of `health::Common`, because the caller adds those fields.
 pub(super) fn findings(previous: Option<String>, is_identical: bool, details: &impl Serialize) -> Findings {
     let mut findings = Findings::default();
     (findings.previous, findings.is_identical) = (previous, is_identical);
@@ -177,12 +194,12 @@ pub(super) fn findings(previous: Option<String>, is_identical: bool, details: &i
     findings
 }
 
-/// Returns the details that were given to [`findings`].
+/// Reads back from a record the details that were given to [`findings`].
 pub(super) fn details<T: DeserializeOwned>(record: &Record) -> Result<T, String> {
     T::deserialize(&record.findings.details).map_err(|error| format!("the record of the update is damaged: {error}"))
 }
 
-/// Returns the error of `confirm`.
+/// Returns the error with which `confirm` reports that the component has changed since the update was prepared.
 pub(super) fn changed(record: &Record) -> String {
     let what = if record.release.is_patch() { "a package" } else { &record.release.name };
     format!("{what} has changed here since the update was prepared: start a new one")

@@ -1,6 +1,8 @@
-//! Record locks of POSIX. No child inherits them, and the agent can look at one without taking it.
+//! File locks by which the processes that change a host exclude each other. They are POSIX record locks (`fcntl`),
+//! because child processes do not inherit those, and the agent can test one without taking it.
 //!
-//! A process loses its lock when it closes any descriptor of the file, so a holder never calls [`is_held`].
+//! A process loses its lock when it closes any descriptor of the file, so the holder of a lock must never call
+//! [`is_held`] on it.
 
 use std::fs::File;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -12,12 +14,13 @@ use rustix::process::{Flock, FlockType, fcntl_getlk};
 
 use super::cannot;
 
-/// Opens the file of a lock, and creates it if it is missing.
+/// Opens a lock file, and creates it if it is missing.
 pub(super) fn open(path: &Path) -> Result<File, String> {
     File::options().write(true).create(true).truncate(false).mode(0o600).open(path).map_err(cannot("open", path))
 }
 
-/// Takes a lock until the file is dropped. Returns `None` if another process has it.
+/// Takes a lock without waiting, and holds it until the returned file is dropped. Returns `None` if another process
+/// holds the lock.
 pub(super) fn take(path: &Path) -> Result<Option<File>, String> {
     let file = open(path)?;
     match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
@@ -27,16 +30,17 @@ pub(super) fn take(path: &Path) -> Result<Option<File>, String> {
     }
 }
 
-/// Returns whether another process has a lock.
+/// Returns whether another process holds the lock on a file.
 pub(super) fn is_held(path: &Path) -> bool {
     find(path).is_some()
 }
 
-/// Returns the number of the other process that has a lock.
+/// Returns the id of the other process that holds the lock on a file, if there is one.
 pub(super) fn holder(path: &Path) -> Option<i32> {
     Some(find(path)?.pid?.as_raw_pid())
 }
 
+/// Returns the lock that another process holds on a file. A file that cannot be opened counts as unlocked.
 fn find(path: &Path) -> Option<Flock> {
     fcntl_getlk(File::open(path).ok()?, &Flock::from(FlockType::WriteLock)).ok()?
 }

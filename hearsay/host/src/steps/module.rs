@@ -1,4 +1,5 @@
-//! Kernel modules, of drivers and of packages.
+//! Identifies, loads and unloads kernel modules. Updates of the kind `driver` use it, and so do updates of packages
+//! that build a module (`--module`).
 
 use std::ffi::OsStr;
 use std::fs;
@@ -15,14 +16,14 @@ use super::shell::{Shell, tool};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Identity {
     pub(super) version: String,
-    /// Checksum of its source.
+    /// The checksum of the module's source (`srcversion`).
     source: String,
-    /// The linker's build id, which is only known of a loaded module.
+    /// The linker's build id, which is known only for a loaded module.
     build: String,
 }
 
 impl Identity {
-    /// Returns that of the loaded module.
+    /// Returns the identity of the loaded module with this name, or `None` if it is not loaded.
     pub(super) fn of_loaded(name: &str) -> Option<Self> {
         let build = fs::read(folder(name).join("notes/.note.gnu.build-id")).unwrap_or_default();
         let build = build.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -30,18 +31,19 @@ impl Identity {
         (attribute(name, "initstate") == "live").then_some(identity)
     }
 
-    /// Returns that of a file, or of the file that modprobe would load for a name.
+    /// Returns the identity of a module's file. `module` is either a path, or a name whose file modprobe would load.
     pub(super) fn of_file(shell: &mut Shell, module: &OsStr) -> Result<Self, String> {
         let (version, source) = (field(shell, module, "version")?, field(shell, module, "srcversion")?);
         Ok(Self { version, source, build: String::new() })
     }
 
+    /// Compares the version and the source checksum. The build id is ignored, because it is unknown for a file.
     pub(super) fn matches(&self, other: &Self) -> bool {
         (&self.version, &self.source) == (&other.version, &other.source)
     }
 }
 
-/// Returns a name as the kernel writes it.
+/// Returns a module's name as the kernel writes it, with underscores for hyphens.
 pub(super) fn canonical(name: &str) -> String {
     name.replace('-', "_")
 }
@@ -50,16 +52,17 @@ fn folder(name: &str) -> PathBuf {
     Path::new("/sys/module").join(canonical(name))
 }
 
+/// Reads one of a loaded module's files in `/sys/module`. Returns an empty string if the file is missing.
 fn attribute(name: &str, file: &str) -> String {
     fs::read_to_string(folder(name).join(file)).unwrap_or_default().trim().to_owned()
 }
 
-/// Returns a field of a module's file.
+/// Returns a field of a module's file, as `modinfo` prints it.
 pub(super) fn field(shell: &mut Shell, module: &OsStr, name: &str) -> Result<String, String> {
     Ok(shell.ask("modinfo", tool("modinfo", &["-F", name]).arg(module))?.trim().to_owned())
 }
 
-/// Fails if a module could not be replaced. Returns the loaded one.
+/// Fails if this host cannot replace the module. Returns the identity of the loaded module, if it is loaded.
 pub(super) fn prepare(release: &Release, name: &str) -> Result<Option<Identity>, String> {
     require(release, &["modinfo", "modprobe", "insmod", "rmmod", "depmod"])?;
     if folder(name).exists() && !folder(name).join("initstate").exists() {
@@ -68,13 +71,15 @@ pub(super) fn prepare(release: &Release, name: &str) -> Result<Option<Identity>,
     Ok(Identity::of_loaded(name))
 }
 
-/// Fails if a module has users, unless stopping the release's services may free it.
+/// Fails if a module is in use. Use by processes is accepted if the release names services, because stopping them may
+/// free the module. Use by other modules is never accepted.
 pub(super) fn refuse_used(name: &str, services: &[String]) -> Result<(), String> {
     let holders = list(&folder(name).join("holders")).unwrap_or_default();
     let is_used = attribute(name, "refcnt").parse().is_ok_and(|users: u64| users > 0);
     if holders.is_empty() && !(is_used && services.is_empty()) {
         return Ok(());
     }
+
     let by = if holders.is_empty() { String::new() } else { format!(" by {}", holders.join(", ")) };
     Err(format!(
         "the module {name} is in use{by}: name its users with --service, or update its package without --module and \
@@ -86,6 +91,7 @@ pub(super) fn unload(shell: &mut Shell, name: &str) -> Result<(), String> {
     if !folder(name).exists() {
         return Ok(());
     }
+
     refuse_used(name, &[])?;
     shell.say(&format!("unloading {name}"));
     shell.run("rmmod", &mut tool("rmmod", &[name])).map(drop)
@@ -98,7 +104,8 @@ pub(super) fn reload(shell: &mut Shell, name: &str) -> Result<(), String> {
     shell.run("modprobe", &mut tool("modprobe", &[name])).map(drop)
 }
 
-/// Brings back the module that was loaded, or its absence. Its file must be installed.
+/// Reloads the module that was loaded before the update, or unloads it if `old` is `None`. The old module's file must
+/// be installed.
 pub(super) fn restore(shell: &mut Shell, name: &str, old: Option<&Identity>) -> Result<(), String> {
     match old {
         None => unload(shell, name),
@@ -107,7 +114,7 @@ pub(super) fn restore(shell: &mut Shell, name: &str, old: Option<&Identity>) -> 
     }
 }
 
-/// Requires a build of a module to be loaded.
+/// Fails unless the wanted build of a module is loaded.
 pub(super) fn check(name: &str, wanted: &Identity) -> Result<(), String> {
     match Identity::of_loaded(name) {
         None => Err(format!("the module {name} is not loaded")),

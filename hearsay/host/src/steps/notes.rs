@@ -1,4 +1,5 @@
-//! The report of a step for the update's author. The agent sends the newest one with its facts.
+//! Saves the report in which the steps of an update leave warnings and other results for the person who started it. A
+//! host keeps only the newest report, and the agent sends it to the server with the other facts about the host.
 
 use std::path::{Path, PathBuf};
 
@@ -7,14 +8,15 @@ use control::model::step::Ticket;
 
 use super::{cannot, reserved};
 
+/// The report that the current step writes.
 pub(super) struct Notes {
     path: PathBuf,
-    /// The agent's own checks and recoveries have none.
+    /// It is `None` for the checks and recoveries that the agent starts by itself, which report nothing.
     report: Option<Report>,
 }
 
 impl Notes {
-    /// Continues the report that an earlier step of the update has begun.
+    /// Continues the report that an earlier step of the update with this ticket has begun, or begins a new one.
     pub(super) fn new(data: &Path, ticket: Option<&Ticket>) -> Self {
         let resume =
             |ticket: &Ticket| read(data).filter(|it| it.ticket == *ticket).unwrap_or(Report::new(ticket.clone()));
@@ -24,17 +26,20 @@ impl Notes {
     /// Changes the report, and saves it if it differs.
     pub(super) fn change(&mut self, change: impl FnOnce(&mut Report)) -> Result<(), String> {
         let Some(report) = &mut self.report else { return Ok(()) };
+
         let before = report.clone();
         change(report);
         if *report == before {
             return Ok(());
         }
+
         let mut saved = report.clone();
         saved.notes = saved.notes.cleaned();
         reserved::write(&self.path, &saved).map_err(cannot("write", &self.path))
     }
 }
 
+/// Reads the newest report from the agent's data folder. Returns `None` if it is missing or unreadable.
 pub(super) fn read(data: &Path) -> Option<Report> {
     reserved::read(&path(data)).ok()?
 }

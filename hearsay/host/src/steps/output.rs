@@ -1,7 +1,9 @@
-//! The destinations of what steps and their commands write.
+//! Writes the output of a step (a process that installs, checks or restores software on this host) and of its commands.
+//! The output goes to the task's log, or to the component's `output.log` if the agent started the step by itself.
 //!
-//! A daemon keeps the pipe of the command that started it. Without a reader it would die of SIGPIPE, so a small process
-//! takes over the pipe until its last writer has ended, and keeps the newest output in the component's `output.log`.
+//! A daemon inherits the output pipe of the command that started it, and would die of SIGPIPE without a reader. So a
+//! small helper process takes over the pipe until its last writer has exited, and keeps the newest output in
+//! `output.log`.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, PipeReader, Read, Write as _};
@@ -11,21 +13,22 @@ use std::process::{Command, Stdio};
 
 use super::DRAIN;
 
-/// Length at which `output.log` replaces `output.log.1`.
+/// The size in bytes at which `output.log` is renamed to `output.log.1`.
 const LOG_MAX: u64 = 1 << 20;
 
-/// Most output of daemons that is repeated after a failure.
+/// The most lines of the daemons' output that are copied to the task's log after a failure.
 const REPEATED_LINES: usize = 5;
+/// The most bytes of the daemons' output that are copied to the task's log after a failure.
 const REPEATED_BYTES: usize = 2048;
 
 /// The log of a step.
 pub(super) struct Output {
-    /// The component's log.
+    /// The path of the component's log file.
     file: PathBuf,
     /// True if standard output is the log of a task.
     has_task: bool,
     is_at_line_start: bool,
-    /// Length of the component's log when the step began.
+    /// The length of the component's log file when the step began.
     known: u64,
 }
 
@@ -35,23 +38,27 @@ impl Output {
         Self { file, has_task, is_at_line_start: true, known }
     }
 
-    /// Copies the last lines that daemons wrote during this step to the task's log. They often say why one has ended.
+    /// Copies the last lines that daemons wrote during this step to the task's log, because they often say why a daemon
+    /// has exited.
     pub(super) fn repeat_daemons(&mut self) {
         let Some(log) = self.has_task.then(|| fs::read(&self.file).ok()).flatten() else { return };
-        // A shorter log was rotated.
+
+        // If the log is shorter than when the step began, it was rotated, and all of it is new.
         let new = usize::try_from(self.known).ok().and_then(|known| log.get(known..)).unwrap_or(&log);
         let text = String::from_utf8_lossy(&new[new.len().saturating_sub(REPEATED_BYTES)..]);
         let lines: Vec<&str> = text.lines().collect();
+
         if !lines.is_empty() {
             self.say(&format!("last output of daemons, from {}:", self.file.display()));
             lines[lines.len().saturating_sub(REPEATED_LINES)..].iter().for_each(|line| self.say(&format!("  {line}")));
         }
     }
 
-    /// Appends output. A step goes on if nobody takes it.
+    /// Appends output to the log. Errors are ignored, so that a step goes on even if its output cannot be written.
     pub(super) fn write(&mut self, bytes: &[u8]) {
         let Some(&last) = bytes.last() else { return };
         self.is_at_line_start = last == b'\n';
+
         if self.has_task {
             print(bytes);
         } else {
@@ -59,18 +66,20 @@ impl Output {
         }
     }
 
+    /// Writes a line break, unless the output is at the start of a line.
     pub(super) fn end_line(&mut self) {
         if !self.is_at_line_start {
             self.write(b"\n");
         }
     }
 
+    /// Writes a message on a line of its own.
     pub(super) fn say(&mut self, line: &str) {
         self.end_line();
         self.write(format!("{line}\n").as_bytes());
     }
 
-    /// Returns the command that takes over a pipe.
+    /// Returns the command of the helper process that takes over a daemon's pipe, and copies it to the log file.
     pub(super) fn keeper(&self, pipe: PipeReader) -> Command {
         let mut command = Command::new("/proc/self/exe");
         command.arg0("hearsay").args(["step", DRAIN]).arg(&self.file);
@@ -79,7 +88,7 @@ impl Output {
     }
 }
 
-/// Copies a pipe to a log until its end. Output for which the disk has no room is dropped.
+/// Copies a pipe to a log file until the pipe is closed. Output for which the disk has no room is dropped.
 pub(super) fn drain(mut pipe: impl Read, file: &Path) {
     let mut buffer = vec![0; 64 << 10];
     loop {
@@ -91,7 +100,8 @@ pub(super) fn drain(mut pipe: impl Read, file: &Path) {
     }
 }
 
-/// Opens the log each time, since several processes write and rotate it.
+/// Appends to a log file, and rotates it first if it is full. The file is opened for each write, because several
+/// processes write and rotate it.
 fn append(file: &Path, bytes: &[u8]) -> io::Result<()> {
     if fs::metadata(file).is_ok_and(|log| log.len() >= LOG_MAX) {
         fs::rename(file, file.with_added_extension("1"))?;
@@ -99,13 +109,14 @@ fn append(file: &Path, bytes: &[u8]) -> io::Result<()> {
     File::options().append(true).create(true).open(file)?.write_all(bytes)
 }
 
-/// Writes to the log of the task, if its runner still takes it.
+/// Writes to standard output, which the task's runner process copies to the task's log. Errors are ignored, because the
+/// runner may be gone.
 pub(super) fn print(bytes: &[u8]) {
     let mut out = io::stdout().lock();
     let _ = out.write_all(bytes).and_then(|()| out.flush());
 }
 
-/// Returns a text without line breaks and control characters.
+/// Joins a text into one line, with a space in place of line breaks and control characters.
 pub(super) fn one_line(text: &str) -> String {
     let words = text.split(base::terminal::is_unsafe).map(str::trim).filter(|part| !part.is_empty());
     words.collect::<Vec<_>>().join(" ")

@@ -1,4 +1,5 @@
-//! An update of Hearsay's own package. A host that it cuts off from the server has to roll back by itself.
+//! Adds the checks for an update of Hearsay's own package. If the new agent cannot connect to the server, the server
+//! cannot order a rollback, so the host has to notice that and roll back by itself.
 
 use std::fs;
 use std::path::Path;
@@ -9,22 +10,24 @@ use control::model::release::Release;
 use super::driver::reach;
 use crate::identity;
 
+/// The systemd unit in which the agent runs.
 pub(super) const UNIT: &str = "hearsay-host.service";
 
-/// A connection counts when it has lasted so long. One that the server refuses ends sooner.
+/// The time that a connection must last before it counts. A connection that the server refuses ends sooner.
 const CONNECTION_AGE_MIN: Duration = Duration::from_secs(2);
 
-/// Least time for connecting. An agent pauses between its attempts.
+/// The least time that the new agent gets for connecting, because an agent pauses between its attempts.
 const CONNECT_TIMEOUT_MIN: Duration = Duration::from_secs(15);
 
-/// The state of a connection in `/proc/net/tcp`.
+/// The code for an established connection in the state column of `/proc/net/tcp`.
 const ESTABLISHED: &str = "01";
 
+/// Returns whether a name is that of the agent's unit, with or without `.service`.
 pub(super) fn is_unit(name: &str) -> bool {
     name == UNIT || UNIT.strip_suffix(".service") == Some(name)
 }
 
-/// Returns whether this process descends from the agent's unit.
+/// Returns whether this process runs in the control group of the agent's unit.
 pub(super) fn is_in_unit() -> bool {
     has_unit(&fs::read_to_string("/proc/self/cgroup").unwrap_or_default())
 }
@@ -33,7 +36,8 @@ fn has_unit(groups: &str) -> bool {
     groups.lines().any(|line| line.rsplit('/').next() == Some(UNIT))
 }
 
-/// Adds the agent's unit to the services of such an update. `groups` is the content of `/proc/self/cgroup`.
+/// Returns a copy of the release. If the release updates Hearsay itself and the agent runs in its unit, that unit is
+/// added to the release's services. `groups` is the content of `/proc/self/cgroup`.
 pub(super) fn complete(release: &Release, groups: &str) -> Release {
     let mut release = release.clone();
     if release.is_hearsay() && has_unit(groups) && !release.services.iter().any(|name| is_unit(name)) {
@@ -42,11 +46,14 @@ pub(super) fn complete(release: &Release, groups: &str) -> Release {
     release
 }
 
-/// Requires the agent to be connected within a time. The server's own update may interrupt that meanwhile.
+/// Fails unless the agent is connected to the server within the time `ready`. It keeps trying until then, because the
+/// server may be restarting for an update of its own.
 pub(super) fn await_connection(data: &Path, ready: Duration) -> Result<(), String> {
     let (token, _) = identity::credentials(data)?;
     let port = token.server.rsplit(':').next().and_then(|port| port.parse().ok()).unwrap_or_default();
+    // The agent's lock file contains its process id.
     let find = || connections(fs::read_to_string(data.join("lock")).unwrap_or_default().trim(), port);
+
     let end = Instant::now() + ready.max(CONNECT_TIMEOUT_MIN);
     loop {
         let before = find();
@@ -56,16 +63,19 @@ pub(super) fn await_connection(data: &Path, ready: Duration) -> Result<(), Strin
             Ok(()) => Err("the new agent does not connect to the server".to_owned()),
             Err(error) => Err(format!("the server is not reachable: {error}")),
         };
+
         if connected.is_ok() || Instant::now() >= end {
             return connected;
         }
     }
 }
 
-/// Returns the sockets that a process has connected to a port. The kernel knows them for any version of the agent.
+/// Returns the sockets with which a process is connected to a remote port, as `socket:[INODE]`. It asks the kernel
+/// instead of the agent, so that it works with any version of the agent.
 fn connections(pid: &str, port: u16) -> Vec<String> {
     let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten();
     let own: Vec<_> = files.filter_map(|file| fs::read_link(file.ok()?.path()).ok()).collect();
+
     let tables = ["tcp", "tcp6"].map(|name| fs::read_to_string(format!("/proc/{pid}/net/{name}")).unwrap_or_default());
     let socket = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
         [_, _, peer, ESTABLISHED, _, _, _, _, _, inode, ..] if peer.ends_with(&format!(":{port:04X}")) => {
@@ -97,6 +107,7 @@ mod tests {
         let server = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = server.local_addr().unwrap();
         assert!(connections("self", address.port()).is_empty());
+
         let _agent = TcpStream::connect(address).unwrap();
         // The kernel may skip an entry while other sockets come and go.
         assert!((0..10).any(|_| !connections("self", address.port()).is_empty()));

@@ -1,4 +1,6 @@
-//! The facts that concern updates.
+//! Collects what the agent reports to the server about updates: the version and health of each component (a piece of
+//! software that an update has installed), the last step's report, and the pending package upgrades. These are part of
+//! the host's *facts*.
 
 use std::path::Path;
 
@@ -9,33 +11,37 @@ use control::model::{release, step, text};
 use super::component::Component;
 use super::{lock, notes, packages};
 
-/// Longest reason, in bytes.
+/// The longest reason for a component's state that is reported, in bytes.
 const REASON_MAX: usize = 200;
 
-/// Reads them from the agent's folder.
+/// Reads the facts about updates from the agent's data folder.
 pub(crate) fn read(data: &Path) -> Facts {
     let mut facts = Facts::default();
     (facts.steps, facts.updates) = (step::LEVEL, release::LEVEL);
     (facts.report, facts.pending) = (notes::read(data), packages::pending(data));
+
     let Ok(all) = Component::all(data) else { return facts };
     let (mut components, mut previous) = (Vec::new(), Vec::new());
     for component in all {
         let (records, described) = look(&component);
         components.extend(described);
+
         let newest = records.into_iter().max_by_key(|record| record.number);
         let identical = newest.as_ref().filter(|record| record.findings.is_identical);
         facts.unchanged.extend(identical.filter(|_| previous.len() <= COMPONENTS_MAX).map(|it| it.ticket.clone()));
         previous.extend(newest.and_then(|record| Some((record.ticket, record.findings.previous?))));
     }
+
     components.truncate(COMPONENTS_MAX);
     facts.components = Some(components);
     facts.previous = previous.into_iter().take(COMPONENTS_MAX + 1).collect();
     facts
 }
 
-/// Returns the records of a component, and its entry in the facts if it has one.
+/// Returns the records of a component's updates, and its entry in the facts if it has one. A component whose records
+/// are unreadable is reported as inconsistent.
 pub(super) fn look(component: &Component) -> (Vec<Record>, Option<component::Component>) {
-    // A step may begin or end while the records are read.
+    // The lock is tested both before and after reading the records, because a step may begin or end in between.
     let was_changing = lock::is_held(&component.change_lock());
     let (records, mut described) = match component.records() {
         Ok(records) => {
@@ -48,6 +54,7 @@ pub(super) fn look(component: &Component) -> (Vec<Record>, Option<component::Com
             (Vec::new(), Some(component::Component::new(component.name(), version, Health::Inconsistent, Some(error))))
         }
     };
+
     if let Some(reason) = described.as_mut().and_then(|described| described.reason.as_mut()) {
         *reason = text::clean(reason, REASON_MAX);
     }

@@ -1,7 +1,8 @@
-//! JSON files that can be replaced on a full disk.
+//! Reads and writes JSON files that can be replaced even on a full disk. The agent keeps the records of updates and
+//! services in such files, so that a rollback needs no free space for them.
 //!
-//! Each is padded with spaces and has a spare of the same length. The new content overwrites the spare, and then the
-//! two exchange their names.
+//! Each file is padded with spaces, and has a spare file of the same length. New content overwrites the spare, and then
+//! the two files exchange their names.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
@@ -14,7 +15,8 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Number of bytes by which the first content may grow.
+/// The least padding of a new or enlarged file, in bytes. The content can grow by this much without needing more disk
+/// space.
 const GROWTH: usize = 2048;
 
 /// Returns the content, or `None` if the file is missing.
@@ -23,7 +25,8 @@ pub(super) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
         Err(error) if error.kind() == ErrorKind::NotFound && stored::is_missing(path) => Ok(None),
         bytes => Ok(Some(serde_json::from_slice(&bytes?)?)),
     };
-    // The open file may have become the spare, and be overwritten.
+    // A failed read is tried once more, because a writer may have turned the open file into the spare, and begun to
+    // overwrite it.
     read().or_else(|_: io::Error| read())
 }
 
@@ -31,28 +34,37 @@ pub(super) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
 pub(super) fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
     let (spare, folder) = (spare(path), path.parent().unwrap_or(path));
     let mut content = serde_json::to_vec(value)?;
+
     let length = fs::metadata(path).ok().and_then(|file| usize::try_from(file.len()).ok());
     let length = length.filter(|&length| length >= content.len());
     content.resize(length.unwrap_or((content.len() + GROWTH).next_multiple_of(4096)), b' ');
-    // The last writer may have died before its exchange was durable.
+
+    // The last writer may have died before its exchange of names was durable. After a crash, the spare that is
+    // overwritten next could then be the real file again.
     sync_folder(folder)?;
     overwrite(&spare, &content)?;
+
     if renameat_with(CWD, &spare, CWD, path, RenameFlags::EXCHANGE).is_err() {
-        // The file is new, or its file system cannot exchange names.
+        // The file is new, or its file system cannot exchange names. The spare becomes the file, and a new spare is
+        // created. Only for a new file is it an error if the spare cannot be written.
         let is_new = stored::is_missing(path);
         fs::rename(&spare, path)?;
         overwrite(&spare, &content).or_else(|error| if is_new { Err(error) } else { Ok(()) })?;
     }
+
     sync_folder(folder)
 }
 
+/// Deletes a file and its spare.
 pub(super) fn remove(path: &Path) -> io::Result<()> {
     let _ = fs::remove_file(spare(path));
     fs::remove_file(path)
 }
 
+/// Returns the path of a file's spare.
 fn spare(path: &Path) -> PathBuf {
-    // A record and its neighbours differ only in their extensions.
+    // An update's record (`TICKET.json`) and its list of neighbouring units (`TICKET.units`) differ only in their
+    // extensions, so only `.json` is replaced. Otherwise both would have the same spare.
     if path.extension() == Some("json".as_ref()) {
         path.with_extension("spare")
     } else {
@@ -60,6 +72,7 @@ fn spare(path: &Path) -> PathBuf {
     }
 }
 
+/// Writes a file in place and syncs it. The file is not truncated first, so that it keeps its disk blocks.
 fn overwrite(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut file = File::options().write(true).create(true).truncate(false).mode(0o600).open(path)?;
     file.write_all(content)?;

@@ -1,4 +1,5 @@
-//! Restarts the units that a patch asks for, and reports what still runs replaced files after a change of packages.
+//! Runs after packages have changed. It restarts the systemd units that a patch asks for, and reports the stale
+//! processes, which still use programs or libraries that the change has replaced.
 
 use std::time::{Duration, Instant};
 
@@ -11,26 +12,34 @@ use super::packages::has_other_root;
 use super::services::{self, Unit};
 use super::stale::Stale;
 
-/// Longest time that a restarted unit gets to replace its processes, and the time between two searches meanwhile.
+/// The longest time that a restarted unit gets to replace its processes.
 const SETTLING_TIMEOUT: Duration = Duration::from_secs(3);
+/// The interval between two searches for stale processes while restarted units settle.
 const SETTLING_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Saves the neighbours with the restarted units among them. The health check names one that does not come back.
+/// Restarts the units that a patch asks for, and reports the processes that remain stale. Does nothing for other kinds
+/// of updates than packages.
+///
+/// The restarted units are added to the saved `neighbours`, the units that must run after the change. A failed restart
+/// is therefore only logged here, and the health check reports a unit that does not come back.
 pub(super) fn carry_out(at: &mut Bench, record: &Record, mut neighbours: Neighbours) -> Result<(), String> {
     let (release, is_identical) = (&record.release, record.findings.is_identical);
     if has_other_root() || !release.is_patch() && (is_identical || !matches!(release.kind, Kind::Apt | Kind::Dnf)) {
         return Ok(());
     }
+
     let mut stale = Stale::find();
     let units = chosen(at, record, &stale)?;
     neighbours.require(&units);
     neighbours.save(at, record).unwrap_or_else(|error| at.shell.say(&format!("warning: {error}")));
+
     let restarted: Vec<String> = units.into_iter().map(|unit| unit.name).collect();
     if !restarted.is_empty() {
         services::restart(&mut at.shell, &restarted).unwrap_or_else(|error| at.shell.say(&error));
         neighbours.revive(at);
         stale = stale_after_restart(&restarted);
     }
+
     let staleness = stale.describe();
     if !staleness.stale.is_empty() {
         at.shell.say(&format!("replaced files are in use by {}", staleness.stale.join(", ")));
@@ -39,6 +48,7 @@ pub(super) fn carry_out(at: &mut Bench, record: &Record, mut neighbours: Neighbo
     if stale.hidden > 0 && rustix::process::geteuid().is_root() {
         at.warn("the agent may not examine some processes, so further ones may use replaced files");
     }
+
     let _ = at.notes.change(|report| (report.notes.staleness, report.notes.restarted) = (staleness, restarted));
     Ok(())
 }
@@ -56,15 +66,20 @@ fn stale_after_restart(restarted: &[String]) -> Stale {
     }
 }
 
+/// Returns the running units that a patch restarts: those that it names, and with `restart_stale` the stale ones that
+/// are safe to restart. If the patch changes no package, a named unit is restarted only if it is stale.
 fn chosen(at: &mut Bench, record: &Record, stale: &Stale) -> Result<Vec<Unit>, String> {
     let Some(choice) = record.release.patch.as_ref().filter(|_| services::is_booted()) else { return Ok(Vec::new()) };
+
     let named = services::show(&mut at.shell, &choice.restart)?;
     for unit in named.iter().filter(|unit| !unit.is_active()) {
         at.warn(&format!("{} does not run here, so it is not restarted", unit.name));
     }
+
     let stale_units = stale.units();
     let is_due = |unit: &Unit| !record.findings.is_identical || stale.has(&unit.name);
     let mut units: Vec<Unit> = named.into_iter().filter(|unit| unit.is_active() && is_due(unit)).collect();
+
     let further =
         stale_units.into_iter().filter(|name| choice.restart_stale && units.iter().all(|it| it.name != *name));
     let further = services::show(&mut at.shell, &Vec::from_iter(further.map(str::to_owned)))?;

@@ -1,4 +1,5 @@
-//! Units of systemd.
+//! Queries, starts, stops and checks systemd units with `systemctl`, for the steps of updates and patches. In this
+//! file, a service is a systemd unit, such as one that an update names with `--service`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -7,7 +8,8 @@ use std::path::{Path, PathBuf};
 use super::component::Component;
 use super::shell::{Shell, has, tool};
 
-/// systemd leaves out those that it does not know: before 235 `NRestarts`, and before 249 `PropagatesStopTo`.
+/// The properties that are read of each unit. systemd leaves out those that it does not know: `NRestarts` before
+/// version 235, and `PropagatesStopTo` before version 249.
 const PROPERTIES: &str = "--property=Id,Names,LoadState,ActiveState,SubState,NRestarts,InvocationID,Type,Transient,\
                           RemainAfterExit,TriggeredBy,WantedBy,PartOf,RequiredBy,RequisiteOf,BoundBy,ConsistsOf,\
                           PropagatesStopTo";
@@ -16,9 +18,9 @@ const PROPERTIES: &str = "--property=Id,Names,LoadState,ActiveState,SubState,NRe
 #[derive(Debug)]
 pub(super) struct Unit {
     pub(super) name: String,
-    /// `ActiveState`.
+    /// The value of the property `ActiveState`.
     state: String,
-    /// The lines of `systemctl show`.
+    /// The output of `systemctl show` for this unit, with one `Key=value` in each line.
     properties: String,
 }
 
@@ -34,6 +36,7 @@ impl Unit {
         value.unwrap_or_default().split_whitespace()
     }
 
+    /// Returns whether `value` is one of the words of a property.
     pub(super) fn is(&self, property: &str, value: &str) -> bool {
         self.list(property).any(|word| word == value)
     }
@@ -42,6 +45,7 @@ impl Unit {
         self.list("Names").chain([&*self.name])
     }
 
+    /// Returns whether `name` is the unit's name or one of its aliases, with or without `.service`.
     pub(super) fn is_called(&self, name: &str) -> bool {
         self.names().any(|own| own == name || own.strip_suffix(".service") == Some(name))
     }
@@ -54,36 +58,43 @@ impl Unit {
         matches!(&*self.state, "active" | "reloading" | "refreshing")
     }
 
+    /// Returns whether the unit is active or starting.
     pub(super) fn is_wanted(&self) -> bool {
         self.is_active() || self.state == "activating"
     }
 
+    /// Returns whether the unit has failed, or is waiting for an automatic restart.
     pub(super) fn has_crashed(&self) -> bool {
         self.state == "failed" || self.is("SubState", "auto-restart")
     }
 
-    /// Returns whether it has processes, and would stay active without them. Units of init scripts are like that.
+    /// Returns whether the unit has processes, and would stay active without them. The units of init scripts are like
+    /// that.
     pub(super) fn has_unwatched_daemon(&self) -> bool {
         self.is("RemainAfterExit", "yes") && self.is("SubState", "running")
     }
 
-    /// Returns whether it is active without a process, and not because it only groups units or sets something up.
+    /// Returns whether the unit is still active although its daemon has exited. A `oneshot` unit, which only groups
+    /// units or sets something up, does not count.
     pub(super) fn has_exited(&self) -> bool {
         self.is("SubState", "exited") && !self.is("Type", "oneshot")
     }
 
-    /// Returns whether it serves one occasion, so that starting it again would repeat work or make no sense.
+    /// Returns whether the unit runs for one occasion, such as a timer, a connection or a login. Starting such a unit
+    /// again would repeat work or make no sense.
     pub(super) fn is_job(&self) -> bool {
         let is_occasion = |trigger: &str| !trigger.ends_with(".socket") || self.name.contains('@');
         let is_session = self.name.starts_with("user@") || self.name.contains("getty");
         self.is("Transient", "yes") || self.list("TriggeredBy").any(is_occasion) || is_session
     }
 
-    /// Returns whether a request starts it, so that it may exit when it is idle.
+    /// Returns whether the unit is started on demand, for example by a socket or D-Bus, so that it may exit when it is
+    /// idle.
     pub(super) fn is_on_demand(&self) -> bool {
         (self.is("Type", "dbus") || self.list("TriggeredBy").count() > 0) && self.list("WantedBy").count() == 0
     }
 
+    /// Fails if the unit is not active, or if `has_restarted` says that systemd has restarted it since the last check.
     pub(super) fn judge(&self, has_restarted: bool) -> Result<(), String> {
         let Self { name, state, .. } = self;
         if !self.is_active() {
@@ -101,11 +112,13 @@ pub(super) fn is_booted() -> bool {
     Path::new("/run/systemd/system").exists() && has("systemctl")
 }
 
-/// Returns the names of the units that run or are starting, and of those that exist and do not.
+/// Sorts the named units into two lists: those that are running or starting, and those that exist but are stopped.
+/// Units that do not exist are only logged.
 pub(super) fn running(shell: &mut Shell, names: &[String]) -> Result<[Vec<String>; 2], String> {
     if !names.is_empty() && !has("systemctl") {
         return Err("this host has no systemd: leave out --service".to_owned());
     }
+
     let [mut running, mut stopped] = Default::default();
     for (name, unit) in names.iter().zip(show(shell, names)?) {
         match unit {
@@ -117,32 +130,35 @@ pub(super) fn running(shell: &mut Shell, names: &[String]) -> Result<[Vec<String
     Ok([running, stopped])
 }
 
-/// Stops those of the units that are not stopped.
+/// Stops those of the named units that are not stopped already.
 pub(super) fn stop(shell: &mut Shell, names: &[String]) -> Result<(), String> {
     let units = show(shell, names)?.into_iter().filter(|unit| !matches!(&*unit.state, "inactive" | "failed"));
     change(shell, "stop", "stopping", &units.map(|unit| unit.name).collect::<Vec<_>>())
 }
 
-/// Starts units, whose files may have changed.
+/// Starts units, after reloading systemd's configuration, because their files may have changed.
 pub(super) fn start(shell: &mut Shell, names: &[String]) -> Result<(), String> {
     if !names.is_empty() {
         shell.run("systemctl daemon-reload", &mut tool("systemctl", &["--no-ask-password", "daemon-reload"]))?;
-        // A version that crashed may have used up the unit's limit of starts. This fails for a unit that never ran.
+        // A version that crashed may have used up the unit's limit of starts, which `reset-failed` clears. The error is
+        // ignored, because the command fails for a unit that never ran.
         let _ = shell.ask("systemctl", tool("systemctl", &["--no-ask-password", "reset-failed", "--"]).args(names));
     }
     change(shell, "start", "starting", names)
 }
 
+/// Runs `systemctl VERB` for the units. `doing` is the word for it in the log, such as "stopping".
 fn change(shell: &mut Shell, verb: &str, doing: &str, names: &[String]) -> Result<(), String> {
     if names.is_empty() {
         return Ok(());
     }
+
     shell.say(&format!("{doing} {}", names.join(", ")));
     let name = format!("systemctl {verb} {}", names.join(" "));
     shell.run(&name, tool("systemctl", &["--no-ask-password", verb, "--"]).args(names)).map(drop)
 }
 
-/// Starts those of the units that exist and do not run.
+/// Starts those of the named units that exist and are not running.
 pub(super) fn start_stopped(shell: &mut Shell, names: &[String]) -> Result<(), String> {
     let stopped = show(shell, names)?.into_iter().filter(|unit| unit.exists() && !unit.is_wanted());
     start(shell, &stopped.map(|unit| unit.name).collect::<Vec<_>>())
@@ -152,13 +168,14 @@ pub(super) fn restart(shell: &mut Shell, names: &[String]) -> Result<(), String>
     change(shell, "restart", "restarting", names)
 }
 
-/// Requires the units to be active, without a restart since the last check.
+/// Fails unless all units are active, and systemd has restarted none of them since the last check.
 pub(super) fn check(shell: &mut Shell, names: &[String], restarts: &Restarts) -> Result<(), String> {
+    // All verdicts are collected first, so that the counter of every unit is saved even if an earlier unit fails.
     let verdicts: Vec<_> = show(shell, names)?.iter().map(|unit| unit.judge(restarts.note(unit))).collect();
     verdicts.into_iter().collect()
 }
 
-/// The file with the restart counters at a component's last check.
+/// The file that stores the restart counters of a component's units as they were at its last check.
 pub(super) struct Restarts(PathBuf);
 
 impl Restarts {
@@ -166,27 +183,30 @@ impl Restarts {
         Self(component.state("restarts"))
     }
 
-    /// Saves the counter of a unit. Returns whether it shows a new restart.
+    /// Saves the restart counter of a unit. Returns whether the unit has been restarted since the counter was last
+    /// saved.
     pub(super) fn note(&self, unit: &Unit) -> bool {
         self.count(&unit.name, unit.list("NRestarts").find_map(|count| count.parse().ok()).unwrap_or(0))
     }
 
-    /// Like [`note`](Self::note), for anything that is restarted automatically.
+    /// Works like [`note`](Self::note) for anything with a name and a counter of automatic restarts.
     pub(super) fn count(&self, name: &str, count: u64) -> bool {
         let read = || serde_json::from_slice(&fs::read(&self.0).ok()?).ok();
         let mut counters: BTreeMap<String, u64> = read().unwrap_or_default();
+
         let before = counters.insert(name.to_owned(), count);
         if before == Some(count) {
             return false;
         }
-        // A full disk costs the next comparison, not the check.
+
+        // The error is ignored, so that a full disk only spoils the next comparison, and does not fail this check.
         let _ = fs::write(&self.0, serde_json::to_vec(&counters).unwrap_or_default());
-        // A start by hand resets the counter.
+        // A manual start resets the counter to 0, which is no automatic restart.
         before.is_some() && count > 0
     }
 }
 
-/// Returns the units with these names, in their order.
+/// Returns the states of the units with these names, in the same order.
 pub(super) fn show(shell: &mut Shell, names: &[String]) -> Result<Vec<Unit>, String> {
     if names.is_empty() {
         return Ok(Vec::new());
@@ -194,14 +214,14 @@ pub(super) fn show(shell: &mut Shell, names: &[String]) -> Result<Vec<Unit>, Str
     parse(names, &shell.ask("systemctl show", tool("systemctl", &["show", PROPERTIES, "--"]).args(names))?)
 }
 
-/// Returns the loaded units of the types that a stop can reach.
+/// Returns all loaded units of the types to which systemd can pass on a stop.
 pub(super) fn show_all(shell: &mut Shell) -> Result<Vec<Unit>, String> {
     let types = ["*.service", "*.socket", "*.target", "*.timer", "*.path", "*.mount"];
     let text = shell.ask("systemctl show", tool("systemctl", &["show", PROPERTIES, "--"]).args(types))?;
     Ok(text.split("\n\n").filter_map(Unit::parse).collect())
 }
 
-/// Reads a paragraph for each unit.
+/// Parses the output of `systemctl show`, which has one paragraph for each of the names.
 fn parse(names: &[String], text: &str) -> Result<Vec<Unit>, String> {
     let mut paragraphs = text.split("\n\n");
     let silent = |name| format!("systemd says nothing about {name}: is it running?");
@@ -221,6 +241,7 @@ mod tests {
         let units = parse(&names[..3], text).unwrap();
         let folder = tempfile::tempdir().unwrap();
         let restarts = Restarts(folder.path().join("restarts"));
+
         assert_eq!(units[0].judge(restarts.note(&units[0])), Ok(()));
         assert_eq!([2, 3, 3, 0, 1].map(|count| restarts.count("a", count)), [false, true, false, false, true]);
         assert_eq!(units[0].judge(true).unwrap_err(), "a ended, and systemd restarted it");
@@ -235,6 +256,7 @@ mod tests {
             let unit = Unit::parse(&format!("Id=a ActiveState=active {properties}").replace(' ', "\n")).unwrap();
             (unit.has_unwatched_daemon(), unit.has_exited())
         };
+
         assert_eq!(judge("Type=forking RemainAfterExit=yes SubState=running"), (true, false));
         assert_eq!(judge("Type=forking RemainAfterExit=yes SubState=exited"), (false, true));
         assert_eq!(judge("Type=oneshot RemainAfterExit=yes SubState=exited"), (false, false));

@@ -1,4 +1,8 @@
-//! Runs the commands of a step, within a time limit.
+//! Runs the external commands of a step (a process that installs, checks or restores software on this host), within a
+//! time limit.
+//!
+//! Each command gets a *mark*, a unique value in an environment variable that its descendants inherit. The mark
+//! identifies the processes to kill when the command runs out of time, or when the step has died.
 
 use std::io::{self, PipeReader, Read as _};
 use std::os::fd::AsFd as _;
@@ -18,37 +22,42 @@ use super::output::{Output, one_line};
 use crate::processes::{self, Process, STEP_MARK};
 use crate::tool_settings;
 
-/// Time between two looks for children that have ended. A hook may wait for one of them to be gone.
+/// The interval at which exited child processes are reaped. It is short, because a hook may be waiting for one of them
+/// to disappear.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Time that killed processes have to disappear.
+/// The time that killed processes have to disappear, after which killing counts as failed.
 const KILL_PATIENCE: Duration = Duration::from_secs(30);
 
-/// Most bytes of a command's output that are kept. The older half goes.
+/// The most bytes of a command's output that are kept in memory. Beyond that, the older half is dropped.
 const KEPT_MAX: usize = 8 << 20;
 
-/// Longest quotation from the output in an error, in bytes.
+/// The longest quotation from a command's output in an error message, in bytes.
 const QUOTE_MAX: usize = 300;
 
+/// Runs the commands of one step, one at a time, and logs their output.
 pub(super) struct Shell {
     pub(super) output: Output,
+    /// The prefix of the marks of all commands of this step.
     mark: String,
-    /// Number of commands so far.
+    /// The number of commands so far, which makes the mark of each command unique.
     count: u64,
+    /// The time limit that `allow` set last, for error messages.
     limit: Duration,
     deadline: Instant,
     /// Standard input of the next command.
     input: Option<PipeReader>,
 }
 
-/// The treatment of a command's output.
+/// What happens to a command's output.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Mode {
-    /// It goes to the log. The command may leave daemons.
+    /// The output is written to the log as well as returned. The command may leave daemons running.
     Shown,
-    /// It is only returned, with standard error apart.
+    /// The output is only returned, with standard error separate from standard output.
     Asked,
-    /// It is only returned.
+    /// The output is only returned, with both streams merged. Processes that keep the output open after the command has
+    /// exited are killed.
     Quiet,
 }
 
@@ -56,20 +65,22 @@ pub(super) enum Mode {
 pub(super) struct Ended {
     pub(super) status: ExitStatus,
     pub(super) out: String,
+    /// The command's standard error. It is empty unless the mode is `Asked`, since the other modes merge it into `out`.
     pub(super) error: String,
 }
 
-/// A pipe from a command.
+/// An output pipe of a command, with the bytes that were read from it.
 struct Stream {
     pipe: Option<PipeReader>,
     bytes: Vec<u8>,
 }
 
 impl Shell {
-    /// Returns a shell whose mark begins with this folder.
+    /// Creates a shell whose mark begins with the path of this folder. Call `allow` before running a command.
     pub(super) fn new(folder: &Path, output: Output) -> Result<Self, String> {
-        // Orphans stay below this process, so it can end them.
+        // As a subreaper, this process becomes the parent of its commands' orphans, so it can find and kill them.
         set_child_subreaper(Some(getpid())).map_err(|error| format!("cannot watch over processes: {error}"))?;
+
         let random = SysRng.try_next_u64().map_err(|error| format!("cannot draw a random number: {error}"))?;
         let mark = format!("{}/{random:016x}/", folder.display());
         Ok(Self { output, mark, count: 0, limit: Duration::ZERO, deadline: Instant::now(), input: None })
@@ -83,7 +94,7 @@ impl Shell {
         self.output.say(line);
     }
 
-    /// Sets the time for all commands from now on.
+    /// Sets the total time that all commands from now on may take together.
     pub(super) fn allow(&mut self, limit: Duration) {
         (self.limit, self.deadline) = (limit, Instant::now() + limit);
     }
@@ -93,7 +104,8 @@ impl Shell {
         self.input = Some(input);
     }
 
-    /// Tries to get the lock of another program, for at most half of the remaining time.
+    /// Calls `take` until it gets the lock of another program, for at most half of the remaining time. `take` returns
+    /// `None` while the lock is held.
     pub(super) fn await_lock<T>(
         &mut self,
         program: &str,
@@ -101,6 +113,7 @@ impl Shell {
     ) -> Result<T, String> {
         let end = Instant::now() + self.deadline.saturating_duration_since(Instant::now()) / 2;
         let mut is_first = true;
+
         loop {
             if let Some(taken) = take()? {
                 return Ok(taken);
@@ -108,6 +121,7 @@ impl Shell {
             if Instant::now() >= end {
                 return Err(format!("another program keeps the lock of {program}: wait for it, or raise --timeout"));
             }
+
             if std::mem::take(&mut is_first) {
                 self.say(&format!("waiting for the lock of {program}"));
             }
@@ -115,7 +129,7 @@ impl Shell {
         }
     }
 
-    /// Runs a command that must succeed, and shows its output.
+    /// Runs a command that must succeed, writes its output to the log, and returns that output.
     pub(super) fn run(&mut self, name: &str, command: &mut Command) -> Result<String, String> {
         self.execute(name, command, Mode::Shown)?.success(name)
     }
@@ -125,26 +139,33 @@ impl Shell {
         self.execute(name, command, Mode::Asked)?.success(name)
     }
 
-    /// Runs a health check.
+    /// Runs a health check that must succeed. Its output is not logged.
     pub(super) fn probe(&mut self, name: &str, command: &mut Command) -> Result<(), String> {
         self.execute(name, command, Mode::Quiet)?.success(name).map(drop)
     }
 
-    /// Runs a command to its end. At the time limit it is killed with all that it started.
+    /// Runs a command until it exits, whatever its exit code. At the time limit, the command and all that it started
+    /// are killed, and the result is an error. `name` stands for the command in messages.
     pub(super) fn execute(&mut self, name: &str, command: &mut Command, mode: Mode) -> Result<Ended, String> {
         self.count += 1;
         let mark = format!("{}{}/", self.mark, self.count);
-        // A dead daemon must not look alive to a check.
+
+        // Reap first, because a daemon that has become a zombie must not look alive to a health check.
         reap(None);
+
         for name in tool_settings::forwarded_names() {
             command.env_remove(name);
         }
         command.stdin(self.input.take().map_or_else(Stdio::null, Stdio::from));
         let (pid, mut streams) =
             spawn(command.env(STEP_MARK, &mark), mode).map_err(|error| format!("cannot run {name}: {error}"))?;
+
         let status = self.watch(pid, &mut streams, mode);
         let rest = streams.each_mut().map(|stream| stream.finish(self, mode));
         self.output.end_line();
+
+        // After a timeout, or if a quiet command has left processes that hold its output, all its processes are killed.
+        // Otherwise a helper process takes over each pipe that a daemon still has open.
         if status.is_none() || mode == Mode::Quiet && rest[0].is_some() {
             let below = processes::below(pid).ok().filter(|_| status.is_none()).unwrap_or_default();
             let marked = processes::of_step(&mark).unwrap_or_default();
@@ -156,6 +177,7 @@ impl Shell {
                 kept.map_err(|error| format!("cannot keep the output of the daemons of {name}: {error}"))?;
             }
         }
+
         let [out, error] = streams.map(|stream| String::from_utf8_lossy(&stream.bytes).into_owned());
         let late = || format!("{name} did not end within {}{}", duration::format(self.limit), quote(&out));
         Ok(Ended { status: status.ok_or_else(late)?, out, error })
@@ -169,6 +191,7 @@ impl Shell {
             let sources = pipes.chain(exit.as_ref().map(|exit| exit.as_fd()));
             let mut sources: Vec<_> = sources.map(|source| PollFd::from_borrowed_fd(source, PollFlags::IN)).collect();
             let _ = poll(&mut sources, Timespec::try_from(LOOK).ok().as_ref());
+
             streams.iter_mut().for_each(|stream| stream.read(self, mode));
             let status = reap(Some(pid));
             if status.is_some() || Instant::now() >= self.deadline {
@@ -178,27 +201,31 @@ impl Shell {
     }
 }
 
-/// Starts a command in a process group of its own, so that `kill 0` in a script spares the step.
+/// Starts a command in a process group of its own, so that `kill 0` in a script spares the step. Returns its process
+/// id, and the streams of its standard output and standard error.
 fn spawn(command: &mut Command, mode: Mode) -> io::Result<(Pid, [Stream; 2])> {
     let (out, writer) = io::pipe()?;
     let error = if mode == Mode::Asked { Some(io::pipe()?) } else { None };
     let (error, error_writer) = error.unzip();
     command.stderr(error_writer.map_or_else(|| writer.try_clone(), Ok)?).stdout(writer);
+
     let child = command.process_group(0).spawn();
-    // This closes the writing ends here.
+    // The command still owns the writing ends of the pipes, and replacing them closes them in this process.
     command.stdout(Stdio::null()).stderr(Stdio::null());
     Ok((Pid::from_child(&child?), [Some(out), error].map(|pipe| Stream { pipe, bytes: Vec::new() })))
 }
 
 impl Stream {
-    /// Reads what the pipe has now, and drops it if it has ended.
+    /// Reads the bytes that the pipe has now, without blocking. Closes the pipe at its end.
     fn read(&mut self, shell: &mut Shell, mode: Mode) {
         let Some(pipe) = &mut self.pipe else { return };
         if poll(&mut [PollFd::new(pipe, PollFlags::IN)], Some(&Timespec::default())) != Ok(1) {
             return;
         }
+
         let mut bytes = vec![0; ioctl_fionread(&*pipe).map_or(1, |length| length.max(1) as usize)];
         let Ok(length @ 1..) = pipe.read(&mut bytes) else { return self.pipe = None };
+
         if mode == Mode::Shown {
             shell.output.write(&bytes[..length]);
         }
@@ -208,9 +235,9 @@ impl Stream {
         self.bytes.extend(&bytes[..length]);
     }
 
-    /// Reads the rest of an ended command's output. Returns the pipe if another process still has it.
+    /// Reads the remaining output of a command that has exited. Returns the pipe if another process still has it open.
     fn finish(&mut self, shell: &mut Shell, mode: Mode) -> Option<PipeReader> {
-        // The second read finds the end.
+        // The first read takes the remaining bytes, and the second finds the end of the pipe.
         self.read(shell, mode);
         self.read(shell, mode);
         self.pipe.take()
@@ -218,7 +245,7 @@ impl Stream {
 }
 
 impl Ended {
-    /// Returns the output of a command that succeeded. The error of another has its last line.
+    /// Returns the output if the command succeeded. Otherwise it returns an error that quotes the command's last line.
     pub(super) fn success(self, name: &str) -> Result<String, String> {
         let last = quote(if self.error.trim().is_empty() { &self.out } else { &self.error });
         match (self.status.code(), self.status.signal()) {
@@ -229,7 +256,7 @@ impl Ended {
     }
 }
 
-/// Returns the last line after a colon, or nothing.
+/// Returns `": "` followed by the last non-empty line of the output, or an empty string if there is no such line.
 fn quote(output: &str) -> String {
     let line = output.lines().rev().map(one_line).find(|line| !line.is_empty());
     line.map(|line| format!(": {}", text::clean(&line, QUOTE_MAX))).unwrap_or_default()
@@ -241,7 +268,8 @@ fn reap(command: Option<Pid>) -> Option<ExitStatus> {
     ended.filter(|&(pid, _)| Some(pid) == command).last().map(|(_, status)| ExitStatus::from_raw(status.as_raw()))
 }
 
-/// Kills some processes and all that `find` returns, until they are gone.
+/// Kills the processes in `left` and all that `find` returns, and repeats that until they are gone. Fails if one
+/// survives for too long.
 pub(super) fn kill(mut left: Vec<Process>, find: impl Fn() -> io::Result<Vec<Process>>) -> Result<(), String> {
     let end = Instant::now() + KILL_PATIENCE;
     loop {
@@ -250,23 +278,26 @@ pub(super) fn kill(mut left: Vec<Process>, find: impl Fn() -> io::Result<Vec<Pro
         left.dedup();
         left.retain(|process| process.is_alive());
         reap(None);
+
         let Some(first) = left.first() else { return Ok(()) };
         if Instant::now() >= end {
             return Err(format!("process {} does not end although it was killed", first.pid()));
         }
+
         left.iter().for_each(|process| process.signal(Signal::KILL));
         std::thread::sleep(LOOK);
     }
 }
 
-/// Returns the command of a system tool, whose messages are not translated.
+/// Returns the command for a system tool. It runs in the C locale so that its messages are not translated, and gets the
+/// agent's proxy or Docker settings if the tool needs them.
 pub(super) fn tool(program: &str, arguments: &[&str]) -> Command {
     let mut command = Command::new(program);
     command.args(arguments).env("LC_ALL", "C").envs(tool_settings::of_program(program)).current_dir("/");
     command
 }
 
-/// Returns whether a program is installed.
+/// Returns whether a program is on `PATH`.
 pub(super) fn has(program: &str) -> bool {
     std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).any(|folder| folder.join(program).is_file())
 }

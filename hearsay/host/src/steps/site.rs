@@ -1,4 +1,8 @@
-//! This machine, as the installer sees it during one step.
+//! Does the IO for one step of an update on this host, such as preparing, installing or restoring a component.
+//!
+//! `control::installer` decides what happens, and calls the trait `Surroundings`, which this file implements. The code
+//! here handles locks, records, systemd units and syncing, and leaves the installation itself to the update's kind
+//! (archive, apt and so on).
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -23,22 +27,28 @@ use super::{cannot, health, lock, own, packages, report, restarts, services};
 use crate::machine::{Folder, Machine};
 use crate::processes;
 
-/// Longest time for which a step waits for a recovery. The server's restore often comes just after one has begun.
+/// The longest time for which a step waits for a recovery, which is a restore that the agent began by itself. The
+/// server's order to restore often arrives just after a recovery has begun.
 const RECOVERY_PATIENCE: Duration = Duration::from_secs(30);
 
-/// Places whose file systems are synced after a change. Syncing all would wait for any dead network mount.
+/// The paths whose file systems are synced after a change. Syncing all file systems would hang on any dead network
+/// mount.
 const SYNCED: [&str; 7] = ["/", "/boot", "/etc", "/opt", "/usr", "/usr/local", "/var"];
 
+/// This host and one of its components, for the duration of one step.
 pub(super) struct Site {
     at: Bench,
-    /// Folder of the step's order. The agent's own checks and recoveries have none.
+    /// The folder of the server's order for this step. It is `None` for the checks and recoveries that the agent starts
+    /// by itself.
     order: Option<PathBuf>,
     begin: Instant,
+    /// The lock files that this step holds until it ends.
     locks: Vec<File>,
 }
 
 impl Site {
-    /// `order` has the folder of the step's order, and the ticket of its update.
+    /// Creates the site for a step. `order` has the folder of the step's order and the ticket (the identifier) of its
+    /// update, unless the agent started the step by itself.
     pub(super) fn new(component: Component, order: Option<(&Path, &Ticket)>) -> Result<Self, String> {
         let at = Bench::new(component, order.is_some(), order.map(|(_, ticket)| ticket))?;
         Ok(Self { at, order: order.map(|(folder, _)| folder.to_owned()), begin: Instant::now(), locks: Vec::new() })
@@ -49,14 +59,19 @@ impl Site {
         self.locks.clear();
     }
 
+    /// Takes the lock that allows one installation or restore at a time on this host. Returns `None` if another process
+    /// holds it. A step that the server ordered first waits for a running recovery.
     fn take_agent_lock(&self) -> Result<Option<File>, String> {
         let (component, end) = (&self.at.component, Instant::now() + RECOVERY_PATIENCE);
         while self.order.is_some() && lock::is_held(&component.recovery_lock()) && Instant::now() < end {
             std::thread::sleep(Duration::from_millis(50));
         }
+
         lock::take(&component.agent_lock())
     }
 
+    /// Stops the release's services, installs the new version, and starts the services and the stopped neighbours
+    /// again.
     fn change(&mut self, record: &Record) -> Result<(), String> {
         services::stop(&mut self.at.shell, &record.release.services)?;
         let installed = kind::of(&record.release)?.install(&mut self.at, record);
@@ -64,7 +79,9 @@ impl Site {
             self.revive_agent(record);
         }
         installed?;
+
         services::start(&mut self.at.shell, &record.release.services)?;
+
         let mut neighbours = Neighbours::load(&self.at, record);
         neighbours.revive(&mut self.at);
         neighbours.note_woken(&mut self.at)?;
@@ -72,6 +89,7 @@ impl Site {
         restarts::carry_out(&mut self.at, record, neighbours)
     }
 
+    /// Finds the running units and containers that the change may stop as a side effect.
     fn find_neighbours(&mut self, record: &Record) -> Result<Neighbours, String> {
         let footprint = kind::of(&record.release)?.footprint(&mut self.at, record)?;
         Neighbours::find(&mut self.at, record, &footprint)
@@ -80,24 +98,30 @@ impl Site {
     /// Brings back the units that ran before the update, and stops the others.
     fn restore_units(&mut self, record: &Record) -> Result<(), String> {
         let (Common { running, .. }, neighbours) = (details(record)?, Neighbours::load(&self.at, record));
-        // The scripts of a package start its services.
+
+        // The scripts of a package may have started services that were not running before the update.
         let stopped = Vec::from_iter(record.release.services.iter().filter(|name| !running.contains(name)).cloned());
         services::stop(&mut self.at.shell, &stopped)?;
         neighbours.stop_idle(&mut self.at)?;
+
         match services::start(&mut self.at.shell, &running) {
             Err(error) if !record.was_healthy => self.at.warn(&error),
             started => started?,
         }
+
         neighbours.revive(&mut self.at);
         if stopped.is_empty() && record.findings.previous.is_some() {
             neighbours.revive_newcomers(&mut self.at);
         }
         restarts::carry_out(&mut self.at, record, neighbours)?;
-        // Otherwise the installer waits for the old version's health, which includes them.
+
+        // If the old version was healthy, the installer waits for its health check, which includes the neighbours.
+        // Otherwise the neighbours have to be awaited here.
         if record.was_healthy { Ok(()) } else { health::await_neighbours(&mut self.at, record) }
     }
 
-    /// Starts the agent after a failure that would leave it stopped. Nobody could repair this host without it.
+    /// Starts the agent's unit after a failure, if the update has stopped it. Without its agent, nobody could repair
+    /// this host through the server.
     fn revive_agent(&mut self, record: &Record) {
         self.at.shell.allow(CHECK_TIME);
         if record.release.services.iter().any(|name| own::is_unit(name))
@@ -107,7 +131,7 @@ impl Site {
         }
     }
 
-    /// Makes the changes of commands durable.
+    /// Makes the changes of the step's commands durable, by syncing each relevant file system once.
     fn sync(&self) -> Result<(), String> {
         let mut devices = BTreeSet::new();
         for path in [self.at.component.path()].into_iter().chain(SYNCED.map(Path::new)) {
@@ -148,12 +172,16 @@ impl Surroundings for Site {
 
     async fn lock(&mut self) -> Result<bool, String> {
         let component = &self.at.component;
-        // Without a record the step fails before it changes anything.
+        // Without a record no lock is needed, because the step fails before it changes anything.
         if component.records()?.is_empty() {
             return Ok(true);
         }
+
         let Some(agent) = self.take_agent_lock()? else { return Ok(false) };
         self.locks.push(agent);
+
+        // While this second lock is held, an unfinished record is not reported as inconsistent. So the lock is only
+        // taken if no earlier step was interrupted.
         if unfinished(&component.records()?).is_none() {
             self.locks.extend(lock::take(&component.change_lock())?);
         }
@@ -182,17 +210,21 @@ impl Surroundings for Site {
         if !new.is_patch() && others.iter().filter(|other| other.name != new.name).count() >= COMPONENTS_MAX {
             return Err(format!("this host has {COMPONENTS_MAX} components, which is the limit: combine some"));
         }
+
         self.at.component.create()?;
         self.at.shell.allow(new.timeout);
+
         let old = current.iter().flat_map(|record| &record.release.services);
         let names: Vec<String> =
             new.services.iter().chain(old.filter(|name| !new.services.contains(name))).cloned().collect();
         let [running, stopped] = services::running(&mut self.at.shell, &names)?;
+
         let findings = kind.prepare(&mut self.at, ticket, new, current);
         let _ = delete(&self.at.component.state("downloads"));
         if findings.is_err() {
             let _ = delete(&self.at.component.releases().join(ticket.as_str()));
         }
+
         let mut findings = findings?;
         findings.details["running"] = running.into();
         if findings.previous.is_some() && !findings.is_identical {
@@ -200,9 +232,11 @@ impl Surroundings for Site {
                 self.at.warn(&format!("{unit} does not run, and --service will start it"));
             }
         }
+
         if new.is_patch() {
             findings.details["healthy"] = health::healthy_components(&mut self.at)?.into();
         }
+
         self.sync()?;
         Ok(findings)
     }
@@ -211,15 +245,17 @@ impl Surroundings for Site {
         let versions = kept.iter().flat_map(|record| record.old_release.iter().chain([&record.release]));
         let artifacts = versions.filter_map(|release| release.artifact.as_ref().map(short));
         let needed: BTreeSet<&str> = kept.iter().map(|record| record.ticket.as_str()).chain(artifacts).collect();
+
         let releases = self.at.component.releases();
         for name in list(&releases).map_err(cannot("read", &releases))? {
             if !needed.contains(&*name) {
-                // Half a release must not keep its name.
+                // Rename first, so that an interrupted deletion leaves no incomplete release under a valid name.
                 let (path, doomed) = (releases.join(name), releases.join(".deleting"));
                 fs::rename(&path, &doomed).map_err(cannot("delete", &path))?;
                 delete(&doomed)?;
             }
         }
+
         kept.first().map_or(Ok(()), |record| kind::of(&record.release)?.prune(&mut self.at, kept))
     }
 
@@ -230,8 +266,10 @@ impl Surroundings for Site {
             kind.acquire(&mut self.at)?;
         }
         kind.confirm(&mut self.at, record)?;
-        // The server has the plan of a patch by now.
+
+        // The server has received the plan of a patch by now, so the report no longer needs to carry it.
         let _ = self.at.notes.change(|report| report.plan = None);
+
         let neighbours = self.find_neighbours(record)?;
         neighbours.warn_of_broken(&mut self.at);
         neighbours.save(&self.at, record)
@@ -244,7 +282,8 @@ impl Surroundings for Site {
     }
 
     async fn install(&mut self, record: &Record) -> Result<(), String> {
-        // The time of `confirm` goes on, so that waiting for a lock does not exceed the order's limit.
+        // The deadline that `confirm` has set still applies, so that waiting for a lock and installing together stay
+        // within the order's time limit.
         let changed = self.change(record);
         if changed.is_ok() {
             self.at.guard = None;
@@ -259,6 +298,7 @@ impl Surroundings for Site {
         if packages::changes_hearsay(record) {
             own::await_connection(self.at.component.data(), record.release.ready)?;
         }
+
         self.at.shell.allow(record.release.timeout);
         kind::of(&record.release)?.commit(&mut self.at, record)?;
         self.sync()
@@ -267,9 +307,10 @@ impl Surroundings for Site {
     async fn confirm_harmless(&mut self, record: &Record) -> Result<(), String> {
         self.at.shell.allow(record.release.timeout);
         kind::of(&record.release)?.confirm_harmless(&mut self.at, record)?;
+
         let now = self.find_neighbours(record)?;
         let neighbours = Neighbours::load(&self.at, record).for_rollback(&mut self.at, record, now)?;
-        // On a full disk those from before the update have to do.
+        // If the disk is full, the neighbours that were saved before the update are used instead.
         neighbours.save(&self.at, record).unwrap_or_else(|error| self.say(&format!("warning: {error}")));
         Ok(())
     }
@@ -282,14 +323,17 @@ impl Surroundings for Site {
     async fn restore(&mut self, record: &Record) -> Result<(), String> {
         self.at.shell.output.repeat_daemons();
         self.at.shell.allow(record.release.timeout);
+
         let kind = kind::of(&record.release)?;
         kind.confirm_way_back(&mut self.at, record)?;
         kind.acquire(&mut self.at)?;
+
         if let Err(error) = services::stop(&mut self.at.shell, &record.release.services) {
             self.say(&format!("warning: {error}"));
         }
         kind.restore(&mut self.at, record).inspect_err(|_| self.revive_agent(record))?;
         self.at.guard = None;
+
         self.restore_units(record)?;
         self.sync()
     }

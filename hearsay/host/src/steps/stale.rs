@@ -1,4 +1,5 @@
-//! Software that packages have replaced on the disk, and that still runs.
+//! Finds stale processes, which still run a program or library that a package has replaced on the disk, and decides
+//! whether the host needs a reboot. Package updates, patches and the search for pending upgrades report the result.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,7 +13,8 @@ use rustix::system::uname;
 use super::component::list;
 use super::usage::{self, User};
 
-/// Units whose restart would end sessions or containers, cut off the network, or repeat work of the boot.
+/// Patterns of the units that are never restarted unless a patch names them. Their restart would end sessions or
+/// containers, cut off the network, or repeat work of the boot.
 const DELICATE: [&str; 19] = [
     "dbus.service",
     "dbus-broker.service",
@@ -38,7 +40,7 @@ const DELICATE: [&str; 19] = [
 /// The stale processes at one moment.
 pub(super) struct Stale {
     users: Vec<User>,
-    /// Number of processes that could not be examined.
+    /// The number of processes that could not be examined, for lack of permission.
     pub(super) hidden: usize,
 }
 
@@ -50,19 +52,23 @@ impl Stale {
         Self { users, hidden }
     }
 
-    /// Returns the units that may be restarted without being named.
+    /// Returns the stale units that may be restarted even if a patch does not name them.
     pub(super) fn units(&self) -> BTreeSet<&str> {
         self.users.iter().filter_map(|user| user.unit.as_deref()).filter(|unit| !is_delicate(unit)).collect()
     }
 
+    /// Returns whether a unit has a stale process.
     pub(super) fn has(&self, unit: &str) -> bool {
         self.users.iter().any(|user| user.unit.as_deref() == Some(unit))
     }
 
+    /// Returns the names of the stale units and processes, and the reason for a reboot if one is needed.
     pub(super) fn describe(&self) -> Staleness {
         let name = |user: &User| user.unit.clone().unwrap_or_else(|| format!("{} (pid {})", user.name, user.pid));
+        // Process 1 and the delicate units are not restarted automatically, so they are a reason for a reboot.
         let lasting = self.users.iter().filter(|user| user.pid == 1 || user.unit.as_deref().is_some_and(is_delicate));
         let lasting = Vec::from_iter(lasting.map(name).collect::<BTreeSet<_>>());
+
         let mut staleness = Staleness::default();
         staleness.stale = self.users.iter().map(name).collect::<BTreeSet<_>>().into_iter().collect();
         staleness.reboot = new_kernel()
@@ -81,16 +87,17 @@ pub(super) fn kernel() -> String {
     uname().release().to_string_lossy().into_owned()
 }
 
-/// Names a kernel that was installed since the boot.
+/// Returns a reason for a reboot if a kernel was installed since the boot.
 fn new_kernel() -> Option<String> {
     let statistics = fs::read_to_string("/proc/stat").ok()?;
     let boot: i64 = statistics.lines().find_map(|line| line.strip_prefix("btime "))?.parse().ok()?;
+
     let is_new = |name: &String| fs::symlink_metadata(Path::new("/boot").join(name)).is_ok_and(|it| it.ctime() > boot);
     let name = list(Path::new("/boot")).ok()?.into_iter().filter(|it| it.starts_with("vmlinuz-")).rfind(is_new)?;
     Some(format!("{name} was installed after the boot of Linux {}", kernel()))
 }
 
-/// Reads the request that the scripts of Debian's packages leave.
+/// Returns a reason for a reboot if the scripts of Debian packages have requested one in `/run/reboot-required`.
 fn requested_reboot() -> Option<String> {
     let packages = fs::read_to_string("/run/reboot-required.pkgs").unwrap_or_default();
     let packages = Vec::from_iter(packages.lines().collect::<BTreeSet<_>>()).join(", ");

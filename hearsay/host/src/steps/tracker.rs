@@ -1,4 +1,8 @@
-//! The agent's health checks and recoveries. Each is a child process, and [`Tracker`] says when it is due.
+//! Runs the agent's regular health checks of components (the software that updates have installed), and its recoveries,
+//! which restore a component after an interrupted step.
+//!
+//! Each check or recovery is a child process, and [`Tracker`] decides when it is due. This file has both the agent's
+//! side and the code of the child processes.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -22,23 +26,24 @@ use super::site::Site;
 use super::{CHECK, RECOVER, finish, lock, report};
 use crate::command::{environment, step_settings};
 
-/// Time between two looks at a lock whose holder is no child or order of this agent.
+/// The interval at which the lock for installing is polled while a process that this agent did not start holds it.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// The components of an agent.
+/// The components on this host, with their running checks and recoveries.
 #[derive(Debug)]
 pub(crate) struct Components {
     data: PathBuf,
     host: String,
     tracker: Tracker,
+    /// The running check or recovery of each component, by the component's name.
     children: BTreeMap<String, (Duty, Child)>,
-    /// The entries of the facts at the last look.
+    /// The state of each component as it was last read for the facts, which the agent reports to the server.
     known: BTreeMap<String, component::Component>,
-    /// Time of the last look at all components.
+    /// The time at which all components were last read from the disk.
     read_at: Option<Duration>,
-    /// True while a step that an earlier agent began has the lock.
+    /// True while a step that an earlier run of the agent began holds the lock for installing.
     is_blocked: bool,
-    /// The members of services, whose checks pause during steps as well.
+    /// The members of services, whose health checks also pause while a step runs.
     members: Members,
 }
 
@@ -55,12 +60,15 @@ impl Components {
         self.members.forget();
     }
 
-    /// Notes the children that have ended, and starts those that are due. Returns whether the facts have changed.
+    /// Collects the child processes that have ended, and starts those that are due. Returns whether the facts have
+    /// changed.
     pub(crate) fn work(&mut self, now: Duration) -> bool {
         let mut has_changed = self.reap(now) | self.members.work(now);
+
         if self.is_blocked && !self.is_locked() {
             (self.is_blocked, self.read_at) = (false, None);
         }
+
         if self.read_at.is_none_or(|at| now >= at + FACTS) {
             self.read_at = Some(now);
             let present = Component::all(&self.data).unwrap_or_default();
@@ -68,31 +76,38 @@ impl Components {
                 has_changed |= self.read(&name, now);
             }
         }
+
         if self.tracker.due().is_some_and(|due| due <= now) {
             self.is_blocked = self.is_locked();
             while let Some((name, duty)) = (!self.is_blocked).then(|| self.tracker.next(now)).flatten() {
                 self.start(name, duty, now);
             }
         }
+
         has_changed
     }
 
-    /// Returns the longest time until the next call of [`work`](Self::work), if there is anything to wait for.
+    /// Returns the longest time that the caller may wait before it calls [`work`](Self::work) again, or `None` if
+    /// nothing is scheduled.
     pub(crate) fn patience(&self, now: Duration) -> Option<Duration> {
         let due = if self.is_blocked { Some(now + LOOK) } else { self.tracker.due() };
         due.into_iter().chain(self.members.due()).min().map(|due| due.saturating_sub(now))
     }
 
-    /// Is ready when a child has ended.
+    /// Returns `Ready` when a child process has ended.
     pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let has_ended = self.children.values_mut().any(|(_, child)| pin!(child.wait()).poll(context).is_ready());
         if has_ended { Poll::Ready(()) } else { self.members.poll(context) }
     }
 
+    /// Returns whether a step holds the lock for installing. All components share that lock, so the name does not
+    /// matter.
     fn is_locked(&self) -> bool {
         lock::is_held(&Component::new(&self.data, "any").agent_lock())
     }
 
+    /// Collects the child processes that have ended, and reads their components again. Returns whether the facts have
+    /// changed.
     fn reap(&mut self, now: Duration) -> bool {
         let ended = self.children.extract_if(.., |_, (_, child)| !matches!(child.try_wait(), Ok(None)));
         let mut has_changed = false;
@@ -104,19 +119,21 @@ impl Components {
                 (_, Some(code)) if code == 0 || code == i32::from(LATER) => {}
                 _ => warn!(component = name, ?duty, "failed: see {}", log.display()),
             }
+
             self.tracker.end(&name, now);
             has_changed |= self.read(&name, now);
         }
         has_changed
     }
 
-    /// Reads a component. Returns whether its entry in the facts has changed.
+    /// Reads a component from the disk, and updates its schedule. Returns whether its entry in the facts has changed.
     fn read(&mut self, name: &str, now: Duration) -> bool {
         let (records, described) = report::look(&Component::new(&self.data, name));
         self.tracker.observe(name, &records, now);
         if self.known.get(name) == described.as_ref() {
             return false;
         }
+
         match described {
             Some(described) => {
                 info!(
@@ -145,7 +162,8 @@ impl Components {
     }
 }
 
-/// Starts a step that belongs to no order, for the component or member in a folder.
+/// Starts `hearsay step VERB` for the component or member in a folder, on the agent's own initiative and without an
+/// order from the server.
 pub(super) fn spawn(verb: &str, folder: &Path, host: &str) -> std::io::Result<Child> {
     let mut command = Command::new("/proc/self/exe");
     command.arg0("hearsay").args(["step", verb]).arg(folder).current_dir("/");
@@ -153,23 +171,25 @@ pub(super) fn spawn(verb: &str, folder: &Path, host: &str) -> std::io::Result<Ch
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
 }
 
-/// Checks the health of a component, and saves the verdict. It takes no lock, so it keeps no step waiting.
+/// Checks the health of a component, and saves the verdict. It takes no lock, so that it never delays a step.
 pub(super) fn check(component: &Component) -> Result<(), Failure> {
     alone(component, |site, component| {
         let records = component.records()?;
         let Some(record) = current(&records).filter(|_| unfinished(&records).is_none()) else { return Ok(()) };
         let result = finish(site.check(record, Side::New)).map_err(|reason| one_line(&reason));
-        // A step that began meanwhile may have caused a failure.
+
+        // The result is discarded if a step began during the check, because that step may have caused the failure.
         if lock::is_held(&component.agent_lock()) || component.records()? != records {
             return Err(Failure::Later);
         }
+
         let before = component.verdict();
         let verdict = before.after(&records, result);
         Ok(if verdict == before { Ok(()) } else { component.write_verdict(&verdict) }?)
     })
 }
 
-/// Restores what an interrupted step has left.
+/// Restores the old version of a component after an interrupted step.
 pub(super) fn recover(component: &Component) -> Result<(), Failure> {
     alone(component, |site, component| {
         let _recovery = lock::take(&component.recovery_lock())?.ok_or(Failure::Later)?;
@@ -179,13 +199,14 @@ pub(super) fn recover(component: &Component) -> Result<(), Failure> {
     })
 }
 
-/// Does work that outlives the agent, and whose errors go to the component's log.
+/// Runs `work` detached from the agent's session, so that it can outlive the agent. Errors go to the component's log.
 fn alone(
     component: &Component,
     work: impl FnOnce(&mut Site, &Component) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    // A terminal's Ctrl-C is for the agent alone.
+    // In a session of its own, this process does not get the Ctrl-C that a terminal sends to the agent.
     let _ = setsid();
+
     let mut site = Site::new(component.clone(), None)?;
     let ended = work(&mut site, component);
     if let Err(Failure::Failed(reason)) = &ended {

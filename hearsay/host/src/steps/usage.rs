@@ -1,4 +1,5 @@
-//! The files that the processes of this host use.
+//! Reads from `/proc` which programs, libraries and other files the processes of this host use. Updates use this to
+//! find the units that a change affects, and the processes that still run replaced files.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -6,17 +7,18 @@ use std::io::ErrorKind;
 
 use super::own;
 
-/// The folders of installed programs and libraries. Other deleted files in a process's memory are its own business.
+/// The path prefixes of installed programs and libraries. A deleted file that a process has mapped from anywhere else
+/// does not make the process stale.
 const INSTALLED: [&str; 5] = ["/usr/", "/lib", "/bin/", "/sbin/", "/opt/"];
 
-/// A process.
+/// A process, as a user of files.
 #[derive(Debug, Default)]
 pub(super) struct User {
     pub(super) pid: u32,
     pub(super) name: String,
-    /// The system service to which it belongs.
+    /// The systemd system service to which the process belongs.
     pub(super) unit: Option<String>,
-    /// Its program, its libraries, and the absolute paths among its arguments.
+    /// The paths of the process's program and libraries, and the absolute paths among its arguments.
     pub(super) files: BTreeSet<String>,
     /// True if its program or a library has been deleted or replaced.
     pub(super) is_stale: bool,
@@ -24,28 +26,35 @@ pub(super) struct User {
     pub(super) is_hidden: bool,
 }
 
-/// Returns the processes, or only those of system services. Those of containers and of orders are left out.
+/// Returns all processes, or with `only_services` those of system services. Kernel threads, processes in containers,
+/// and Hearsay's own runner and step processes are left out.
 pub(super) fn all(only_services: bool) -> Vec<User> {
     let pids = fs::read_dir("/proc").into_iter().flatten().filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok());
     pids.filter_map(|pid| read(pid, only_services)).collect()
 }
 
+/// Reads one process. Returns `None` if it has exited, or if `all` leaves it out.
 fn read(pid: u32, only_services: bool) -> Option<User> {
     let file = |name: &str| fs::read(format!("/proc/{pid}/{name}")).map(|it| String::from_utf8_lossy(&it).into_owned());
     let unit = unit_of(&file("cgroup").ok()?);
     if only_services && unit.is_none() {
         return None;
     }
+
     let (status, line) = (file("status").ok()?, file("cmdline").ok()?);
     let field = |key: &str| status.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default().trim();
     let words: Vec<&str> = line.split('\0').collect();
     let is_order = (words[0].ends_with("hearsay") || words[0] == "/proc/self/exe")
         && matches!(words.get(1), Some(&("runner" | "step")));
+    // A kernel thread has no command line. A process in a container has several ids in `NSpid`.
     if line.is_empty() || is_order || field("NSpid:").contains('\t') {
         return None;
     }
-    // A restart of the agent does not end what its commands have started.
+
+    // Only the agent itself counts as part of its unit, because a restart of the agent does not stop what its commands
+    // have started.
     let unit = unit.filter(|unit| !own::is_unit(unit) || words.get(1) == Some(&"agent"));
+
     let maps = file("maps");
     let is_hidden = maps.as_ref().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
     let mut user = User { pid, name: field("Name:").to_owned(), unit, is_hidden, ..User::default() };
@@ -55,6 +64,7 @@ fn read(pid: u32, only_services: bool) -> Option<User> {
 }
 
 impl User {
+    /// Adds the executable files from the content of `/proc/PID/maps`, and notes whether one of them was replaced.
     fn add_maps(&mut self, maps: &str) {
         let executable = maps.lines().filter(|line| line.split(' ').nth(1).is_some_and(|mode| mode.contains('x')));
         for path in executable.filter_map(|line| Some(&line[line.find('/')?..])) {
@@ -65,13 +75,14 @@ impl User {
     }
 }
 
-/// Reads `/proc/PID/cgroup`.
+/// Returns the system service that the content of `/proc/PID/cgroup` names, if any.
 fn unit_of(groups: &str) -> Option<String> {
     let mut below = groups.lines().filter_map(|line| Some(line.split_once("/system.slice/")?.1));
     below.find_map(|path| path.split('/').find(|part| part.ends_with(".service"))).map(str::to_owned)
 }
 
-/// Returns a path without `/usr`. Packages list `/lib/x` for a file that processes know as `/usr/lib/x`.
+/// Returns a path without a leading `/usr`, so that paths can be compared. Packages list `/lib/x` for a file that
+/// processes know as `/usr/lib/x`.
 pub(super) fn merged(path: &str) -> &str {
     path.strip_prefix("/usr").filter(|rest| rest.starts_with('/')).unwrap_or(path)
 }
@@ -87,6 +98,7 @@ mod tests {
             user.add_maps(&format!("7f00-7f01 {line}\n"));
             user.is_stale
         };
+
         assert!(is_stale("r-xp 0 00:2c 936006    /usr/lib/x86_64-linux-gnu/libssl.so.3 (deleted)"));
         assert!(!is_stale("r-xp 0 00:2c 936006    /usr/lib/x86_64-linux-gnu/libssl.so.3"));
         assert!(!is_stale("r--p 0 00:2c 936006    /usr/lib/locale/locale-archive (deleted)"));

@@ -1,4 +1,5 @@
-//! An artifact on its way to this host.
+//! Downloads an artifact (a file that the server stores under its SHA-256) to this host. A download resumes after an
+//! interruption, and is verified against the digest at the end.
 
 use std::fs::File;
 use std::io::Write;
@@ -10,20 +11,23 @@ use sha2::{Digest as _, Sha256};
 
 use super::{Attempts, Trouble, connect};
 
-/// Bytes that a file leaves free, for logs and results.
+/// The number of bytes that must stay free after a download, for logs and results. A smaller file only has to leave as
+/// many bytes as it has itself.
 const RESERVE: u64 = 8 << 20;
 
+/// The progress of a download, which is kept across attempts.
 struct Download<'a, W, A> {
     artifact: &'a Digest,
     into: W,
-    /// Taken when the size is known.
+    /// The check of the artifact's size. It is taken and called once, when the size becomes known.
     admit: Option<A>,
     received: u64,
     hash: Sha256,
     attempts: Attempts,
 }
 
-/// Writes an artifact, and verifies it. `admit` gets its size before the first byte is written, and may refuse it.
+/// Downloads an artifact into a writer, and verifies its digest. `admit` gets the size before the first byte is
+/// written, and may refuse it. `data` is the agent's data folder, and `say` receives lines for the log.
 pub(super) async fn download(
     data: &Path,
     artifact: &Digest,
@@ -34,9 +38,11 @@ pub(super) async fn download(
     let (admit, attempts) = (Some(admit), Attempts::new());
     let mut download = Download { artifact, into, admit, received: 0, hash: Sha256::new(), attempts };
     let failed = |reason| format!("cannot fetch the artifact {}: {reason}", &artifact.as_str()[..12]);
+
     while let Err(trouble) = download.attempt(data, say).await {
         download.attempts.pause(trouble, say).await.map_err(failed)?;
     }
+
     if Digest::from(<[u8; 32]>::from(download.hash.finalize())) != *artifact {
         let remedy = format!("run `hearsay artifact rm {artifact}`, and upload the file again");
         return Err(failed(format!("the server's copy is damaged: {remedy}")));
@@ -44,12 +50,14 @@ pub(super) async fn download(
     Ok(())
 }
 
-/// Fails unless the disk of a file has room for so many bytes. `path` is for the message.
+/// Fails unless the file system of `file` has room for `bytes` more bytes. `path` is only for the message.
 pub(super) fn check_room(file: &File, bytes: u64, path: &Path) -> Result<(), String> {
-    // Some file systems report no sizes. Writing then finds a full disk.
+    // Some file systems report no sizes. There, a full disk is only noticed when writing fails.
     let Some(disk) = rustix::fs::fstatvfs(file).ok().filter(|disk| disk.f_blocks > 0) else { return Ok(()) };
+
     let blocks = if rustix::process::geteuid().is_root() { disk.f_bfree } else { disk.f_bavail };
     let (free, needed) = (blocks.saturating_mul(disk.f_frsize), bytes.saturating_add(RESERVE.min(bytes)));
+
     if free < needed {
         let (path, needed, free) = (path.display(), needed.div_ceil(1 << 20), free >> 20);
         return Err(format!("{path} needs {needed} MiB, and its disk has {free} MiB free: make room"));
@@ -58,7 +66,8 @@ pub(super) fn check_room(file: &File, bytes: u64, path: &Path) -> Result<(), Str
 }
 
 impl<W: Write, A: FnOnce(u64) -> Result<(), String>> Download<'_, W, A> {
-    /// Fetches the rest over one connection. The server sends a section for each call.
+    /// Downloads the rest of the artifact over one connection. The server sends one section for each call, so the call
+    /// is repeated.
     async fn attempt(&mut self, data: &Path, say: &mut dyn FnMut(&str)) -> Result<(), Trouble> {
         let mut client = self.attempts.wait(connect(data)).await?;
         loop {
@@ -69,19 +78,23 @@ impl<W: Write, A: FnOnce(u64) -> Result<(), String>> Download<'_, W, A> {
                 if self.attempts.is_told {
                     say(&format!("resuming at byte {} of {size}", self.received));
                 }
-                // A reply without data says that the server is busy with other hosts.
+
+                // Any reply counts as progress, because a reply without data says that the server is busy with other
+                // hosts.
                 self.attempts = Attempts::new();
                 self.take(size, &data).map_err(Trouble::Final)?;
                 if self.received >= size {
                     return Ok(());
                 }
             }
+
             if self.received == offset {
                 return Err(Trouble::Final("the server ends it early: see the server's log".to_owned()));
             }
         }
     }
 
+    /// Writes and hashes a received piece. `size` is the size of the whole artifact.
     fn take(&mut self, size: u64, data: &[u8]) -> Result<(), String> {
         self.admit.take().map_or(Ok(()), |admit| admit(size))?;
         self.into.write_all(data).map_err(|error| format!("cannot write it: {error}"))?;

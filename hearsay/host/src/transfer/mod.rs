@@ -1,4 +1,7 @@
-//! Files between this host and its server. They have a connection of their own, so the session is never held up.
+//! Transfers files between a managed host and the control server, such as artifacts (the files that the server stores
+//! under their SHA-256).
+//!
+//! Transfers use a connection of their own, so that a large file never delays the agent's session with the server.
 
 mod download;
 mod pack;
@@ -25,18 +28,19 @@ use super::{identity, session};
 use download::{check_room, download};
 pub(super) use upload::get;
 
-/// Longest time without progress.
+/// The longest time without progress, after which a transfer fails.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Time between two attempts.
+/// The pause between two attempts.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Time between two looks for the cancellation of a task.
+/// The interval at which a running transfer checks whether its task has been cancelled.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// A client of the server's second service. Its calls have the host's key.
+/// A client of the server's gRPC service for transfers. Each of its calls carries the host's key.
 pub(super) type Client = TransferClient<InterceptedService<Channel, Key>>;
 
+/// An interceptor that adds the host's key to each request.
 #[derive(Clone)]
 pub(super) struct Key(AsciiMetadataValue);
 
@@ -47,7 +51,7 @@ impl Interceptor for Key {
     }
 }
 
-/// Connects to the server of the agent whose folder is `data`.
+/// Connects to the server with the credentials in the agent's data folder.
 pub(super) async fn connect(data: &Path) -> Result<Client, Status> {
     let (token, key) = identity::credentials(data).map_err(Status::failed_precondition)?;
     let key = key.parse().map_err(|_| Status::failed_precondition("the agent's key is damaged"))?;
@@ -55,17 +59,21 @@ pub(super) async fn connect(data: &Path) -> Result<Client, Status> {
     Ok(TransferClient::with_interceptor(session::channel(&token).await.map_err(unreachable)?, Key(key)))
 }
 
-/// Fetches an artifact that a running task of this host uses. The file `to` appears once it is verified and safe. It
-/// blocks, and must not be called on a runtime.
+/// Downloads an artifact that a running task of this host uses. The file `to` appears only once its content is verified
+/// and durable. `say` receives lines for the log.
+///
+/// This function blocks, and must not be called on an async runtime.
 pub(super) fn fetch(data: &Path, artifact: &Digest, to: &Path, say: &mut dyn FnMut(&str)) -> Result<(), String> {
     let cannot_write = |error: io::Error| format!("cannot write {}: {error}", to.display());
     let draft = Draft::named(to.with_added_extension("part"), to).map_err(cannot_write)?;
+
     let admit = |size| check_room(draft.file(), size, to);
     runtime()?.block_on(download(data, artifact, draft.file(), admit, say))?;
     draft.commit().map_err(cannot_write)
 }
 
-/// Writes an artifact into an open file, within a runner. `path` is for messages. An error leaves invalid content.
+/// Downloads an artifact into an open file, and stops if the task is cancelled or times out. `path` is only for
+/// messages. After an error, the file's content is invalid.
 pub(super) fn fetch_into(task: &mut Task<'_>, artifact: &Digest, file: &File, path: &Path) -> Result<(), Stop> {
     supervise(task, async |data, say| download(data, artifact, file, |size| check_room(file, size, path), say).await)
 }
@@ -76,14 +84,17 @@ pub(super) fn peek(task: &mut Task<'_>, artifact: &Digest, max: u64) -> Result<(
         let (mut content, mut size) = (Vec::new(), 0);
         let admit = |found| {
             size = found;
+            // The error only aborts the download, and is never shown.
             if found > max { Err(String::new()) } else { Ok(()) }
         };
+
         let end = download(data, artifact, &mut content, admit, say).await;
         if size > max { Ok((size, None)) } else { end.map(|()| (size, Some(content))) }
     })
 }
 
-/// Runs a transfer until it ends, the task is cancelled, or its time is over. It gets the agent's folder and the log.
+/// Runs a transfer until it ends, or the task is cancelled or times out. `work` gets the agent's data folder, and a
+/// function that writes a line to the task's log.
 fn supervise<T>(
     task: &mut Task<'_>,
     work: impl AsyncFnOnce(&Path, &mut dyn FnMut(&str)) -> Result<T, String>,
@@ -91,6 +102,7 @@ fn supervise<T>(
     let data = task.folder.path().ancestors().nth(2).ok_or_else(|| "the order is in no agent's folder".to_owned())?;
     let (sender, lines) = std::sync::mpsc::channel();
     let mut say = |line: &str| drop(sender.send(line.to_owned()));
+
     runtime()?.block_on(async {
         let mut work = pin!(work(data, &mut say));
         loop {
@@ -100,7 +112,8 @@ fn supervise<T>(
                 Ok(end) => return Ok(end?),
                 Err(_) => task.check_stop()?,
             }
-            // This tells the agent about new lines.
+
+            // Waiting for no time only wakes the agent for new lines in the log.
             task.wait(Duration::ZERO, []);
         }
     })
@@ -111,10 +124,11 @@ fn runtime() -> Result<tokio::runtime::Runtime, String> {
     runtime.map_err(|error| format!("cannot start a runtime: {error}"))
 }
 
-/// The end of an attempt that failed.
+/// The reason why an attempt has failed.
 enum Trouble {
-    /// The server or the network may recover.
+    /// A temporary failure, from which the server or the network may recover.
     Passing(String),
+    /// A failure that another attempt would not mend.
     Final(String),
 }
 
@@ -136,8 +150,9 @@ impl From<Status> for Trouble {
 
 /// Decides whether a transfer is tried again.
 struct Attempts {
+    /// The time at which the transfer last made progress.
     progressed: Instant,
-    /// True once the present interruption is in the log.
+    /// True once the present interruption has been reported in the log.
     is_told: bool,
 }
 
@@ -150,13 +165,13 @@ impl Attempts {
         PATIENCE.saturating_sub(self.progressed.elapsed())
     }
 
-    /// Waits for a step of a transfer, for the rest of the time without progress.
+    /// Awaits one operation of a transfer, for at most the remaining time that is allowed without progress.
     async fn wait<T>(&self, step: impl Future<Output = Result<T, Status>>) -> Result<T, Trouble> {
         let silent = |_| Trouble::Passing("the server does not answer".to_owned());
         Ok(tokio::time::timeout(self.time_left(), step).await.map_err(silent)??)
     }
 
-    /// Waits for the next attempt, or returns the reason to give up.
+    /// Pauses before the next attempt, or returns the reason for giving up as an error.
     async fn pause(&mut self, trouble: Trouble, say: &mut dyn FnMut(&str)) -> Result<(), String> {
         let seconds = PATIENCE.as_secs();
         match trouble {
@@ -169,6 +184,7 @@ impl Attempts {
                 say(&format!("the transfer is interrupted, and retried for {seconds} s: {reason}"));
             }
         }
+
         self.is_told = true;
         tokio::time::sleep(PAUSE).await;
         Ok(())

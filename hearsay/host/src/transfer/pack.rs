@@ -1,6 +1,8 @@
-//! Packs what a `get` of a folder or a pattern selects, as a tar archive.
+//! Packs the files that `hearsay get` selects with a folder or a pattern into a tar archive, which the host then
+//! uploads to the server.
 //!
-//! A link that the path itself names is followed, as for a single file. Those within a folder stay links.
+//! A symbolic link that the path itself names is followed, as it is for a single file. Links inside a folder are packed
+//! as links.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read};
@@ -15,18 +17,21 @@ use tar::{Builder, EntryType, Header};
 use super::download::check_room;
 use crate::task::{Stop, Task};
 
-/// Longest file that is read before its header is written. Those of `/proc` and `/sys` do not know their length.
+/// The size up to which a file is read into memory before its tar header is written. That is needed for the files of
+/// `/proc` and `/sys`, which do not report their true length.
 const SMALL_MAX: u64 = 1 << 20;
 
 const BUFFER: usize = 128 << 10;
 
-/// Most skipped entries that the log names.
+/// The most skipped entries that the log names.
 const NAMED_MAX: usize = 10;
 
+/// A file, folder or link that goes into the archive.
 struct Entry {
-    /// Its path below the base.
+    /// The path relative to the base folder of the selection, which is also its path in the archive.
     path: PathBuf,
     metadata: Metadata,
+    /// True if the requested path or pattern names this entry itself, so that a symbolic link is followed.
     is_followed: bool,
 }
 
@@ -38,11 +43,13 @@ struct Packer<'a> {
     skipped: Vec<String>,
 }
 
-/// Returns the archive. It has no name, so it ends with this runner.
+/// Packs the selected files, and returns the open archive. Its file is already unlinked, so it disappears when this
+/// process exits.
 pub(super) fn pack(get: &Get, task: &mut Task<'_>) -> Result<File, Stop> {
     let (selection, exclusions) = (get.selection()?, Exclusions::new(&get.exclude)?);
     let mut packer = Packer { get, selection, exclusions, skipped: Vec::new() };
     let packed = packer.list(task).and_then(|entries| packer.write(&entries, task));
+
     packer.skipped.iter().take(NAMED_MAX).for_each(|what| task.warn(&format!("skipped {what}")));
     if packer.skipped.len() > NAMED_MAX {
         task.warn(&format!("skipped {} more", packer.skipped.len() - NAMED_MAX));
@@ -54,6 +61,7 @@ fn unreadable(path: &Path, error: &io::Error) -> Stop {
     format!("cannot read {}: {error}", path.display()).into()
 }
 
+/// Returns whether an error says that the path does not exist, or no longer does.
 fn is_gone(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
 }
@@ -65,12 +73,13 @@ impl Packer<'_> {
     }
 
     fn is_excluded(&self, path: &Path, is_folder: bool) -> bool {
-        // The patterns for a folder begin within it, as those of `put` do.
+        // When a single folder is fetched, the exclusion patterns are relative to that folder, as those of `put` are.
+        // So its own name is dropped from the path.
         let path: PathBuf = path.iter().skip(usize::from(!self.get.glob)).collect();
         !path.as_os_str().is_empty() && self.exclusions.has(&path, is_folder)
     }
 
-    /// Returns the paths of the entries of a folder, or none if it is no folder.
+    /// Returns the paths of a folder's entries. The list is empty if the path is missing or is not a folder.
     fn children(&self, folder: &Path, task: &Task<'_>) -> Result<Vec<PathBuf>, Stop> {
         task.check_stop()?;
         let place = self.selection.base.join(folder);
@@ -83,13 +92,14 @@ impl Packer<'_> {
         if count > ENTRIES_MAX { Err(refusal().into()) } else { Ok(()) }
     }
 
-    /// Returns the paths that the step itself names.
+    /// Returns the paths that the request itself names: its single path, or all matches of its pattern.
     fn matches(&self, task: &Task<'_>) -> Result<Vec<PathBuf>, Stop> {
         if !self.get.glob {
             let path = Path::new(&self.get.path);
             fs::metadata(path).map_err(|error| unreadable(path, &error))?;
             return Ok(path.file_name().map(PathBuf::from).into_iter().collect());
         }
+
         let mut paths = vec![PathBuf::new()];
         for level in &self.selection.levels {
             for folder in std::mem::take(&mut paths) {
@@ -102,10 +112,11 @@ impl Packer<'_> {
         Ok(paths)
     }
 
-    /// Returns the entries, each folder before those in it.
+    /// Returns all entries to pack, sorted so that each folder comes before its content.
     fn list(&mut self, task: &Task<'_>) -> Result<Vec<Entry>, Stop> {
         let mut open: Vec<(PathBuf, bool)> = self.matches(task)?.into_iter().map(|path| (path, true)).collect();
         let mut entries = Vec::new();
+
         while let Some((path, is_followed)) = open.pop() {
             let place = self.selection.base.join(&path);
             match if is_followed { fs::metadata(&place) } else { fs::symlink_metadata(&place) } {
@@ -123,14 +134,17 @@ impl Packer<'_> {
             }
             self.check_count(entries.len())?;
         }
+
         if entries.is_empty() {
             let remedy = if self.get.recursive { "" } else { ". Folders need --recursive" };
             return Err(format!("no file matches {}{remedy}", self.get.path).into());
         }
+
         entries.sort_by(|one, other| one.path.cmp(&other.path));
         Ok(entries)
     }
 
+    /// Writes the entries into an archive in the order's folder, and returns its open, unlinked file.
     fn write(&mut self, entries: &[Entry], task: &Task<'_>) -> Result<File, Stop> {
         let files = entries.iter().filter(|entry| entry.metadata.is_file());
         let bytes = files.fold(0_u64, |sum, entry| sum.saturating_add(entry.metadata.len()));
@@ -138,11 +152,14 @@ impl Packer<'_> {
             let (path, max) = (&self.get.path, FOLDER_BYTES_MAX >> 30);
             return Err(format!("{path} has more than {max} GiB: get a part, or exclude some").into());
         }
+
         let path = task.folder.path().join("archive");
         let cannot_write = |error: io::Error| format!("cannot write {}: {error}", path.display());
         let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path);
         let file = file.and_then(|file| fs::remove_file(&path).map(|()| file)).map_err(cannot_write)?;
+        // Each entry gets 1024 bytes for its tar header and its padding.
         check_room(&file, bytes + 1024 * entries.len() as u64, &path)?;
+
         let mut archive = Builder::new(BufWriter::with_capacity(BUFFER, file));
         for entry in entries {
             let place = self.selection.base.join(&entry.path);
@@ -153,11 +170,14 @@ impl Packer<'_> {
                 appended => appended.map_err(|error| format!("cannot pack {}: {error}", place.display()))?,
             }
         }
+
         let file = archive.into_inner().and_then(|buffer| buffer.into_inner().map_err(io::IntoInnerError::into_error));
         Ok(file.map_err(cannot_write)?)
     }
 }
 
+/// Appends one entry to the archive. `place` is its full path on this host. Fails if a file is truncated or rewritten
+/// while it is read.
 fn append(archive: &mut Builder<BufWriter<File>>, entry: &Entry, place: &Path, task: &Task<'_>) -> io::Result<()> {
     let mut header = Header::new_gnu();
     header.set_mode(entry.metadata.mode() & 0o777);
@@ -165,6 +185,7 @@ fn append(archive: &mut Builder<BufWriter<File>>, entry: &Entry, place: &Path, t
     header.set_gid(0);
     header.set_mtime(entry.metadata.mtime().try_into().unwrap_or(0));
     header.set_size(0);
+
     if entry.metadata.is_dir() {
         header.set_entry_type(EntryType::Directory);
         return archive.append_data(&mut header, &entry.path, io::empty());
@@ -173,6 +194,7 @@ fn append(archive: &mut Builder<BufWriter<File>>, entry: &Entry, place: &Path, t
         header.set_entry_type(EntryType::Symlink);
         return archive.append_link(&mut header, &entry.path, fs::read_link(place)?);
     }
+
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
     let flags = if entry.is_followed { flags } else { flags | OFlags::NOFOLLOW };
     let file = File::from(rustix::fs::open(place, flags, Mode::empty())?);
@@ -181,6 +203,7 @@ fn append(archive: &mut Builder<BufWriter<File>>, entry: &Entry, place: &Path, t
     if !before.is_file() {
         return Err(changed());
     }
+
     header.set_entry_type(EntryType::Regular);
     if before.len() <= SMALL_MAX {
         let mut content = Vec::new();
@@ -191,7 +214,7 @@ fn append(archive: &mut Builder<BufWriter<File>>, entry: &Entry, place: &Path, t
         header.set_size(content.len() as u64);
         archive.append_data(&mut header, &entry.path, &content[..])?;
     } else {
-        // A log may grow faster than it is read.
+        // Only the length at the time of opening is packed, because a log may grow faster than it is read.
         header.set_size(before.len());
         let mut content = BufReader::with_capacity(BUFFER, Watched(&file, task)).take(before.len());
         archive.append_data(&mut header, &entry.path, &mut content)?;
@@ -199,13 +222,14 @@ fn append(archive: &mut Builder<BufWriter<File>>, entry: &Entry, place: &Path, t
             return Err(changed());
         }
     }
+
     let now = file.metadata()?;
     let is_rewritten =
         now.len() <= before.len() && (now.len(), now.modified().ok()) != (before.len(), before.modified().ok());
     if is_rewritten { Err(changed()) } else { Ok(()) }
 }
 
-/// A file whose reading ends with its task.
+/// A reader of a file that fails once its task is cancelled or has timed out.
 struct Watched<'a>(&'a File, &'a Task<'a>);
 
 impl Read for Watched<'_> {

@@ -1,12 +1,15 @@
-//! Finds the line that explains a failure among the last output of a program.
+//! Finds the line that explains a failure in the last output of a program. The steps of services quote that line when a
+//! member's daemon exits, or when one of its scripts fails with a Java stack trace.
 
-/// Number of the last lines that may explain an exit. Stack traces, banners and the level INFO do not count.
+/// The number of final lines that are candidates for the cause. Stack frames, banners and lines of the level INFO do
+/// not count towards it.
 const WINDOW: usize = 6;
 
-/// Number of the last lines among which those are sought. A Java daemon logs each part that it shuts down.
+/// The number of final lines in which the candidates are sought. It is larger than the window, because a Java daemon
+/// logs each part that it shuts down.
 const SHUTDOWN_LINES_MAX: usize = 30;
 
-/// Beginnings or parts of lines that only announce the end.
+/// Fragments of lines that only announce an exit, without giving its cause.
 const FAREWELLS: [&str; 5] = [
     "Exiting JVM with code",
     "Could not create the Java Virtual Machine",
@@ -15,12 +18,13 @@ const FAREWELLS: [&str; 5] = [
     "Usage: ",
 ];
 
-/// Returns whether a line is part of a stack trace of Java.
+/// Returns whether a line is a frame of a Java stack trace.
 pub(super) fn is_frame(line: &str) -> bool {
     let line = line.trim();
     line.starts_with("at ") && line.ends_with([')', ']']) || line.starts_with("... ") && line.ends_with(" more")
 }
 
+/// Returns whether a line begins with the class name of a Java exception or error.
 fn is_exception(line: &str) -> bool {
     let name = line.trim_start_matches("Caused by: ").split(':').next().unwrap_or_default();
     !name.contains(' ') && (name.ends_with("Exception") || name.contains('.') && name.ends_with("Error"))
@@ -34,21 +38,25 @@ fn is_error(line: &str) -> bool {
     has_word(line, &["ERROR", "FATAL", "fatal", "panic"])
 }
 
-/// Returns whether a line belongs to the frame of asterisks with which Hadoop's daemons end their log.
+/// Returns whether a line belongs to the box of asterisks with which Hadoop's daemons end their log.
 fn is_banner(line: &str) -> bool {
     line.contains("SHUTDOWN_MSG") || !line.contains(char::is_alphanumeric)
 }
 
-/// Returns the cause. The lines have no stack frames.
+/// Returns the line that best explains a failure, or `None` if there are no lines. The caller must have removed the
+/// stack frames.
+///
+/// The newest exception is preferred, then the newest error, and then the newest line that does more than announce the
+/// exit.
 pub(super) fn find(lines: &[String]) -> Option<String> {
     let is_telling = |line: &&String| !FAREWELLS.iter().any(|farewell| line.contains(farewell));
     let is_routine = |line: &&String| has_word(line, &["INFO"]) && !is_error(line);
 
-    // These have the newest line first.
+    // Both sequences have the newest line first.
     let recent = lines.iter().rev().take(SHUTDOWN_LINES_MAX).filter(|line| !is_banner(line));
     let last: Vec<&String> = recent.clone().filter(|line| !is_routine(line)).take(WINDOW).filter(is_telling).collect();
 
-    // Redis quotes a wrong line of its configuration, and then says what is wrong with it.
+    // Redis quotes an invalid line of its configuration, and says in the next line what is wrong with it.
     if let [problem, quoted, ..] = last[..]
         && let Some(quoted) = quoted.strip_prefix(">>> ")
     {
@@ -101,6 +109,7 @@ mod tests {
             let lines: Vec<String> = output.lines().filter(|line| !is_frame(line)).map(str::to_owned).collect();
             assert_eq!(find(&lines).unwrap(), cause);
         }
+
         assert_eq!(find(&[]), None);
     }
 }

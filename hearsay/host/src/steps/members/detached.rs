@@ -1,4 +1,5 @@
-//! `run.sh` without systemd. A small supervisor keeps its output and its processes together. Nothing restarts it.
+//! Runs the `run.sh` of a service's member without systemd. A small supervisor process saves the script's output,
+//! adopts its orphaned processes, and records how it ended. Nothing restarts the script after an exit.
 
 use std::fs;
 use std::io;
@@ -18,24 +19,30 @@ use crate::command::environment;
 use crate::processes::{self, Process, STEP_MARK};
 use crate::steps::{archive::hooks, cannot, lock, output, shell};
 
+/// The interval at which `start` and `stop` poll the member's processes.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// Most bytes at the end of the output that explain an exit.
+/// The number of bytes at the end of the output that are returned to explain an exit.
 const TAIL_MAX: usize = 16 << 10;
 
-/// Returns the mark of the member's processes. No step's mark begins with it.
+/// Returns the mark of the member's processes: the value of the environment variable by which they are found. No step's
+/// mark begins with it, so stopping the member never kills a step's commands.
 fn mark(folder: &Folder) -> String {
     format!("{}/run/", folder.path().display())
 }
 
+/// Starts the supervisor, and waits until it holds the lock `running` or has exited.
 pub(super) fn start(folder: &Folder, release: &Release) -> Result<(), String> {
     let log = folder.state("output.log");
     let _ = fs::rename(&log, log.with_added_extension("1"));
     let _ = fs::remove_file(folder.state("exit"));
+
     let mut command = Command::new("/proc/self/exe");
     command.arg0("hearsay").args(["step", SUPERVISE]).arg(folder.path()).current_dir(folder.scripts(release));
-    // Without the mark of this order, it is no leftover of that.
+    // The supervisor must not inherit the variable that marks the current order's processes, or it would count as a
+    // process that the order has left behind.
     command.env_clear().envs(environment()).envs(scripts::variables(folder, release)?).env(STEP_MARK, mark(folder));
+
     let failed = |error: io::Error| format!("cannot start run.sh: {error}");
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().map_err(failed)?;
     while !lock::is_held(&folder.state("running")) && child.try_wait().map_err(failed)?.is_none() {
@@ -44,15 +51,18 @@ pub(super) fn start(folder: &Folder, release: &Release) -> Result<(), String> {
     Ok(())
 }
 
-/// Is the supervisor, in the folder of the scripts.
+/// Runs as the supervisor of the member in `path`: starts `run.sh`, records how it ended, and stops the processes that
+/// it has left. The working directory must be the folder of the member's scripts.
 pub(in crate::steps) fn supervise(path: &Path) -> Result<(), Failure> {
     let folder = Folder::at(path.to_owned());
     let _ = setsid();
     let _running = lock::take(&folder.state("running"))?.ok_or(Failure::Later)?;
+
     let reason = run(&folder).unwrap_or_else(|error| error);
     let exit = folder.state("exit");
-    // The last output is in the log before this file appears.
+    // The last output is already in the log when this file appears, so a reader of both sees the cause of the exit.
     let written = base::atomic::write(&exit, reason.as_bytes());
+
     signal(&processes::below(getpid()).unwrap_or_default());
     while wait(WaitOptions::empty()).is_ok() {}
     Ok(written.map_err(cannot("write", &exit))?)
@@ -62,6 +72,7 @@ pub(in crate::steps) fn supervise(path: &Path) -> Result<(), Failure> {
 fn run(folder: &Folder) -> Result<String, String> {
     let failed = |error: io::Error| format!("cannot start run.sh: {error}");
     set_child_subreaper(Some(getpid())).map_err(|error| failed(error.into()))?;
+
     let mut command = hooks::command(&std::env::current_dir().map_err(failed)?, "run.sh")?;
     let user = std::env::var("HEARSAY_USER").ok().filter(|user| !user.is_empty());
     let (pipe, child) = scripts::as_user(user.as_deref(), &mut command, |command| {
@@ -69,25 +80,30 @@ fn run(folder: &Folder) -> Result<String, String> {
         command.stdout(writer.try_clone().map_err(failed)?).stderr(writer);
         Ok((pipe, command.spawn().map_err(failed)?.id()))
     })?;
+    // The command still owns the writing ends of the pipe, which would keep the pipe from ever ending.
     drop(command);
+
     let (log, (drained, is_drained)) = (folder.state("output.log"), std::sync::mpsc::channel::<()>());
     std::thread::spawn(move || {
         output::drain(pipe, &log);
         drop(drained);
     });
+
+    // As a subreaper, this process also reaps orphans, so it waits until the exited child is `run.sh` itself.
     let status = loop {
         match wait(WaitOptions::empty()).map_err(|error| failed(error.into()))? {
             Some((pid, status)) if pid.as_raw_pid().cast_unsigned() == child => break status,
             _ => {}
         }
     };
-    // Another process may still have the pipe.
+
+    // The wait for the last output is limited, because another process may still have the pipe open.
     let _ = is_drained.recv_timeout(Duration::from_millis(200));
     let status = std::process::ExitStatus::from_raw(status.as_raw());
     Ok(describe(status.code().ok_or(status.signal().unwrap_or_default())))
 }
 
-/// Explains the end of `run.sh`, from its exit code or else its signal.
+/// Describes how `run.sh` ended. `end` is `Ok` with the exit code, or `Err` with the number of the signal.
 pub(super) fn describe(end: Result<i32, i32>) -> String {
     match end {
         Ok(0) => "run.sh exited with code 0, but must stay in the foreground".to_owned(),
@@ -96,27 +112,30 @@ pub(super) fn describe(end: Result<i32, i32>) -> String {
     }
 }
 
-/// Returns whether such an explanation is about SIGKILL, which leaves a program no time to write about its end.
+/// Returns whether a text from `describe` reports SIGKILL, which leaves a program no time to log why it ends.
 pub(super) fn was_killed(reason: &str) -> bool {
-    // A shell passes the signal of its child on as an exit code.
+    // A shell reports the signal that killed its child as the exit code 128 plus the signal's number.
     let number = Signal::KILL.as_raw();
     reason == describe(Err(number)) || reason == describe(Ok(128 + number))
 }
 
+/// Sends SIGTERM to each of the processes.
 fn signal(processes: &[Process]) {
     processes.iter().for_each(|process| process.signal(Signal::TERM));
 }
 
-/// Ends the member's processes: with SIGTERM, and after a time with SIGKILL.
+/// Stops the member's processes with SIGTERM, and kills those that remain after `STOP_TIMEOUT`.
 pub(super) fn stop(folder: &Folder) -> Result<(), String> {
     let (mark, supervisor) = (mark(folder), lock::holder(&folder.state("running")));
     let find = || processes::of_step(&mark);
     let mut left = find().map_err(|error| format!("cannot list the processes: {error}"))?;
     left.sort();
     left.dedup();
-    // The supervisor exits by itself after the others, whose last output it keeps.
+
+    // The supervisor gets no signal. It saves the last output of the other processes, and then exits by itself.
     let others: Vec<Process> = left.iter().copied().filter(|process| Some(process.pid()) != supervisor).collect();
     signal(&others);
+
     let end = Instant::now() + STOP_TIMEOUT;
     while left.iter().any(|process| process.is_alive()) && Instant::now() < end {
         std::thread::sleep(LOOK);
@@ -124,7 +143,7 @@ pub(super) fn stop(folder: &Folder) -> Result<(), String> {
     shell::kill(left, find)
 }
 
-/// Returns why `run.sh` is not running, unless it is.
+/// Returns why `run.sh` is not running, with its last output, or `None` if it is running.
 pub(super) fn exit(folder: &Folder) -> Option<Exit> {
     let is_supervised = lock::is_held(&folder.state("running"));
     let reason = match fs::read_to_string(folder.state("exit")) {
@@ -135,6 +154,7 @@ pub(super) fn exit(folder: &Folder) -> Option<Exit> {
             return Some(Exit { reason, output: String::new() });
         }
     };
+
     let log = fs::read(folder.state("output.log")).unwrap_or_default();
     Some(Exit { reason, output: String::from_utf8_lossy(&log[log.len().saturating_sub(TAIL_MAX)..]).into_owned() })
 }

@@ -1,4 +1,8 @@
-//! The folder of a member.
+//! The files of a member (one role of a service on this host), inside the agent's data folder.
+//!
+//! A release is everything that a member runs with: the stack with its scripts, the package and the rendered
+//! configuration. The record stores the member's releases and progress, and the verdict is the result of its health
+//! checks.
 //!
 //! ```text
 //! services/zk/
@@ -32,14 +36,17 @@ use crate::steps::{cannot, reserved};
 
 const RECORD: &str = "record.json";
 
-/// Format of the record of a member with another role than its folder's. An agent of 0.1.2 would run the wrong one.
+/// The format version of the record of a promoted member, whose role differs from its folder's name. An agent of
+/// release 0.1.2 would run the wrong role, so this higher version makes it refuse the record.
 const PROMOTED_FORMAT: u32 = 2;
 
+/// The folder of one member, `services/SERVICE/ROLE`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Folder {
     path: PathBuf,
 }
 
+/// Returns the last part of a path.
 fn name(path: &Path) -> &str {
     path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }
@@ -53,17 +60,20 @@ impl Folder {
         Self { path }
     }
 
-    /// Returns the members in the agent's folder. Storage that a removed service has left is none.
+    /// Returns all members in the agent's data folder. A folder without a record, such as the storage that a removed
+    /// service has left, is not a member.
     pub(super) fn all(data: &Path) -> Vec<Self> {
         let names = |folder: &Path| {
             list(folder).unwrap_or_default().into_iter().filter(|name| text::check_name("", name).is_ok())
         };
+
         let services = data.join("services");
         let of = |service: String| names(&services.join(&service)).map(move |role| Self::new(data, &service, &role));
         names(&services).flat_map(of).filter(Self::has_record).collect()
     }
 
-    /// Returns the folders of all roles of its service on this host, also those that a removed service has left.
+    /// Returns the folders of all roles of this member's service on this host, including its own and those that a
+    /// removed service has left.
     pub(super) fn siblings(&self) -> Vec<Self> {
         let roles = list(self.above(1)).unwrap_or_default().into_iter();
         let roles = roles.filter(|name| text::check_name("", name).is_ok());
@@ -78,7 +88,7 @@ impl Folder {
         &self.path
     }
 
-    /// Returns the role in which the member joined.
+    /// Returns the role in which the member joined, which is the name of its folder.
     pub(super) fn role(&self) -> &str {
         name(&self.path)
     }
@@ -99,16 +109,17 @@ impl Folder {
         name(self.above(1))
     }
 
-    /// Returns the agent's folder.
+    /// Returns the agent's data folder.
     pub(super) fn data(&self) -> &Path {
         self.above(3)
     }
 
+    /// Returns the folder that is `levels` levels above the member's folder.
     fn above(&self, levels: usize) -> &Path {
         self.path.ancestors().nth(levels).unwrap_or(&self.path)
     }
 
-    /// Returns whether the agent is a host of `hearsay demo`, which must leave its machine as it is.
+    /// Returns whether the agent is a host of `hearsay demo`, which must not change the machine that it runs on.
     pub(super) fn is_in_demo(&self) -> bool {
         name(self.above(4)) == "demo" && self.above(4).join("ports").exists()
     }
@@ -121,10 +132,12 @@ impl Folder {
         self.path.join("root")
     }
 
+    /// Returns the folder with the rendered configuration files of a release.
     pub(super) fn config(&self, release: &Release) -> PathBuf {
         self.path.join("config").join(short(&release.fingerprint))
     }
 
+    /// Returns the folder into which a stack or a package is unpacked.
     pub(super) fn archive(&self, artifact: &Digest) -> PathBuf {
         self.archives().join(short(artifact))
     }
@@ -138,7 +151,7 @@ impl Folder {
         self.archive(&release.stack).join(self.role_in(release))
     }
 
-    /// Returns the path of one of the agent's own files.
+    /// Returns the path of a file in `state`, the folder that only the agent uses.
     pub(super) fn state(&self, name: &str) -> PathBuf {
         self.path.join("state").join(name)
     }
@@ -159,21 +172,24 @@ impl Folder {
         create_folder(&self.path.join("state"), 0o700)
     }
 
-    /// Returns the record, or that of a new member.
+    /// Reads the member's record. Returns an empty record if the member has none yet.
     pub(super) fn record(&self) -> Result<Record, String> {
         let path = self.state(RECORD);
         let unreadable = |error| format!("cannot read {}: {error}. Repair it, or move it away", path.display());
+
         let Some(json) = reserved::read::<Value>(&path).map_err(unreadable)? else {
             let mut record = Record::default();
             record.format = FORMAT;
             return Ok(record);
         };
+
         if json["format"].as_u64().is_some_and(|format| format > PROMOTED_FORMAT.into()) {
             return Err(format!("a newer version of Hearsay wrote {}: upgrade this agent", path.display()));
         }
         serde_json::from_value(json).map_err(|error| unreadable(error.into()))
     }
 
+    /// Saves the member's record, with the format version that its content requires.
     pub(super) fn write(&self, record: &Record) -> Result<(), String> {
         let path = self.state(RECORD);
         let is_promoted = record.releases().any(|release| release.role.is_some());
@@ -182,7 +198,8 @@ impl Folder {
         reserved::write(&path, &record).map_err(cannot("write", &path))
     }
 
-    /// Returns the last verdict. The next check replaces one that is unreadable.
+    /// Returns the verdict of the last health check. An unreadable file gives the default verdict, and the next check
+    /// replaces the file.
     pub(super) fn verdict(&self) -> Verdict {
         reserved::read(&self.state("health")).ok().flatten().unwrap_or_default()
     }
@@ -192,19 +209,26 @@ impl Folder {
         reserved::write(&path, verdict).map_err(cannot("write", &path))
     }
 
-    /// Deletes all but the storage, and returns where that is. The record of half formatted storage stays with it.
+    /// Deletes all of the member's files but its storage, and returns the path at which the storage then is.
+    ///
+    /// If `init.sh` began and did not succeed, the record stays too, because it says that the storage is only half
+    /// initialised.
     pub(super) fn remove(&self) -> Result<PathBuf, String> {
         let renamed = Self::at(self.path.with_file_name(self.present_role()));
+
         if !self.record()?.is_initialising {
             delete(&self.path.join("state"))?;
         }
         [self.root(), self.path.join("config")].iter().try_for_each(|folder| delete(folder))?;
         self.prune()?;
-        // These go only if they are empty.
+
+        // `remove_dir` fails for a folder that is not empty, and such a folder is meant to stay.
         for folder in [&self.storage(), &self.path, &self.archives(), self.above(1)] {
             let _ = fs::remove_dir(folder);
         }
-        // A later `add` looks for the storage under the member's last role. A mount point has to stay where it is.
+
+        // A later `add` looks for the storage under the member's last role, so the folder of a promoted member is
+        // renamed. A mount point has to stay where it is.
         let may_move = *self != renamed && !self.has_mounted_storage();
         if may_move
             && self.storage().exists()
@@ -212,23 +236,28 @@ impl Folder {
             && renamed.path.exists()
             && !renamed.has_mounted_storage()
         {
-            // An earlier service has left older data there, which an `add` would take for this member's.
+            // An earlier service has left older data under the new name, which an `add` would mistake for this
+            // member's.
             let aside = super::redis::set_aside(&self.storage(), &[]);
             let moved = aside.and_then(|aside| fs::rename(&renamed.path, aside.join(renamed.role())));
             moved.map_err(cannot("set aside", &renamed.path))?;
         }
+
         let has_moved = may_move && !renamed.path.exists() && fs::rename(&self.path, &renamed.path).is_ok();
         Ok(if has_moved { renamed.storage() } else { self.storage() })
     }
 
+    /// Returns whether the storage is a mount point, that is, on another device than the member's folder.
     fn has_mounted_storage(&self) -> bool {
         let [storage, parent] = [&self.storage(), &self.path].map(|path| fs::symlink_metadata(path).ok());
         storage.zip(parent).is_some_and(|(storage, parent)| storage.dev() != parent.dev())
     }
 
-    /// Deletes the rendered files and the archives that no record of the service needs.
+    /// Deletes the copies of secrets, the rendered configuration files and the archives that no record of the service
+    /// needs.
     pub(super) fn prune(&self) -> Result<(), String> {
         super::secrets::prune(self, &self.record()?)?;
+
         let mut needed = Vec::new();
         for member in Self::all(self.data()).iter().filter(|member| member.service() == self.service()) {
             for release in member.record()?.releases() {
@@ -236,10 +265,11 @@ impl Folder {
                 needed.extend(archives.chain([member.config(release)]));
             }
         }
+
         for folder in [self.archives(), self.path.join("config")] {
             let paths = list(&folder).map_err(cannot("read", &folder))?.into_iter().map(|name| folder.join(name));
             for path in paths.filter(|path| !needed.contains(path)) {
-                // Half a folder must not keep its name.
+                // Rename first, so that an interrupted deletion leaves no incomplete folder under a valid name.
                 let doomed = path.with_extension("old");
                 fs::rename(&path, &doomed).map_err(cannot("delete", &path))?;
                 delete(&doomed)?;

@@ -1,6 +1,8 @@
-//! The data that a removed member has left on a host, and what it means for a new member there.
+//! Checks a new member of a service against the data that a removed member has left on the same host. The prepare step
+//! calls these checks for all stacks but Redis.
 //!
-//! `rm` leaves each storage under the member's last role. After a promotion, the same `add` would look elsewhere.
+//! `hearsay service rm` leaves each storage under the member's last role. So after a promotion, repeating the original
+//! `hearsay service add` would look for the data in another folder.
 
 use control::model::step::service::ServiceStep;
 
@@ -8,8 +10,8 @@ use super::folder::Folder;
 use super::site::is_data;
 use crate::steps::component::list;
 
-/// Fails if `member` is new and empty, and a removed member has left data beside it. `members` are all those that the
-/// service has on this host.
+/// Fails if `member` is new and has no data, while a removed member of the same service has left data under another
+/// role. `members` are all the members that the service has on this host.
 pub(super) fn refuse_empty_start(step: &ServiceStep, member: &Folder, members: &[Folder]) -> Result<(), String> {
     let may_initialise = ["add", "start", "grow", "replace"].contains(&step.operation.as_str());
     if !may_initialise || step.manner.force || member.record()?.current.is_some() || has_data(member) {
@@ -23,13 +25,15 @@ pub(super) fn refuse_empty_start(step: &ServiceStep, member: &Folder, members: &
     let service = member.service();
     let remedy = match step.operation.as_str() {
         "add" => format!("`hearsay service rm {service}`, and add"),
-        // The member is one of a failed `add`, or it has joined a service that must not be removed for its sake.
+        // The member either belongs to a failed `add`, or has joined a running service that must not be removed for its
+        // sake. The message gives the remedy for both cases.
         "start" => format!(
             "`hearsay service shrink {service} --on {host}` and grow, or if {service} has never run, \
              `hearsay service rm {service}` and add, either"
         ),
         other => other.to_owned(),
     };
+
     Err(format!(
         "{host} would start an empty {}, and has data of {service} as {}. To use that: {remedy} with \
          --role {}={host}. --force starts empty, and leaves {}",
@@ -40,8 +44,10 @@ pub(super) fn refuse_empty_start(step: &ServiceStep, member: &Folder, members: &
     ))
 }
 
-/// Returns a warning if `member` is new, and takes over the data of a removed one. Hosts do not know each other's
-/// storage, and only the stack knows what a member does beside an empty one, such as a standby beside its primary.
+/// Returns a warning if `member` is new and takes over the data of a removed member.
+///
+/// The host cannot judge whether that is safe. It does not know the storage of other hosts, and only the stack knows
+/// how a member with data behaves beside an empty one, such as a standby beside its primary.
 pub(super) fn warn_of_old_data(member: &Folder) -> Option<String> {
     if member.has_record() || !has_data(member) {
         return None;

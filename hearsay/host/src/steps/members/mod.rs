@@ -1,10 +1,14 @@
-//! The members of services on this machine. `control::services::member` decides what each step does.
+//! Manages the members of services on this host. A member is one role of a service, such as a ZooKeeper server, and
+//! runs the scripts of a stack (the folder that describes the software). The server changes members through steps, and
+//! `control::services::member` decides what each step does.
 //!
-//! - `folder` has a member's files, which `prepare` fills.
-//! - `site` is the member as the steps see it, and runs its `scripts` with its `secrets`. `cause` explains an exit.
-//! - `run.sh` runs as a `unit` of systemd, or else `detached`.
-//! - `redis` keeps a primary from erasing its replicas, and `leftovers` any member from ignoring its host's data.
-//! - In the agent, `tracker` starts the health checks and reads the facts.
+//! - `folder` is the layout of a member's files, and `prepare` downloads and writes them.
+//! - `site` does the IO of the steps. It runs the stack's `scripts` with the member's `secrets`.
+//! - `cause` finds the line of output that explains an exit.
+//! - `unit` runs the stack's `run.sh` as a systemd unit, and `detached` runs it without systemd.
+//! - `redis` keeps a primary from erasing the data of its replicas.
+//! - `leftovers` keeps a new member from ignoring data that a removed member has left on its host.
+//! - `tracker` runs in the agent. It starts the health checks, and reads the states that the agent reports.
 
 mod cause;
 mod detached;
@@ -31,30 +35,40 @@ pub(super) use detached::supervise;
 use folder::Folder;
 use site::Site;
 
-/// The verbs of processes that belong to no order. Their argument is a member's folder.
+/// The verb of `hearsay step` that checks a member's health. This verb and the next two run without an order from the
+/// server, and their argument is the member's folder.
 pub(super) const CHECK: &str = "check-member";
+/// The verb of `hearsay step` that supervises `run.sh` without systemd.
 pub(super) const SUPERVISE: &str = "run-member";
+/// The verb of `hearsay step` that systemd runs before it starts a member.
 pub(super) const GUARD: &str = "guard-member";
 
-/// The file in an order's folder with the result of a survey or of a promotion.
+/// The file in an order's folder that receives the result of a survey (how far a Redis primary's data goes) or of a
+/// promotion.
 pub(crate) const SURVEY: &str = "survey";
 
-/// Time that a member has to exit after SIGTERM.
+/// The time that a member has to exit after SIGTERM, before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Runs the step of the order with this folder.
+/// Runs one step of a service's operation. `data` is the agent's data folder, and `order` is the folder of the order
+/// (the server's message) that asked for the step.
 pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), Failure> {
     if step.verb == Verb::Prepare {
         return Ok(prepare::run(step, data, order)?);
     }
+
     let folder = Folder::new(data, &step.service, step.folder(&host()));
     folder.create()?;
+
+    // A rollback does not wait for the lock. It asks to be repeated later instead.
     let is_rollback = matches!(step.verb, Verb::Undo | Verb::UndoFailed);
     let _lock = if is_rollback { lock::take(&folder.lock())?.ok_or(Failure::Later)? } else { wait_for(&folder, step)? };
+
     let mut site = Site::new(folder.clone(), Some((order, step)))?;
     if matches!(step.verb, Verb::Survey | Verb::Compare) {
         return Ok(compare(&mut site, &folder, step, &order.join(SURVEY))?);
     }
+
     member::run(&mut site, folder.record()?, step)?;
     if matches!(step.verb, Verb::Remove | Verb::Dismiss) {
         let storage = folder.remove()?;
@@ -63,11 +77,14 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), F
     Ok(())
 }
 
+/// Returns the name of this host, which the agent passes to each step in the environment.
 fn host() -> String {
     std::env::var("HEARSAY_HOST").unwrap_or_default()
 }
 
-/// Does a member's part in the comparison of their data.
+/// Does this member's part in comparing the data of a Redis service. In a survey, the primary writes how far its data
+/// goes to the file `result`. In a comparison, a replica checks its own data against that. A member of another stack
+/// writes an empty result.
 fn compare(site: &mut Site, folder: &Folder, step: &ServiceStep, result: &Path) -> Result<(), String> {
     let prepared = folder.record()?.prepared;
     match prepared.map(|(_, release)| site.redis(&release)).transpose()?.flatten() {
@@ -77,17 +94,20 @@ fn compare(site: &mut Site, folder: &Folder, step: &ServiceStep, result: &Path) 
     }
 }
 
-/// Runs before each start by systemd, and refuses one that could erase data.
+/// Fails if starting the member in this folder could erase data. systemd runs this check before each start.
 pub(super) fn guard(path: &Path) -> Result<(), Failure> {
     let folder = Folder::at(path.to_owned());
+    // A step holds the member's lock while it runs, so a held lock means that a step has asked for this start.
     let (record, is_asked) = (folder.record().unwrap_or_default(), lock::is_held(&folder.lock()));
     if record.current.is_none() {
         return Ok(());
     }
+
     Ok(member::guard_restart(&mut Site::new(folder.clone(), None)?, &record, folder.service(), is_asked)?)
 }
 
-/// Takes a member's lock. A step that the server has given up may still have it.
+/// Takes a member's lock, and waits up to the step's `ready` time for it. An earlier step that the server has given up
+/// on may still hold the lock.
 fn wait_for(folder: &Folder, step: &ServiceStep) -> Result<File, String> {
     let end = Instant::now() + step.manner.ready;
     loop {
@@ -101,19 +121,22 @@ fn wait_for(folder: &Folder, step: &ServiceStep) -> Result<File, String> {
     }
 }
 
-/// Checks the health of a member, and saves the verdict. It takes no lock, so it keeps no step waiting.
+/// Checks the health of a member, and saves the verdict. It takes no lock, so that it never delays a step.
 pub(super) fn check(path: &Path) -> Result<(), Failure> {
-    // A terminal's Ctrl-C is for the agent alone.
+    // Leave the agent's session, so that Ctrl-C in a terminal reaches only the agent.
     let _ = rustix::process::setsid();
+
     let folder = Folder::at(path.to_owned());
     let (record, before) = (folder.record()?, folder.verdict());
     let mut site = Site::new(folder.clone(), None)?;
     site.add_guard();
+
     let verdict = member::track(&mut site, &record, &before);
     if let Some(release) = record.current.as_ref().filter(|_| site.has_passed()) {
         secrets::keep_found(&folder, release).unwrap_or_else(|error| site.say(&format!("warning: {error}")));
     }
-    // A step that began meanwhile may have caused a failure.
+
+    // The verdict is discarded if a step began during the check, because that step may have caused the failure.
     if verdict != before && !lock::is_held(&folder.lock()) && folder.record()? == record {
         site.conclude(&verdict);
     }

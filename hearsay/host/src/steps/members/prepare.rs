@@ -1,4 +1,6 @@
-//! The step that stores and installs all that the members of a service on this host need.
+//! The prepare step of a service's operation. It downloads the stack (the service's scripts) and its package, writes
+//! the configuration files and secrets of each member on this host, and runs `install.sh`. It stops and starts no
+//! member.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -17,7 +19,10 @@ use crate::steps::component::{create_folder, delete};
 use crate::transfer;
 use crate::unpack::unpack;
 
+/// Prepares all members that the service has on this host. `data` is the agent's data folder, and `order` is the folder
+/// of the server's order for this step.
 pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), String> {
+    // Only the paths that all roles share are used, so the name of the role does not matter.
     let (shared, host) = (Folder::new(data, &step.service, "any"), super::host());
     shared.create_shared()?;
     let mut members = read_bundle(&shared, &step.config)?.members;
@@ -25,22 +30,27 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
     if members.is_empty() {
         return Err(format!("the service has no member on {host}"));
     }
+
     let folders: Vec<Folder> = members.iter().map(|member| Folder::new(data, &step.service, &member.role)).collect();
     let lock = |folder: &Folder| folder.create().and_then(|()| super::wait_for(folder, step));
     let _locks = folders.iter().map(lock).collect::<Result<Vec<_>, _>>()?;
+
     store(&shared, &step.stack, "the stack", true)?;
     step.package.iter().try_for_each(|package| store(&shared, package, "the package", false))?;
+
     for (Rendered { release, files, .. }, folder) in members.iter().zip(&folders) {
         let (mut site, mut record) = (Site::new(folder.clone(), Some((order, step)))?, folder.record()?);
         if site.is_cancelled() {
             return Err("cancelled".to_owned());
         }
+
         fill(&folder.config(release), |config| {
             let write = |(name, content): (&String, &String)| write_file(config, Path::new(name), content);
             files.iter().try_for_each(write).and_then(|()| open_up(config)).map_err(cannot("write in", config))
         })?;
 
-        // Redis compares the copies themselves, and knows which of them has all data.
+        // Redis needs no such check, because a later step compares the copies themselves and finds which has all the
+        // data.
         if !redis::is_redis(folder, release) {
             leftovers::refuse_empty_start(step, folder, &folders)?;
             if let Some(warning) = leftovers::warn_of_old_data(folder) {
@@ -48,37 +58,42 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
             }
         }
 
-        // A missing file of secrets must fail here, before anything stops.
+        // A missing file of secrets must fail the operation here, before any member stops.
         let mut release = release.clone();
         for warning in secrets::take(folder, &mut release, &mut record)? {
             site.say(&format!("warning: {warning}"));
         }
+
         site.install(&release, &record, step.manner.timeout)?;
         let done = format!("prepared {} for settings version {}", folder.role_in(&release), release.settings_version);
         record.prepare(&step.config, release);
         site.write(&record)?;
         site.say(&done);
     }
+
     for error in folders.iter().filter_map(|folder| folder.prune().err()) {
         say(&format!("warning: cannot delete older releases: {error}"));
     }
     Ok(())
 }
 
+/// Writes a line to the task's log.
 fn say(line: &str) {
     crate::steps::output::print(format!("{line}\n").as_bytes());
 }
 
+/// Downloads and parses the bundle, in which the server has rendered the configuration files of all members.
 fn read_bundle(shared: &Folder, artifact: &Digest) -> Result<Bundle, String> {
     let file = shared.archives().join("download");
     transfer::fetch(shared.data(), artifact, &file, &mut say)?;
     let content = fs::read(&file).map_err(cannot("read", &file))?;
     delete(&file)?;
+
     let bundle = serde_json::from_slice::<Bundle>(&content).ok().filter(|bundle| bundle.format <= FORMAT);
     bundle.ok_or_else(|| "this version cannot read the service's files: upgrade this agent".to_owned())
 }
 
-/// Downloads and unpacks an archive, unless it is stored.
+/// Downloads and unpacks an archive, unless it is stored already. `what` names the archive in messages.
 fn store(shared: &Folder, artifact: &Digest, what: &str, is_stack: bool) -> Result<(), String> {
     fill(&shared.archive(artifact), |folder| {
         let file = shared.archives().join("download");
@@ -90,36 +105,44 @@ fn store(shared: &Folder, artifact: &Digest, what: &str, is_stack: bool) -> Resu
     })
 }
 
-/// Makes a folder unless it exists. It gets its name when it is complete and durable.
+/// Creates a folder and lets `work` fill it, unless it exists. The folder gets its final name only when its content is
+/// complete and durable.
 fn fill(folder: &Path, work: impl FnOnce(&Path) -> Result<(), String>) -> Result<(), String> {
     if folder.exists() {
         return Ok(());
     }
+
     let partial = folder.with_extension("part");
     delete(&partial)?;
     create_folder(&partial, 0o755)?;
+
     let filled = work(&partial).and_then(|()| sync(&partial));
     filled.and_then(|()| fs::rename(&partial, folder).map_err(cannot("create", folder))).inspect_err(|_| {
         let _ = delete(&partial);
     })
 }
 
+/// Writes a configuration file below the folder `config`. Refuses a name that would lead out of that folder.
 fn write_file(config: &Path, name: &Path, content: &str) -> io::Result<()> {
     if !name.components().all(|part| matches!(part, Component::Normal(_))) {
         return Err(io::Error::other(format!("{} leads out of it", name.display())));
     }
+
     let path = config.join(name);
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
     fs::write(path, content)
 }
 
-/// Lets the role's user read all files and run all scripts, whatever modes they had where they were written.
+/// Resets the modes of a file or tree so that the role's user can read all files and run all scripts, whatever modes
+/// they had where they were written.
 fn open_up(path: &Path) -> io::Result<()> {
     let found = fs::symlink_metadata(path)?;
     if found.is_symlink() {
         return Ok(());
     }
+
     let is_program = found.permissions().mode() & 0o100 != 0 || path.extension().is_some_and(|end| end == "sh");
     fs::set_permissions(path, Permissions::from_mode(if found.is_dir() || is_program { 0o755 } else { 0o644 }))?;
+
     if found.is_dir() { fs::read_dir(path)?.try_for_each(|entry| open_up(&entry?.path())) } else { Ok(()) }
 }

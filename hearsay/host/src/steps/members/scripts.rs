@@ -1,4 +1,5 @@
-//! The user, the variables and the command of a stack's scripts.
+//! Builds the commands that run the scripts of a stack (the folder that describes a service's software) for a member on
+//! this host. It chooses the user and the environment variables of each script.
 
 use std::ffi::OsString;
 use std::fs;
@@ -14,21 +15,24 @@ use super::secrets;
 use crate::account::Account;
 use crate::steps::{archive::hooks, cannot};
 
+/// Environment variables, as pairs of name and value.
 pub(super) type Variables = Vec<(String, OsString)>;
 
-/// Returns the role's user, if this agent switches to it. The folder of a demo is closed to other users.
+/// Returns the user as which the role's scripts run, or `None` if they run as the agent's user. Only root can switch
+/// users. A demo never switches, because other users may not enter its folder.
 pub(super) fn user<'a>(folder: &Folder, release: &'a Release) -> Option<&'a str> {
     release.user.as_deref().filter(|_| geteuid().is_root() && !folder.is_in_demo())
 }
 
-/// Gives the role's user the folders in which it writes. What is in them stays as it is.
+/// Makes the role's user the owner of the folders in which it writes. The files inside them keep their owners.
 pub(super) fn hand_over(folder: &Folder, release: &Release) -> Result<(), String> {
     let Some(user) = user(folder, release).map(Account::find).transpose()? else { return Ok(()) };
     let give = |path: &std::path::PathBuf| chown(path, Some(user.uid()), None).map_err(cannot("hand over", path));
     [folder.storage(), folder.root()].iter().try_for_each(give)
 }
 
-/// Returns the variables of all scripts. Secrets come first, so they replace none of the others.
+/// Returns the environment variables that all scripts get. The secrets come first, so that a secret can never override
+/// one of the other variables.
 pub(super) fn variables(folder: &Folder, release: &Release) -> Result<Variables, String> {
     let own: [(&str, OsString); 11] = [
         ("HOST", std::env::var_os("HEARSAY_HOST").unwrap_or_default()),
@@ -43,11 +47,12 @@ pub(super) fn variables(folder: &Folder, release: &Release) -> Result<Variables,
         ("USER", user(folder, release).unwrap_or_default().into()),
         ("DEMO", if folder.is_in_demo() { "1" } else { "" }.into()),
     ];
+
     let secrets = secrets::read(folder, release)?.into_iter().map(|(name, value)| (name, value.into()));
     Ok(secrets.chain(own.map(|(name, value)| (format!("HEARSAY_{name}"), value))).collect())
 }
 
-/// Returns the variables that tell scripts about the operation.
+/// Returns the variables that tell scripts about the current operation, and about the member that it concerns.
 pub(super) fn of_step(step: &ServiceStep) -> Variables {
     let flag = |is_set: bool| if is_set { "1" } else { "" }.to_owned();
     let mut own = vec![("OPERATION", step.operation.clone()), ("FORCE", flag(step.manner.force))];
@@ -60,10 +65,11 @@ pub(super) fn of_step(step: &ServiceStep) -> Variables {
             ("MEMBER_CONNECTED", flag(*is_present)),
         ]);
     }
+
     own.into_iter().map(|(name, value)| (format!("HEARSAY_{name}"), value.into())).collect()
 }
 
-/// Returns the command of a script, if the role has it.
+/// Returns the command that runs a script, or `None` if the role has no such script.
 pub(super) fn command(folder: &Folder, release: &Release, name: &str) -> Result<Option<Command>, String> {
     let scripts = folder.scripts(release);
     if !scripts.is_dir() {
@@ -72,12 +78,14 @@ pub(super) fn command(folder: &Folder, release: &Release, name: &str) -> Result<
     if fs::symlink_metadata(scripts.join(name)).is_err() {
         return Ok(None);
     }
+
     let mut command = hooks::command(&scripts, name)?;
     command.envs(variables(folder, release)?);
     Ok(Some(command))
 }
 
-/// Calls a function that starts a command as a user, or as the agent's.
+/// Calls `start`, which starts the command, as the given user. Without a user, it calls `start` as the agent's own
+/// user.
 pub(super) fn as_user<T: Send>(
     user: Option<&str>,
     command: &mut Command,

@@ -1,5 +1,7 @@
-//! The secrets of a member. Each release keeps a copy of the env file, so that checks, restarts and rollbacks use the
-//! secrets with which the member started, whatever the file has now.
+//! Keeps the secrets of a service's member, which come from an env file on the host.
+//!
+//! Each release (the files and settings that a member runs with) keeps a copy of the env file. Checks, restarts and
+//! rollbacks thus use the secrets with which the member started, whatever the file contains now.
 
 use std::fs;
 use std::io::Write as _;
@@ -15,16 +17,19 @@ use crate::steps::cannot;
 use crate::steps::component::{create_folder, delete, list};
 use crate::steps::kind::short;
 
-/// Longest file with secrets, in bytes.
+/// The largest size of a file with secrets, in bytes.
 const SECRETS_MAX: u64 = 1 << 20;
 
-/// The copy for a member that an agent of 0.1.2 has started.
+/// The name of the copy for a member that an agent of release 0.1.2 has started. The record of such a member names no
+/// copy.
 const FOUND: &str = "found";
 
+/// Returns the folder with the member's copies of env files.
 fn copies(folder: &Folder) -> PathBuf {
     folder.state("secrets")
 }
 
+/// Reads an env file. Returns its parsed content and its bytes.
 fn read_file(path: &Path) -> Result<(EnvFile, Vec<u8>), String> {
     let shown = path.display();
     let unreadable = |error| format!("cannot read the secrets in {shown}: {error}");
@@ -32,11 +37,13 @@ fn read_file(path: &Path) -> Result<(EnvFile, Vec<u8>), String> {
     if !found.is_file() || found.len() > SECRETS_MAX {
         return Err(format!("{shown} is no regular file, or has more than {SECRETS_MAX} bytes: name another one"));
     }
+
     let bytes = fs::read(path).map_err(unreadable)?;
     Ok((env_file::parse(&bytes).map_err(|Note { line, text }| format!("{shown}:{line}: {text}"))?, bytes))
 }
 
-/// Returns the file that has the secrets of a release.
+/// Returns the file with the secrets of a release: its copy if it has one, and otherwise the env file itself. Returns
+/// `None` if the release has no env file.
 fn source(folder: &Folder, release: &Release) -> Option<PathBuf> {
     let copy = copies(folder).join(release.secrets.as_deref().unwrap_or(FOUND));
     let path = release.env_file.as_ref()?;
@@ -48,18 +55,20 @@ pub(super) fn read(folder: &Folder, release: &Release) -> Result<Vec<(String, St
     source(folder, release).map_or(Ok(Vec::new()), |path| Ok(read_file(&path)?.0.variables))
 }
 
+/// Saves a copy under this name, unless one exists already.
 fn write(folder: &Folder, name: &str, bytes: &[u8]) -> Result<(), String> {
     let path = copies(folder).join(name);
     if path.exists() {
         return Ok(());
     }
+
     create_folder(&copies(folder), 0o700)?;
     let fill = |draft: Draft| draft.file().write_all(bytes).and_then(|()| draft.commit());
     let draft = path.with_extension(std::process::id().to_string());
     Draft::named(draft, &path).and_then(fill).map_err(cannot("write", &path))
 }
 
-/// Copies a file. Returns the name of the copy, which is the same for the same variables, and the file's warnings.
+/// Copies an env file. Returns the name of the copy, which is a hash of the variables, and the warnings about the file.
 fn keep(folder: &Folder, path: &Path) -> Result<(String, Vec<Note>), String> {
     let (file, bytes) = read_file(path)?;
     let hash = <[u8; 32]>::from(Sha256::digest(serde_json::json!(file.variables).to_string()));
@@ -67,19 +76,22 @@ fn keep(folder: &Folder, path: &Path) -> Result<(String, Vec<Note>), String> {
     write(folder, &name, &bytes).map(|()| (name, file.warnings))
 }
 
-/// Gives a new release the secrets that its file has now, and returns the file's warnings.
+/// Copies the env file of a new release as it is now, and stores the copy's name in the release. Returns the warnings
+/// about the file. If the current release has no copy yet, it gets one too.
 pub(super) fn take(folder: &Folder, release: &mut Release, record: &mut Record) -> Result<Vec<String>, String> {
     if let Some(current) = record.current.as_mut().filter(|current| current.secrets.is_none()) {
-        // The file that it was started with may be gone.
+        // Errors are ignored, because the env file with which the current release was started may be gone.
         current.secrets = source(folder, current).and_then(|path| keep(folder, &path).ok()).map(|(name, _)| name);
     }
+
     let Some(path) = &release.env_file else { return Ok(Vec::new()) };
     let (name, warnings) = keep(folder, Path::new(path))?;
     release.secrets = Some(name);
     Ok(warnings.iter().map(|Note { line, text }| format!("{path}:{line}: {text}")).collect())
 }
 
-/// Copies the secrets of a healthy member that has no copy.
+/// Copies the env file of a release that has no copy. The caller has just seen the member pass its health check with
+/// these secrets.
 pub(super) fn keep_found(folder: &Folder, release: &Release) -> Result<(), String> {
     let Some(path) = release.env_file.as_ref().filter(|_| release.secrets.is_none()) else { return Ok(()) };
     write(folder, FOUND, &read_file(Path::new(path))?.1)

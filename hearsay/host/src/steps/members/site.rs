@@ -1,4 +1,7 @@
-//! A member on this machine, as its steps see it.
+//! Does the IO for the steps and health checks of a member (one role of a service on this host).
+//!
+//! `control::services::member` decides what happens, and calls the trait `member::Site`, which this file implements. It
+//! runs the scripts of the member's stack, starts and stops `run.sh`, and saves the member's record.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -18,30 +21,34 @@ use crate::steps::component::list;
 use crate::steps::output::{Output, one_line};
 use crate::steps::shell::{Mode, Shell};
 
+/// The default time limit for `check.sh`, and the limit for asking systemd whether the member runs.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time limit for `rotate.sh`, and the least time limit for `safe.sh`.
 const SAFE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Time for the commands that start and stop a member, beside its own.
+/// The time limit for the commands that start and stop a member, in addition to the time that the member has to exit.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The exit code with which a check says that it got no response, as the program `timeout` does.
+/// The exit code with which a check reports that it got no response. The program `timeout` uses the same code.
 const TIMED_OUT: i32 = 124;
 
-/// Number of the last lines of a member that has exited, which a step repeats.
+/// The number of final output lines that a step copies to its log when the member has exited.
 const LINES: usize = 10;
 
+/// One member, for the duration of one step or health check.
 pub(super) struct Site {
     folder: Folder,
     shell: Shell,
-    /// Folder of the step's order. The agent's own checks have none.
+    /// The folder of the server's order for this step. It is `None` for the checks that the agent starts by itself.
     order: Option<PathBuf>,
     begin: Instant,
-    /// True if the output of the last start was repeated.
+    /// True if the output of `run.sh` has been copied to the log since the last start.
     has_quoted: bool,
-    /// The variables of the step, for all scripts.
+    /// The environment variables that describe the step, which all scripts get.
     variables: Variables,
+    /// True if the last script ran out of time, or reported that it got no response.
     has_timed_out: bool,
-    /// True if the last check has passed.
+    /// True if the last run of `check.sh` succeeded.
     has_passed: bool,
 }
 
@@ -76,7 +83,7 @@ impl Site {
         self.has_passed
     }
 
-    /// Runs `install.sh`, if the role has it.
+    /// Runs `install.sh` if the role has it, and then gives the member's folders to the role's user.
     pub(super) fn install(&mut self, new: &Release, record: &Record, limit: Duration) -> Result<(), String> {
         let old = record.current.as_ref();
         if let Some(mut command) = scripts::command(&self.folder, new, "install.sh")? {
@@ -86,24 +93,27 @@ impl Site {
             self.shell.allow(limit);
             self.shell.run("install.sh", &mut command)?;
         }
+
         scripts::hand_over(&self.folder, new)
     }
 
-    /// Looks at the member's data, if it is Redis.
+    /// Reads the state of the member's Redis data. Returns `None` if the member is not Redis.
     pub(super) fn redis(&mut self, release: &Release) -> Result<Option<Redis>, String> {
         if !redis::is_redis(&self.folder, release) {
             return Ok(None);
         }
+
         let is_running = self.exit()?.is_none();
         Redis::read(&self.folder, is_running).map(Some)
     }
 
-    /// Saves the position of a Redis that runs or has just stopped. Without it a comparison only refuses more.
+    /// Saves the replication position of a Redis member that is running or has just stopped. Errors are ignored,
+    /// because a missing position only makes a later comparison of the members more likely to refuse.
     fn note_position(&self, has_stopped: bool) {
         let _ = Redis::read(&self.folder, true).and_then(|redis| redis.save(has_stopped));
     }
 
-    /// Guards a unit that an earlier version of the agent has started.
+    /// Adds the check before each start to a systemd unit that an earlier version of the agent has written without it.
     pub(super) fn add_guard(&mut self) {
         self.shell.allow(COMMAND_TIMEOUT);
         if let Err(error) = unit::add_guard(&mut self.shell, &self.folder) {
@@ -111,6 +121,7 @@ impl Site {
         }
     }
 
+    /// Returns why `run.sh` is not running, or `None` if it is running.
     fn exit(&mut self) -> Result<Option<Exit>, String> {
         self.shell.allow(CHECK_TIMEOUT);
         if unit::is_available(&self.folder) {
@@ -120,28 +131,37 @@ impl Site {
         }
     }
 
-    /// Runs a script as the role's user, and returns its output. One that the role does not have succeeds.
+    /// Runs a script as the role's user with the additional variables `more`, and returns its output. If the role has
+    /// no such script, it succeeds with empty output.
     fn run(&mut self, release: &Release, name: &str, limit: Duration, more: Variables) -> Result<String, String> {
         self.has_timed_out = false;
         let Some(mut command) = scripts::command(&self.folder, release, name)? else { return Ok(String::new()) };
+
+        // `leader.sh` runs before a change, so its `HEARSAY_NEXT_CONFIG` is the configuration of the prepared release.
         let prepared = self.folder.record()?.prepared.filter(|_| name == Script::Leader.file());
         let next = prepared.as_ref().map_or(release, |(_, next)| next);
         command.env("HEARSAY_NEXT_CONFIG", self.folder.config(next)).envs(self.variables.clone()).envs(more);
+
         let is_shown = matches!(name, "init.sh" | "join.sh" | "leave.sh" | "promote.sh");
         let (shell, begin) = (&mut self.shell, Instant::now());
         shell.allow(limit);
         let run = |command: &mut _| shell.execute(name, command, if is_shown { Mode::Shown } else { Mode::Asked });
         let ended = scripts::as_user(scripts::user(&self.folder, release), &mut command, run);
+
         let code = ended.as_ref().ok().and_then(|ended| ended.status.code());
         self.has_timed_out = code == Some(TIMED_OUT) || ended.is_err() && begin.elapsed() >= limit;
+
         let mut ended = ended?;
         if code != Some(0) {
             let output = if ended.error.trim().is_empty() { &ended.out } else { &ended.error };
+            // The last line of a Java stack trace explains nothing, so the error quotes the cause instead.
             if output.lines().any(cause::is_frame) {
                 ended.error = cause::find(&lines(output)).unwrap_or_default();
             }
         }
-        // The words of a script that says what is wrong are enough.
+
+        // If a script fails in the ordinary way and says what is wrong, its own message is enough, without its name and
+        // exit code. `init.sh` is always named.
         let prefix = format!("{name} exited with code {}: ", if self.has_timed_out { TIMED_OUT } else { 1 });
         let shorten =
             |error: String| error.strip_prefix(&prefix).filter(|_| name != "init.sh").unwrap_or(&error).into();
@@ -149,12 +169,13 @@ impl Site {
     }
 }
 
-/// Returns whether an entry of a storage belongs to the member. The storage may be a disk of its own.
+/// Returns whether an entry of a storage is data of the member. `lost+found` is not, and may be there because the
+/// storage can be a file system of its own. Folders of data that was set aside are not either.
 pub(super) fn is_data(name: &str) -> bool {
     name != "lost+found" && !name.starts_with("set-aside-")
 }
 
-/// Returns the lines of some output that people need.
+/// Splits output into cleaned lines, without empty lines and Java stack frames.
 fn lines(output: &str) -> Vec<String> {
     output.lines().map(one_line).filter(|line| !line.is_empty() && !cause::is_frame(line)).collect()
 }
@@ -188,6 +209,7 @@ impl member::Site for Site {
         }
     }
 
+    /// Returns whether the role has `init.sh`, and whether the storage is empty.
     fn storage(&mut self, release: &Release) -> Result<(bool, bool), String> {
         let storage = self.folder.storage();
         let names = list(&storage).map_err(cannot("read", &storage))?;
@@ -204,6 +226,7 @@ impl member::Site for Site {
         self.has_quoted = false;
         scripts::hand_over(&self.folder, release)?;
         self.redis(release)?.map_or(Ok(()), |redis| redis.before_start(self))?;
+
         self.shell.allow(COMMAND_TIMEOUT);
         if unit::is_available(&self.folder) {
             unit::start(&mut self.shell, &self.folder, release)
@@ -216,13 +239,16 @@ impl member::Site for Site {
         let redis = self.folder.record()?.current.filter(|release| redis::is_redis(&self.folder, release));
         let runs_redis = redis.is_some() && self.exit()?.is_none();
         if let Some(release) = redis.filter(|_| runs_redis) {
-            // A check notes the position, and the built-in stack's saves the users.
+            // A last check saves the replication position, and the built-in stack's `check.sh` also saves Redis's
+            // users.
             let _ = self.check(&release);
             Redis::read(&self.folder, true).map_or(Ok(()), |redis| redis.before_stop(self))?;
         }
+
         self.shell.allow(super::STOP_TIMEOUT + COMMAND_TIMEOUT);
         unit::stop(&mut self.shell, &self.folder)?;
         detached::stop(&self.folder)?;
+
         if runs_redis {
             self.note_position(true);
         }
@@ -233,16 +259,19 @@ impl member::Site for Site {
         let Some(Exit { reason, output }) = self.exit()? else { return Ok(()) };
         let lines = lines(&output);
         let Some(cause) = cause::find(&lines) else { return Err(reason) };
+
         if self.order.is_some() && !std::mem::replace(&mut self.has_quoted, true) {
             self.say("last output of run.sh:");
             lines[lines.len().saturating_sub(LINES)..].iter().for_each(|line| self.say(&format!("  {line}")));
         }
+
         Err(if detached::was_killed(&reason) { reason } else { format!("{reason}: {cause}") })
     }
 
     fn check(&mut self, release: &Release) -> Result<String, String> {
         let output = self.run(release, "check.sh", release.check_timeout.unwrap_or(CHECK_TIMEOUT), Vec::new());
         self.has_passed = output.is_ok();
+
         if redis::is_redis(&self.folder, release) {
             self.note_position(false);
         }
@@ -276,6 +305,7 @@ impl member::Site for Site {
             let secrets = secrets::read(&self.folder, release)?.into_iter();
             variables.extend(secrets.map(|(name, value)| (format!("HEARSAY_{side}_{name}"), value.into())));
         }
+
         self.run(release, Script::Rotate.file(), SAFE_TIMEOUT, variables).map(drop)
     }
 
@@ -287,6 +317,7 @@ impl member::Site for Site {
         let storage = self.folder.storage();
         let names = list(&storage).map_err(cannot("read", &storage))?;
         let names: Vec<&str> = names.iter().map(String::as_str).filter(|name| is_data(name)).collect();
+
         if !names.is_empty() {
             let folder = redis::set_aside(&storage, &names).map_err(cannot("set aside the files in", &storage))?;
             self.say(&format!("its data is set aside in {}", folder.display()));

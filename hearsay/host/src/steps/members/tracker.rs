@@ -1,4 +1,5 @@
-//! The facts about members, and the agent's checks of them. Each check is a child process.
+//! Schedules the regular health checks of the members of services on this host, and reads their states for the facts
+//! (what the agent reports to the server about its host). It runs in the agent, and each check is a child process.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,7 +17,7 @@ use super::CHECK;
 use super::folder::Folder;
 use crate::steps::tracker::spawn;
 
-/// Reads the facts from the agent's folder.
+/// Reads the facts about services from the agent's data folder: what this agent supports, and the state of each member.
 pub(crate) fn facts(data: &Path) -> Facts {
     let mut facts = Facts::default();
     (facts.stacks, facts.compares, facts.membership) = (LEVEL, true, true);
@@ -24,6 +25,7 @@ pub(crate) fn facts(data: &Path) -> Facts {
     facts
 }
 
+/// Returns a member's entry in the facts. A member whose record is unreadable is reported as inconsistent.
 fn report(folder: &Folder) -> Report {
     match folder.record() {
         Ok(record) => record.report(folder.service(), folder.role(), &folder.verdict()),
@@ -31,26 +33,28 @@ fn report(folder: &Folder) -> Report {
     }
 }
 
-/// The members of an agent.
+/// The members on this host, with the schedule of their health checks.
 #[derive(Debug)]
 pub(in crate::steps) struct Members {
     data: PathBuf,
     host: String,
     all: BTreeMap<Folder, Member>,
-    /// Time of the last look at all members.
+    /// The time at which all members were last read from the disk.
     read_at: Option<Duration>,
 }
 
 #[derive(Debug)]
 struct Member {
-    /// Its entry in the facts at the last look.
+    /// The member's entry in the facts, as it was last read.
     report: Report,
-    /// Time of the next check, or the start of the one that runs.
+    /// The time of the next check, or the start time of the check that is running.
     at: Duration,
+    /// The process of the running check.
     check: Option<Child>,
 }
 
 impl Member {
+    /// Returns whether the member is waiting for its next check. Stopped and inconsistent members are not checked.
     fn is_waiting(&self) -> bool {
         self.check.is_none() && !matches!(self.report.state, State::Stopped | State::Inconsistent)
     }
@@ -66,7 +70,7 @@ impl Members {
         self.read_at = None;
     }
 
-    /// Notes the checks that have ended, and starts those that are due. Returns whether the facts have changed.
+    /// Collects the checks that have ended, and starts the checks that are due. Returns whether the facts have changed.
     pub(in crate::steps) fn work(&mut self, now: Duration) -> bool {
         let is_reading_all = self.read_at.is_none_or(|at| now >= at + FACTS);
         if is_reading_all {
@@ -77,16 +81,19 @@ impl Members {
                 self.all.entry(folder).or_insert_with_key(|it| Member { report: report(it), at: now, check: None });
             }
         }
+
         let mut has_changed = false;
         for (folder, member) in &mut self.all {
             let has_ended = member.check.take_if(|check| !matches!(check.try_wait(), Ok(None))).is_some();
             if has_ended {
                 member.at = now + folder.verdict().pause_after(now.saturating_sub(member.at));
             }
+
             if let Some(new) = (has_ended || is_reading_all).then(|| report(folder)).filter(|it| *it != member.report) {
                 info!(service = new.service, role = new.role, detail = new.detail, "{}", new.state.name());
                 (member.report, has_changed) = (new, true);
             }
+
             if member.is_waiting() && member.at <= now {
                 let started = spawn(CHECK, folder.path(), &self.host);
                 member.check = started.inspect_err(|error| warn!("cannot start a health check: {error}")).ok();
@@ -94,15 +101,16 @@ impl Members {
                     if member.check.is_some() { now } else { now + Verdict::default().pause_after(Duration::ZERO) };
             }
         }
+
         has_changed
     }
 
-    /// Returns the time of the next check.
+    /// Returns the time of the next check, or `None` if no member is waiting for one.
     pub(in crate::steps) fn due(&self) -> Option<Duration> {
         self.all.values().filter(|member| member.is_waiting()).map(|member| member.at).min()
     }
 
-    /// Is ready when a check has ended.
+    /// Returns `Ready` when the process of a check has ended.
     pub(in crate::steps) fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let mut checks = self.all.values_mut().filter_map(|member| member.check.as_mut());
         if checks.any(|check| pin!(check.wait()).poll(context).is_ready()) { Poll::Ready(()) } else { Poll::Pending }

@@ -1,4 +1,6 @@
-//! `run.sh` as a unit of systemd, which restarts it after an exit and after a reboot.
+//! Runs the `run.sh` of a service's member as a systemd unit, so that it is restarted after an exit and after a reboot.
+//!
+//! If an automatic restart could erase data, the unit gets a *guard*: a drop-in that lets Hearsay refuse each start.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -22,15 +24,17 @@ const GUARD_FILE: &str = "hearsay-guard.conf";
 /// The value of `ExecMainCode` after an exit that no signal caused.
 const EXITED: &str = "1";
 
+/// Returns whether members run as systemd units on this host. That needs systemd and root, and a demo never does it.
 pub(super) fn is_available(folder: &Folder) -> bool {
     !folder.is_in_demo() && geteuid().is_root() && Path::new("/run/systemd/system").is_dir()
 }
 
-/// The name of a role has no `-`, so no two members share a unit.
+/// Returns the name of a member's unit. The name of a role contains no `-`, so no two members get the same unit name.
 fn name(folder: &Folder) -> String {
     format!("hearsay-service-{}-{}.service", folder.service(), folder.role())
 }
 
+/// Returns the path of a member's unit file.
 fn file(folder: &Folder) -> PathBuf {
     Path::new(UNITS).join(name(folder))
 }
@@ -45,10 +49,11 @@ fn write(path: &Path, mode: u32, content: &str) -> Result<(), String> {
         .map_err(cannot("write", path))
 }
 
-/// Writes the variables, which systemd reads at each start.
+/// Writes the member's environment file, which systemd reads at each start.
 pub(super) fn write_environment(folder: &Folder, release: &Release) -> Result<(), String> {
     let (variables, path) = (scripts::variables(folder, release)?, folder.state("environment"));
     let lines = variables.iter().map(|(name, value)| format!("{name}={}\n", quote(&value.to_string_lossy())));
+
     let draft = path.with_extension("new");
     write(&draft, 0o600, &lines.collect::<String>())?;
     fs::rename(&draft, &path)
@@ -56,13 +61,15 @@ pub(super) fn write_environment(folder: &Folder, release: &Release) -> Result<()
         .map_err(cannot("write", &path))
 }
 
+/// Writes the member's unit, and enables and starts it.
 pub(super) fn start(shell: &mut Shell, folder: &Folder, release: &Release) -> Result<(), String> {
     write_environment(folder, release)?;
     write(&file(folder), 0o644, &describe(folder, scripts::user(folder, release)))?;
     if needs_guard(folder, release) {
         write_guard(folder)?;
     }
-    // Enabling loads the file.
+
+    // Enabling a unit also loads its file, so no `daemon-reload` is needed.
     systemctl(shell, &["enable", "--now", &name(folder)]).map(drop)
 }
 
@@ -70,8 +77,11 @@ fn drop_ins(folder: &Folder) -> PathBuf {
     file(folder).with_added_extension("d")
 }
 
-/// Redis and ZooKeeper start empty, and then erase other members. Other software may have storage that is meant to go.
-/// A primary must not restart while another member takes over.
+/// Returns whether a member's unit needs the guard.
+///
+/// Redis and ZooKeeper need it, because they start with empty storage and then erase the data of other members. Other
+/// software may have storage that is meant to be lost. A stack with promotions needs it, because a primary must not
+/// restart while another member takes over. A stack can also ask for it with a `guard.sh`.
 fn needs_guard(folder: &Folder, release: &Release) -> bool {
     let stack = folder.archive(&release.stack);
     let promotes = list(&stack).unwrap_or_default().iter().any(|role| stack.join(role).join("promote.sh").exists());
@@ -79,27 +89,32 @@ fn needs_guard(folder: &Folder, release: &Release) -> bool {
     promotes || is_known || release.scripts.contains(&Script::Guard)
 }
 
-/// Lets this program refuse a start. The member still starts if the program is gone, or too old to know the step.
+/// Writes the drop-in that runs `hearsay step guard-member` as root before each start. Only the exit code 1 refuses the
+/// start, so the member still starts if the program is gone, or too old to know this step.
 fn write_guard(folder: &Folder) -> Result<(), String> {
     let program = std::env::current_exe().map_err(|error| format!("cannot find this program: {error}"))?;
+    // The paths are escaped for a unit file. Linux appends " (deleted)" to the path of a program that was replaced.
     let [program, member] = [&*program, folder.path()].map(|path| {
         let path = path.display().to_string().replace('\\', r"\\").replace('"', "\\\"");
         path.trim_end_matches(" (deleted)").replace('%', "%%").replace('$', "$$")
     });
-    // The role's variables are not for a process of root.
+
+    // `env -i` drops the role's variables, which must not reach a process that runs as root.
     let variables = r#"PATH=/usr/local/bin:/usr/bin:/bin HEARSAY_HOST="$$HEARSAY_HOST""#;
     let script = format!(r#"/usr/bin/env -i {variables} "$$0" step {GUARD} "$$1"; [ $$? != 1 ]"#);
     let content = format!("[Service]\nExecStartPre=+/bin/sh -c '{script}' \"{program}\" \"{member}\"\n");
+
     create_folder(&drop_ins(folder), 0o755)?;
     write(&drop_ins(folder).join(GUARD_FILE), 0o644, &content)
 }
 
-/// Adds the guard to a unit that has none.
+/// Adds the guard to an existing unit that needs it and does not have it.
 pub(super) fn add_guard(shell: &mut Shell, folder: &Folder) -> Result<(), String> {
     let is_needed = folder.record()?.current.is_some_and(|release| needs_guard(folder, &release));
     if !is_needed || !is_available(folder) || !file(folder).exists() || drop_ins(folder).join(GUARD_FILE).exists() {
         return Ok(());
     }
+
     write_guard(folder)?;
     systemctl(shell, &["daemon-reload"]).map(drop)
 }
@@ -110,11 +125,13 @@ fn quote(value: &str) -> String {
     format!("\"{}\"", value.chars().flat_map(escape).collect::<String>())
 }
 
+/// Returns the content of a member's unit file.
 fn describe(folder: &Folder, user: Option<&str>) -> String {
     let path = |path: PathBuf| path.display().to_string().replace('%', "%%");
     let (service, role, environment) = (folder.service(), folder.role(), path(folder.state("environment")));
     let (storage, stop) = (path(folder.storage()), STOP_TIMEOUT.as_secs());
     let user = user.map(|user| format!("User={user}\n")).unwrap_or_default();
+
     format!(
         r#"# Hearsay writes this file at each start: put changes into a drop-in (`systemctl edit`).
 [Unit]
@@ -140,40 +157,45 @@ WantedBy=multi-user.target
     )
 }
 
-/// Stops the unit and deletes it, if there is one.
+/// Stops the member's unit and deletes its files, if it has a unit.
 pub(super) fn stop(shell: &mut Shell, folder: &Folder) -> Result<(), String> {
     if !is_available(folder) || fs::symlink_metadata(file(folder)).is_err() {
         return Ok(());
     }
+
     systemctl(shell, &["disable", "--now", &name(folder)])?;
-    // It fails unless the unit has.
+    // This command fails unless the unit is in the failed state, so its error is ignored.
     let _ = systemctl(shell, &["reset-failed", &name(folder)]);
+
     delete(&file(folder))?;
     delete(&drop_ins(folder).join(GUARD_FILE))?;
-    // It stays if it has drop-ins of the administrator.
+    // The folder stays if the administrator has put other drop-ins into it.
     let _ = fs::remove_dir(drop_ins(folder));
     delete(&folder.state("environment"))?;
     systemctl(shell, &["daemon-reload"]).map(drop)
 }
 
-/// Returns why `run.sh` is not running, unless it is.
+/// Returns why `run.sh` is not running, with its last output, or `None` if it is running.
 pub(super) fn exit(shell: &mut Shell, folder: &Folder) -> Result<Option<Exit>, String> {
     let (unit, properties) =
         (name(folder), "--property=ActiveState,SubState,ExecMainCode,ExecMainStatus,ExecStartPre,InvocationID");
     let shown = systemctl(shell, &["show", properties, &unit])?;
     let field = |key: &str| shown.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default();
+
     if field("ActiveState=") == "active" {
         return Ok(None);
     }
     if field("SubState=") != "auto-restart" {
         return Ok(Some(Exit { reason: format!("{unit} is {}", field("ActiveState=")), output: String::new() }));
     }
+
     let status = field("ExecMainStatus=").parse().unwrap_or_default();
     let reason = if field("ExecStartPre=").contains("status=1") {
         "its restart is refused".to_owned()
     } else {
         detached::describe(if field("ExecMainCode=") == EXITED { Ok(status) } else { Err(status) })
     };
+
     let own = format!("_SYSTEMD_INVOCATION_ID={}", field("InvocationID="));
     let output = shell.ask("journalctl", &mut tool("journalctl", &["--quiet", "--output=cat", "--lines=150", &own]));
     Ok(Some(Exit { reason, output: output.unwrap_or_default() }))

@@ -1,7 +1,10 @@
-//! The units and containers around a component. Those that ran before a change must run after it.
+//! Tracks the neighbours of a component: the systemd units and Docker containers that an update or patch may stop as a
+//! side effect. Neighbours that ran before a change are started again after it, and the health check requires them to
+//! run.
 //!
-//! systemd passes a stop on to dependent units, but not the start that follows. And a unit that only groups others is
-//! active although they have failed, as is that of an init script whose daemon has exited.
+//! This is needed because systemd passes a stop on to dependent units, but not the start that follows. Being active is
+//! also not always proof of health. A unit that only groups other units (its *parts*) stays active when they fail, and
+//! the unit of an init script stays active when its daemon exits. Such a daemon is called *unwatched* here.
 
 mod engine;
 mod relations;
@@ -18,34 +21,37 @@ use super::{cannot, own, reserved, usage};
 use engine::Engine;
 use relations::{Bond, Seeds};
 
-/// The surroundings of a component before an update changed it. They are kept beside the record.
+/// The state of a component's neighbours before an update changed it. It is saved beside the update's record.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Neighbours {
-    /// The concerned units that ran.
+    /// The affected units that were running, each with the rule by which it is judged afterwards.
     units: BTreeMap<String, Bond>,
-    /// Those that began to run after the update. A rollback starts them again if it can.
+    /// The affected units that began to run after the update. A rollback starts them again if it can.
     newcomers: Vec<String>,
-    /// The parts of the release's services that had failed.
+    /// The parts of the release's services that had already failed.
     broken: Vec<String>,
-    /// The units of the changing packages that did not run. Their scripts may start them.
+    /// The units of the changing packages that were not running. The packages' scripts may start them.
     idle: Vec<String>,
-    /// Those of them that the installation has started.
+    /// The idle units that the installation has started.
     woken: Vec<String>,
-    /// The concerned units and the release's services that had a daemon which systemd does not watch.
+    /// The affected units and the release's services that had an unwatched daemon.
     unwatched: Vec<String>,
-    /// The release's services that had such a daemon after the installation.
+    /// The release's services that had an unwatched daemon after the installation.
     newly_unwatched: Vec<String>,
+    /// The containers that were running, if the change may restart Docker.
     engine: Option<Engine>,
 }
 
 impl Neighbours {
-    /// Looks at the host.
+    /// Finds the neighbours that are running now. `footprint` has the installed files that the change replaces. The
+    /// result is empty on a host without systemd.
     pub(super) fn find(at: &mut Bench, record: &Record, footprint: &Footprint) -> Result<Self, String> {
         let named = record.release.services.clone();
         if !services::is_booted() {
             return Ok(Self::default());
         }
+
         let uses = |user: &usage::User| user.files.iter().any(|file| footprint.contains(file));
         let users = usage::all(true).into_iter().filter(uses).filter_map(|user| user.unit);
         let users = users.filter(|unit| !own::is_unit(unit)).collect();
@@ -53,36 +59,48 @@ impl Neighbours {
         if seeds.named.is_empty() && seeds.shipped.is_empty() && seeds.users.is_empty() {
             return Ok(Self::default());
         }
+
         let all = services::show_all(&mut at.shell)?;
         let units: BTreeMap<String, Bond> = seeds.concerned(&all).into_iter().collect();
+
+        // Save the restart counters, so that the first health check notices a restart since now.
         let restarts = Restarts::of(&at.component);
         for unit in all.iter().filter(|unit| units.contains_key(&unit.name)) {
             restarts.note(unit);
         }
+
         let is_named = |unit: &Unit| seeds.named.iter().any(|name| unit.is_called(name));
         let must_run = |unit: &&Unit| is_named(unit) || units.get(&unit.name).is_some_and(|it| *it != Bond::Loose);
         let unwatched = all.iter().filter(must_run).filter(|unit| unit.has_unwatched_daemon());
         let unwatched = unwatched.map(|unit| unit.name.clone()).collect();
+
         let is_docker = |unit: &Unit| unit.is_active() && unit.name == engine::UNIT;
         let has_engine = units.contains_key(engine::UNIT) || all.iter().any(|unit| is_docker(unit) && is_named(unit));
         let engine = has_engine.then(|| Engine::note(&mut at.shell).ok()).flatten();
+
         let shipped =
             Vec::from_iter(seeds.shipped.into_iter().filter(|it| it.ends_with(".service") && !it.contains('@')));
         let idle = services::show(&mut at.shell, &shipped)?.into_iter();
         let idle = idle.filter(|it| !it.is_wanted() && !it.is_job() && !it.is_on_demand() && !it.is("Type", "oneshot"));
         let idle = idle.filter(|unit| !is_named(unit)).map(|it| it.name).collect();
+
         let broken = failed_parts(at, &seeds.named)?;
-        // A repetition starts nothing, so a daemon that has exited must not pass as one that was never there.
+
+        // Repeating the installed release starts nothing. It inherits the list of daemons from the earlier update, so
+        // that a daemon which has exited since does not pass as one that never existed.
         let records = if record.findings.is_identical { at.component.records()? } else { Vec::new() };
         let newly_unwatched = current(&records).map(|it| Self::load(at, it).daemons(Side::New)).unwrap_or_default();
+
         Ok(Self { units, broken, idle, unwatched, newly_unwatched, engine, ..Self::default() })
     }
 
-    /// Returns what was noted for an update. Those of the release 0.1.2 have nothing.
+    /// Reads the neighbours that were saved for an update. The result is empty if none were saved, as with updates by
+    /// an agent of release 0.1.2.
     pub(super) fn load(at: &Bench, record: &Record) -> Self {
         reserved::read(&at.component.neighbours(record)).ok().flatten().unwrap_or_default()
     }
 
+    /// Saves the neighbours beside the update's record. No file is created if there is nothing to save.
     pub(super) fn save(&self, at: &Bench, record: &Record) -> Result<(), String> {
         let path = at.component.neighbours(record);
         let lists = [&self.broken, &self.idle, &self.unwatched, &self.newly_unwatched];
@@ -96,22 +114,26 @@ impl Neighbours {
             .for_each(|unit| at.warn(&format!("{unit} had failed before the update, and is not checked")));
     }
 
-    /// Returns what the rollback of a finished update has to keep running, if the host is `now` like this.
+    /// Returns the neighbours that the rollback of a finished update has to keep running. `self` has the neighbours
+    /// from before the update, and `now` has the present ones.
     pub(super) fn for_rollback(self, at: &mut Bench, record: &Record, now: Self) -> Result<Self, String> {
         let names = Vec::from_iter(self.units.keys().chain(&record.release.services).cloned());
-        // Without a failure, somebody has stopped those that do not run.
+        // If no unit has failed, the units that no longer run were stopped on purpose, and the rollback leaves them
+        // stopped.
         let has_failure = services::show(&mut at.shell, &names)?.iter().any(Unit::has_crashed)
             || !exited(at, &self.unwatched)?.is_empty();
+
         let is_own = |name: &String| self.units.contains_key(name) || self.woken.contains(name);
         let newcomers = now.units.iter().filter(|(name, bond)| **bond != Bond::Loose && !is_own(name));
         let newcomers = newcomers.map(|(name, _)| name.clone()).collect();
+
         let units = self.units.into_iter().filter(|(name, _)| has_failure || now.units.contains_key(name));
         let units: BTreeMap<String, Bond> = units.collect();
         let idle = now.idle.into_iter().filter(|name| !units.contains_key(name)).chain(self.woken.clone()).collect();
         Ok(Self { units, newcomers, idle, engine: now.engine, ..self })
     }
 
-    /// Adds units that must run from now on.
+    /// Adds units that the health check must cover from now on.
     pub(super) fn require(&mut self, units: &[Unit]) {
         for unit in units {
             let bond = if unit.is_on_demand() { Bond::Loose } else { Bond::Dependent };
@@ -119,33 +141,40 @@ impl Neighbours {
                 .entry(unit.name.clone())
                 .and_modify(|it| *it = if *it == Bond::Part { *it } else { bond })
                 .or_insert(bond);
+
             if unit.has_unwatched_daemon() && !self.unwatched.contains(&unit.name) {
                 self.unwatched.push(unit.name.clone());
             }
         }
     }
 
-    /// Starts what the change has stopped. [`check`](Self::check) names what does not start.
+    /// Starts the neighbours that the change has stopped. Errors are only logged, because [`check`](Self::check)
+    /// reports each neighbour that does not run.
     pub(super) fn revive(&self, at: &mut Bench) {
         let wanted = self.units.iter().filter(|(_, bond)| **bond != Bond::Loose).map(|(name, _)| name.clone());
-        // Containers do not bring up an engine that waits for its socket.
+        // Docker itself is started too, because its containers do not bring up an engine that waits for socket
+        // activation.
         let wanted = Vec::from_iter(wanted.chain(self.engine.iter().map(|_| engine::UNIT.to_owned())));
-        // Starting a unit that is active does nothing.
+
+        // Starting an active unit does nothing, so a unit whose unwatched daemon has exited is stopped first.
         let unwatched = Vec::from_iter(self.unwatched.iter().filter(|name| wanted.contains(name)).cloned());
         let exited = exited(at, &unwatched).map(|units| Vec::from_iter(units.into_iter().map(|unit| unit.name)));
         let stopped = exited.and_then(|names| services::stop(&mut at.shell, &names));
+
         let started = services::start_stopped(&mut at.shell, &wanted);
         let revived = self.engine.as_ref().map_or(Ok(()), |engine| engine.revive(&mut at.shell));
         [stopped, started, revived].into_iter().filter_map(Result::err).for_each(|error| at.shell.say(&error));
     }
 
+    /// Starts the units that began to run after the update, once its rollback has stopped them. A failure is only a
+    /// warning.
     pub(super) fn revive_newcomers(&self, at: &mut Bench) {
         if let Err(error) = services::start_stopped(&mut at.shell, &self.newcomers) {
             at.warn(&format!("a unit that was started after the update does not run without it: {error}"));
         }
     }
 
-    /// Notes the idle units that the scripts of packages have started.
+    /// Records the idle units that the scripts of packages have started, and warns of each.
     pub(super) fn note_woken(&mut self, at: &mut Bench) -> Result<(), String> {
         self.woken =
             services::show(&mut at.shell, &self.idle)?.into_iter().filter(Unit::is_wanted).map(|it| it.name).collect();
@@ -155,24 +184,26 @@ impl Neighbours {
         Ok(())
     }
 
-    /// Notes the services whose new version has a daemon that systemd does not watch.
+    /// Records and saves the services whose new version has an unwatched daemon.
     pub(super) fn note_unwatched(&mut self, at: &mut Bench, record: &Record) -> Result<(), String> {
         let units = services::show(&mut at.shell, &record.release.services)?.into_iter();
         self.newly_unwatched = units.filter(Unit::has_unwatched_daemon).map(|unit| unit.name).collect();
         if self.newly_unwatched.is_empty() { Ok(()) } else { self.save(at, record) }
     }
 
-    /// Returns the units whose daemon is unwatched with one version.
+    /// Returns the units that must have an unwatched daemon when the old or the new version is installed.
     fn daemons(&self, side: Side) -> Vec<String> {
         let newly = self.newly_unwatched.iter().filter(|name| side == Side::New && !self.unwatched.contains(name));
         self.unwatched.iter().chain(newly).cloned().collect()
     }
 
+    /// Stops the units of the changing packages that were not running before the change.
     pub(super) fn stop_idle(&self, at: &mut Bench) -> Result<(), String> {
         services::stop(&mut at.shell, &self.idle)
     }
 
-    /// Fails with the names of those that do not run. Between updates only the parts of the `services` count.
+    /// Fails if neighbours are not running, and names them all in the error. `only_parts` is true between updates, when
+    /// only the parts of the `services` count.
     pub(super) fn check(
         &self,
         at: &mut Bench,
@@ -182,34 +213,41 @@ impl Neighbours {
     ) -> Result<(), String> {
         let watched = self.units.iter().filter(|(_, bond)| !only_parts || **bond == Bond::Part);
         let (names, bonds): (Vec<String>, Vec<Bond>) = watched.map(|(name, bond)| (name.clone(), *bond)).unzip();
+
         let restarts = Restarts::of(&at.component);
         let judge = |(unit, bond): (&Unit, Bond)| {
             let has_restarted = restarts.note(unit);
-            // The new version may do without one of its units.
+            // A unit may be gone, because the new version may no longer have it. A loosely bound unit may have exited.
             let is_excused = !unit.exists() && !unit.is_wanted() || bond == Bond::Loose && !unit.has_crashed();
             unit.judge(has_restarted).err().filter(|_| !is_excused || has_restarted && bond != Bond::Loose)
         };
         let mut problems: Vec<String> =
             services::show(&mut at.shell, &names)?.iter().zip(bonds).filter_map(judge).collect();
+
         let failed =
             failed_parts(at, services)?.into_iter().filter(|it| !self.broken.contains(it) && !names.contains(it));
         problems.extend(failed.map(|part| format!("{part} is failed")));
+
         let is_watched = |unit: &Unit| names.contains(&unit.name) || services.iter().any(|name| unit.is_called(name));
         let exited = exited(at, &self.daemons(side))?;
         problems
             .extend(exited.into_iter().filter(is_watched).map(|it| format!("the daemon of {} has exited", it.name)));
+
         if let Some(engine) = self.engine.as_ref().filter(|_| !only_parts) {
             problems
                 .extend(engine.missing(&mut at.shell)?.iter().map(|name| format!("the container {name} does not run")));
         }
+
         if problems.is_empty() { Ok(()) } else { Err(problems.join(", and ")) }
     }
 }
 
+/// Returns those of the named units that are still active although their daemon has exited.
 fn exited(at: &mut Bench, names: &[String]) -> Result<Vec<Unit>, String> {
     Ok(services::show(&mut at.shell, names)?.into_iter().filter(Unit::has_exited).collect())
 }
 
+/// Returns the names of the failed parts of the named units. Parts that are one-off jobs are ignored.
 fn failed_parts(at: &mut Bench, names: &[String]) -> Result<Vec<String>, String> {
     let groups = services::show(&mut at.shell, names)?;
     let parts = Vec::from_iter(groups.iter().flat_map(|unit| unit.list("ConsistsOf")).map(str::to_owned));
@@ -217,12 +255,13 @@ fn failed_parts(at: &mut Bench, names: &[String]) -> Result<Vec<String>, String>
     Ok(parts.filter(|part| part.has_crashed() && !part.is_job()).map(|part| part.name).collect())
 }
 
-/// Returns the unit that a file of a package defines.
+/// Returns the name of the unit that a package's file defines, or `None` if the file is no unit file or init script.
 fn unit_in(file: &str) -> Option<String> {
     let (folder, name) = (Path::new(file).parent()?, Path::new(file).file_name()?.to_str()?);
     if folder == Path::new("/etc/init.d") {
         return Some(format!("{}.service", name.trim_end_matches(".sh")));
     }
+
     let is_unit = folder.ends_with("systemd/system") && (name.ends_with(".service") || name.ends_with(".socket"));
     is_unit.then(|| name.to_owned())
 }

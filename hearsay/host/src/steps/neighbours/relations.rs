@@ -1,4 +1,5 @@
-//! Chooses the units that a change of a component concerns.
+//! Chooses the systemd units that an update of a component may affect. It starts from the component's own units, and
+//! follows the dependencies along which systemd passes on a stop.
 
 use std::collections::BTreeSet;
 
@@ -6,45 +7,49 @@ use serde::{Deserialize, Serialize};
 
 use crate::steps::services::Unit;
 
-/// The reasons for which a unit is the component's own.
+/// The component's own units, from which the search starts, grouped by the reason for which they count as its own.
 #[derive(Debug, Default)]
 pub(super) struct Seeds {
-    /// The release names these.
+    /// The units that the release names with `--service`.
     pub(super) named: Vec<String>,
-    /// The changing packages contain these, which may be templates.
+    /// The units that the changing packages contain. They may be templates.
     pub(super) shipped: BTreeSet<String>,
-    /// The processes of these use the changing files.
+    /// The units whose processes use the changing files.
     pub(super) users: BTreeSet<String>,
 }
 
-/// The way in which a unit that ran before a change is judged after it.
+/// The rule by which a unit that ran before a change is judged after it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Bond {
-    /// It must run, also between updates.
+    /// The unit is a part of one of the release's services. It must run, and is also checked between updates.
     Part,
-    /// It must run.
+    /// The unit must run after the change.
     Dependent,
-    /// It may end, as a job or a service that starts on demand does, but it must not fail.
+    /// The unit may exit, as a job or a service that starts on demand does, but it must not fail.
     Loose,
 }
 
 impl Seeds {
+    /// Returns whether the changing packages contain a unit, or the template of which it is an instance.
     fn ships(&self, unit: &Unit) -> bool {
         let template = |name: &str| name.split_once('@').map(|(start, _)| format!("{start}@.service"));
         unit.names()
             .any(|name| self.shipped.contains(name) || template(name).is_some_and(|it| self.shipped.contains(&it)))
     }
 
-    /// Returns the active units that belong to the component or depend on it.
+    /// Returns the active units that belong to the component or depend on it, each with its bond. One-off jobs and the
+    /// units that the release itself names are left out.
     pub(super) fn concerned(&self, units: &[Unit]) -> Vec<(String, Bond)> {
         let named = || units.iter().filter(|unit| self.named.iter().any(|name| unit.is_called(name)));
         let parts = closure(units, named(), &["ConsistsOf"]);
+
         let is_daemon = |unit: &Unit| ["WantedBy", "RequiredBy", "PartOf"].iter().any(|it| unit.list(it).count() > 0);
         let own = units.iter().filter(|unit| self.ships(unit) || self.users.contains(&unit.name) && is_daemon(unit));
-        // These are the ways in which systemd passes a stop on.
+        // These are the dependencies along which systemd passes on a stop.
         let relations = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo"];
         let bound = closure(units, named().chain(own.filter(|unit| unit.is_active())), &relations);
+
         let bond = |unit: &Unit| match (parts.contains(&*unit.name), bound.contains(&*unit.name)) {
             _ if !unit.is_active() || unit.is_job() || named().any(|named| named.name == unit.name) => None,
             (true, _) if !unit.is_on_demand() => Some(Bond::Part),
@@ -55,7 +60,7 @@ impl Seeds {
     }
 }
 
-/// Returns some units, and all to which these properties lead from them.
+/// Returns the names of the `first` units, and of all units that can be reached from them through these properties.
 fn closure<'a>(units: &'a [Unit], first: impl Iterator<Item = &'a Unit>, properties: &[&str]) -> BTreeSet<&'a str> {
     let (mut found, mut waiting) = (BTreeSet::new(), Vec::from_iter(first));
     while let Some(unit) = waiting.pop() {
@@ -85,16 +90,20 @@ mod tests {
             "Id=import.service",
             "Id=unrelated.service;WantedBy=multi-user.target",
         ];
+
         let unit = |text: &str| Unit::parse(&format!("{text};ActiveState=active").replace(';', "\n")).unwrap();
         let concerned = |seeds: Seeds| {
             let found = seeds.concerned(&units.map(unit));
             found.iter().map(|(name, bond)| format!("{name} {bond:?}")).collect::<Vec<_>>().join(", ")
         };
+
         let rest = "shop.service Dependent, proxy.socket Dependent, proxy.service Loose";
         let named = Seeds { named: vec!["sql".into()], ..Seeds::default() };
         assert_eq!(concerned(named), format!("db@main.service Part, {rest}"));
+
         let shipped = Seeds { shipped: ["db@.service".into()].into(), ..Seeds::default() };
         assert_eq!(concerned(shipped), format!("db@main.service Dependent, {rest}"));
+
         let users = Seeds { users: ["web.service".into(), "import.service".into()].into(), ..Seeds::default() };
         assert_eq!(concerned(users), "web.service Dependent, import.service Loose");
     }

@@ -1,4 +1,5 @@
-//! The interface of a package manager, and its nouns.
+//! Defines `Manager`, the interface through which updates and patches use apt or dnf, and the types for packages,
+//! changes and transactions that it works with.
 
 use std::path::{Path, PathBuf};
 
@@ -27,31 +28,35 @@ pub(super) struct Installed {
     pub(super) is_held: bool,
 }
 
+/// The change of one package in an update or patch.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Change {
+    /// The version that was installed before, or `None` if the update adds the package.
     pub(super) old: Option<Package>,
     pub(super) new: Package,
-    /// True if it is installed beside its other versions, as the kernels of RPM are.
+    /// True if the package is installed beside its other versions, as kernels are with RPM.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_beside: bool,
-    /// Unused. An agent of the release 0.1.2 requires it.
+    /// This field is unused. It is still written, because an agent of release 0.1.2 cannot read a record without it.
     round: u32,
 }
 
 /// Packages that a transaction must install.
 #[derive(Debug, Default)]
 pub(super) struct Wanted {
-    /// Packages with the version that a user wrote, and no architecture. The other packages of their sources follow.
+    /// Packages with the version that a user wrote, and without an architecture. Other packages from the same source
+    /// change with them where that is needed.
     pub(super) pinned: Vec<Package>,
-    /// The stored file of the only pinned package, if no repository is to provide it.
+    /// The stored file of the only pinned package, if the user gave a file instead of using a repository.
     pub(super) file: Option<PathBuf>,
     /// Upgrades that the manager has offered.
     pub(super) offered: Vec<Package>,
 }
 
-/// One run of the manager on stored files.
+/// One run of the package manager on stored files.
 #[derive(Debug, Default)]
 pub(super) struct Transaction {
+    /// The packages to install, each with its file.
     pub(super) installed: Vec<(Package, PathBuf)>,
     pub(super) removed: Vec<Package>,
 }
@@ -60,16 +65,17 @@ pub(super) struct Transaction {
 pub(super) trait Manager {
     fn kind(&self) -> Kind;
 
-    /// Returns the programs that it needs.
+    /// Returns the names of the programs that this manager needs.
     fn tools(&self) -> [&'static str; 2];
 
-    /// Returns the file that changes with the installed packages.
+    /// Returns the path of the package database, a file that changes whenever the installed packages do.
     fn database(&self, at: &mut Bench) -> Result<PathBuf, String>;
 
     /// Waits until no other program changes packages.
     fn acquire(&self, at: &mut Bench) -> Result<(), String>;
 
-    /// Returns the ways in which users may write a version. Each way has its fixed position.
+    /// Returns the ways in which users may write a version. Each way has a fixed position in the list, so that the
+    /// spellings of two versions can be paired.
     fn spellings(&self, version: &str) -> Vec<String>;
 
     fn has_version(&self, package: &Package, version: &str) -> bool {
@@ -81,52 +87,54 @@ pub(super) trait Manager {
     /// Returns the package in a file.
     fn inspect(&self, at: &mut Bench, file: &Path) -> Result<Package, String>;
 
-    /// Returns the installed packages with these names, or all without a name.
+    /// Returns the installed packages with these names, or all installed packages if `names` is empty.
     fn installed(&self, at: &mut Bench, names: &[&str]) -> Result<Vec<Installed>, String>;
 
     /// Returns the paths that installed packages own, one in each line.
     fn contents(&self, at: &mut Bench, packages: &[&Package]) -> Result<String, String>;
 
-    /// Reads the lists of the repositories again. It fails if one of them cannot be had.
+    /// Downloads the package lists of the repositories again. Fails if one of the lists is unavailable.
     fn refresh(&self, at: &mut Bench) -> Result<(), String>;
 
     /// Returns the upgrades that the repositories offer.
     fn pending(&self, at: &mut Bench) -> Result<Vec<Upgrade>, String>;
 
-    /// Puts the files of the wanted packages and of all that they need into a folder. Returns their changes, without
-    /// the old versions. It fails if a package would be removed, or the disk is too small.
+    /// Puts the files of the wanted packages and of their missing dependencies into a folder. Returns their changes,
+    /// without the old versions. Fails if a package would be removed, or the disk is too small.
     fn resolve(&self, at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Change>, String>;
 
     /// Puts the files of installed packages into a folder, as far as a cache or a repository has them.
     fn fetch_installed(&self, at: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String>;
 
-    /// Fails unless a transaction would now do exactly what it says.
+    /// Simulates a transaction, and fails unless it would install and remove exactly the packages that it lists.
     fn rehearse(&self, at: &mut Bench, transaction: &Transaction) -> Result<(), String>;
 
-    /// Runs a transaction without a repository. Edited configuration and the marks of installed packages stay, and
-    /// added packages are marked as dependencies.
+    /// Runs a transaction without a repository. Edited configuration files are kept, and installed packages stay marked
+    /// as requested or as dependencies. Added packages are marked as dependencies.
     fn run(&self, at: &mut Bench, transaction: &Transaction) -> Result<(), String>;
 
-    /// Undoes changes, also from the middle of a run. `plan` returns the transaction that the present state needs, or
-    /// with `true` one with all old files.
+    /// Undoes changes, even if the run that made them was interrupted. `plan` supplies the transaction.
     fn undo(&self, at: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Result<(), String>;
 
     /// Marks installed packages as dependencies, or as requested.
     fn mark(&self, at: &mut Bench, packages: &[&Package], is_dependency: bool) -> Result<(), String>;
 
-    /// Returns the names of the packages that somebody has asked for, if it keeps track of them.
+    /// Returns the names of the packages that were installed on request, or `None` if the manager cannot tell.
     fn requested(&self, at: &mut Bench) -> Option<Vec<String>>;
 
-    /// Returns what would break if these changes were undone with the `old` files.
+    /// Returns the packages that must be kept because something would break if these changes were undone with the `old`
+    /// files.
     fn needs(&self, at: &mut Bench, changes: &[&Change], old: &[PathBuf]) -> Result<Vec<Need>, String>;
 
-    /// Returns what the host has of the packages of some changes.
+    /// Returns the installed versions of the packages that these changes concern.
     fn state(&self, at: &mut Bench, changes: &[Change]) -> Result<Vec<Installed>, String> {
         let names: Vec<&str> = changes.iter().map(|change| &*change.new.name).collect();
         if names.is_empty() { Ok(Vec::new()) } else { self.installed(at, &names) }
     }
 }
 
+/// A function that returns the transaction which undoes an update from the host's present state. If its flag is true,
+/// the transaction includes all old files, even those of packages that are at their old version already.
 pub(super) type Planner<'a> = dyn Fn(&mut Bench, bool) -> Result<Transaction, String> + 'a;
 
 impl Package {
@@ -134,13 +142,13 @@ impl Package {
         Self { name: name.to_owned(), version: version.to_owned(), architecture: architecture.to_owned() }
     }
 
-    /// Returns whether installing one replaces the other.
+    /// Returns whether both are the same package apart from the version, so that installing one replaces the other.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         let is_neutral = |package: &Self| matches!(&*package.architecture, "all" | "noarch");
         self.name == other.name && (self.architecture == other.architecture || is_neutral(self) || is_neutral(other))
     }
 
-    /// Returns the upgrade from another version to this one.
+    /// Describes the upgrade from the version `old` to this version.
     pub(super) fn upgrade(&self, old: Option<&str>) -> Upgrade {
         let mut upgrade = Upgrade::default();
         (upgrade.name, upgrade.architecture) = (self.name.clone(), self.architecture.clone());
@@ -154,7 +162,8 @@ impl Change {
         Self { old: None, new, is_beside: false, round: 0 }
     }
 
-    /// Returns the versions of its package that the host has.
+    /// Returns the entries of `installed` that are versions of this change's package. For a package that is installed
+    /// side by side, only the new version counts.
     pub(super) fn found(&self, installed: &[Installed]) -> Vec<Installed> {
         let is_own =
             |it: &&Installed| if self.is_beside { it.package == self.new } else { it.package.is_same(&self.new) };
@@ -162,11 +171,12 @@ impl Change {
         own.map(|it| Installed { is_complete: it.is_complete || self.is_beside, ..it.clone() }).collect()
     }
 
+    /// Returns the old or the new version of the package. An added package has no old version.
     pub(super) fn side(&self, side: Side) -> Option<&Package> {
         if side == Side::New { Some(&self.new) } else { self.old.as_ref() }
     }
 
-    /// Returns whether the host has exactly one side of it.
+    /// Returns whether the host has exactly the old or exactly the new state of this package, as `side` selects.
     pub(super) fn is_at(&self, side: Side, installed: &[Installed]) -> bool {
         let found = self.found(installed);
         found.iter().all(|found| found.is_complete) && found.iter().map(|found| &found.package).eq(self.side(side))
@@ -183,6 +193,7 @@ impl Transaction {
     }
 }
 
+/// Returns the error for an update that would remove a package.
 pub(super) fn would_remove(name: &str) -> String {
     format!("this update would remove the package {name}: remove that first, or choose another version")
 }

@@ -1,7 +1,8 @@
-//! The kinds `apt`, `dnf` and `patch`.
+//! Installs and restores the updates of the kinds `apt`, `dnf` and `patch`.
 //!
-//! Preparing lets the `manager` choose the packages, and puts the old and the new file of each into the `store`.
-//! Installing and `restore` are each one transaction of apt or dnf on those files, so neither depends on a repository.
+//! The prepare step lets the package manager (`manager`) choose the packages, and saves the old and the new file of
+//! each (`store`). Installing and restoring (`restore`) are then each one transaction of apt or dnf on those files, so
+//! neither depends on a repository.
 
 mod apt;
 mod dnf;
@@ -29,19 +30,21 @@ use store::Store;
 pub(super) const APT: Packages = Packages(&apt::Apt);
 pub(super) const DNF: Packages = Packages(&dnf::Dnf);
 
+/// The implementation of `Kind` for one package manager.
 pub(super) struct Packages(&'static dyn Manager);
 
+/// What the prepare step saves in the update's record for the later steps.
 #[derive(Default, Serialize, Deserialize)]
 struct Details {
     changes: Vec<Change>,
-    /// The release's kernel module, if it was loaded.
+    /// The identity of the release's kernel module, if it was loaded before the update.
     module: Option<module::Identity>,
-    /// True if the release's package was only installed as a dependency.
+    /// True if the release's package was only installed as a dependency before the update.
     #[serde(default)]
     was_dependency: bool,
 }
 
-/// Returns the chosen package manager, or that of this host's system.
+/// Returns the implementation for the chosen package manager, or for this host's own if none was chosen.
 pub(super) fn of(chosen: Option<ManagerName>) -> Result<&'static Packages, String> {
     match chosen.map_or_else(of_system, Ok)? {
         ManagerName::Apt => Ok(&APT),
@@ -49,7 +52,8 @@ pub(super) fn of(chosen: Option<ManagerName>) -> Result<&'static Packages, Strin
     }
 }
 
-/// Either kind of system may have the other's tools.
+/// Returns the package manager of this host's system. A Debian system may have dnf installed and an RPM system apt, so
+/// if both exist, dpkg's database decides.
 pub(super) fn of_system() -> Result<ManagerName, String> {
     let has_debs = apt::database().metadata().is_ok_and(|status| status.len() > 0);
     match [&APT, &DNF].map(|packages| packages.0.tools().into_iter().all(has)) {
@@ -66,32 +70,36 @@ pub(super) fn changes_hearsay(record: &Record) -> bool {
 }
 
 impl Packages {
-    /// Fails unless the host has exactly one side of all changes.
+    /// Fails unless every changed package is completely installed in its old or its new version, as `side` selects.
     fn expect(&self, at: &mut Bench, changes: &[Change], side: Side) -> Result<(), String> {
         let installed = self.0.state(at, changes)?;
         let wrong = changes.iter().find(|change| !change.is_at(side, &installed));
         wrong.map_or(Ok(()), |change| Err(describe(&change.new.name, &change.found(&installed))))
     }
 
+    /// Returns the transaction that installs the stored new files of the changes.
     fn forward(&self, at: &Bench, record: &Record, changes: &[Change]) -> Transaction {
         let store = Store::new(self.0, at, &record.ticket);
         let installed = changes.iter().map(|it| (it.new.clone(), store.file(Side::New, &it.new))).collect();
         Transaction { installed, removed: Vec::new() }
     }
 
-    /// Notes the installed versions in some changes.
+    /// Fills in the installed version of each change as its old version, and logs the change. Fails if a package is
+    /// held.
     fn complete(&self, at: &mut Bench, changes: &mut [Change]) -> Result<(), String> {
         let installed = self.0.state(at, changes)?;
         for change in changes {
             let found = change.found(&installed);
             refuse_held(&found)?;
             change.old = found.first().map(|found| found.package.clone());
+
             let old = change.old.as_ref().map_or("absent", |old| &old.version);
             at.shell.say(&format!("{}: {old} -> {}", change.new.name, change.new.version));
         }
         Ok(())
     }
 
+    /// Prepares the update of a single package, as opposed to a patch.
     fn prepare_one(
         &self,
         at: &mut Bench,
@@ -100,9 +108,12 @@ impl Packages {
         current: Option<&Record>,
     ) -> Result<Findings, String> {
         let module = new.module.as_deref().map(|name| module::prepare(new, name)).transpose()?.flatten();
+
         let installed = self.0.installed(at, &[&new.name])?;
         let previous = installed.first().map(|found| found.package.version.clone());
         let is_wanted = |package: &Package| package.name == new.name && self.0.has_version(package, &new.version);
+
+        // If the wanted version is installed already, there is nothing to store.
         if !new.force && !installed.is_empty() && installed.iter().all(|it| it.is_complete && is_wanted(&it.package)) {
             let known = current.map(|record| &record.release).filter(|old| old.version == new.version);
             if known.and_then(|old| old.artifact.as_ref()).zip(new.artifact.as_ref()).is_some_and(|(a, b)| a != b) {
@@ -113,14 +124,17 @@ impl Packages {
             }
             return Ok(findings(previous, true, &Details { module, ..Details::default() }));
         }
+
         refuse_held(&installed)?;
         new.module.iter().try_for_each(|name| module::refuse_used(name, &new.services))?;
+
         store.create()?;
         let given = new.artifact.as_ref().map(|artifact| store.download(at, artifact, Side::New)).transpose()?;
         if let Some(Package { name, version, .. }) = given.as_ref().filter(|package| !is_wanted(package)) {
             return Err(format!("the file has the package {name} {version}: update to {name}={version}"));
         }
         let file = given.map(|package| store.file(Side::New, &package));
+
         let wanted = Wanted { pinned: vec![Package::new(&new.name, &new.version, "")], file, offered: Vec::new() };
         let mut changes = store.fill_new(at, &wanted, true)?;
         if !changes.iter().any(|change| is_wanted(&change.new)) {
@@ -129,17 +143,20 @@ impl Packages {
         if let Some(Change { new, .. }) = changes.iter().find(|change| change.is_beside) {
             return Err(format!("{} is installed beside its other versions: use `hearsay patch apply`", new.name));
         }
+
         self.complete(at, &mut changes)?;
         store.fill_old(at, new, current, &changes)?;
         let was_dependency = previous.is_some() && self.was_dependency(at, new);
         Ok(findings(previous, false, &Details { changes, module, was_dependency }))
     }
 
+    /// Returns whether the manager tracks which packages were requested, and the release's package is not among them.
     fn was_dependency(&self, at: &mut Bench, new: &Release) -> bool {
         self.0.requested(at).is_some_and(|names| !names.contains(&new.name))
     }
 
-    /// Marks the release's own package. A patch has none.
+    /// Marks the release's own package as a dependency, or as requested. A patch has no package of its own, so nothing
+    /// is marked.
     fn mark(&self, at: &mut Bench, release: &Release, is_dependency: bool) -> Result<(), String> {
         let installed = if release.is_patch() { Vec::new() } else { self.0.installed(at, &[&release.name])? };
         let own: Vec<&Package> = installed.iter().take(1).map(|found| &found.package).collect();
@@ -158,6 +175,7 @@ impl Kind for Packages {
         if !has_other_root() {
             require(new, &self.0.tools())?;
         }
+
         let store = Store::new(self.0, at, ticket);
         match &new.patch {
             Some(choice) => self.prepare_patch(at, &store, new, choice),
@@ -179,6 +197,7 @@ impl Kind for Packages {
                 return Err(format!("{} now, so {}", describe(&change.new.name, &found), changed(record)));
             }
         }
+
         let transaction = self.forward(at, record, &changes);
         let rehearsed = if transaction.is_empty() { Ok(()) } else { self.0.rehearse(at, &transaction) };
         rehearsed.map_err(|error| format!("the plan no longer fits this host, so start a new update: {error}"))
@@ -189,7 +208,9 @@ impl Kind for Packages {
         let packages: Vec<&Package> = installed.iter().map(|found| &found.package).collect();
         let paths =
             if packages.is_empty() || has_other_root() { String::new() } else { self.0.contents(at, &packages)? };
-        // Many packages own a folder such as /etc, and arguments name some.
+
+        // Folders are left out, because many packages own a folder such as /etc, and a process that names one in its
+        // arguments would count as a user of the package.
         let is_file = |path: &&str| path.starts_with('/') && !std::path::Path::new(path).is_dir();
         let files = paths.lines().filter(is_file).map(|path| usage::merged(path).to_owned()).collect();
         Ok(Footprint { files, folders: Vec::new() })
@@ -197,11 +218,15 @@ impl Kind for Packages {
 
     fn install(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
         let Details { changes, .. } = details(record)?;
+
         self.0.run(at, &self.forward(at, record, &changes))?;
         self.expect(at, &changes, Side::New)?;
+
         self.mark(at, &record.release, false)?;
-        // Without it, a restore removes added packages although somebody may have asked for them since.
+        // The error is ignored. Without this file, a restore removes the added packages even if somebody has requested
+        // them since.
         let _ = std::fs::write(Store::new(self.0, at, &record.ticket).marked(), "");
+
         tracked::follow(self.0, at, &changes, Side::New)?;
         record.release.module.as_ref().map_or(Ok(()), |name| module::reload(&mut at.shell, name))
     }
@@ -238,6 +263,7 @@ impl Kind for Packages {
         if was_dependency {
             self.mark(at, &record.release, true)?;
         }
+
         tracked::follow(self.0, at, &undone, Side::Old)?;
         Store::new(self.0, at, &record.ticket).remember(at, &undone, Side::Old);
         record.release.module.as_ref().map_or(Ok(()), |name| module::restore(&mut at.shell, name, module.as_ref()))
@@ -245,19 +271,21 @@ impl Kind for Packages {
 
     fn check(&self, at: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
         if record.release.is_patch() {
-            // A restore may leave packages that others need.
+            // The old side is not checked, because a restore may leave packages in place that other packages need.
             return if side == Side::New {
                 self.expect(at, &details::<Details>(record)?.changes, side)
             } else {
                 Ok(())
             };
         }
+
         let Release { name, version, .. } = &record.release;
         let version = record.findings.previous.as_ref().filter(|_| side == Side::Old).unwrap_or(version);
         let installed = self.0.installed(at, &[name])?;
         if !installed.iter().any(|found| found.is_complete && self.0.has_version(&found.package, version)) {
             return Err(describe(name, &installed));
         }
+
         let Some(module) = &record.release_of(side).module else { return Ok(()) };
         let on_disk = module::Identity::of_file(&mut at.shell, module.as_ref())?;
         module::check(module, &on_disk)
@@ -271,7 +299,7 @@ fn refuse_held(installed: &[Installed]) -> Result<(), String> {
     }
 }
 
-/// Says what the host has of a package.
+/// Describes the installed versions of a package, for an error message.
 fn describe(name: &str, found: &[Installed]) -> String {
     let version = |found: &Installed| {
         format!("{}{}", found.package.version, if found.is_complete { "" } else { " (half installed)" })

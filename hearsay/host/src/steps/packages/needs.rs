@@ -1,15 +1,20 @@
-//! Chooses the changes of an update that can be undone without breaking a package that was installed since.
+//! Chooses the package changes of an update that a rollback can undo without breaking a package that was installed
+//! since.
 
 use super::manager::Change;
 
-/// A package that must stay as it is, for the sake of another.
+/// A package that a rollback must leave as it is, with the dependency or conflict that is the reason.
 #[derive(Debug, PartialEq)]
 pub(super) struct Need {
     pub(super) package: String,
     pub(super) reason: String,
 }
 
-/// Returns the changes to undo, and the needs that keep the others. `find` returns what undoing some would break.
+/// Splits the changes of an update into those to undo and the needs for which the others are kept.
+///
+/// `undone` starts with all candidates, and `find` returns what would break if a set of changes were undone. Keeping
+/// one package may require keeping others, so the search repeats until it finds no more. Fails if the update's own
+/// package, `name`, would have to be kept.
 pub(super) fn choose<'a>(
     name: &str,
     mut undone: Vec<&'a Change>,
@@ -24,10 +29,12 @@ pub(super) fn choose<'a>(
                 let remedy = "remove or change the other packages, and roll back again";
                 return Err(format!("{name} cannot be rolled back, since {}: {remedy}", reasons.join(", and ")));
             }
+
             if undone.extract_if(.., |change| change.new.name == need.package).count() > 0 {
                 kept.push(need);
             }
         }
+
         if kept.len() == count {
             return Ok((undone, kept));
         }

@@ -1,4 +1,4 @@
-//! The search for pending upgrades, and the choice of a patch among them.
+//! Searches for the pending package upgrades of this host, and prepares a patch, which installs a selection of them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,12 +20,13 @@ use crate::steps::kind::{Bench, findings};
 use crate::steps::stale::Stale;
 use crate::steps::{cannot, reserved};
 
-/// The content of the file `.pending`.
+/// The content of the file `.pending`, which keeps the result of the last search.
 #[derive(Serialize, Deserialize)]
 struct Stored {
     pending: Pending,
-    /// The database of the installed packages, and the time of its last change.
+    /// The path of the database of installed packages.
     database: PathBuf,
+    /// The modification time of the database at the time of the search.
     modified: Option<SystemTime>,
 }
 
@@ -37,42 +38,50 @@ fn modified(file: &Path) -> Option<SystemTime> {
     fs::metadata(file).and_then(|file| file.modified()).ok()
 }
 
-/// Returns the result of the last search.
+/// Returns the result of the last search, marked as outdated if the installed packages have changed since.
 pub(in crate::steps) fn pending(data: &Path) -> Option<Pending> {
     let Stored { mut pending, database, modified: then } = reserved::read(&path(data)).ok()??;
     pending.outdated = modified(&database) != then;
     Some(pending)
 }
 
-/// Searches for upgrades, and saves the result. It fails after that if the list may be incomplete.
+/// Searches for upgrades, and saves the result. If the list may be incomplete, it saves the result and then fails.
 pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
     let Packages(manager) = of(scan.manager)?;
     create_folder(&data.join("components"), 0o755)?;
     let at = &mut Bench::new(Component::new(data, patch::NAME), true, None)?;
     at.shell.allow(Scan::TIMEOUT);
+
     let refreshed = if scan.no_refresh { Ok(()) } else { manager.refresh(at) };
     let database = manager.database(at)?;
     let (modified, mut pending) = (modified(&database), Pending::default());
     pending.packages = manager.pending(at)?;
+
     if !has_other_root() {
         pending.staleness = Stale::find().describe().cleaned();
     }
     pending.problem = refreshed.err().map(|error| format!("the package lists are not up to date: {error}"));
+
     let count = pending.packages.len();
     if count > PACKAGES_MAX {
+        // Security updates are sorted first, so that they are the last to be cut off.
         pending.packages.sort_by_key(|upgrade| !upgrade.security);
         pending.packages.truncate(PACKAGES_MAX);
         pending.problem = Some(format!("only {PACKAGES_MAX} of {count} updates are listed"));
     }
+
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     pending.checked_at = Time(now.as_millis().try_into().unwrap_or_default());
     at.shell.say(&format!("pending updates: {count}"));
+
     let (problem, path) = (pending.problem.clone(), path(data));
     reserved::write(&path, &Stored { pending, database, modified }).map_err(cannot("write", &path))?;
     problem.map_or(Ok(()), Err)
 }
 
 impl Packages {
+    /// Prepares a patch: chooses the upgrades, stores the new and the old file of each package, and puts the plan into
+    /// the report for the server.
     pub(super) fn prepare_patch(
         &self,
         at: &mut Bench,
@@ -86,6 +95,7 @@ impl Packages {
                 .refresh(at)
                 .map_err(|error| format!("cannot refresh the package lists: {error}. Either {remedy}"))?;
         }
+
         let pending = self.0.pending(at)?;
         let wanted = self.choose(at, choice, &pending)?;
         let mut changes = Vec::new();
@@ -93,6 +103,7 @@ impl Packages {
             store.create()?;
             changes = store.fill_new(at, &wanted, false)?;
         }
+
         self.complete(at, &mut changes)?;
         if let Some(Change { new, .. }) = changes.iter().find(|change| choice.excludes(&change.new.name)) {
             return Err(format!("{} is excluded, and other upgrades need it: exclude those too", new.name));
@@ -100,7 +111,9 @@ impl Packages {
         if changes.len() > PACKAGES_MAX {
             return Err(format!("{} packages would change, and {PACKAGES_MAX} may: patch in parts", changes.len()));
         }
+
         store.fill_old(at, new, None, &changes)?;
+
         let upgrade = |Change { old, new, .. }: &Change| {
             let mut upgrade = new.upgrade(old.as_ref().map(|old| &*old.version));
             upgrade.security = pending.iter().any(|it| it.security && it.name == new.name);
@@ -109,15 +122,19 @@ impl Packages {
         let mut plan = Plan::default();
         (plan.system, plan.packages) = (system(), changes.iter().map(upgrade).collect());
         at.notes.change(|report| report.plan = Some(plan))?;
+
         Ok(findings(Some("packages".to_owned()), changes.is_empty(), &Details { changes, ..Details::default() }))
     }
 
+    /// Returns the packages that a patch should install on this host, and warns of the chosen upgrades that it has to
+    /// leave out.
     fn choose(&self, at: &mut Bench, choice: &Choice, pending: &[Upgrade]) -> Result<Wanted, String> {
         let has_names = !choice.packages.is_empty() || !choice.exclude.is_empty();
         let installed = if has_names { self.0.installed(at, &[])? } else { Vec::new() };
         for name in choice.unmatched(&Vec::from_iter(installed.iter().map(|found| &*found.package.name))) {
             at.warn(&format!("{name} is not installed"));
         }
+
         let (kept_back, chosen): (Vec<&Upgrade>, Vec<_>) =
             pending.iter().filter(|it| choice.includes(it)).partition(|it| it.kept_back);
         let cause = "it is held, or its upgrade needs a held package or removes another";
@@ -152,6 +169,7 @@ impl Packages {
         {
             at.warn(&format!("{} stays, since {} is no security update", upgrade.name, upgrade.new));
         }
+
         let is_older = |(name, version): &(&str, &str)| {
             let mut own = installed.iter().filter(|found| found.package.name == *name).peekable();
             own.peek().is_some() && own.all(|found| is_newer(self.0.kind(), version, &found.package.version))
@@ -164,7 +182,8 @@ impl Packages {
     }
 }
 
-/// Returns the operating system and its release. Hosts that agree on them must get the same versions.
+/// Returns the name and release of the operating system. Hosts with the same value must get the same package versions
+/// in a patch.
 fn system() -> String {
     let text = fs::read_to_string("/etc/os-release").unwrap_or_default();
     let field =

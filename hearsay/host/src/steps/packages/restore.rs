@@ -1,4 +1,5 @@
-//! Undoes the changes of an update, except those on which the host has built since.
+//! Undoes the package changes of an update or patch. A package is left as it is if another package now needs it, if
+//! somebody has changed, held or requested it since, or if it is the running kernel.
 
 use std::collections::BTreeSet;
 
@@ -19,15 +20,17 @@ impl Packages {
         let (changes, _) = self.plan_restore(at, record)?;
         let installed = self.0.state(at, &changes)?;
         refuse_held(&installed)?;
+
         let transaction = self.backward(at, record, &changes, false)?;
-        // What another program has left half done is repaired first.
+        // The simulation is skipped if another program has left packages half installed, because the restore repairs
+        // those first.
         if transaction.is_empty() || installed.iter().any(|found| !found.is_complete) {
             return Ok(());
         }
         self.0.rehearse(at, &transaction)
     }
 
-    /// Returns the changes that it has undone.
+    /// Restores the old packages, and returns the changes that it has undone.
     pub(super) fn restore_packages(&self, at: &mut Bench, record: &Record) -> Result<Vec<Change>, String> {
         let (changes, kept) = self.plan_restore(at, record)?;
         kept.iter().for_each(|Need { package, reason }| at.warn(&format!("{package} stays, since {reason}")));
@@ -40,7 +43,7 @@ impl Packages {
         Ok(changes)
     }
 
-    /// Returns true if a finished restore has left packages, and the cause for one of them is gone.
+    /// Returns true if a finished restore has left packages in place, and the reason for leaving one of them is gone.
     pub(super) fn can_restore_more(&self, at: &mut Bench, record: &Record) -> Result<bool, String> {
         if !Store::new(self.0, at, &record.ticket).kept().exists() {
             return Ok(false);
@@ -55,14 +58,16 @@ impl Packages {
         Ok(is_due)
     }
 
-    /// Saves the names of the packages that stay, for a repetition and for the update's summary.
+    /// Saves the names of the packages that the restore has left in place, for a repeated restore and for the update's
+    /// summary.
     fn note_kept(&self, at: &mut Bench, record: &Record, kept: &[Need]) {
         let names: BTreeSet<String> = kept.iter().map(|need| need.package.clone()).collect();
         let names = Vec::from_iter(names);
         let file = Store::new(self.0, at, &record.ticket).kept();
 
         // A full disk must not fail a restore that has worked, since the warnings name the packages too. The file is
-        // replaced atomically, because a repetition would take a truncated list for the packages that are left.
+        // replaced atomically, because a repeated restore would mistake a truncated list for all the packages that are
+        // left.
         let _ = if names.is_empty() { reserved::remove(&file) } else { reserved::write(&file, &names) };
         let _ = at.notes.change(|report| report.notes.kept = names);
     }
@@ -88,7 +93,8 @@ impl Packages {
         Ok(())
     }
 
-    /// Returns the transaction that undoes changes. Unless it `is_whole`, it leaves out what is old already.
+    /// Returns the transaction that undoes the changes. Unless `is_whole` is true, it leaves out the packages that are
+    /// at their old version already.
     fn backward(
         &self,
         at: &mut Bench,
@@ -100,7 +106,8 @@ impl Packages {
         let mut transaction = Transaction::default();
         for change in changes {
             match &change.old {
-                // Two files of one version may differ.
+                // If the update reinstalled the same version, the old file is installed anyway, because two files of
+                // one version may differ.
                 Some(old) if is_whole || *old == change.new || !change.is_at(Side::Old, &installed) => {
                     transaction.installed.push((old.clone(), store.file(Side::Old, old)));
                 }
@@ -111,12 +118,13 @@ impl Packages {
         Ok(transaction)
     }
 
-    /// Returns the changes that a restore undoes, and why it leaves the others.
+    /// Returns the changes that a restore undoes, and the packages that it leaves in place, each with the reason.
     fn plan_restore(&self, at: &mut Bench, record: &Record) -> Result<(Vec<Change>, Vec<Need>), String> {
         let (Details { mut changes, .. }, name) = (details(record)?, &record.release.name);
         let store = Store::new(self.0, at, &record.ticket);
 
-        // A repetition must not touch what was restored, and what somebody may have upgraded again since.
+        // A repeated restore considers only the packages that the first one left, because somebody may have upgraded
+        // the restored packages again since.
         let kept_file = store.kept();
         let kept_before: Option<Vec<String>> = reserved::read(&kept_file).map_err(cannot("read", &kept_file))?;
         if let Some(listed) = &kept_before {
@@ -124,20 +132,23 @@ impl Packages {
         }
 
         let installed = self.0.state(at, &changes)?;
-        // Dependencies may be marked as such only at the end of an installation.
+        // Added packages may get their mark as dependencies only at the end of an installation. So the list of
+        // requested packages can be trusted only if the installation has finished.
         let is_complete = changes.iter().all(|change| change.found(&installed).iter().any(|it| it.is_complete));
-        // An agent of the release 0.1.2 has left no such file, and has marked only the packages of apt.
         let is_finished = is_complete && !changes.iter().any(|change| change.is_at(Side::Old, &installed));
+        // An agent of release 0.1.2 wrote no file `marked`, and marked the added packages only with apt.
         let is_marked =
             (is_finished || kept_before.is_some()) && (store.marked().exists() || self.0.kind() == Kind::Apt);
         let has_added = changes.iter().any(|change| change.old.is_none() && change.new.name != *name);
         let requested = (is_marked && has_added).then(|| self.0.requested(at)).flatten().unwrap_or_default();
+
         let reason_to_stay = |change: &Change| {
             let is_other = |it: &Installed| it.package != change.new && Some(&it.package) != change.old.as_ref();
             let is_changed = change.found(&installed).iter().any(|it| it.is_complete && (it.is_held || is_other(it)));
             let (new, is_added) = (&change.new, change.old.is_none());
             let is_kernel =
                 new.name.ends_with(&kernel()) || format!("{}.{}", new.version, new.architecture) == kernel();
+
             if new.name == *name {
                 None
             } else if is_added && is_kernel {
@@ -147,11 +158,13 @@ impl Packages {
                 is_taken_over.then_some("somebody has installed, changed or held it after the update")
             }
         };
+
         let own = changes.iter().filter(|change| reason_to_stay(change).is_none()).collect();
         let (undone, mut kept) = needs::choose(name, own, |undone| {
             let old = store.old_files(undone.iter().copied());
             self.0.needs(at, undone, &old)
         })?;
+
         let need = |it: &Change| Some(Need { package: it.new.name.clone(), reason: reason_to_stay(it)?.to_owned() });
         kept.extend(changes.iter().filter(|change| !change.is_at(Side::Old, &installed)).filter_map(need));
         Ok((undone.into_iter().cloned().collect(), kept))

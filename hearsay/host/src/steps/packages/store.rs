@@ -1,7 +1,8 @@
-//! The package files of one update: `releases/TICKET/new` and `releases/TICKET/old`.
+//! Stores the package files that one update needs for installing and for rolling back. They are in the component's
+//! folders `releases/TICKET/new` and `releases/TICKET/old`, where the ticket is the update's identifier.
 //!
-//! Repositories drop old versions. So the agent also keeps the file of each package that an update has brought, for as
-//! long as that version is installed.
+//! Repositories drop old versions, which a later rollback may need. So the agent also keeps a *pool* with the file of
+//! each package that an update has installed, for as long as that version stays installed.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,7 +18,7 @@ use crate::steps::cannot;
 use crate::steps::component::{create_folder, delete, list};
 use crate::steps::kind::Bench;
 
-/// Most packages that an error names. The log has all.
+/// The most packages that an error message names. The log names all of them.
 const NAMED_MAX: usize = 4;
 
 pub(super) struct Store {
@@ -38,12 +39,12 @@ impl Store {
         self.folder(side).join(self.manager.file_name(package))
     }
 
-    /// Returns a file that exists once the added packages are marked as dependencies.
+    /// Returns the path of a marker file, which exists once the added packages are marked as dependencies.
     pub(super) fn marked(&self) -> PathBuf {
         self.path.join("marked")
     }
 
-    /// Returns a file that lists the packages which a finished restore has left.
+    /// Returns the path of the file that lists the packages which a finished restore has left in place.
     pub(super) fn kept(&self) -> PathBuf {
         self.path.join("kept")
     }
@@ -58,12 +59,14 @@ impl Store {
             .try_for_each(|it| create_folder(it, 0o755))
     }
 
-    /// Stores the wanted packages and those that they need. `may_refresh` allows a second try with new lists.
+    /// Stores the files of the wanted packages and of their dependencies, and returns their changes. After a failure it
+    /// tries once more, and refreshes the package lists first if `may_refresh` is true.
     pub(super) fn fill_new(&self, at: &mut Bench, wanted: &Wanted, may_refresh: bool) -> Result<Vec<Change>, String> {
         let folder = self.folder(Side::New);
         self.manager.resolve(at, wanted, &folder).or_else(|error| {
             at.shell.say(&error);
-            // Another program may be halfway through a change, or the lists may be stale.
+            // Another program may be halfway through a change, so wait for its lock and release it again. The lists may
+            // also be out of date.
             self.manager.acquire(at)?;
             at.guard = None;
             if may_refresh {
@@ -73,7 +76,9 @@ impl Store {
         })
     }
 
-    /// Stores the installed version of each package that changes.
+    /// Stores the file of the installed version of each package that changes. It looks among the files of earlier
+    /// updates, then in those given with `--previous`, and then in the manager's cache and repositories. Fails if a
+    /// file is missing, unless the update has `--no-rollback`.
     pub(super) fn fill_old(
         &self,
         at: &mut Bench,
@@ -84,6 +89,7 @@ impl Store {
         let mut missing: Vec<&Package> = changes.iter().filter_map(|change| change.old.as_ref()).collect();
         let remains = |package: &&Package| !self.file(Side::Old, package).exists();
         missing.retain(|package| !self.reuse(at, current, package));
+
         for artifact in new.previous_files() {
             if !missing.is_empty() {
                 let Package { name, version, .. } = self.download(at, artifact, Side::Old)?;
@@ -91,7 +97,9 @@ impl Store {
                 missing.retain(remains);
             }
         }
-        // A patch has refreshed the lists already.
+
+        // The second attempt refreshes the package lists first. A patch has refreshed them already, and an update
+        // without a rollback can do without the files, so both get only one attempt.
         for is_second in [false, true].into_iter().take(if new.no_rollback || new.is_patch() { 1 } else { 2 }) {
             if !missing.is_empty() {
                 is_second.then(|| self.refresh(at));
@@ -100,9 +108,11 @@ impl Store {
                 missing.retain(remains);
             }
         }
+
         if missing.is_empty() || new.no_rollback {
             return Ok(());
         }
+
         let names: Vec<String> = missing.iter().map(|it| format!("{} {}", it.name, it.version)).collect();
         names.iter().for_each(|name| at.warn(&format!("no cache or repository has the file of the installed {name}")));
         let more =
@@ -115,7 +125,8 @@ impl Store {
         ))
     }
 
-    /// Keeps the files of one side of some changes for later updates, and deletes those of replaced versions.
+    /// Links the old or the new files of the changes into the pool for later updates, and deletes the pool's files of
+    /// versions that are no longer installed. A failure is only a warning.
     pub(super) fn remember(&self, at: &mut Bench, changes: &[Change], side: Side) {
         let pool = pool(at);
         let mut fill = || {
@@ -125,15 +136,18 @@ impl Store {
                 delete(&kept)?;
                 fs::hard_link(self.file(side, package), &kept).map_err(cannot("create", &kept))?;
             }
+
             let installed = self.manager.installed(at, &[])?;
             let needed: BTreeSet<String> = installed.iter().map(|it| self.manager.file_name(&it.package)).collect();
             let names = list(&pool).map_err(cannot("read", &pool))?;
             names.iter().filter(|name| !needed.contains(*name)).try_for_each(|name| delete(&pool.join(name)))
         };
+
         fill().unwrap_or_else(|error| at.shell.say(&format!("warning: a later update may lack these files: {error}")));
     }
 
-    /// One broken repository must not fail an update from another.
+    /// Refreshes the package lists. A failure is only a warning, because one broken repository must not fail an update
+    /// from another repository.
     fn refresh(&self, at: &mut Bench) {
         at.shell.say("refreshing the package lists");
         if let Err(error) = self.manager.refresh(at) {
@@ -141,37 +155,43 @@ impl Store {
         }
     }
 
-    /// Links the file of an installed package from an earlier update. Returns whether the store has it.
+    /// Hard-links the file of an installed package from the pool or from an earlier update. Returns whether the store
+    /// has the file afterwards.
     fn reuse(&self, at: &Bench, current: Option<&Record>, package: &Package) -> bool {
         let (releases, file) = (at.component.releases(), self.file(Side::Old, package));
         let others = list(&releases).unwrap_or_default();
         let others = || others.iter().map(|name| releases.join(name)).filter(|other| *other != self.path);
-        // Files of the same version may differ, and the new ones of another update may have been rolled back.
+
+        // The order of the folders matters: files of the same version may differ, and the new files of another update
+        // may have been rolled back.
         let installed = current.map(|record| releases.join(record.ticket.as_str()).join("new"));
         let others = others().map(|it| it.join("old")).chain(others().map(|it| it.join("new")));
         let mut folders = [pool(at)].into_iter().chain(installed).chain(others);
+
         file.exists()
             || folders.any(|folder| fs::hard_link(folder.join(self.manager.file_name(package)), &file).is_ok())
     }
 
-    /// Fetches a package from the server.
+    /// Downloads a package file from the Hearsay server into the store, and returns the package that it contains.
     pub(super) fn download(&self, at: &mut Bench, artifact: &Digest, side: Side) -> Result<Package, String> {
         let file = at.download(artifact)?;
         adopt(self.manager, at, &file, &self.folder(side))
     }
 }
 
+/// Returns the folder of the pool, which all components share.
 fn pool(at: &Bench) -> PathBuf {
     at.component.path().with_file_name(".packages")
 }
 
-/// Moves a package file into a folder, under its usual name.
+/// Moves a package file into a folder, under the manager's usual file name. Returns the package that it contains.
 pub(super) fn adopt(manager: &dyn Manager, at: &mut Bench, file: &Path, folder: &Path) -> Result<Package, String> {
     let package = manager.inspect(at, file)?;
     let name = manager.file_name(&package);
     if name.contains('/') || name.starts_with('-') {
         return Err(format!("{name:?} is not the name of a package"));
     }
+
     fs::rename(file, folder.join(name)).map_err(cannot("move", file))?;
     Ok(package)
 }

@@ -1,4 +1,5 @@
-//! Keeps the components of packages at the version that a patch, or the update of another package, has given them.
+//! Keeps the recorded version of a package's component up to date when a patch, or the update of another package,
+//! changes that package. Otherwise the component's health check would still expect the former version.
 
 use control::installer::Side;
 use control::model::release::Kind;
@@ -7,14 +8,17 @@ use super::manager::{Change, Manager};
 use crate::steps::component::Component;
 use crate::steps::kind::Bench;
 
-/// Moves the records of other components to one side of some changes. It is safe to repeat.
+/// Rewrites the records of the other components whose packages are among the changes, so that they have the old or the
+/// new version, as `side` selects. It is safe to repeat.
 pub(super) fn follow(manager: &dyn Manager, at: &mut Bench, changes: &[Change], side: Side) -> Result<(), String> {
     for change in changes.iter().filter(|change| change.new.name != at.component.name()) {
         let Some(old) = &change.old else { continue };
         let (from, to) = if side == Side::New { (old, &change.new) } else { (&change.new, old) };
+        // A record keeps the form in which the user wrote the version, such as without an epoch.
         let spellings = manager.spellings(&from.version).into_iter().zip(manager.spellings(&to.version));
+
         let component = Component::new(at.component.data(), &change.new.name);
-        // Records that cannot be read are reported as inconsistent already.
+        // Unreadable records are skipped, because their component is reported as inconsistent already.
         for mut record in component.records().unwrap_or_default() {
             let is_package = record.stands() && matches!(record.release.kind, Kind::Apt | Kind::Dnf);
             let found =

@@ -1,4 +1,8 @@
-//! The files of Redis in a storage. Only their first and last bytes are read.
+//! Reads and changes the files in the storage (the data folder) of a Redis member, so that the agent can compare how
+//! far the members' data goes. To compare them, it reads only the first and last bytes of each file.
+//!
+//! The *log* is Redis's append-only file, the *snapshot* is `dump.rdb`, and the *note* is the file in which the agent
+//! records the data's replication history.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Read as _, Write as _};
@@ -13,38 +17,44 @@ use sha2::{Digest as _, Sha256};
 pub(super) const SNAPSHOT: &str = "dump.rdb";
 pub(super) const NOTE: &str = "hearsay-lineage.json";
 
-/// The log of Redis 6, which later versions adopt, and the folder of theirs.
+/// The single append-only file of Redis 6. Later versions adopt it when they start.
 const LOG: &str = "appendonly.aof";
+/// The folder in which later versions keep the parts of the append-only file.
 const LOGS: &str = "appendonlydir";
 
+/// All entries of a storage that make up Redis's data.
 pub(super) const ALL: [&str; 4] = [SNAPSHOT, LOG, LOGS, NOTE];
 
-/// Most bytes that are read of one file.
+/// The number of bytes that are read from the beginning or the end of a file.
 const READ_MAX: u64 = 16 << 10;
 
-/// Opcodes of the RDB format.
+/// The RDB opcode of an auxiliary field, which is a key and a value in the header.
 const AUX: u8 = 0xfa;
+/// The RDB opcode that ends the file. Only a checksum of 8 bytes follows it.
 const END: u8 = 0xff;
 
-/// Opens a regular file, if there is one. The storage belongs to another user, who may have put a pipe there.
+/// Opens a regular file, or returns `None` if the path is missing or is something else. It never blocks, because the
+/// storage belongs to another user, who may have put a pipe there.
 fn open(path: &Path) -> io::Result<Option<(File, Metadata)>> {
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let file = match rustix::fs::open(path, flags, Mode::empty()).map_err(io::Error::from) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         opened => File::from(opened?),
     };
+
     let found = file.metadata()?;
     Ok(found.is_file().then_some((file, found)))
 }
 
-/// Returns the first bytes of a file, and none of one that is missing.
+/// Returns the first `READ_MAX` bytes of a file, or no bytes if the file is missing.
 pub(super) fn head(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     open(path)?.map(|(file, _)| file.take(READ_MAX).read_to_end(&mut bytes)).transpose()?;
     Ok(bytes)
 }
 
-/// Returns the parts of the log with their numbers, the oldest first.
+/// Returns the paths of the parts of the log, the oldest first. The base file has the number 0, an incremental file has
+/// its sequence number, and the single file of Redis 6 has `None`.
 fn parts(storage: &Path) -> io::Result<Vec<(PathBuf, Option<u64>)>> {
     let manifest = head(&storage.join(LOGS).join("appendonly.aof.manifest"))?;
     let part = |line: &str| match line.split(' ').collect::<Vec<_>>()[..] {
@@ -53,43 +63,56 @@ fn parts(storage: &Path) -> io::Result<Vec<(PathBuf, Option<u64>)>> {
         }
         _ => None,
     };
+
     let parts: Vec<_> = String::from_utf8_lossy(&manifest).lines().filter_map(part).collect();
     Ok(if parts.is_empty() { vec![(storage.join(LOG), None)] } else { parts })
 }
 
+/// Summarises the log and the snapshot in a storage.
 pub(super) fn read(storage: &Path) -> io::Result<Files> {
     let (mut files, mut written) = (Files::default(), None);
     for (path, number) in parts(storage)? {
         let Some((file, found)) = open(&path)? else { continue };
         let (base, has_data) = describe(&head(&path)?, found.len());
-        // The single file of Redis 6 has no number, and comes before all that have one.
+
+        // The single file of Redis 6 has no number, so its creation time serves as its generation. The offset of 2^40
+        // sorts all numbered parts after it.
         let generation = number.map_or(base.made_at, |number| number.saturating_add(1 << 40));
         files.log = Some(Log { generation, length: found.len() });
         files.appended = if number > Some(0) { found.len() } else { 0 };
         files.has_data |= has_data;
+
         let mut tail = vec![0; found.len().min(READ_MAX) as usize];
         file.read_exact_at(&mut tail, found.len().saturating_sub(READ_MAX))?;
         if number != Some(0) && !tail.is_empty() {
             files.writes = last_writes(&tail);
         }
+
         written = Some(found);
     }
+
     if let Some((_, found)) = open(&storage.join(SNAPSHOT))? {
         let (snapshot, has_data) = describe(&head(&storage.join(SNAPSHOT))?, found.len());
-        // Redis itself saves faster than 1 MiB a second.
+        // A snapshot is late if it is older than the log, and was put beside the log afterwards. `saving` is the
+        // longest time in seconds that Redis itself would take to write it, since Redis saves faster than 1 MiB a
+        // second.
         let (made_at, saving) = (snapshot.made_at.cast_signed(), (found.len() >> 20).cast_signed());
         let is_late = |log: Metadata| made_at < log.mtime() && found.ctime() > log.ctime() + saving + 1;
         (files.snapshot, files.is_snapshot_late) = (Some(snapshot), written.is_some_and(is_late));
         files.has_data |= has_data;
     }
+
     Ok(files)
 }
 
-/// Reads the header of the RDB format. Returns whether anything follows it, also in a file of another format.
+/// Parses the RDB header at the start of a file of `length` bytes. The returned flag is true if any data follows the
+/// header, or if the file has another format and is not empty.
 fn describe(head: &[u8], length: u64) -> (Snapshot, bool) {
     let (mut made_at, mut id, mut offset) = (0, String::new(), String::new());
     let is_rdb = head.starts_with(b"REDIS") || head.starts_with(b"VALKEY");
+    // The magic word and the format version take 9 bytes.
     let mut rest = head.get(9..).filter(|_| is_rdb).unwrap_or_default();
+
     while let [AUX, field @ ..] = rest {
         rest = field;
         let Some((key, value)) = string(&mut rest).zip(string(&mut rest)) else { break };
@@ -100,14 +123,17 @@ fn describe(head: &[u8], length: u64) -> (Snapshot, bool) {
             _ => {}
         }
     }
+
     let is_empty = head.is_empty() || matches!(rest, [END, checksum @ ..] if checksum.len() == 8);
     (Snapshot { made_at, length, position: super::info::position(&id, &offset) }, !is_empty)
 }
 
-/// Takes a short string or an integer of the RDB format.
+/// Takes a short string or an integer in the RDB encoding from the front of `rest`. Returns `None` for any other
+/// encoding.
 fn string(rest: &mut &[u8]) -> Option<String> {
     match *rest.split_off_first()? {
         length @ 0..0x40 => Some(String::from_utf8_lossy(rest.split_off(..length.into())?).into_owned()),
+        // These bytes announce a little-endian integer of 1, 2 or 4 bytes.
         width @ 0xc0..=0xc2 => {
             let bytes = rest.split_off(..1 << (width & 3))?;
             Some(bytes.iter().rfold(0, |number, &byte| number << 8 | u64::from(byte)).to_string())
@@ -116,7 +142,8 @@ fn string(rest: &mut &[u8]) -> Option<String> {
     }
 }
 
-/// Hashes the last commands of a log, without those that each server adds by itself.
+/// Returns hashes of the last commands in a log, the newest first. It skips the commands that each server adds by
+/// itself.
 fn last_writes(tail: &[u8]) -> Vec<u32> {
     let text = tail.escape_ascii().to_string();
     let commands = text.strip_suffix(r"\r\n").into_iter().flat_map(|text| text.rsplit(r"\r\n*"));
@@ -125,13 +152,13 @@ fn last_writes(tail: &[u8]) -> Vec<u32> {
     commands.filter(is_write).take(WRITES_MAX).map(hash).collect()
 }
 
-/// Makes the log durable, so that a power failure leaves it no shorter than a note says.
+/// Makes the log durable, so that after a power failure it is never shorter than the note says.
 pub(super) fn sync_log(storage: &Path) -> io::Result<()> {
     let last = parts(storage)?.pop().map(|(path, _)| open(&path)).transpose()?;
     last.flatten().map_or(Ok(()), |(file, _)| file.sync_data())
 }
 
-/// Returns the note of a storage, which is empty at first.
+/// Reads the note of a storage. Returns an empty note if the storage has none yet.
 pub(super) fn read_note(storage: &Path) -> io::Result<Note> {
     let bytes = head(&storage.join(NOTE))?;
     let note = if bytes.is_empty() { Some(Note::default()) } else { serde_json::from_slice(&bytes).ok() };
@@ -143,37 +170,43 @@ pub(super) fn write_note(storage: &Path, note: &Note) -> io::Result<()> {
     replace(storage, NOTE, |file| file.write_all(&serde_json::to_vec(note)?))
 }
 
-/// Makes the snapshot the beginning of a new log, since Redis loads nothing else.
+/// Copies the snapshot to the beginning of a new log, because with `appendonly yes` Redis loads only the log.
 pub(super) fn adopt_snapshot(storage: &Path) -> io::Result<()> {
     let (mut snapshot, found) = open(&storage.join(SNAPSHOT))?.ok_or(ErrorKind::NotFound)?;
-    // A link could hand any file of the agent to the role's user.
+
+    // A symbolic link is refused, because the copy could hand any file that the agent may read to the role's user.
     let named = fs::symlink_metadata(storage.join(SNAPSHOT))?;
     if (named.dev(), named.ino()) != (found.dev(), found.ino()) {
         return Err(io::Error::other("it is a link: replace it by a copy"));
     }
+
     if fs::remove_dir(storage.join(LOGS)).is_err_and(|error| error.kind() != ErrorKind::NotFound) {
         return Err(io::Error::other(format!("{LOGS} is incomplete: move it away")));
     }
+
     replace(storage, LOG, |file| io::copy(&mut snapshot, file).map(drop))
 }
 
-/// Writes a file of the storage's owner, atomically and durably.
+/// Creates or replaces a file in the storage, atomically and durably. The file belongs to the storage's owner.
 fn replace(storage: &Path, name: &str, fill: impl FnOnce(&mut &File) -> io::Result<()>) -> io::Result<()> {
     let draft = Draft::named(storage.join(format!("{NOTE}.{}", std::process::id())), &storage.join(name))?;
-    // Only root may give it away, and only root runs a member as another user.
+    // A failure is ignored: only root may change a file's owner, and only root runs a member as another user.
     let _ = fchown(draft.file(), Some(fs::metadata(storage)?.uid()), None);
     fill(&mut draft.file())?;
     draft.commit()
 }
 
-/// Moves files into a new folder, and returns that. It is within the storage, which may be a disk of its own.
+/// Moves the named files into a new folder `set-aside-N`, and returns its path. The folder is inside the storage,
+/// because the storage may be a file system of its own.
 pub(in crate::steps::members) fn set_aside(storage: &Path, names: &[&str]) -> io::Result<PathBuf> {
     let mut folders = (1..u32::MAX).map(|number| storage.join(format!("set-aside-{number}")));
     let folder = folders.find(|it| fs::symlink_metadata(it).is_err()).ok_or(ErrorKind::AlreadyExists)?;
     fs::create_dir(&folder)?;
+
     let target = rustix::fs::open(&folder, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?;
     for name in names.iter().filter(|name| fs::symlink_metadata(storage.join(name)).is_ok()) {
         rustix::fs::renameat(rustix::fs::CWD, storage.join(name), &target, *name)?;
     }
+
     sync_folder(&folder).and_then(|()| sync_folder(storage)).map(|()| folder)
 }

@@ -1,4 +1,5 @@
-//! Asks a running Redis for `INFO`.
+//! Asks a running Redis server for its role and replication position with the command `INFO`. The agent needs them to
+//! compare the data of a Redis service's members.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};
@@ -7,37 +8,49 @@ use std::time::Duration;
 
 use control::services::lineage::{Live, Position};
 
+/// The time limit for connecting, and for each read.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// The largest number of bytes that are read of the response.
 const RESPONSE_MAX: u64 = 1 << 20;
 
-/// Asks the server that was started with this file, which has its password even after the secrets have changed.
+/// Queries the server that was started with this configuration file. The file has the server's password even after the
+/// service's secrets have changed.
+///
+/// Returns `None` if the server does not respond, is still loading its data, or was started with another file.
 pub(super) fn ask(file: &Path) -> Option<Live> {
     let config = String::from_utf8(super::files::head(file).ok()?).ok()?;
     let setting = |name: &str| config.lines().rev().find_map(|line| line.strip_prefix(name));
+
     let host = match setting("bind ")?.split_whitespace().next()?.trim_start_matches('-') {
         "*" | "::*" => "localhost",
         host => host,
     };
+
     let mut addresses = (host, setting("port ")?.parse().ok()?).to_socket_addrs().ok()?;
     let mut stream = addresses.find_map(|address| TcpStream::connect_timeout(&address, TIMEOUT).ok())?;
     stream.set_read_timeout(Some(TIMEOUT)).ok()?;
-    // Inline commands have the quoting of the configuration file.
+
+    // The password can be passed as it is, because inline commands use the same quoting as the configuration file.
     let login = setting("requirepass ").map(|password| format!("AUTH {password}\r\n")).unwrap_or_default();
     stream.write_all(format!("{login}INFO\r\nQUIT\r\n").as_bytes()).ok()?;
     let lines: Vec<String> = BufReader::new(stream.take(RESPONSE_MAX)).lines().map_while(Result::ok).collect();
+
     let field = |name: &str| lines.iter().find_map(|it| it.strip_prefix(name)?.strip_prefix(':')).unwrap_or_default();
     if Path::new(field("config_file")) != file || field("loading") != "0" {
         return None;
     }
+
     let current = position(field("master_replid"), field("master_repl_offset"))?;
-    // A promoted replica is at the end of the former stream until its first write.
+    // Until its first write, a promoted replica counts as being at the end of its former primary's stream.
     let former = position(field("master_replid2"), field("second_repl_offset"));
     let former = former.filter(|(_, next)| *next > current.1).map(|(id, _)| (id, current.1));
-    // Without a backlog the offset does not move.
+
+    // Without a replication backlog the offset does not advance, so it says nothing about the data.
     let position = (field("repl_backlog_active") == "1").then_some(former.unwrap_or(current));
     Some(Live { is_master: field("role") == "master", is_logging: field("aof_enabled") == "1", position })
 }
 
+/// Parses a replication id and an offset. Only the first 8 hexadecimal digits of the id are kept.
 pub(super) fn position(id: &str, offset: &str) -> Option<Position> {
     Some((u32::from_str_radix(id.get(..8)?, 16).ok()?, offset.parse().ok()?))
 }

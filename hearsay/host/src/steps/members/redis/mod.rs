@@ -1,6 +1,9 @@
-//! Keeps the primary of a Redis service from erasing its replicas. `control::services::lineage` compares them.
+//! Keeps the primary of a Redis service from erasing newer data on its replicas. This module reads each member's files
+//! and state, and `control::services::lineage` compares them. In that model, the *log* is Redis's append-only file, and
+//! the *snapshot* is `dump.rdb`.
 //!
-//! This is in the agent and not in the stack, because a service keeps the version of the stack that it was added with.
+//! This code is in the agent and not in the stack's scripts, because a service keeps the version of the stack that it
+//! was added with.
 
 mod files;
 mod info;
@@ -20,17 +23,23 @@ use crate::steps::{cannot, reserved};
 use files::NOTE;
 pub(super) use files::set_aside;
 
+/// The name of the file in the member's state folder that stores its `Mark`.
 const MARK: &str = "mark";
 
-/// A member at one moment.
+/// The state of a Redis member at one moment.
 pub(super) struct Redis {
     folder: Folder,
+    /// The member's files and, if it is running, its response to `INFO`.
     look: Look,
+    /// The replication history of the data, which is saved inside the storage.
     note: Note,
+    /// The furthest that the log has reached since an operation started the member, and whether a replica was promoted
+    /// by hand. It is saved outside the storage, so restoring the storage does not change it.
     mark: Mark,
 }
 
-/// Returns whether a release is of the built-in stack, or of a copy that keeps its data in the same files.
+/// Returns whether a release uses the built-in Redis stack, or a copy of that stack that keeps its data in the same
+/// files.
 pub(super) fn is_redis(folder: &Folder, release: &Release) -> bool {
     let config = fs::read_to_string(folder.config(release).join("redis.conf")).unwrap_or_default();
     let has = |start: &str| config.lines().any(|line| line.starts_with(start));
@@ -40,47 +49,59 @@ pub(super) fn is_redis(folder: &Folder, release: &Release) -> bool {
         && !["appendfilename", "appenddirname", "dbfilename"].into_iter().any(has)
 }
 
-/// Returns whether a file of a storage holds no keys: the note, or the users of the built-in stack.
+/// Returns whether a file in the storage holds no Redis keys. Such files are the note with the replication history, and
+/// the list of users that the built-in stack saves.
 pub(super) fn is_side_file(name: &str) -> bool {
     name.starts_with(NOTE) || name.starts_with("hearsay-users.")
 }
 
 impl Redis {
+    /// Reads the member's files, and queries its server if `is_running` is true.
     pub(super) fn read(folder: &Folder, is_running: bool) -> Result<Self, String> {
         let (storage, is_primary) = (folder.storage(), folder.present_role() == "primary");
         let note = files::read_note(&storage).map_err(cannot("read", &storage))?;
         let mark = reserved::read(&folder.state(MARK)).ok().flatten().unwrap_or_default();
+
         let ask = || is_running.then(|| info::ask(&folder.root().join("redis.conf"))).flatten();
-        // In this order, writes between the two readings never make a replica seem ahead.
+        // A replica is queried before its files are read, and a primary afterwards. In this order, writes between the
+        // two readings never make a replica seem ahead.
         let early = (!is_primary).then(ask);
         let files = files::read(&storage).map_err(cannot("read", &storage))?;
         let look = Look { is_primary, is_running, files, live: early.unwrap_or_else(ask) };
+
         Ok(Self { folder: folder.clone(), look, note, mark })
     }
 
+    /// Saves a note in the storage, after syncing the log that it describes. Does nothing if the note is unchanged, or
+    /// if there is no log.
     fn write(&self, note: &Note) -> Result<(), String> {
         if *note == self.note || note.log.is_none() {
             return Ok(());
         }
+
         let storage = self.folder.storage();
         files::sync_log(&storage).and_then(|()| files::write_note(&storage, note)).map_err(cannot("write in", &storage))
     }
 
-    /// Saves the position of a member that runs, or has just stopped.
+    /// Saves the replication position of a member that is running, or has just stopped. Saves nothing for a primary
+    /// whose files have gone back to an older state.
     pub(super) fn save(&self, has_stopped: bool) -> Result<(), String> {
         if self.mark.is_rewound(&self.look) {
             return Ok(());
         }
+
         let mut note = self.note.after(&self.look);
         if has_stopped && note.since != Since::Unlogged {
             note.since = Since::Stopped;
         }
         self.write(&note)?;
+
         let (mark, path) = (self.mark.after(&self.look), self.folder.state(MARK));
         if mark == self.mark { Ok(()) } else { reserved::write(&path, &mark).map_err(cannot("write", &path)) }
     }
 
-    /// Keeps a snapshot that was restored below a running server, which overwrites it as it exits.
+    /// Sets aside a snapshot that somebody has restored while the server was running, because the server overwrites it
+    /// as it exits.
     pub(super) fn before_stop(&self, site: &mut Site) -> Result<(), String> {
         let is_replaced = self.mark.is_rewound(&self.look) && self.look.files.snapshot.is_some();
         if is_replaced || self.note.has_foreign_snapshot(&self.look) {
@@ -89,13 +110,16 @@ impl Redis {
         Ok(())
     }
 
-    /// Accepts the files as they are, and has a restored snapshot loaded.
+    /// Prepares the storage for a start: records the files as they are now, and arranges for Redis to load a restored
+    /// snapshot.
     pub(super) fn before_start(&self, site: &mut Site) -> Result<(), String> {
         let (storage, mut note) =
             (self.folder.storage(), Note { since: Since::Unknown, ..self.note.after(&self.look) });
+
         if self.note.has_foreign_snapshot(&self.look) {
             self.set_aside(site, &[files::SNAPSHOT])?;
         }
+
         if self.look.files.log.is_none() {
             delete(&storage.join(NOTE))?;
         }
@@ -104,12 +128,13 @@ impl Redis {
             files::adopt_snapshot(&storage).map_err(cannot("load", &storage.join(files::SNAPSHOT)))?;
             note.log = files::read(&storage).map_err(cannot("read", &storage))?.log;
         }
-        // Redis also starts on a full disk.
+
+        // A failure to save the note is only a warning, so that Redis also starts on a full disk.
         self.write(&note).unwrap_or_else(|error| site.say(&format!("warning: {error}")));
         delete(&self.folder.state(MARK))
     }
 
-    /// Refuses a start before which nobody has compared the members.
+    /// Fails if it is unsafe to start this member without first comparing its data with that of the other members.
     pub(super) fn guard(&self) -> Result<(), String> {
         let remedy = format!("`hearsay service start {}` compares the members", self.folder.service());
         if self.mark.is_rewound(&self.look) {
@@ -118,15 +143,18 @@ impl Redis {
         if self.mark.after(&self.look).is_promoted {
             return Err(format!("this replica was promoted, and the primary would erase its data: {remedy}"));
         }
+
         self.check_snapshot()
     }
 
+    /// Fails if the primary has a snapshot that Redis would ignore and overwrite.
     fn check_snapshot(&self) -> Result<(), String> {
         let (storage, files) = (self.folder.storage(), &self.look.files);
         let is_alone = self.look.is_primary && self.look.live.is_some() && files.log.is_none();
         if !(self.note.has_foreign_snapshot(&self.look) || is_alone && files.snapshot.is_some()) {
             return Ok(());
         }
+
         Err(format!(
             "Redis would ignore and overwrite dump.rdb in {}, which is the newest data if appendonly was switched \
              off. To load it, stop the service, and move all other files there to a safe place. To go on without it, \
@@ -135,11 +163,13 @@ impl Redis {
         ))
     }
 
-    /// Writes the primary's extent to a file, for the replicas.
+    /// Writes the primary's extent (how far its data goes) to the file `result`, from which the replicas get it. Fails
+    /// if the primary's data may be incomplete and a replica cannot be compared with it.
     pub(super) fn survey(&self, site: &mut Site, step: &ServiceStep, result: &Path) -> Result<(), String> {
         self.check_snapshot()?;
         let extent = self.note.extent(&self.look, &self.mark);
         self.check_former_role(site, step, &extent)?;
+
         let is_new = self.look.files.log.is_none() || self.folder.record()?.current.is_none();
         if let Some(host) = step.unasked.first().filter(|_| is_new || self.mark.is_rewound(&self.look)) {
             return Err(format!(
@@ -147,16 +177,20 @@ impl Redis {
                  connect an up-to-date agent there, or stop its Redis and run `hearsay host rm {host}`"
             ));
         }
+
         if self.look.is_running {
             self.save(false).unwrap_or_else(|error| site.say(&format!("warning: {error}")));
         }
         fs::write(result, serde_json::json!(extent).to_string()).map_err(cannot("write", result))
     }
 
-    /// Refuses to go on if the primary would erase data of this replica. With `force` it sets that aside.
+    /// Fails if the primary would erase data of this replica. With `--force`, it sets the replica's files aside
+    /// instead.
     pub(super) fn compare(&self, site: &mut Site, step: &ServiceStep) -> Result<(), String> {
+        // The result of the primary's survey arrives in an environment variable.
         let primary: Option<Extent> = std::env::var(VARIABLE).ok().and_then(|it| serde_json::from_str(&it).ok());
         primary.iter().try_for_each(|primary| self.check_former_role(site, step, primary))?;
+
         let (own, mut record) = (self.note.extent(&self.look, &self.mark), self.folder.record()?);
         let is_follower = record.current.is_some() && !self.mark.after(&self.look).is_promoted;
         let problem = match primary {
@@ -168,6 +202,7 @@ impl Redis {
             None if is_follower || !own.has_data => return Ok(()),
             None => "has data of its own, and the primary's agent is absent or too old to compare it",
         };
+
         if !step.manner.force {
             return Err(format!(
                 "the replica on {} {problem}. --force sets its files aside and uses the primary's. To use the \
@@ -177,6 +212,7 @@ impl Redis {
                 self.folder.storage().display()
             ));
         }
+
         site.stop()?;
         record.has_data = false;
         site.write(&record)?;
@@ -184,7 +220,8 @@ impl Redis {
         record.current.filter(|_| self.look.is_running).map_or(Ok(()), |release| site.start(&release))
     }
 
-    /// Refuses a new member while its host has newer data under the other role, from a service that was removed.
+    /// Refuses a new member if a removed service has left data on this host under the other role, and the primary lacks
+    /// that data. With `--force`, it only logs where the data is.
     fn check_former_role(&self, site: &mut Site, step: &ServiceStep, primary: &Extent) -> Result<(), String> {
         let role = if self.look.is_primary { "replica" } else { "primary" };
         let other = Folder::new(self.folder.data(), self.folder.service(), role);
@@ -192,10 +229,12 @@ impl Redis {
         if self.folder.record()?.current.is_some() || other.record()?.prepared.is_some() {
             return Ok(());
         }
+
         let left = Self::read(&other, false)?;
         if primary.covers(&left.note.extent(&left.look, &left.mark)) {
             return Ok(());
         }
+
         let found =
             format!("the former {role} on {} has data that the primary lacks, in {}", host(), storage.display());
         if step.manner.force {
@@ -207,6 +246,7 @@ impl Redis {
         ))
     }
 
+    /// Moves the named files of the storage into a new folder `set-aside-N`, and logs its path.
     fn set_aside(&self, site: &mut Site, names: &[&str]) -> Result<(), String> {
         let storage = self.folder.storage();
         let folder = files::set_aside(&storage, names).map_err(cannot("set aside the files in", &storage))?;

@@ -1,4 +1,5 @@
-//! Debian packages. apt does the work, and dpkg only repairs what an interrupted run has left.
+//! Implements the package manager's interface for Debian packages, for updates and patches. apt runs the transactions,
+//! and dpkg changes packages directly only to repair what an interrupted run has left.
 
 mod output;
 mod relations;
@@ -19,9 +20,11 @@ use crate::steps::lock;
 use crate::steps::shell::{Mode, tool};
 use relations::Entry;
 
-/// The lock of a program that runs dpkg several times, that of dpkg itself, and that of the package lists.
+/// The lock of a frontend such as apt, which holds it across several runs of dpkg.
 const FRONTEND_LOCK: &str = "var/lib/dpkg/lock-frontend";
+/// The lock of dpkg itself.
 const LOCK: &str = "var/lib/dpkg/lock";
+/// The lock of apt's package lists.
 const LISTS_LOCK: &str = "var/lib/apt/lists/lock";
 
 const CACHE: &str = "var/cache/apt/archives";
@@ -53,7 +56,7 @@ impl Manager for Apt {
         vec![version.to_owned()]
     }
 
-    /// Returns the name that apt uses.
+    /// Returns the name that apt gives to the file of a package.
     fn file_name(&self, Package { name, version, architecture }: &Package) -> String {
         format!("{name}_{}_{architecture}.deb", version.replace(':', "%3a"))
     }
@@ -61,6 +64,7 @@ impl Manager for Apt {
     fn inspect(&self, at: &mut Bench, file: &Path) -> Result<Package, String> {
         let fields = show(at, file, "${Package}\t${Version}\t${Architecture}");
         let fields = fields.map_err(|error| format!("the file is not a Debian package: {error}"))?;
+
         let mut fields = fields.split('\t');
         let mut next = || fields.next().unwrap_or_default();
         Ok(Package::new(next(), next(), next()))
@@ -73,7 +77,7 @@ impl Manager for Apt {
 
     fn contents(&self, at: &mut Bench, packages: &[&Package]) -> Result<String, String> {
         let mut paths = String::new();
-        // The shell keeps only the end of a long output.
+        // The packages are listed in small groups, because `Shell` keeps only the end of a long output.
         for some in packages.chunks(20) {
             let mut list = tool("dpkg-query", &["--listfiles", "--"]);
             paths += &at.shell.ask("dpkg-query", list.args(some.iter().copied().map(qualified)))?;
@@ -96,12 +100,14 @@ impl Manager for Apt {
     }
 
     fn fetch_installed(&self, at: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String> {
+        // This closure also copies the file out of apt's cache, and removes a partial copy.
         let is_cached = |package: &Package| {
             let name = self.file_name(package);
             fs::copy(in_root(CACHE).join(&name), folder.join(&name))
                 .inspect_err(|_| drop(fs::remove_file(folder.join(&name))))
                 .is_ok()
         };
+
         let rest: Vec<&Package> = packages.iter().copied().filter(|package| !is_cached(package)).collect();
         resolve::download_available(at, &rest, folder)
     }
@@ -133,47 +139,57 @@ impl Manager for Apt {
         let all = at.shell.ask("dpkg-query", &mut tool("dpkg-query", &["--show", &format]))?;
         let all = all.lines().filter_map(|line| line.split_once(' '));
         let installed = all.filter(|(state, _)| !matches!(*state, "not-installed" | "config-files"));
+
         let (going, staying): (Vec<_>, Vec<_>) = installed.filter_map(|(_, line)| Entry::parse(line)).partition(|it| {
             let package = Package::new(it.name, "", it.architecture);
             changes.iter().any(|change| change.new.is_same(&package))
         });
+
         let old = old.iter().map(|file| show(at, file, relations::FORMAT)).collect::<Result<String, _>>()?;
         let coming: Vec<_> = old.lines().filter_map(Entry::parse).collect();
+
+        // Each comparison of versions runs dpkg, so the results are cached. Errors are reported afterwards.
         let mut answers = BTreeMap::new();
         let needs = relations::needs([&staying, &going, &coming], &mut |words| {
             let mut compare = tool("dpkg", &["--compare-versions"]);
             let ask = || at.shell.execute("dpkg", compare.args(words), Mode::Asked).map(|ended| ended.status.success());
             *answers.entry(words.join(" ")).or_insert_with(ask) == Ok(true)
         });
+
         answers.into_values().find_map(Result::err).map_or(Ok(needs), Err)
     }
 }
 
-/// Returns whether the agent manages the packages below `DPKG_ROOT`, and not those of its machine.
+/// Returns whether the agent manages the packages below `DPKG_ROOT` instead of those of its machine.
 pub(in crate::steps) fn has_other_root() -> bool {
     in_root("") != Path::new("/")
 }
 
+/// Resolves a path below `DPKG_ROOT`, or below `/` if that variable is not set.
 fn in_root(path: &str) -> PathBuf {
     Path::new("/").join(std::env::var_os("DPKG_ROOT").unwrap_or_default()).join(path)
 }
 
+/// Returns the path of dpkg's list of installed packages.
 pub(super) fn database() -> PathBuf {
     in_root("var/lib/dpkg/status")
 }
 
-/// Prints fields of the known packages with these names, or of all.
+/// Returns fields of the known packages with these names, in a format of `dpkg-query`. Without names, it lists all
+/// packages.
 fn query(at: &mut Bench, format: &str, names: &[&str]) -> Result<String, String> {
     let mut query = tool("dpkg-query", &["--show", "--showformat", format, "--"]);
     let ended = at.shell.execute("dpkg-query", query.args(names), Mode::Asked)?;
-    // Code 1 says that a package is unknown.
+    // The exit code 1 only says that one of the packages is unknown.
     if ended.status.code() == Some(1) { Ok(ended.out) } else { ended.success("dpkg-query") }
 }
 
+/// Returns fields of a package file, in a format of `dpkg-deb`.
 fn show(at: &mut Bench, file: &Path, format: &str) -> Result<String, String> {
     at.shell.ask("dpkg-deb", tool("dpkg-deb", &["--show", "--showformat", format]).arg(file))
 }
 
+/// Returns a package's name as `name:architecture`, or only the name if it has no specific architecture.
 fn qualified(package: &Package) -> String {
     match &*package.architecture {
         "all" | "" => package.name.clone(),

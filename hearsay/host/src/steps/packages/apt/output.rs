@@ -1,36 +1,42 @@
-//! Reads the output of apt and dpkg.
+//! Parses the output of apt and dpkg for updates and patches: package states, simulated transactions, available
+//! versions and errors.
 
 use std::collections::BTreeMap;
 
 use crate::steps::packages::manager::{Installed, Package};
 use crate::steps::shell::Ended;
 
-/// What `apt-get --simulate` would do.
+/// The transaction that `apt-get --simulate` has printed.
 #[derive(Debug, Default)]
 pub(super) struct Simulation {
     pub(super) installed: Vec<Unpacked>,
     pub(super) removed: Vec<String>,
-    /// The upgrades that it leaves out, as `--verbose-versions` lists them: the name, and the two versions.
+    /// The upgrades that apt leaves out, as `--verbose-versions` lists them: the name, the installed version and the
+    /// new version.
     pub(super) kept_back: Vec<[String; 3]>,
 }
 
+/// A package that a simulated transaction installs.
 #[derive(Debug)]
 pub(super) struct Unpacked {
     pub(super) package: Package,
+    /// The version that it replaces, if one is installed.
     pub(super) old: Option<String>,
     /// True if a security suite has this version.
     pub(super) is_security: bool,
 }
 
-/// The versions of a package in `apt-cache policy`.
+/// The versions of a package, as `apt-cache policy` lists them.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Policy {
-    /// Those that a repository has.
+    /// The versions that a repository offers.
     pub(super) available: Vec<String>,
-    /// True if a security suite has one that is newer than the installed one.
+    /// True if a security suite has a version that is newer than the installed one.
     pub(super) has_security_update: bool,
 }
 
+/// Parses a line of `dpkg-query` with the name, version, architecture and status, separated by tabs. Returns `None` if
+/// the package is not installed.
 pub(super) fn installed(line: &str) -> Option<Installed> {
     let [name, version, architecture, status] = line.split('\t').collect::<Vec<_>>().try_into().ok()?;
     let [wish, flag, state] = status.split(' ').collect::<Vec<_>>().try_into().ok()?;
@@ -41,6 +47,7 @@ pub(super) fn installed(line: &str) -> Option<Installed> {
     })
 }
 
+/// Parses the output of `apt-get --simulate`.
 pub(super) fn simulation(text: &str) -> Result<Simulation, String> {
     let mut simulation = Simulation::default();
     for line in text.lines() {
@@ -53,16 +60,18 @@ pub(super) fn simulation(text: &str) -> Result<Simulation, String> {
             _ => {}
         }
     }
+
     let section = text.lines().skip_while(|line| !line.ends_with("kept back:")).skip(1);
     let entry = |line: &str| match line.split([' ', '(', ')']).filter(|it| !it.is_empty()).collect::<Vec<_>>()[..] {
         [name, old, "=>", new] => Some([name, old, new].map(str::to_owned)),
         _ => None,
     };
     simulation.kept_back = section.map_while(entry).collect();
+
     Ok(simulation)
 }
 
-/// Reads a line such as `Inst web [1.0] (2.0 Debian:12/stable [amd64])`.
+/// Parses a line such as `Inst web [1.0] (2.0 Debian:12/stable [amd64])`.
 fn unpacked(name: &str, line: &str) -> Option<Unpacked> {
     let (before, after) = line.split_once('(')?;
     let (version, rest) = after.split_once(' ')?;
@@ -72,10 +81,11 @@ fn unpacked(name: &str, line: &str) -> Option<Unpacked> {
     Some(Unpacked { package, old, is_security: origins.to_lowercase().contains("-security") })
 }
 
-/// Returns the policies by the names that apt prints, which have an architecture only if that is foreign.
+/// Parses the output of `apt-cache policy`. The keys are the names that apt prints, which include the architecture only
+/// if it is a foreign one.
 pub(super) fn policies(text: &str) -> BTreeMap<&str, Policy> {
     let mut policies: BTreeMap<&str, Policy> = BTreeMap::new();
-    // The table has the newest version first.
+    // apt lists the newest version first, so each version before the installed one (marked `***`) is newer.
     let (mut name, mut version, mut is_newer) = ("", "", true);
     for line in text.lines() {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
@@ -93,7 +103,8 @@ pub(super) fn policies(text: &str) -> BTreeMap<&str, Policy> {
     policies
 }
 
-/// Returns the output of apt or dpkg if it has succeeded, and otherwise its first error. The last line is a summary.
+/// Returns the output of apt or dpkg if the command has succeeded, and otherwise its first error. The last line of a
+/// failed command is only a summary, and does not give the cause.
 pub(super) fn success(ended: Ended) -> Result<String, String> {
     let text = format!("{}\n{}", ended.out, ended.error);
     let cause = first_error(&text).or_else(|| unmet_dependency(&text));
@@ -101,11 +112,13 @@ pub(super) fn success(ended: Ended) -> Result<String, String> {
     ended.success("apt").map_err(|error| cause.unwrap_or(error))
 }
 
+/// Returns dpkg's first error, joined with the indented line that gives its cause.
 fn first_error(output: &str) -> Option<String> {
     let mut lines = output.lines().skip_while(|line| !line.starts_with("dpkg: error"));
     let first = lines.next()?;
     let cause = lines.next().filter(|line| line.starts_with(' '));
-    // The path of a stored file would crowd out the cause.
+
+    // Paths are cut to their file names, because the long path of a stored file would crowd out the cause.
     let words = first.split(' ').map(|word| word.rsplit('/').next().unwrap_or(word));
     Some(words.collect::<Vec<_>>().join(" ") + cause.unwrap_or_default())
 }
@@ -127,6 +140,7 @@ mod tests {
             Conf libc6:i386 (2.36-9+u4 Debian:12.5/stable [i386])\n\
             Inst web-data (1:2.0~rc1 local-deb [all]) [web:amd64 ]\n\
             Inst web [1.0] (2.0 example (old) [amd64])\nRemv mail [1.0]\n";
+
         let Simulation { installed, removed, kept_back } = simulation(text).unwrap();
         let found = Vec::from_iter(installed.iter().map(|it| (it.package.clone(), it.old.as_deref(), it.is_security)));
         let expected = [
@@ -147,6 +161,7 @@ mod tests {
                  {second} 1 100\n        100 /var/lib/dpkg/status\n"
             )
         };
+
         let available = vec!["3".to_owned(), "2".to_owned()];
         assert_eq!(policies(&table("    ", " ***"))["web"], Policy { available, has_security_update: true });
         assert!(!policies(&table(" ***", "    "))["web"].has_security_update);
@@ -159,6 +174,7 @@ mod tests {
         assert_eq!(state("install ok half-configured"), Some((false, false)));
         assert_eq!(state("install reinstreq half-installed"), Some((false, false)));
         assert_eq!(state("deinstall ok config-files"), None);
+
         let output = "Unpacking\ndpkg: error processing archive /a/web.deb (--install):\n no space\nErrors:\n web\n";
         assert_eq!(first_error(output).unwrap(), "dpkg: error processing archive web.deb (--install): no space");
     }

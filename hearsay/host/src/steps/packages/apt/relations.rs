@@ -1,4 +1,5 @@
-//! The relations between Debian packages. dpkg does not check those of other packages when it downgrades one.
+//! Finds the dependencies and conflicts between Debian packages that the rollback of an update would violate. Hearsay
+//! checks them itself, because dpkg does not check the relations of other packages when it downgrades a package.
 
 use crate::steps::packages::needs::Need;
 
@@ -6,7 +7,7 @@ use crate::steps::packages::needs::Need;
 pub(super) const FORMAT: &str = "${Package}\t${Version}\t${Architecture}\t${Multi-Arch}\t${Provides}\t\
                                  ${Pre-Depends},${Depends}\t${Breaks},${Conflicts}\n";
 
-/// Compares two versions by an operator such as `>=`.
+/// A function that evaluates `[version, operator, version]`, with an operator such as `>=`.
 pub(super) type Compare<'a> = dyn FnMut([&str; 3]) -> bool + 'a;
 
 /// A package with its relations.
@@ -17,15 +18,18 @@ pub(super) struct Entry<'a> {
     pub(super) architecture: &'a str,
     multi_arch: &'a str,
     provides: &'a str,
+    /// The fields `Pre-Depends` and `Depends`, joined by a comma.
     depends: &'a str,
+    /// The fields `Breaks` and `Conflicts`, joined by a comma.
     breaks: &'a str,
 }
 
+/// Splits a list of relations at its commas. Each clause may have alternatives, separated by `|`.
 fn clauses(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|clause| !clause.is_empty())
 }
 
-/// Splits `perl:any (>= 5.36)` into the name, and the operator with the version.
+/// Splits a relation such as `perl:any (>= 5.36)` into the name, and the operator and version if it has them.
 fn split(relation: &str) -> (&str, Option<(&str, &str)>) {
     let (name, limit) = relation.trim().split_once(" (").unwrap_or((relation.trim(), ""));
     (name.split(':').next().unwrap_or(name), limit.trim_end_matches(')').split_once(' '))
@@ -38,7 +42,7 @@ impl<'a> Entry<'a> {
         Some(Self { name, version, architecture, multi_arch, provides, depends, breaks })
     }
 
-    /// Returns whether it is or provides one of a clause's alternatives.
+    /// Returns whether this package is, or provides, one of a clause's alternatives.
     fn matches(&self, clause: &str, compare: &mut Compare<'_>) -> bool {
         clause.split('|').map(split).any(|(wanted, limit)| {
             let provided = clauses(self.provides).map(split).map(|(name, exact)| (name, exact.map(|it| it.1)));
@@ -47,13 +51,15 @@ impl<'a> Entry<'a> {
         })
     }
 
+    /// Returns whether this package satisfies a clause of the dependencies of `user`, with a suitable architecture.
     fn serves(&self, user: &Self, clause: &str, compare: &mut Compare<'_>) -> bool {
         let fits = [user.architecture, "all"].contains(&self.architecture) || user.architecture == "all";
         (fits || matches!(self.multi_arch, "foreign" | "allowed")) && self.matches(clause, compare)
     }
 
+    /// Returns whether this package breaks or conflicts with another.
     fn excludes(&self, other: &Self, compare: &mut Compare<'_>) -> bool {
-        // All architectures of a package have one version.
+        // All installed architectures of a package must have the same version.
         if self.name == other.name {
             return self.version != other.version;
         }
@@ -61,11 +67,14 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// Returns what would break if the packages `going` were replaced by `coming`.
+/// Returns the packages that must be kept because something would break if the installed packages `going` were replaced
+/// by the old versions `coming`. `staying` are all other installed packages.
 pub(super) fn needs([staying, going, coming]: [&[Entry<'_>]; 3], compare: &mut Compare<'_>) -> Vec<Need> {
     let mut needs = Vec::new();
     let mut keep = |entry: &Entry<'_>, reason| needs.push(Need { package: entry.name.to_owned(), reason });
     let after = || coming.iter().chain(staying);
+
+    // A package that stays must not lose a dependency.
     for user in staying {
         for clause in clauses(user.depends) {
             if let Some(needed) = going.iter().find(|it| it.serves(user, clause, compare))
@@ -75,6 +84,8 @@ pub(super) fn needs([staying, going, coming]: [&[Entry<'_>]; 3], compare: &mut C
             }
         }
     }
+
+    // An old version must find its dependencies, and must not conflict with a package that stays.
     for old in coming {
         for clause in clauses(old.depends).filter(|clause| !after().any(|it| it.serves(old, clause, compare))) {
             keep(old, format!("{} {} needs {clause}", old.name, old.version));
@@ -83,6 +94,7 @@ pub(super) fn needs([staying, going, coming]: [&[Entry<'_>]; 3], compare: &mut C
             keep(old, format!("{} conflicts with {} {}", other.name, old.name, old.version));
         }
     }
+
     needs
 }
 
@@ -96,7 +108,7 @@ mod tests {
         Entry { name, version, architecture: "amd64", multi_arch: "", provides: "", depends, breaks: "" }
     }
 
-    /// Returns the packages that a rollback of `client` undoes after another package was installed.
+    /// Returns the packages that a rollback of `client` undoes after the package `later` was installed.
     fn undone(later: Entry<'_>) -> Result<String, String> {
         let new = [
             entry("client", "2", "readline, perl"),
@@ -107,12 +119,14 @@ mod tests {
         ];
         let old = [entry("base", "1", "")];
         let changes = new.map(|it| Change::adding(Package::new(it.name, "2", "all")));
+
         let (undone, _) = choose("client", changes.iter().collect(), |undone| {
             let is_undone = |it: &Entry<'_>| undone.iter().any(|change| change.new.name == it.name);
             let (going, staying): (Vec<_>, Vec<_>) = new.into_iter().chain([later]).partition(is_undone);
             let coming: Vec<_> = old.into_iter().filter(is_undone).collect();
             Ok(needs([&staying, &going, &coming], &mut |[a, is, b]| if is == "<<" { a < b } else { a >= b }))
         })?;
+
         Ok(undone.iter().map(|change| &*change.new.name).collect::<Vec<_>>().join(" "))
     }
 
@@ -123,8 +137,10 @@ mod tests {
         assert_eq!(needing(",readline (>= 2)").unwrap(), "client perl base");
         assert_eq!(needing("perl:any").unwrap(), "client readline common");
         assert_eq!(needing("digest (>= 5)").unwrap(), "client readline common");
+
         let breaking = Entry { breaks: "base (<< 2),", ..entry("later", "1", "") };
         assert_eq!(undone(breaking).unwrap(), "client readline common perl");
+
         assert!(needing("client").unwrap_err().contains("since later needs client"));
     }
 }

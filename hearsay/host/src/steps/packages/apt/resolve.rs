@@ -1,4 +1,5 @@
-//! Lets apt choose packages from its repositories, and download their files.
+//! Lets apt choose packages from its repositories, and downloads their files, while an update or patch is prepared. It
+//! also lists the pending upgrades of a host.
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
@@ -15,7 +16,8 @@ use crate::steps::kind::Bench;
 use crate::steps::packages::manager::{Manager as _, Package, Wanted, would_remove};
 use crate::steps::shell::{Mode, tool};
 
-/// Options for any transaction. A host's settings must not hide the plan, or make apt remove or purge more.
+/// The options for every transaction. They override a host's settings that would hide apt's plan, or make apt remove or
+/// purge more packages.
 pub(super) const OPTIONS: [&str; 4] =
     ["--yes", "--option=quiet=1", "--option=APT::Get::AutomaticRemove=false", "--option=APT::Get::Purge=false"];
 
@@ -28,9 +30,10 @@ fn simulate_upgrade(at: &mut Bench, more_options: &[&str]) -> Result<Simulation,
     output::simulation(&output::success(ended)?)
 }
 
+/// Returns the upgrades that the repositories offer, including those that are kept back or still being phased in.
 pub(super) fn pending(at: &mut Bench) -> Result<Vec<Upgrade>, String> {
-    // Versions of apt list phased upgrades as kept back, under a heading of their own, or not at all. The difference
-    // between two simulations finds them with each.
+    // Depending on its version, apt lists phased upgrades as kept back, under a heading of their own, or not at all.
+    // Comparing a simulation that includes them with one that does not finds them with every version.
     let Simulation { installed, kept_back, .. } = simulate_upgrade(at, &[WITH_PHASED])?;
     let released = if installed.is_empty() { Vec::new() } else { simulate_upgrade(at, &[])?.installed };
 
@@ -45,6 +48,7 @@ pub(super) fn pending(at: &mut Bench) -> Result<Vec<Upgrade>, String> {
         upgrade.phased = own.is_none();
         pending.push((upgrade, found.package.clone()));
     }
+
     let names = Vec::from_iter(kept_back.iter().map(|[name, ..]| &**name));
     let present = if names.is_empty() { Vec::new() } else { Apt.installed(at, &names)? };
     for found in present {
@@ -54,16 +58,19 @@ pub(super) fn pending(at: &mut Bench) -> Result<Vec<Upgrade>, String> {
         upgrade.kept_back = true;
         pending.push((upgrade, found.package));
     }
+
+    // An upgrade also counts as a security update if it includes an earlier version from a security suite.
     let unmarked = Vec::from_iter(pending.iter().filter(|(it, _)| !it.security).map(|(_, package)| package.clone()));
     let marked = with_policy(at, &Vec::from_iter(&unmarked), |_, policy| policy.has_security_update)?;
     for (upgrade, package) in &mut pending {
         upgrade.security |= marked.contains(&&*package);
     }
+
     pending.sort_by(|a, b| a.0.cmp(&b.0));
     Ok(pending.into_iter().map(|(upgrade, _)| upgrade).collect())
 }
 
-/// Returns the packages whose policy passes a test.
+/// Returns the packages whose entry in `apt-cache policy` passes a test.
 fn with_policy<'a>(
     at: &mut Bench,
     packages: &[&'a Package],
@@ -72,13 +79,17 @@ fn with_policy<'a>(
     if packages.is_empty() {
         return Ok(Vec::new());
     }
+
     let mut policy = tool("apt-cache", &["policy", "--"]);
     let text = at.shell.ask("apt-cache", policy.args(packages.iter().copied().map(qualified)))?;
     let policies = output::policies(&text);
+
     let policy = |package: &Package| policies.get(&*qualified(package)).or_else(|| policies.get(&*package.name));
     Ok(packages.iter().copied().filter(|package| policy(package).is_some_and(|it| test(package, it))).collect())
 }
 
+/// Downloads the wanted packages and their missing dependencies into a folder, and returns them all. If apt cannot
+/// resolve a pinned version, it tries again with the other packages of the same source pinned too.
 pub(super) fn fetch(at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Package>, String> {
     let packages = match simulate(at, wanted, None) {
         Err(error) if !wanted.pinned.is_empty() => {
@@ -90,14 +101,17 @@ pub(super) fn fetch(at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Ve
         }
         packages => packages?,
     };
+
     let file = |package| folder.join(Apt.file_name(package));
     download(at, &Vec::from_iter(packages.iter().filter(|package| !file(package).exists())), folder)?;
     check_room(at, &packages, folder)?;
     Ok(packages)
 }
 
+/// Returns the packages that apt would install for the wanted ones. `preferences` replaces the host's file of pins.
+/// Fails if apt would remove a package.
 fn simulate(at: &mut Bench, wanted: &Wanted, preferences: Option<&Path>) -> Result<Vec<Package>, String> {
-    // The caller explains held packages.
+    // Held packages are allowed here, because the caller refuses them with a clearer message.
     let options = ["install", "--simulate", "--reinstall", "--allow-downgrades", "--allow-change-held-packages"];
     let mut simulate = tool("apt-get", &options);
     if let Some(file) = preferences {
@@ -105,18 +119,21 @@ fn simulate(at: &mut Bench, wanted: &Wanted, preferences: Option<&Path>) -> Resu
         option.push(file);
         simulate.arg(option);
     }
+
     simulate.args(OPTIONS).arg("--");
     match &wanted.file {
         Some(file) => simulate.arg(file),
         None => simulate.args(wanted.pinned.iter().chain(&wanted.offered).map(spec)),
     };
+
     let Simulation { installed, removed, .. } =
         output::simulation(&output::success(at.shell.execute("apt-get", &mut simulate, Mode::Asked)?)?)?;
     removed.first().map_or(Ok(()), |name| Err(would_remove(name)))?;
     Ok(installed.into_iter().map(|found| found.package).collect())
 }
 
-/// Returns preferences with which apt takes the siblings of the pinned packages in their version, where it needs them.
+/// Returns apt preferences that pin the siblings of each pinned package (the packages built from the same source) to
+/// its version. apt then changes the siblings too where that is needed.
 fn pin_sources(at: &mut Bench, wanted: &Wanted) -> Result<String, String> {
     let mut pins = String::new();
     for package in &wanted.pinned {
@@ -126,7 +143,9 @@ fn pin_sources(at: &mut Bench, wanted: &Wanted) -> Result<String, String> {
         };
         let source = fields.lines().find_map(|line| line.strip_prefix("Source: ")?.split_whitespace().next());
         let source = source.unwrap_or(&package.name);
-        // Siblings may have another epoch, and only some of them a rebuild.
+
+        // Siblings may have another epoch, and only some of them may have a rebuild suffix such as `+b1`. So the pins
+        // ignore the epoch, and the version without the suffix is the second choice.
         let version = package.version.rsplit(':').next().unwrap_or_default();
         let base = version.rsplit_once("+b").filter(|(_, it)| it.parse::<u32>().is_ok()).map_or(version, |it| it.0);
         for (version, priority) in [(version, 1002), (base, 1001)] {
@@ -136,14 +155,16 @@ fn pin_sources(at: &mut Bench, wanted: &Wanted) -> Result<String, String> {
     Ok(pins)
 }
 
-/// Requires room for the growth of all packages, and for the largest of them beside its old version.
+/// Fails unless `/usr` has room for the growth of all packages, and for the largest package beside its old version.
 fn check_room(at: &mut Bench, packages: &[Package], folder: &Path) -> Result<(), String> {
     let number = |text: &str| text.trim().parse::<u64>().unwrap_or(0);
     let size = |package| show(at, &folder.join(Apt.file_name(package)), "${Installed-Size}").map(|text| number(&text));
     let sizes = packages.iter().map(size).collect::<Result<Vec<_>, _>>()?;
+
     let names = Vec::from_iter(packages.iter().map(|package| &*package.name));
     let old = query(at, "${db:Status-Status} ${Installed-Size}\n", &names)?;
     let old: u64 = old.lines().filter_map(|line| line.strip_prefix("installed ")).map(number).sum();
+
     let all: u64 = sizes.iter().sum();
     let kibibytes = all.min(all.saturating_sub(old) + sizes.iter().max().unwrap_or(&0));
     if statvfs(in_root("usr")).is_ok_and(|disk| disk.f_bavail * disk.f_frsize / 1024 < kibibytes) {
@@ -152,7 +173,8 @@ fn check_room(at: &mut Bench, packages: &[Package], folder: &Path) -> Result<(),
     Ok(())
 }
 
-/// Downloads those of the packages that a repository has. apt gives up all if it does not know one.
+/// Downloads those of the packages that a repository has. The others are filtered out first, because apt downloads
+/// nothing if it does not know one of the packages.
 pub(super) fn download_available(at: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String> {
     let available = with_policy(at, packages, |package, policy| policy.available.contains(&package.version))?;
     download(at, &available, folder)
@@ -162,18 +184,21 @@ fn download(at: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), 
     if packages.is_empty() {
         return Ok(());
     }
+
     let specs = Vec::from_iter(packages.iter().copied().map(spec));
     at.shell.say(&format!("downloading {}", specs.join(" ")));
     let mut download = tool("apt-get", &["download", "--"]);
     let ended = at.shell.execute("apt-get download", download.args(specs).current_dir(folder), Mode::Asked);
     let downloaded = ended.and_then(output::success);
+
     if downloaded.is_err() {
-        // apt writes under the final name.
+        // apt writes each file under its final name, so a partial file would later pass as complete.
         packages.iter().for_each(|package| drop(fs::remove_file(folder.join(Apt.file_name(package)))));
     }
     downloaded.map(drop)
 }
 
+/// Returns a package as `name:architecture=version`, the form that apt takes on its command line.
 fn spec(package: &Package) -> String {
     format!("{}={}", qualified(package), package.version)
 }

@@ -1,4 +1,5 @@
-//! Lets dnf choose packages, and download their files.
+//! Lets dnf or yum choose packages from the repositories, and downloads their files, while an update or patch is
+//! prepared.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -12,40 +13,49 @@ use crate::steps::packages::manager::{Change, Manager as _, Package, Wanted, wou
 use crate::steps::packages::store::adopt;
 use crate::steps::shell::{Mode, tool};
 
+/// Downloads the wanted packages and their missing dependencies into a folder, and returns their changes without the
+/// old versions. Fails if a package would be removed, or if rpm finds that the files cannot be installed.
 pub(super) fn resolve(at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Change>, String> {
     let Wanted { pinned, file, offered } = wanted;
     let specs = pinned.iter().map(|it| format!("{}-{}", it.name, it.version)).chain(offered.iter().map(label));
     let specs: Vec<OsString> = file.as_ref().map_or_else(|| specs.map(OsString::from).collect(), |it| vec![it.into()]);
+
     let is_installed = match &pinned[..] {
         [only] if offered.is_empty() => {
             Dnf.installed(at, &[&only.name])?.iter().any(|found| Dnf.has_version(&found.package, &only.version))
         }
         _ => false,
     };
+
     let (mut packages, mut output) = fetch(at, if is_installed { "reinstall" } else { "install" }, &specs, folder)?;
-    // Only dnf goes back with `install`.
+    // dnf downgrades with `install`, but yum needs the verb `downgrade` for that.
     if packages.is_empty() && Frontend::find() == Frontend::Yum && output.contains("Nothing to do") {
         (packages, output) = fetch(at, "downgrade", &specs, folder)?;
     }
+
     let given = file.as_ref().map(|file| Dnf.inspect(at, file)).transpose()?;
     packages.extend(given.filter(|given| !packages.contains(given)));
     if let Some(name) = obsoleted(&output, &packages) {
         return Err(would_remove(name));
     }
+
     let mut changes: Vec<Change> = packages.into_iter().map(Change::adding).collect();
     let file = |change: &Change| folder.join(Dnf.file_name(&change.new));
     for change in &mut changes {
         let provided = query(at, &file(change), "--provides")?;
         change.is_beside = change.new.name == "kernel" || provided.contains("installonlypkg(");
     }
-    // This finds conflicts, another architecture and a lack of disk space. It would replace the other kernels.
+
+    // This test finds conflicts, a wrong architecture and a lack of disk space. It is skipped for packages that are
+    // installed side by side, because `rpm --upgrade` would replace the other kernels.
     if !changes.is_empty() && changes.iter().all(|change| !change.is_beside) {
         transaction::run_checked(at, "rpm", tool("rpm", &UPGRADE).arg("--test").args(changes.iter().map(file)))?;
     }
     Ok(changes)
 }
 
-/// Moves the files of a transaction into a folder without running it. Returns their packages, and the output.
+/// Downloads the files of a transaction into a folder, without running the transaction. Returns their packages, and the
+/// frontend's output.
 pub(super) fn fetch(
     at: &mut Bench,
     verb: &str,
@@ -55,24 +65,29 @@ pub(super) fn fetch(
     let (incoming, frontend) = (folder.join("incoming"), Frontend::find());
     delete(&incoming)?;
     create_folder(&incoming, 0o755)?;
+
     let mut command = tool(frontend.name(), &[verb, "--assumeyes", "--downloadonly", transaction::KEEP_KERNELS]);
     let mut destination = OsString::from(destination_option(frontend));
     destination.push(&incoming);
     let output = at.shell.run(frontend.name(), command.arg(destination).args(specs))?;
+
     let mut packages = Vec::new();
     for name in list(&incoming).map_err(cannot("read", &incoming))?.iter().filter(|name| name.ends_with(".rpm")) {
         let file = incoming.join(name);
-        // The others check signatures only when they install from a repository.
+        // yum and dnf 5 check signatures only when they install from a repository, so the check is made here. A file
+        // that the user gave is not checked.
         if frontend != Frontend::Dnf4 && !specs.iter().any(|spec| Path::new(spec).ends_with(name)) {
             check_signature(at, frontend, &file)?;
         }
         packages.push(adopt(&Dnf, at, &file, folder)?);
     }
+
     delete(&incoming)?;
     Ok((packages, output))
 }
 
-/// In dnf 5, `install` and `reinstall` have no `--destdir`, but obey the setting behind it.
+/// Returns the option that sets the download folder. In dnf 5, `install` and `reinstall` have no `--destdir`, but obey
+/// the setting behind it.
 fn destination_option(frontend: Frontend) -> &'static str {
     match frontend {
         Frontend::Yum => "--downloaddir=",
@@ -81,12 +96,14 @@ fn destination_option(frontend: Frontend) -> &'static str {
     }
 }
 
-/// Requires a valid signature, unless the package's repository asks for none.
+/// Fails unless a package file has a valid signature. With dnf 5, it also passes if its repositories require no
+/// signature.
 fn check_signature(at: &mut Bench, frontend: Frontend, file: &Path) -> Result<(), String> {
     let ended = at.shell.execute("rpm", tool("rpm", &["--checksig"]).arg(file), Mode::Asked)?;
     if ended.status.success() && (frontend == Frontend::Yum || ended.out.contains("signatures OK")) {
         return Ok(());
     }
+
     let package = label(&Dnf.inspect(at, file)?);
     if frontend == Frontend::Dnf5 {
         let mut find = tool("dnf", &["repoquery", "--quiet", "--queryformat=%{repoid}\n", &package]);
@@ -96,9 +113,12 @@ fn check_signature(at: &mut Bench, frontend: Frontend, file: &Path) -> Result<()
             return Ok(());
         }
     }
+
     Err(format!("{package} has no valid signature: import the key of its repository with `rpm --import`"))
 }
 
+/// Returns whether the output of `dnf --dump-repo-config` switches off the signature check of packages in every listed
+/// repository.
 fn needs_no_signature(settings: &str) -> bool {
     let pairs = settings.lines().filter_map(|line| line.split_once(" = "));
     let mut values = pairs.filter(|(key, _)| matches!(*key, "gpgcheck" | "pkg_gpgcheck")).peekable();

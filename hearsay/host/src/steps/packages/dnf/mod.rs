@@ -1,4 +1,5 @@
-//! RPM packages. dnf does the work, or yum where dnf is absent, and rpm only repairs what an interrupted run has left.
+//! Implements the package manager's interface for RPM packages, for updates and patches. dnf runs the transactions, or
+//! yum where dnf is absent. rpm changes packages directly only to repair what an interrupted run has left.
 
 mod download;
 mod output;
@@ -17,7 +18,7 @@ use crate::steps::lock;
 use crate::steps::shell::{Mode, has, tool};
 use output::{FORMAT, parse, parse_problem};
 
-/// Options of rpm that install files over any installed version.
+/// The options with which rpm installs package files over any installed version.
 const UPGRADE: [&str; 4] = ["--upgrade", "--verbose", "--oldpackage", "--replacepkgs"];
 
 /// The exit code of `check-update` if there are upgrades.
@@ -34,6 +35,7 @@ enum Frontend {
 }
 
 impl Frontend {
+    /// Detects the frontend on `PATH`. dnf 5 is recognised by the target of the link `dnf`.
     fn find() -> Self {
         let paths = std::env::var_os("PATH").unwrap_or_default();
         let dnf = std::env::split_paths(&paths).find_map(|folder| folder.join("dnf").canonicalize().ok());
@@ -67,13 +69,14 @@ impl Manager for Dnf {
             .unwrap_or(folder))
     }
 
-    /// rpm takes its lock itself, and without a terminal does not wait for it.
+    /// Waits until rpm's lock is free, without taking it. rpm takes the lock itself, and without a terminal it fails
+    /// instead of waiting for it.
     fn acquire(&self, at: &mut Bench) -> Result<(), String> {
         let path = at.shell.ask("rpm", &mut tool("rpm", &["--eval", "%{_rpmlock_path}"]))?;
         at.shell.await_lock("rpm", || Ok((!lock::is_held(Path::new(path.trim()))).then_some(())))
     }
 
-    /// A version may leave out its epoch, and its release.
+    /// Returns a version with and without its epoch and its release, since users may leave out either.
     fn spellings(&self, version: &str) -> Vec<String> {
         let forms = [version, version.split_once(':').map_or(version, |(_, rest)| rest)];
         let short = forms.map(|form| form.rsplit_once('-').map_or(form, |(short, _)| short));
@@ -93,14 +96,17 @@ impl Manager for Dnf {
         let mut query = tool("rpm", &["--query", FORMAT, if names.is_empty() { "--all" } else { "--" }]);
         query.args(names);
         let ended = at.shell.execute("rpm", &mut query, Mode::Asked)?;
-        // The exit code is the number of packages that are not installed.
+
+        // A non-zero exit code is no failure by itself, because it is the number of packages that are not installed.
         let is_answer = ended.status.code().is_some() && !ended.error.contains("error:");
         let text = if is_answer { ended.out } else { ended.success("rpm")? };
+
         let packages =
             text.lines().filter_map(parse).filter(|package| names.is_empty() || names.contains(&&*package.name));
         let mut packages: Vec<Package> = packages.collect();
         packages.sort_by_key(label);
         packages.dedup();
+
         // An interrupted upgrade leaves both versions in the database.
         let is_alone = |package: &Package| packages.iter().filter(|other| other.is_same(package)).count() == 1;
         let installed =
@@ -110,7 +116,7 @@ impl Manager for Dnf {
 
     fn contents(&self, at: &mut Bench, packages: &[&Package]) -> Result<String, String> {
         let mut paths = String::new();
-        // The shell keeps only the end of a long output.
+        // The packages are listed in small groups, because `Shell` keeps only the end of a long output.
         for some in packages.chunks(20) {
             paths += &at
                 .shell
@@ -129,6 +135,7 @@ impl Manager for Dnf {
     fn pending(&self, at: &mut Bench) -> Result<Vec<Upgrade>, String> {
         let (all, installed) = (check_update(at, &[])?, self.installed(at, &[])?);
         let security = if all.is_empty() { Vec::new() } else { check_update(at, &["--security"])? };
+
         let upgrade = |new: &Package| {
             let old = installed.iter().rfind(|found| found.package.is_same(new))?;
             let mut upgrade = new.upgrade(Some(&old.package.version));
@@ -144,7 +151,7 @@ impl Manager for Dnf {
 
     fn fetch_installed(&self, at: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String> {
         let labels: Vec<OsString> = packages.iter().map(|package| label(package).into()).collect();
-        // Some frontends give up all packages if one is missing.
+        // Some frontends download nothing if one package is missing, so after a failure each package is tried alone.
         if download::fetch(at, "reinstall", &labels, folder).is_err() && labels.len() > 1 {
             labels.chunks(1).for_each(|one| drop(download::fetch(at, "reinstall", one, folder)));
         }
@@ -179,16 +186,19 @@ impl Manager for Dnf {
         Some(names.split_whitespace().map(str::to_owned).collect())
     }
 
-    /// rpm cannot try removals and downgrades in one transaction, so their complaints about each other do not count.
+    /// Finds what would break by letting rpm test the removals and the downgrades. rpm cannot test both in one
+    /// transaction, so complaints that the other half of the restore would resolve are ignored.
     fn needs(&self, at: &mut Bench, changes: &[&Change], old: &[PathBuf]) -> Result<Vec<Need>, String> {
         let added: Vec<Change> = changes.iter().copied().filter(|it| it.old.is_none()).cloned().collect();
         let installed = self.state(at, &added)?;
         let added: Vec<Installed> = added.iter().flat_map(|change| change.found(&installed)).collect();
+
         let (mut erase, mut downgrade) = (tool("rpm", &["--erase", "--test", "--"]), tool("rpm", &UPGRADE));
         let mut errors = String::new();
         for trial in [erase.args(added.iter().map(|it| label(&it.package))), downgrade.arg("--test").args(old)] {
             errors += &at.shell.execute("rpm", trial, Mode::Asked)?.error;
         }
+
         let (mut needs, is_undone) = (Vec::new(), |name: &str| changes.iter().any(|change| change.new.name == name));
         for (capability, user, is_installed, reason) in errors.lines().filter_map(parse_problem) {
             let mut query = tool("rpm", &["--query", "--whatprovides", FORMAT, "--"]);
@@ -198,6 +208,9 @@ impl Manager for Dnf {
             let providers = at.shell.execute("rpm", query.args(words), Mode::Asked)?.out;
             let providers: Vec<_> =
                 providers.lines().filter_map(parse).map(|it| it.name).filter(|it| is_undone(it)).collect();
+
+            // If a package that stays has the problem, the providers of the capability are kept. If an old version has
+            // it, and no changed package provides the capability, that package itself is not downgraded.
             let kept = match is_installed {
                 true if !is_undone(user) => providers,
                 false if providers.is_empty() => vec![user.to_owned()],
@@ -205,10 +218,12 @@ impl Manager for Dnf {
             };
             needs.extend(kept.into_iter().map(|package| Need { package, reason: reason.to_owned() }));
         }
+
         Ok(needs)
     }
 }
 
+/// Returns the upgrades that `check-update` lists with these options.
 fn check_update(at: &mut Bench, options: &[&str]) -> Result<Vec<Package>, String> {
     let name = Frontend::find().name();
     let ended = at.shell.execute(name, tool(name, &["--quiet", "check-update"]).args(options), Mode::Asked)?;
@@ -216,11 +231,12 @@ fn check_update(at: &mut Bench, options: &[&str]) -> Result<Vec<Package>, String
     Ok(output::upgrades(&text))
 }
 
-/// Without `--nomanifest`, rpm reads a text file as a list of packages.
+/// Queries a package file with rpm. Without `--nomanifest`, rpm would read a text file as a list of packages.
 fn query(at: &mut Bench, file: &Path, option: &str) -> Result<String, String> {
     at.shell.ask("rpm", tool("rpm", &["--query", "--package", "--nomanifest", option]).arg(file))
 }
 
+/// Returns a package's full name, `name-version.architecture`, as rpm and dnf accept it.
 fn label(Package { name, version, architecture }: &Package) -> String {
     format!("{name}-{version}.{architecture}")
 }

@@ -1,8 +1,9 @@
-//! Reads the output of dnf and rpm.
+//! Parses the output of dnf, yum and rpm for updates and patches: packages, available upgrades, dependency problems and
+//! failed scriptlets.
 
 use crate::steps::packages::manager::Package;
 
-/// The format in which rpm prints what [`parse`] reads.
+/// The option that makes rpm print each package as a line that [`parse`] reads.
 pub(super) const FORMAT: &str = "--queryformat=%{NAME}\t%|EPOCH?{%{EPOCH}:}:{}|%{VERSION}-%{RELEASE}\t%{ARCH}\n";
 
 /// Returns the warning about a failed `%post` or `%posttrans`, after which rpm may still exit with 0.
@@ -12,37 +13,42 @@ pub(super) fn failed_script(output: &str) -> Option<&str> {
     Some(line.trim_start_matches("warning: "))
 }
 
-/// Returns a package that the transaction replaces by one with another name.
+/// Returns the name of a package that the transaction would replace by a package with another name. `new` has the
+/// packages that the transaction installs.
 pub(super) fn obsoleted<'a>(output: &'a str, new: &[Package]) -> Option<&'a str> {
     let replaced =
         output.lines().filter_map(|line| line.trim_start().strip_prefix("replacing ")?.split_whitespace().next());
-    // dnf 5 lists the old version of each package too, without its architecture.
+    // dnf 5 also lists the old version of each upgraded package as replaced, and does so without its architecture.
     let is_new = |name: &str| {
         new.iter().any(|package| package.name == name || name.rsplit_once('.').is_some_and(|it| it.0 == package.name))
     };
     replaced.into_iter().find(|name| !is_new(name))
 }
 
-/// Reads `lib >= 2 is needed by (installed) web-1.0-1.noarch`. Returns the capability, the package's name, whether that
-/// is installed, and the whole text.
+/// Parses a dependency problem such as `lib >= 2 is needed by (installed) web-1.0-1.noarch`. Returns the capability
+/// (`lib >= 2`), the package's name (`web`), whether that package is installed, and the whole line.
 pub(super) fn parse_problem(line: &str) -> Option<(&str, &str, bool, &str)> {
     let line = line.trim();
     let verbs = [" is needed by ", " conflicts with ", " is obsoleted by "];
     let (capability, user) = verbs.into_iter().find_map(|verb| line.split_once(verb))?;
+
     let installed = user.strip_prefix("(installed) ");
     let label = Some(installed.unwrap_or(user)).filter(|label| !label.contains(' '))?;
     Some((capability, label.rsplitn(3, '-').nth(2)?, installed.is_some(), line))
 }
 
+/// Parses a line with a package's name, version and architecture, separated by tabs.
 pub(super) fn parse(line: &str) -> Option<Package> {
     let [name, version, architecture] = line.split('\t').map(str::to_owned).collect::<Vec<_>>().try_into().ok()?;
     Some(Package { name, version, architecture })
 }
 
-/// Reads the rows of `check-update`. A long name pushes the rest of its row onto the next line.
+/// Parses the rows of `check-update`. It looks at pairs of words instead of lines, because a long name pushes the rest
+/// of its row onto the next line.
 pub(super) fn upgrades(output: &str) -> Vec<Package> {
     let rows = output.lines().take_while(|line| !line.starts_with("Obsoleting"));
     let words: Vec<&str> = rows.filter(|line| !line.starts_with("Security:")).flat_map(str::split_whitespace).collect();
+
     let package = |pair: &[&str]| {
         let (name, architecture) = pair[0].rsplit_once('.')?;
         let is_word = architecture.starts_with(char::is_alphabetic) && !architecture.contains('-');
@@ -71,6 +77,7 @@ mod tests {
         let post = "%post(web-2.0-1.noarch) scriptlet failed, exit status 1";
         assert_eq!(failed_script(&format!("web-2.0-1.noarch\nwarning: {post}\n")), Some(post));
         assert_eq!(failed_script("warning: %postun(web-1.0-1.noarch) scriptlet failed, exit status 1\n"), None);
+
         let new = [parse("web\t2.0-1\tnoarch").unwrap()];
         assert_eq!(obsoleted(" web noarch 2.0-1\n   replacing web noarch 1.0-1\n", &new), None);
         assert_eq!(obsoleted(" web noarch 2.0-1\n     replacing  site.noarch 1.0-1\n", &new), Some("site.noarch"));

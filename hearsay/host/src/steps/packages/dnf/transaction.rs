@@ -1,4 +1,5 @@
-//! Runs of dnf on stored files.
+//! Simulates, runs and undoes the dnf or yum transactions of updates and patches. They use only the package files that
+//! the prepare step has stored, and no repository.
 
 use std::fs;
 use std::process::Command;
@@ -14,13 +15,14 @@ use crate::steps::kind::Bench;
 use crate::steps::packages::manager::{Change, Manager as _, Package, Planner, Transaction, would_remove};
 use crate::steps::shell::{Mode, tool};
 
-/// dnf would otherwise remove the oldest kernel, which no rollback could bring back.
+/// The option that keeps dnf from removing the oldest kernel, which no rollback could bring back.
 pub(super) const KEEP_KERNELS: &str = "--setopt=installonly_limit=0";
 
-/// The words with which the frontends decline a transaction that they have resolved.
+/// The messages with which dnf and yum end under `--assumeno`, after they have resolved a transaction.
 const DECLINED: [&str; 2] = ["Operation aborted", "Exiting on user command"];
 
-/// Returns the frontend without repositories. It removes only what it is told to.
+/// Returns a command for dnf or yum with all repositories disabled. It removes only the packages that it is told to
+/// remove.
 pub(super) fn offline(arguments: &[&str]) -> Command {
     let options = ["--assumeyes", "--disablerepo=*", "--setopt=clean_requirements_on_remove=0", KEEP_KERNELS];
     let mut command = tool(Frontend::find().name(), &options);
@@ -32,31 +34,40 @@ pub(super) fn offline(arguments: &[&str]) -> Command {
     command
 }
 
-/// Returns the verb that installs the files of a transaction, and the packages that it adds.
+/// Returns the verb of dnf or yum that installs the files of a transaction, and the packages that are not installed in
+/// any version yet.
 fn examine(at: &mut Bench, transaction: &Transaction) -> Result<(&'static str, Vec<Package>), String> {
     let changes: Vec<Change> = transaction.installed.iter().map(|(it, _)| Change::adding(it.clone())).collect();
     let installed = Dnf.state(at, &changes)?;
+
     let is_there = |change: &Change| installed.iter().any(|found| found.package == change.new);
     let is_older = |Change { new, .. }: &Change| {
         let exceeds = |version| is_newer(Kind::Dnf, version, &new.version);
         installed.iter().any(|found| found.package.is_same(new) && exceeds(&found.package.version))
     };
+
     let verb = match Frontend::find() {
         _ if changes.iter().all(is_there) => "reinstall",
         Frontend::Yum if changes.iter().any(is_older) => "downgrade",
         _ => "install",
     };
+
     Ok((verb, changes.into_iter().filter(|it| it.found(&installed).is_empty()).map(|it| it.new).collect()))
 }
 
-/// `needs` has judged the removals of a restore, together with its files.
+/// Simulates a transaction, and fails if it cannot be resolved or would remove a package.
+///
+/// A transaction with removals is not simulated. Only a restore has removals, and `Manager::needs` has already checked
+/// them together with the restore's files.
 pub(super) fn rehearse(at: &mut Bench, transaction: &Transaction) -> Result<(), String> {
     if !transaction.removed.is_empty() {
         return Ok(());
     }
+
     let (name, (verb, _)) = (Frontend::find().name(), examine(at, transaction)?);
     let mut trial = tool(name, &["--assumeno", "--disablerepo=*", KEEP_KERNELS, verb]);
     let ended = at.shell.execute(name, trial.args(transaction.files()), Mode::Quiet)?;
+
     let packages: Vec<Package> = transaction.installed.iter().map(|(package, _)| package.clone()).collect();
     if let Some(name) = obsoleted(&ended.out, &packages) {
         return Err(would_remove(name));
@@ -64,22 +75,25 @@ pub(super) fn rehearse(at: &mut Bench, transaction: &Transaction) -> Result<(), 
     if DECLINED.iter().any(|words| ended.out.contains(words)) && !ended.out.contains("Skipping packages") {
         return Ok(());
     }
+
     at.shell.output.write(ended.out.as_bytes());
     let cause = ended.out.lines().find(|line| line.contains("nothing provides") || line.contains("Problem"));
     Err(format!("{name} cannot resolve the transaction: {}", cause.unwrap_or("see the log").trim()))
 }
 
+/// Runs a transaction, and marks the packages that it adds as dependencies.
 pub(super) fn run(at: &mut Bench, transaction: &Transaction) -> Result<(), String> {
     let (frontend, (verb, added)) = (Frontend::find(), examine(at, transaction)?);
     let removed: Vec<String> = transaction.removed.iter().map(label).collect();
     let (mut install, mut remove) = (offline(&[verb]), offline(&["remove"]));
     install.args(transaction.files());
     remove.args(&removed);
+
     let commands = match (transaction.installed.is_empty(), removed.is_empty()) {
         (true, true) => Vec::new(),
         (false, true) => vec![install],
         (true, false) => vec![remove],
-        // dnf 5 has no shell.
+        // Installing and removing in one transaction needs `dnf shell`, which dnf 5 does not have.
         (false, false) if frontend == Frontend::Dnf5 => {
             install.arg("--allowerasing");
             vec![install, remove]
@@ -94,31 +108,41 @@ pub(super) fn run(at: &mut Bench, transaction: &Transaction) -> Result<(), Strin
             vec![shell]
         }
     };
+
     for mut command in commands {
         Dnf.acquire(at)?;
         run_checked(at, frontend.name(), &mut command)?;
     }
+
     if added.is_empty() { Ok(()) } else { Dnf.mark(at, &Vec::from_iter(&added), true) }
 }
 
+/// Undoes changes with dnf if they were installed completely, and otherwise with rpm.
+///
+/// `plan` returns the transaction that the present state needs, or with `true` a transaction with all old files.
 pub(super) fn undo(at: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Result<(), String> {
     let installed = Dnf.state(at, changes)?;
     if changes.iter().all(|change| change.is_at(Side::New, &installed)) {
         let transaction = plan(at, false)?;
         return run(at, &transaction);
     }
-    // The database of a killed rpm does not show which files it has replaced, so all are installed again.
+
+    // After rpm was killed, its database does not show which files it has replaced, so all old packages are installed
+    // again.
     at.shell.say("repairing an interrupted transaction with rpm");
     let transaction = plan(at, true)?;
     let install = |at: &mut Bench| {
         Dnf.acquire(at)?;
         run_checked(at, "rpm", tool("rpm", &UPGRADE).args(transaction.files()))
     };
-    // The scripts of the new version may need the added packages, so those go last unless they are in the way.
+
+    // The scripts of the new version may need the added packages, so those are removed last, unless they keep the old
+    // version from being installed.
     if !transaction.installed.is_empty() && install(at).is_err() {
         erase(at, &transaction.removed, &["--nodeps"])?;
         install(at)?;
     }
+
     let rest = plan(at, false)?.removed;
     erase(at, &rest, &[])
 }
@@ -127,6 +151,7 @@ fn erase(at: &mut Bench, packages: &[Package], options: &[&str]) -> Result<(), S
     if packages.is_empty() {
         return Ok(());
     }
+
     Dnf.acquire(at)?;
     run_checked(
         at,
@@ -135,8 +160,9 @@ fn erase(at: &mut Bench, packages: &[Package], options: &[&str]) -> Result<(), S
     )
 }
 
+/// Runs dnf or rpm, and also fails if a `%post` or `%posttrans` scriptlet has failed, of which rpm only warns.
 pub(super) fn run_checked(at: &mut Bench, name: &str, command: &mut Command) -> Result<(), String> {
-    // Scripts of packages may create databases in the locale of a tool.
+    // The scripts of packages may create databases, which would get the C locale that `tool` sets.
     let ended = at.shell.execute(name, command.env_remove("LC_ALL"), Mode::Shown)?;
     match failed_script(&ended.out) {
         Some(line) => Err(format!("{name}: {line}")),
