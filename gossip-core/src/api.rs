@@ -1,4 +1,9 @@
-//! Inputs and outputs of a node.
+//! The types that go into and come out of a gossip node: inputs, commands, errors, datagrams to send, and events for
+//! the application.
+//!
+//! Two kinds of caller use them. The *driver* is the code that owns the socket and the clock. The *application* gives
+//! commands and receives events. A *life* is one run of a node, from its start to its exit or crash, and the *origin*
+//! of an event or query is the member that started it.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -14,67 +19,71 @@ use crate::model::keyring::Keyring;
 use crate::model::member::{Claim, MemberState};
 use crate::wire::DecodeError;
 
-/// Something that happens to a node. The same inputs at the same times repeat a run.
+/// Something that happens to a node. Replaying the same inputs at the same times reproduces a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[cfg_attr(feature = "typed", derive(serde::Serialize, serde::Deserialize))]
 pub enum Input<'a, A> {
     /// A datagram was received.
     Datagram {
-        /// Address of the sender, as the transport reports it. It identifies the sender, so a node sends from the address under which the
-        /// others know it.
+        /// Address of the sender, as the transport reports it. The address identifies the sender, so a node must send
+        /// from the address under which the other members know it.
         from: A,
         /// The received bytes.
         #[cfg_attr(feature = "typed", serde(borrow))]
         bytes: &'a [u8],
     },
-    /// The time that [`poll_timeout`](crate::Node::poll_timeout) returned has come. Too early does no harm.
+    /// The time that [`poll_timeout`](crate::Node::poll_timeout) returned has come. Passing this input too early does
+    /// no harm.
     Timeout,
     /// The application gives a command.
     Command(Command<A>),
 }
 
-/// Command of the application.
+/// A command from the application to its node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[cfg_attr(feature = "typed", derive(serde::Serialize, serde::Deserialize))]
 pub enum Command<A> {
-    /// Joins the cluster through any of these members. They are asked again in each protocol period in which this node knows nobody.
+    /// Joins the cluster through any of the seeds. The node contacts them again in each protocol period in which it
+    /// knows no other member.
     Join {
         /// Addresses of members, at most [`SEEDS_MAX`](crate::SEEDS_MAX).
         seeds: Vec<A>,
     },
-    /// Leaves the cluster. [`Event::Left`] reports the end, and the node is silent from then on.
+    /// Leaves the cluster. [`Event::Left`] reports that leaving is complete, and the node is silent from then on.
     Leave,
-    /// Starts an event. The application of every member receives it once, or [`Event::EventsMissed`]. Under load the
-    /// node refuses it with [`CommandError::NoRoom`].
+    /// Starts an event. The application of every member either receives it once or is notified by
+    /// [`Event::EventsMissed`]. Under load, the node refuses the command with [`CommandError::NoRoom`].
     StartEvent {
         /// Bytes for the applications, at most [`event_payload_max`](crate::event_payload_max).
         payload: Bytes,
         /// Priority and lifetime.
         options: EventOptions,
     },
-    /// Starts a query: an event that the application of every member may answer until the deadline. Each answer arrives as
-    /// [`Event::QueryAnswer`]. At the deadline [`Event::QueryClosed`] reports the counts.
+    /// Starts a query: an event that the application of every member may answer until the deadline. Each answer arrives
+    /// as [`Event::QueryAnswer`]. At the deadline, [`Event::QueryClosed`] reports how many members received and
+    /// answered the query.
     StartQuery {
         /// Bytes for the applications, at most [`event_payload_max`](crate::event_payload_max).
         payload: Bytes,
-        /// Time to wait for answers: 1 ms to [`event_lifetime`](crate::Config::event_lifetime). Serf's default is 16·⌈log10(N + 1)⌉ gossip
-        /// intervals.
+        /// Time to wait for answers: 1 ms to [`event_lifetime`](crate::Config::event_lifetime). Serf's default is
+        /// 16·⌈log10(N + 1)⌉ gossip intervals, for a cluster of N members.
         deadline: Duration,
         /// Priority, and whether receipts are wanted.
         options: QueryOptions,
     },
-    /// Answers a query that [`Event::Query`] brought. A query can be answered once.
+    /// Answers a query that arrived as [`Event::Query`]. A query can be answered only once.
     Respond {
         /// The query.
         id: EventId<A>,
         /// Bytes for the application that asked, at most [`event_payload_max`](crate::event_payload_max).
         payload: Bytes,
     },
-    /// Sends a message to the application of one member: unreliable and unordered. It carries gossip as well.
+    /// Sends a message to the application of one member. Delivery is unreliable and unordered. The datagram carries
+    /// gossip as well.
     Send {
-        /// The member.
+        /// The receiver.
         to: A,
-        /// Bytes for its application, at most [`event_payload_max`](crate::event_payload_max).
+        /// Bytes for the receiver's application, at most [`event_payload_max`](crate::event_payload_max).
         payload: Bytes,
     },
     /// Replaces the metadata of this node.
@@ -82,41 +91,48 @@ pub enum Command<A> {
         /// At most [`metadata_max`](crate::Config::metadata_max) bytes.
         metadata: Bytes,
     },
-    /// Replaces the keyring, in any state of the node. `None`: datagrams are sent plain, and sealed ones are dropped.
+    /// Replaces the keyring, in any state of the node. With `None`, the node sends unencrypted datagrams and drops
+    /// encrypted ones.
     #[cfg(feature = "keyring")]
     SetKeyring {
         /// The new keyring. The order of its keys matters: see [`keyring`](crate::keyring).
         keyring: Option<Keyring>,
     },
-    /// Replaces the configuration. It is checked first, and applied as a whole or not at all. New values apply from their next use on. For
-    /// what is already there:
+    /// Replaces the configuration. The new configuration is validated first, and applied as a whole or not at all. Each
+    /// new value applies from its next use on. The node's existing state is affected as follows:
     ///
-    /// - `gossip_interval`, `probe_interval`, `probe_timeout`: the rest of the running interval changes in proportion, so that nodes with
-    ///   different phases keep them;
+    /// - `gossip_interval`, `probe_interval`, `probe_timeout`: the rest of the running interval is scaled in
+    ///   proportion, so that nodes whose timers are out of phase stay out of phase;
     /// - `synchronous_rounds`: the next round begins at the next multiple of the interval;
     /// - `probe_timeout_min`: if it is raised to `probe_timeout`, measured round trips are forgotten;
-    /// - `suspicion_*`: running suspicions keep their time;
-    /// - `awareness_max`: a higher score falls to it;
-    /// - `event_lifetime`: kept events and remembered identities last for the new time from their start. If it grows, events that are older
-    ///   than the old lifetime are not accepted, because their identities may have been forgotten;
-    /// - `events_max`, `event_bytes_max`, `event_ids_max`: the oldest beyond them are forgotten and counted;
-    /// - `queries_max`: queries of others beyond it that end first are dropped and counted. Those of this node stay open;
-    /// - `tombstone_lifetime`: applies to remembered members that are dead or left as well;
-    /// - `members_max`: members beyond it that are dead or left are forgotten and counted, those that left the cluster first before the
-    ///   others. Refused if the live members alone are more;
-    /// - `coordinates_max`: the oldest beyond it are forgotten and counted. At 0 this node's own is forgotten as well;
-    /// - `metadata_max`: refused if this node's own are longer. Those of others stay;
-    /// - `name_index`: the index is made or dropped at once, which takes longer with more members;
-    /// - `changes_max`: the oldest changes beyond it are forgotten;
-    /// - `datagram_max`: kept events that no datagram can hold any more are forgotten and counted;
-    /// - `outbox_max`: the newest messages beyond it are dropped and counted, those of failure detection last;
-    /// - `cluster`: refused. Leave, and make a new node. The same holds for another address.
+    /// - `suspicion_*`: running suspicions keep their timeouts;
+    /// - `awareness_max`: a higher local health score is lowered to the new maximum;
+    /// - `event_lifetime`: stored events and remembered event identities last for the new lifetime, counted from the
+    ///   event's start. If the lifetime grows, events that are older than the old lifetime are not accepted, because
+    ///   their identities may have been forgotten;
+    /// - `events_max`, `event_bytes_max`, `event_ids_max`: the oldest entries beyond the new limits are forgotten and
+    ///   counted;
+    /// - `queries_max`: excess queries of other members are dropped and counted, earliest deadline first. This node's
+    ///   own queries stay open;
+    /// - `tombstone_lifetime`: also applies to members that are already dead or have left;
+    /// - `members_max`: excess members that are dead or have left are forgotten and counted, in the order in which they
+    ///   dropped out of the cluster. The change is refused if the live members alone exceed the new limit;
+    /// - `coordinates_max`: the oldest coordinates beyond the new limit are forgotten and counted. At 0, this node's
+    ///   own coordinate is forgotten as well;
+    /// - `metadata_max`: the change is refused if this node's own metadata are longer. The metadata of other members
+    ///   stay;
+    /// - `name_index`: the index is built or dropped at once, which takes longer with more members;
+    /// - `changes_max`: the oldest changes beyond the new limit are forgotten;
+    /// - `datagram_max`: stored events that no longer fit into a datagram are forgotten and counted;
+    /// - `outbox_max`: the newest messages beyond the new limit are dropped and counted, failure detection messages
+    ///   last;
+    /// - `cluster`: the change is refused. Leave, and create a new node, as you would to change the address.
     Reconfigure {
         /// The whole configuration. Start from [`Node::config`](crate::Node::config) and change some values.
         config: Box<Config>,
     },
-    /// Removes a dead member that will not return: it counts as left, here and at all members that hold it dead. If it lives after all, it
-    /// returns as any other.
+    /// Removes a dead member that will not return. It then counts as having left, at this node and at all members that
+    /// consider it dead. If it is alive after all, it returns like any other member.
     Remove {
         /// The member.
         member: A,
@@ -124,7 +140,7 @@ pub enum Command<A> {
 }
 
 impl<A> Command<A> {
-    /// Starts an event with default options.
+    /// Returns the command that starts an event with default options.
     #[must_use]
     pub fn event(payload: &[u8]) -> Self {
         Self::StartEvent { payload: Bytes::copy_from_slice(payload), options: EventOptions::default() }
@@ -136,57 +152,61 @@ impl<A> Command<A> {
 #[cfg_attr(feature = "typed", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Request<A> {
-    /// Asks all members to confirm the events that this node has started, and resends what they lack. Use it before
-    /// [`Command::Leave`], and wait until [`events_unconfirmed`](crate::Node::events_unconfirmed) is 0.
+    /// Asks all members to confirm the events that this node has started, and resends the events that they lack. Use it
+    /// before [`Command::Leave`], and wait until [`events_unconfirmed`](crate::Node::events_unconfirmed) is 0.
     Flush,
     /// Attaches a number, such as a Lamport time, to the event or query that the next command starts. Receivers get it
     /// as [`Event::Stamp`], unless a member of wire version 1 relayed their copy.
     Stamp {
-        /// The number. 0 is no stamp.
+        /// The number to attach. 0 means no stamp.
         stamp: u64,
     },
-    /// Frees the slot of a query before its deadline. A query of this node ends with [`Event::QueryClosed`]. One of
-    /// another member gets no response and no further receipt.
+    /// Ends a query before its deadline, so that it no longer counts against `queries_max`. A query of this node ends
+    /// with [`Event::QueryClosed`]. A query of another member gets no response and no further receipt.
     CloseQuery {
         /// The query.
         id: EventId<A>,
     },
-    /// Like [`Command::Send`], but for drivers: it arrives as [`Event::ServiceMessage`]. A member of wire version 1
-    /// drops it, which [`lacks_extensions`](crate::Node::lacks_extensions) shows a round trip later.
+    /// Like [`Command::Send`], but for messages between drivers: the message arrives as [`Event::ServiceMessage`]. A
+    /// member of wire version 1 drops it. One round trip later, [`lacks_extensions`](crate::Node::lacks_extensions)
+    /// shows whether the receiver is such a member.
     SendService {
-        /// The member.
+        /// The receiver.
         to: A,
         /// At most [`event_payload_max`](crate::event_payload_max) bytes.
         payload: Bytes,
     },
-    /// Keeps more queries of other members than `queries_max`. That many can come from each of them at once.
+    /// Raises the limit on stored queries of other members above `queries_max`, because each member can send
+    /// `queries_max` queries at once.
     KeepQueries {
-        /// The new bound. It has no effect while `queries_max` is higher.
+        /// The new limit. It has no effect while `queries_max` is higher.
         max: u16,
     },
-    /// Like [`SendService`](Self::SendService), but it causes no response. While the rate limit delays other datagrams,
-    /// it is refused with [`CommandError::Busy`].
+    /// Like [`SendService`](Self::SendService), but the receiving node does not acknowledge the message. While the rate
+    /// limit delays other datagrams, the request is refused with [`CommandError::Busy`].
     PostService {
-        /// The member.
+        /// The receiver.
         to: A,
         /// At most [`event_payload_max`](crate::event_payload_max) bytes.
         payload: Bytes,
     },
-    /// Like [`SendService`](Self::SendService), for a message that had no response. A copy goes through a third
-    /// member, so it may arrive twice.
+    /// Like [`SendService`](Self::SendService), to repeat a message that got no response. A copy also goes through a
+    /// third member, so the message may arrive twice.
     RepeatService {
-        /// The member.
+        /// The receiver.
         to: A,
         /// At most [`event_payload_max`](crate::event_payload_max) bytes.
         payload: Bytes,
     },
-    /// Sends the query that the next command starts directly to these members, and not by gossip. It always asks for
-    /// receipts. If one of them runs release 0.1.2 or an earlier one, all members receive the query.
+    /// Sends the query that the next command starts directly to these members instead of gossiping it. Such a query
+    /// always asks for receipts. If one of these members runs release 0.1.2 or earlier, all members receive the query.
     Address {
-        /// At most [`ADDRESSEES_MAX`](crate::ADDRESSEES_MAX). Addresses that are no other live member are left out.
+        /// The receivers, at most [`ADDRESSEES_MAX`](crate::ADDRESSEES_MAX). This node's own address and addresses that
+        /// do not belong to a live member are ignored.
         members: Vec<A>,
     },
-    /// Forgets a member that is dead or has left, as the end of its tombstone would. Other members are not told.
+    /// Forgets a member that is dead or has left, without waiting for `tombstone_lifetime` to pass. Other members are
+    /// not notified.
     Forget {
         /// The member.
         member: A,
@@ -202,12 +222,12 @@ pub enum Outcome<A> {
     Started(EventId<A>),
 }
 
-/// Reason why an input was refused. Only counters changed.
+/// Reason why an input was refused. A refused input changes only the node's counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InputError {
-    /// Fault of the sender: the datagram was dropped and counted.
+    /// The sender is at fault: the datagram was dropped and counted.
     Datagram(DecodeError),
-    /// Fault of the caller.
+    /// The caller is at fault: the command was refused.
     Command(CommandError),
 }
 
@@ -217,37 +237,38 @@ pub enum InputError {
 pub enum CommandError {
     /// The payload does not fit into a datagram.
     PayloadTooLong {
-        /// Its length.
+        /// The length of the payload.
         len: usize,
         /// The greatest length that fits.
         max: usize,
     },
     /// The metadata are too long.
     MetadataTooLong {
-        /// Their length.
+        /// The length of the metadata.
         len: usize,
         /// The greatest length allowed.
         max: usize,
     },
     /// The lifetime or deadline is too short or too long.
     Lifetime {
-        /// The longest allowed.
+        /// The longest duration allowed.
         max: Duration,
     },
     /// Too many queries of this node are open.
     TooManyQueries {
-        /// The most allowed.
+        /// The maximum number of open queries.
         max: usize,
     },
     /// The query is unknown, its deadline is over, or it was answered already.
     NoSuchQuery,
-    /// Events that have not spread yet, or events of higher priority, fill the store. Try again after later inputs.
+    /// The event store is full of events that have not spread yet, or of events of higher priority. Try again after the
+    /// node has processed further inputs.
     NoRoom,
     /// Too many seeds.
     TooManySeeds {
-        /// Their number.
+        /// The number of seeds given.
         count: usize,
-        /// The most allowed.
+        /// The maximum number of seeds.
         max: usize,
     },
     /// The receiver is not a live member.
@@ -256,11 +277,12 @@ pub enum CommandError {
     NotDead,
     /// The node is leaving or has left.
     Left,
-    /// Too many messages wait to be sent: call [`poll_transmit`](crate::Node::poll_transmit) first.
+    /// Too many messages are waiting to be sent: call [`poll_transmit`](crate::Node::poll_transmit) first.
     Busy,
     /// The configuration is not valid, or cannot change while the node runs.
     Config(ConfigError),
-    /// A keyring needs a node with [`Setup::life`](crate::Setup::life). Otherwise it could seal two datagrams with the same nonce.
+    /// A keyring requires a non-zero [`Setup::life`](crate::Setup::life). Otherwise the node could encrypt two
+    /// datagrams with the same nonce.
     #[cfg(feature = "keyring")]
     NoLife,
     /// A key has no secret, or there is no key. Recorded keyrings have no secrets: see [`Keyring::with_secrets`].
@@ -268,7 +290,7 @@ pub enum CommandError {
     NoSecrets,
     /// A direct query names too many members.
     TooManyAddressees {
-        /// The most allowed.
+        /// The maximum number of members that a direct query can name.
         max: usize,
     },
 }
@@ -337,7 +359,7 @@ pub struct Transmit<A> {
     pub len: usize,
 }
 
-/// Something that the application may want to know.
+/// A notification from the node to its application.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event<A> {
@@ -351,10 +373,10 @@ pub enum Event<A> {
         incarnation: u32,
         /// Member that reported the change. `None` if this node detected it.
         reported_by: Option<A>,
-        /// For a suspect, its accuser, which may be another member than the one that reported it. For a dead member, its first accuser, if
-        /// this node knew the suspicion. Otherwise `None`.
+        /// For a suspect, the member that suspects it, which need not be the member that reported the change. For a
+        /// dead member, its first accuser, if this node knew of the suspicion. Otherwise `None`.
         accuser: Option<A>,
-        /// For a dead member, the number of others that confirmed the suspicion, as far as this node knows.
+        /// For a dead member, the number of further accusers that confirmed the suspicion, as far as this node knows.
         confirmations: u8,
     },
     /// Another member accuses a suspect as well, which shortens the suspicion (LHA-Suspicion).
@@ -365,19 +387,20 @@ pub enum Event<A> {
         accuser: A,
         /// Number of confirmations so far.
         confirmations: u8,
-        /// Member that reported it. `None` if this node itself is the accuser.
+        /// Member that reported the confirmation. `None` if this node itself is the accuser.
         reported_by: Option<A>,
     },
-    /// A member answered neither this node nor its helpers. It is now suspected.
+    /// A member answered neither this node's pings nor those of its helpers, the members that were asked to ping it
+    /// indirectly. It is now suspected.
     ProbeFailed {
         /// The member.
         addr: A,
-        /// Number of helpers.
+        /// Number of helpers that were asked.
         helpers: u8,
         /// Number of helpers that answered without having reached the member (`Nack`).
         nacks: u8,
     },
-    /// A member that this node knows began another life: its process was restarted.
+    /// The process of a known member was restarted.
     MemberRestarted {
         /// The member.
         addr: A,
@@ -387,19 +410,21 @@ pub enum Event<A> {
         /// The member.
         addr: A,
     },
-    /// A live member has the same name as another (see [`names`](crate::names)). Only with [`Config::name_index`].
+    /// A live member has the same name as another live member (see [`names`](crate::names)). This is reported only with
+    /// [`Config::name_index`].
     NameConflict {
         /// The member whose name or state changed. It may be this node.
         addr: A,
-        /// A member that had the name before. It may be this node.
+        /// A member that already had the name. It may be this node.
         other: A,
     },
-    /// A member that was dead or left is no longer remembered.
+    /// A member that was dead or had left has been dropped from the member table.
     MemberForgotten {
         /// The former member.
         addr: A,
     },
-    /// Another member considered this node suspect, dead or left. This node refuted that by a higher incarnation.
+    /// Another member considered this node suspect, dead or left. This node refuted the claim by raising its
+    /// incarnation.
     Refuted {
         /// The refuted claim.
         claim: Claim,
@@ -412,33 +437,34 @@ pub enum Event<A> {
     Rtt {
         /// The member.
         addr: A,
-        /// The measured round trip.
+        /// The measured round-trip time.
         rtt: Duration,
     },
-    /// An application started an event. This node receives it exactly once while it remembers its identity.
+    /// An application started an event. This node delivers the event exactly once, as long as it remembers the event's
+    /// identity.
     UserEvent {
         /// Identity of the event.
         id: EventId<A>,
-        /// Its bytes.
+        /// The payload of the event.
         payload: Bytes,
         /// Number of hops from the origin.
         hops: u8,
-        /// Member that sent it.
+        /// Member from which this copy was received, which need not be the origin.
         from: A,
-        /// Way in which it arrived.
+        /// The kind of message in which the event arrived.
         via: Via,
     },
     /// An application started a query. It may be answered with [`Command::Respond`].
     Query {
         /// Identity of the query.
         id: EventId<A>,
-        /// Its bytes.
+        /// The payload of the query.
         payload: Bytes,
         /// Number of hops from the origin.
         hops: u8,
-        /// Member that sent it.
+        /// Member from which this copy was received, which need not be the origin.
         from: A,
-        /// Way in which it arrived.
+        /// The kind of message in which the query arrived.
         via: Via,
         /// Time that is left to answer.
         respond_within: Duration,
@@ -452,35 +478,37 @@ pub enum Event<A> {
         /// The answer.
         payload: Bytes,
     },
-    /// The deadline of a query of this node is over, or this node left.
+    /// A query of this node has ended: its deadline has passed, it was closed early, or this node has left.
     QueryClosed {
         /// The query.
         id: EventId<A>,
-        /// Number of members that are known to have received it. Without receipts, these are the members that answered.
+        /// Number of members that are known to have received the query. Without receipts, these are the members that
+        /// answered.
         received: u32,
         /// Number of members that answered.
         answered: u32,
-        /// Number of other live members when the query started, or of those to which it went directly.
+        /// Number of other live members when the query started. For a direct query, the number of its receivers.
         members: u32,
     },
     /// The application of another member sent a message.
     Message {
         /// The sender.
         from: A,
-        /// Its bytes.
+        /// The payload of the message.
         payload: Bytes,
     },
-    /// A node sees this one at another address than its own ([`Setup::local`](crate::Setup::local)), so this node cannot join through it.
-    /// Something translates addresses between them, or the address was given wrongly.
+    /// Another node sees this node at an address that differs from [`Setup::local`](crate::Setup::local), so this node
+    /// cannot join through it. Either something translates addresses between the two nodes, or the local address is
+    /// wrong.
     OtherAddress {
-        /// The address that it sees.
+        /// The address at which the other node sees this node.
         addr: A,
-        /// The node that sees it.
+        /// The other node.
         seen_by: A,
     },
-    /// This node is in a cluster: it and another member know each other. Anti-entropy brings the rest.
+    /// This node has joined a cluster: it and one other member know each other. It learns the rest by anti-entropy.
     Joined {
-        /// The first member that was heard.
+        /// The first member from which this node heard.
         through: A,
     },
     /// This node has left the cluster.
@@ -488,9 +516,9 @@ pub enum Event<A> {
     /// Events that were started during this node's life will not be delivered here.
     #[non_exhaustive]
     EventsMissed {
-        /// Node that started them.
+        /// Node that started the events.
         origin: A,
-        /// Their number.
+        /// The number of missed events.
         count: u64,
     },
     /// The stamp ([`Request::Stamp`]) of the event or query that is reported next.
@@ -501,7 +529,8 @@ pub enum Event<A> {
         /// Its stamp.
         stamp: u64,
     },
-    /// A member received a query of this node that asked for receipts. An answer may come instead.
+    /// A member confirmed the receipt of a query of this node that asked for receipts. A member's answer may arrive
+    /// instead of its receipt.
     #[non_exhaustive]
     QueryReceipt {
         /// The query.
@@ -514,7 +543,7 @@ pub enum Event<A> {
     ServiceMessage {
         /// The sender.
         from: A,
-        /// Its bytes.
+        /// The payload of the message.
         payload: Bytes,
     },
 }

@@ -1,4 +1,5 @@
-//! Deprecated names and paths of release 0.1.0. `docs/compatibility.md` lists what has no alias.
+//! Deprecated aliases that keep the names and paths of release 0.1.0 working. `docs/compatibility.md` lists the items
+//! that have no alias.
 
 #![allow(deprecated, missing_docs, reason = "each deprecation note names the documented item")]
 

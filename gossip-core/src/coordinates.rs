@@ -1,9 +1,12 @@
-//! Network coordinates: estimates of the round trips between all members from a few measured ones (Vivaldi).
+//! Network coordinates (Vivaldi), which estimate the round-trip times between all members from a few measurements.
 //!
-//! Each node has a place in a space in which the distance of two nodes is about the round trip between them. So a node can estimate the
-//! round trip to a member that it never probed, and that between two others. Four dimensions stand for the distances in the network. The
-//! height stands for the access link, which all datagrams pass (Dabek, Cox, Kaashoek, Morris, SIGCOMM 2004). With places x, heights h,
-//! errors e, and a round trip R to a member that states its place, height and error:
+//! Each node has a position in a space in which the distance between two nodes approximates their round-trip time. So a
+//! node can estimate the round trip to a member that it never probed, and between two other members. Four dimensions
+//! model the distances in the network. The height models the access link, which all datagrams of a node pass (Dabek,
+//! Cox, Kaashoek, Morris, SIGCOMM 2004).
+//!
+//! Below, x is a position, h a height, e an error and a an adjustment. Node i measures the round trip R to member j,
+//! which reports its own coordinate:
 //!
 //! ```text
 //!   (1)  raw distance        ‖x_i − x_j‖ + h_i + h_j                                    (height vectors)
@@ -15,12 +18,14 @@
 //!   (7)  adjustment          a_i = mean of R − raw distance over the last 20 samples, halved
 //!   (8)  gravity             x_i −= (‖x_i‖ / 150 s)² · 1 s, towards the origin
 //! ```
-//! R is the median of the last three round trips to this member, which removes single outliers. (8) keeps the whole cluster from drifting
-//! away (Ledlie, Gardner, Seltzer, NSDI 2007; the constants are Serf's). (7) is from Lee, Zhang, Sahu and Saha (SIGMETRICS 2006). It
-//! corrects what no space can show: triangles whose long side is longer than the two others together.
+//! R is the median of the last three round trips to the member, which removes single outliers. Equation (8) keeps the
+//! whole cluster from drifting away (Ledlie, Gardner, Seltzer, NSDI 2007; the constants are Serf's). Equation (7) is
+//! from Lee, Zhang, Sahu and Saha (SIGMETRICS 2006). It corrects for round trips that violate the triangle inequality,
+//! which no positions can represent.
 //!
-//! All arithmetic is in integers, in nanoseconds and in units of 1/65,536, so that all machines agree. A member can lie about its place.
-//! Because of the bound in (5), a lie moves this node by 50 ms at most, and the adjustment counts no sample beyond R.
+//! All arithmetic is in integers, in nanoseconds and in units of 1/65,536, so that all machines agree. A member can lie
+//! about its position. Because of the bound in (5), a lie moves this node by at most 50 ms, and each sample of the
+//! adjustment is clamped to ±R.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use core::time::Duration;
@@ -29,15 +34,16 @@ use crate::base::rng::Rng;
 use crate::model::address::Address;
 use crate::wire::coordinate::{Coordinate, DIMENSIONS, ERROR_MAX, FAR, ONE, length};
 
-/// Divisor for c_e and c_c.
+/// The reciprocal of the gains c_e and c_c in equations 4 and 5.
 const GAIN: i64 = 4;
-/// Least height, 10 µs.
+/// The minimum height, 10 µs.
 const HEIGHT_MIN: i64 = 10_000;
-/// Longest step that a sample can cause.
+/// The longest step that one sample can cause, 50 ms.
 const STEP_MAX: i64 = 50_000_000;
-/// Range to which round trips are limited: 1 µs to 10 s.
+/// The range to which round-trip times are clamped: 1 µs to 10 s.
 const RTT: core::ops::RangeInclusive<i64> = 1_000..=10_000_000_000;
-/// Square of the ρ of gravity, with the factor from squared microseconds to nanoseconds.
+/// The divisor of equation 8: the square of its 150 s, times the factor that turns a squared distance in microseconds
+/// into a step in nanoseconds.
 const GRAVITY: i64 = 150 * 150 * 1_000;
 /// Number of samples in the mean of the adjustment.
 const WINDOW: usize = 20;
@@ -45,34 +51,38 @@ const WINDOW: usize = 20;
 const FILTER: usize = 3;
 
 impl Coordinate {
+    /// The coordinate of a node that has no measurements yet.
     const ORIGIN: Self = Self { position: [0; DIMENSIONS], height: HEIGHT_MIN, adjustment: 0, error: ERROR_MAX };
 
-    /// Applies equations 3 to 6.
+    /// Moves this coordinate so that its distance to `other` comes closer to the measured `rtt` (equations 3 to 6).
     fn pull(&mut self, other: &Self, rtt: i64, rng: &mut Rng) {
         let distance = self.distance(other);
         let weight = self.error * ONE / (self.error + other.error).max(1) / GAIN;
         let relative_error = ((distance - rtt).abs() * ONE / rtt).min(ERROR_MAX);
         self.error = ((weight * relative_error + (ONE - weight) * self.error) / ONE).clamp(1, ERROR_MAX);
+
         let force = (weight * (rtt - distance) / ONE).clamp(-STEP_MAX, STEP_MAX);
         let away = self.away_from(other);
         if length(away) == 0 {
-            // Two nodes at one place move apart in a random direction.
+            // Two nodes at the same position move apart in a random direction.
             let away = core::array::from_fn(|_| i64::from(rng.below(1 << 16)) - (1 << 15));
             self.step(away, length(away), force);
             return;
         }
+
         let raw = self.raw_distance(other);
         self.step(away, raw, force);
         self.height = (self.height + (self.height + other.height) * force / raw).clamp(HEIGHT_MIN, FAR);
     }
 
-    /// Applies equation 8.
+    /// Applies gravity, which moves this coordinate towards the origin (equation 8).
     fn fall(&mut self) {
         let distance = length(self.position);
         let micros = distance / 1_000;
         self.step(self.position, distance, -(micros * micros / GRAVITY));
     }
 
+    /// Moves the position by `direction * force / norm`.
     fn step(&mut self, direction: [i64; DIMENSIONS], norm: i64, force: i64) {
         for (place, part) in self.position.iter_mut().zip(direction) {
             *place = (*place + part * force / norm.max(1)).clamp(-FAR, FAR);
@@ -80,7 +90,7 @@ impl Coordinate {
     }
 }
 
-/// Another member.
+/// The last reported coordinate of another member, and the round trips measured to it.
 #[derive(Debug, Clone, Copy)]
 struct Peer {
     coordinate: Coordinate,
@@ -88,21 +98,23 @@ struct Peer {
     round_trips: [i64; FILTER],
 }
 
-/// Coordinate of this node, and those received lately.
+/// The coordinate of this node, and the coordinates recently received from other members.
 #[derive(Debug, Clone)]
 pub(crate) struct Coordinates<A> {
     own: Coordinate,
-    /// Last samples of the adjustment, and the place of the next.
+    /// A ring buffer of the last samples for the adjustment (equation 7).
     samples: [i64; WINDOW],
+    /// The index in `samples` that is overwritten next.
     next: usize,
     peers: BTreeMap<A, Peer>,
-    /// The members in the order of their first coordinates.
+    /// The keys of `peers` in the order of insertion. The oldest is evicted first.
     order: VecDeque<A>,
+    /// The maximum number of `peers`.
     max: usize,
 }
 
 impl<A: Address> Coordinates<A> {
-    /// `max` is the number of members that are remembered.
+    /// Creates a state that remembers the coordinates of at most `max` other members.
     pub(crate) const fn new(max: usize) -> Self {
         Self {
             own: Coordinate::ORIGIN,
@@ -128,41 +140,48 @@ impl<A: Address> Coordinates<A> {
         self.own
     }
 
+    /// Returns the last coordinate received from a member, if it is still remembered.
     pub(crate) fn of(&self, addr: &A) -> Option<Coordinate> {
         self.peers.get(addr).map(|peer| peer.coordinate)
     }
 
-    /// Receives the coordinate of a member. Returns true if another member was forgotten for it.
+    /// Stores the coordinate that a member reported. Returns true if another member's coordinate was evicted to make
+    /// room.
     pub(crate) fn on_received(&mut self, addr: A, coordinate: Coordinate) -> bool {
         if let Some(peer) = self.peers.get_mut(&addr) {
             peer.coordinate = coordinate;
             return false;
         }
+
         let oldest = if self.order.len() >= self.max { self.order.pop_front() } else { None };
         if let Some(oldest) = &oldest {
             self.peers.remove(oldest);
         }
+
         self.peers.insert(addr, Peer { coordinate, round_trips: [0; FILTER] });
         self.order.push_back(addr);
         oldest.is_some()
     }
 
-    /// Uses a measured round trip to a member.
+    /// Updates this node's coordinate from a measured round trip. Does nothing if the member's coordinate is unknown.
     pub(crate) fn on_round_trip(&mut self, addr: &A, rtt: Duration, rng: &mut Rng) {
         let Some(peer) = self.peers.get_mut(addr) else { return };
         let rtt = i64::try_from(rtt.as_nanos()).unwrap_or(i64::MAX).clamp(*RTT.start(), *RTT.end());
         peer.round_trips.rotate_left(1);
         peer.round_trips[FILTER - 1] = rtt;
+
         let (other, rtt) = (peer.coordinate, median(peer.round_trips));
         self.own.pull(&other, rtt, rng);
+
         self.samples[self.next] = (rtt - self.own.raw_distance(&other)).clamp(-rtt, rtt);
         self.next = (self.next + 1) % WINDOW;
         self.own.adjustment = self.samples.iter().sum::<i64>() / (2 * WINDOW as i64);
+
         self.own.fall();
     }
 }
 
-/// Returns the median of the known values, and the lower one of two.
+/// Returns the median of the non-zero values. If there are two, returns the lower one.
 fn median(mut values: [i64; FILTER]) -> i64 {
     values.sort_unstable();
     let unknown = values.iter().take_while(|&&value| value == 0).count();
@@ -186,8 +205,10 @@ mod tests {
         let here = at([0, 0, 0, 0], MS, ONE);
         let there = at([3 * MS, 0, -4 * MS, 0], 2 * MS, ONE);
         assert_eq!(here.distance_to(&there), Duration::from_millis(8), "5 apart, 1 and 2 high");
+
         let adjusted = Coordinate { adjustment: -3 * MS, ..there };
         assert_eq!(here.distance_to(&adjusted), Duration::from_millis(5));
+
         let absurd = Coordinate { adjustment: -9 * MS, ..there };
         assert_eq!(here.distance_to(&absurd), Duration::from_millis(8), "no round trip is negative");
     }
@@ -197,6 +218,7 @@ mod tests {
         // Distance 8, round trip 16, equal errors: w = ½, f = 8/8 = 1 ms, s = ½, e = ⅛·½ + ⅞·1 = 15/16.
         let mut node = at([3 * MS, 0, -4 * MS, 0], 2 * MS, ONE);
         node.pull(&at([0; 4], MS, ONE), 16 * MS, &mut Rng::new(1));
+
         assert_eq!(node.error, ONE * 15 / 16);
         assert_eq!(node.position, [3 * MS + MS * 3 / 8, 0, -4 * MS - MS / 2, 0]);
         assert_eq!(node.height, 2 * MS + MS * 3 / 8, "the three parts of the step sum up to it");
@@ -219,8 +241,10 @@ mod tests {
                         let mut node = Coordinates::<u16>::new(4);
                         node.own.position = [y, -x, 0, 1];
                         let before = node.own;
+
                         node.on_received(1, lie);
                         node.on_round_trip(&1, Duration::from_nanos(rtt), &mut rng);
+
                         let fell = length(before.position) / 1_000;
                         let moved = length(before.away_from(&node.own));
                         assert!(moved <= STEP_MAX + fell * fell / GRAVITY + 4, "{moved} by {lie:?}");
@@ -234,13 +258,15 @@ mod tests {
 
     #[test]
     fn honest_nodes_find_their_places_among_a_tenth_of_liars() {
-        // Thirty nodes on a ring of 100 ms diameter, of which three tell another extreme each time and trust in it.
+        // Thirty nodes are on a ring of 100 ms diameter. Three of them lie: they report extreme coordinates that flip
+        // with each probe, and claim a very small error.
         let mut rng = Rng::new(3);
         let mut nodes = [const { Coordinates::<u16>::new(32) }; 30].to_vec();
         let round_trip = |a: usize, b: usize| {
             let steps = a.abs_diff(b).min(30 - a.abs_diff(b));
             Duration::from_micros(5_000 + 6_000 * steps as u64)
         };
+
         for probe in 0..200_usize {
             for a in 3..30 {
                 let b = (a + 1 + rng.below(29) as usize) % 30;
@@ -254,6 +280,7 @@ mod tests {
                 nodes[a].on_round_trip(&(b as u16), round_trip(a, b), &mut rng);
             }
         }
+
         let mut wrong: Vec<f64> = Vec::new();
         for a in 3..30 {
             for b in a + 1..30 {
@@ -261,6 +288,7 @@ mod tests {
                 wrong.push((told.as_secs_f64() / real.as_secs_f64() - 1.0).abs());
             }
         }
+
         wrong.sort_by(f64::total_cmp);
         std::println!("median relative error among liars: {:.2}", wrong[wrong.len() / 2]);
         assert!(wrong[wrong.len() / 2] < 0.5, "{}", wrong[wrong.len() / 2]);

@@ -1,17 +1,19 @@
-//! A gossip membership protocol without input or output of its own.
+//! A gossip membership protocol that performs no IO of its own.
 //!
-//! [`Node`] is one member of a cluster. It detects failures by SWIM with Lifeguard's corrections, spreads membership and events by gossip
-//! on every datagram, and finds what it missed by anti-entropy. It has no socket, no clock, no thread and no source of randomness. A driver
-//! gives it [`Input`]s with the time, and pulls datagrams, events and one deadline from it. So it runs over UDP, in virtual time, or from a
-//! recording. The same inputs give the same bytes on every machine.
+//! [`Node`] is one member of a cluster. It detects failures by SWIM with Lifeguard's corrections, piggybacks membership
+//! updates and events on every datagram, and finds what it missed by anti-entropy. It has no socket, no clock, no
+//! thread and no source of randomness. A *driver*, the code that owns the socket and the clock, passes [`Input`]s to
+//! the node together with the current time, and pulls datagrams, events and one deadline from it. So the node can run
+//! over UDP, in virtual time, or from a recording. The same inputs produce the same bytes on every machine.
 //!
-//! An application gives [`Command`]s: to join, to leave, to start events ([`EventOptions`]: priority, lifetime) and queries, to send
-//! messages, to change metadata and configuration. It receives [`Event`]s, reads [`Node::members`] and [`Node::changes_since`], and
-//! survives restarts with [`Node::snapshot`] and [`Node::restore`]. [`Counters`] count everything that is dropped or bounded.
-//! `docs/guide.md` shows each, and `docs/protocol.md` explains the protocol.
+//! An application uses [`Command`]s to join, to leave, to start events ([`EventOptions`]: priority, lifetime) and
+//! queries, to send messages, and to change metadata and configuration. It receives [`Event`]s, reads [`Node::members`]
+//! and [`Node::changes_since`], and survives restarts with [`Node::snapshot`] and [`Node::restore`]. [`Counters`] count
+//! everything that is dropped or hits a limit. `docs/guide.md` has an example of each, and `docs/protocol.md` explains
+//! the protocol.
 //!
-//! Features, all off by default: `keyring` seals datagrams. `typed` adds serde, typed payloads and recordings.
-//! `protocol` reads a [`Config`] from files, and needs std.
+//! All features are off by default. `keyring` encrypts and authenticates ("seals") datagrams. `typed` adds serde, typed
+//! payloads and recordings. `protocol` reads a [`Config`] from files, and needs std.
 //!
 //! # From zero to a running member
 //! ```
@@ -52,13 +54,13 @@
 #![forbid(unsafe_code)]
 
 extern crate alloc;
-// The harness of the fuzz targets uses this name. The tests replay their corpus.
+// The unit tests include the fuzz harness to replay its corpus, and the harness imports this crate by its name.
 #[cfg(test)]
 extern crate self as gossip_core;
 #[cfg(any(test, feature = "protocol"))]
 extern crate std;
 
-// The modules stand in layers: none imports one that stands below it here. `.ci/layers` checks that.
+// The modules are layered: none imports a module that comes later in this list. `.ci/layers` checks this.
 mod base;
 mod counters;
 mod model;

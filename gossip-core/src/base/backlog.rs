@@ -1,8 +1,11 @@
-//! Items that still have to be sent, those sent least often first.
+//! A queue of the items that a node still has to gossip, ordered so that the least often sent items go first.
 //!
-//! SWIM §4.1 piggybacks each update a limited number of times and prefers those that were sent less often. The items are slots of some
-//! table. There is one queue for each number of transmissions. An item that is queued anew leaves an outdated entry behind: only the
-//! entry with the newest ticket of an item counts.
+//! SWIM §4.1 piggybacks each update a limited number of times and prefers updates that were sent less often. An item is
+//! a *slot*: an index into the caller's table of members or events. There is one queue for each number of
+//! transmissions.
+//!
+//! Removal is lazy. Each insertion gets a unique number, its *ticket*, and only the entry with an item's newest ticket
+//! is valid. Removing an item or queueing it again leaves an outdated entry behind, which is discarded later.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -10,35 +13,35 @@ use alloc::vec::Vec;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-/// Items that are skipped in search of a smaller one for the last bytes of a datagram. Without a limit, a datagram with a few bytes left
-/// would cost a look at the whole backlog.
+/// The maximum number of items that are skipped in search of a smaller one for the last bytes of a datagram. Without a
+/// limit, a datagram with a few bytes left would cost a scan of the whole backlog.
 pub(crate) const SKIPS_MAX: usize = 8;
 
-/// Transmissions from which on no more are counted.
+/// The value at which an item's transmission count saturates.
 pub(crate) const TRANSMISSIONS_MAX: u8 = 254;
 
-/// Outdated entries that are kept beyond as many as there are items.
+/// The queues are compacted when they hold more outdated entries than the number of items plus this margin.
 const OUTDATED_MAX: usize = 64;
 
-/// Number of items from which on the memory is freed when the backlog is empty.
+/// The capacity above which an empty backlog frees its memory.
 const LARGE: usize = 1024;
 
-/// A queued item and its ticket.
+/// The slot of a queued item, and the ticket of this entry.
 type Entry = (u32, u64);
 
 /// Queue of slots with a limited number of transmissions each.
 #[derive(Debug, Clone)]
 pub(crate) struct Backlog {
-    /// The queues by number of transmissions.
+    /// `queues[n]` holds the items that have been sent n times.
     queues: Vec<VecDeque<Entry>>,
     /// The newest ticket of each queued item.
     tickets: HashMap<u32, u64, FixedState>,
     next_ticket: u64,
-    /// Entries in all queues, outdated ones included.
+    /// The number of entries in all queues, outdated ones included.
     entries: usize,
-    /// Items that left the backlog with the last offer.
+    /// Items that were sent for the last time in the most recent call of `offer`.
     finished: Vec<u32>,
-    /// True if an offer would change nothing.
+    /// True if a call of `offer` would change nothing.
     is_settled: bool,
 }
 
@@ -58,7 +61,7 @@ impl Default for Backlog {
 /// Result of offering an item to a datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Offer {
-    /// The item is in the datagram. If this was its last transmission, it leaves the backlog.
+    /// The item is in the datagram. `last` means that this was its last transmission, so it leaves the backlog.
     Sent { last: bool },
     /// The item does not fit. A smaller one may.
     Skip,
@@ -75,31 +78,33 @@ impl Backlog {
         self.tickets.len()
     }
 
-    /// Returns true if nothing was queued at the last offer or since.
+    /// Returns true if `offer` would do nothing: its last call found the queues empty, and nothing was queued since.
     pub(crate) fn is_settled(&self) -> bool {
         self.is_settled
     }
 
-    /// Returns true if the item is queued, or was until the last offer.
+    /// Returns true if the item is queued, or was sent for the last time in the most recent call of `offer`.
     pub(crate) fn had(&self, slot: u32) -> bool {
         self.tickets.contains_key(&slot) || self.finished.contains(&slot)
     }
 
-    /// Queues an item as never sent, whatever it was before.
+    /// Queues an item as never sent, replacing any earlier entry for it.
     pub(crate) fn insert(&mut self, slot: u32) {
         self.insert_sent(slot, 0);
     }
 
-    /// Queues an item as sent so many times, whatever it was before.
+    /// Queues an item as already sent `transmissions` times, replacing any earlier entry for it.
     pub(crate) fn insert_sent(&mut self, slot: u32, transmissions: u8) {
         if self.entries > 2 * self.len() + OUTDATED_MAX {
             let tickets = &self.tickets;
             self.queues.iter_mut().for_each(|queue| queue.retain(|(slot, ticket)| tickets.get(slot) == Some(ticket)));
             self.entries = self.len();
         }
+
         self.is_settled = false;
         self.next_ticket += 1;
         self.tickets.insert(slot, self.next_ticket);
+
         let queue = usize::from(transmissions.min(TRANSMISSIONS_MAX));
         if self.queues.len() <= queue {
             self.queues.resize_with(queue + 1, VecDeque::new);
@@ -113,8 +118,9 @@ impl Backlog {
         self.tickets.remove(&slot);
     }
 
-    /// Offers each item once, those sent least often first. `send` gets the slot and the number of transmissions, this one included.
-    /// The offer ends after [`SKIPS_MAX`] items that do not fit.
+    /// Offers each item once to `send`, which tries to add it to a datagram. The least often sent items come first.
+    /// `send` gets the slot and the number of transmissions, this one included. At most [`SKIPS_MAX`] items that do not
+    /// fit are skipped, and the next such item ends the offer.
     #[inline]
     pub(crate) fn offer(&mut self, send: impl FnMut(u32, u8) -> Offer) {
         if !self.is_settled {
@@ -122,24 +128,29 @@ impl Backlog {
         }
     }
 
+    /// Does the work of `offer` for a backlog that is not settled.
     #[inline(never)]
     fn offer_entries(&mut self, mut send: impl FnMut(u32, u8) -> Offer) {
         if self.is_empty() && self.tickets.capacity() > LARGE {
             *self = Self { next_ticket: self.next_ticket, ..Self::default() };
         }
+
         self.finished.clear();
         self.is_settled = self.entries == 0;
         if self.is_settled {
             return;
         }
+
         let mut skipped = [(0, 0); SKIPS_MAX];
         let mut skips = 0;
-        // An item that moves up joins the end of the next queue. Only the items that were there before count.
+        // A sent item moves to the end of the next queue, and must not be offered twice. So the length of each queue is
+        // read before items move into it.
         let mut count = self.queues.first().map_or(0, VecDeque::len);
         for sent in 0..self.queues.len() {
             let next_count = self.queues.get(sent + 1).map_or(0, VecDeque::len);
             let first_skip = skips;
             let mut ended = false;
+
             for _ in 0..count {
                 let Some(entry) = self.queues[sent].pop_front() else { break };
                 let (slot, ticket) = entry;
@@ -147,6 +158,7 @@ impl Backlog {
                     self.entries -= 1;
                     continue;
                 }
+
                 let transmissions = sent as u8 + 1;
                 match send(slot, transmissions) {
                     Offer::Sent { last: true } => {
@@ -172,8 +184,10 @@ impl Backlog {
                     }
                 }
             }
-            // What was skipped stays at the front.
+
+            // Skipped items return to the front of their queue, in their original order.
             skipped[first_skip..skips].iter().rev().for_each(|&entry| self.queues[sent].push_front(entry));
+
             if ended {
                 return;
             }

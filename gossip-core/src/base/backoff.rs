@@ -1,23 +1,27 @@
-//! Exponential backoff for an action that another node may provoke for ever.
+//! Exponential backoff for an action that another node could provoke indefinitely, such as refuting a claim that this
+//! node is dead.
 
 use core::time::Duration;
 
 use crate::base::time::Instant;
 
-/// Actions that are allowed at once.
+/// The number of actions that are allowed without any wait between them.
 const FREE: u8 = 3;
 
-/// Allows an action three times at once, and then after waits that double each time, up to 2^`DOUBLINGS` units. A quiet time that is longer
-/// than the last wait and than 64 units resets it.
+/// Allows an action three times at once, and then only after waits that double each time, up to 2^`DOUBLINGS` units.
+/// The backoff resets when no attempt was made for longer than both the last wait and 64 units.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Backoff<const DOUBLINGS: u8> {
+    /// The number of actions allowed since the last reset, capped at `FREE + DOUBLINGS`.
     allowed: u8,
+    /// The earliest time of the next action.
     not_before: Instant,
+    /// The time of the last attempt, whether it was allowed or not.
     last: Instant,
 }
 
 impl<const DOUBLINGS: u8> Backoff<DOUBLINGS> {
-    /// Returns true if the action may happen now. `unit` is the shortest wait.
+    /// Records an attempt, and returns true if the action may happen now. `unit` is the shortest wait.
     pub(crate) fn allows(&mut self, now: Instant, unit: Duration) -> bool {
         let quiet = now.since(core::mem::replace(&mut self.last, now));
         if quiet > self.wait(unit).max(unit.saturating_mul(64)) {
@@ -25,11 +29,13 @@ impl<const DOUBLINGS: u8> Backoff<DOUBLINGS> {
         } else if now < self.not_before {
             return false;
         }
+
         self.allowed = (self.allowed + 1).min(FREE + DOUBLINGS);
         self.not_before = now + self.wait(unit);
         true
     }
 
+    /// Returns the wait that follows the last allowed action.
     fn wait(&self, unit: Duration) -> Duration {
         if self.allowed < FREE { Duration::ZERO } else { unit.saturating_mul(1 << (self.allowed - FREE)) }
     }
@@ -46,6 +52,7 @@ mod tests {
         let unit = Duration::from_secs(1);
         let at = |second| Instant::from_millis(second * 1_000);
         let mut backoff = Backoff::<12>::default();
+
         let allowed: Vec<u64> = (0..100).filter(|&second| backoff.allows(at(1_000 + second), unit)).collect();
         assert_eq!(allowed, [0, 1, 2, 3, 5, 9, 17, 33, 65]);
         assert!(backoff.allows(at(2_000), unit) && backoff.allows(at(2_000), unit), "a quiet time resets it");

@@ -1,4 +1,5 @@
-//! Logarithms in integers, so that all machines agree.
+//! Logarithms for the protocol's timeouts and retransmit limit. They use integer arithmetic, so that all machines get
+//! the same results.
 
 /// log2 10 in units of 1/65536.
 pub(crate) const LOG2_10: u64 = 217_706;
@@ -7,6 +8,7 @@ pub(crate) const LOG2_10: u64 = 217_706;
 pub(crate) fn log2_fixed(value: u32) -> u64 {
     let value = value.max(1);
     let whole = value.ilog2();
+
     // The mantissa in [1, 2) with 31 fractional bits.
     let mut mantissa = (u64::from(value) << 31) >> whole;
     let mut fraction = 0_u64;
@@ -18,10 +20,12 @@ pub(crate) fn log2_fixed(value: u32) -> u64 {
             mantissa >>= 1;
         }
     }
+
     (u64::from(whole) << 16) | fraction
 }
 
-/// Returns ⌈log10(N + 1)⌉, the number of decimal digits of N. It is the factor of the retransmit limit (SWIM §4.1).
+/// Returns ⌈log10(N + 1)⌉, the number of decimal digits of the member count N. The retransmit limit is a multiple of
+/// this value (SWIM §4.1).
 pub(crate) fn digits(members: u32) -> u8 {
     members.max(1).ilog10() as u8 + 1
 }
@@ -38,6 +42,7 @@ mod tests {
             let got = log2_fixed(value) as f64 / 65_536.0;
             assert!((got - expected).abs() < 1e-4, "log2 {value} = {got}");
         }
+
         assert_eq!([digits(0), digits(1), digits(9), digits(10), digits(99), digits(100)], [1, 1, 1, 2, 2, 3]);
     }
 }

@@ -1,4 +1,5 @@
-//! Building blocks that know nothing of the protocol.
+//! General building blocks of the gossip core that do not depend on the protocol: time, random numbers, hashes, integer
+//! logarithms, a retransmission queue and a backoff.
 
 pub(crate) mod backlog;
 pub(crate) mod backoff;

@@ -1,8 +1,9 @@
-//! Random order of 0..n in constant memory.
+//! A random order of the numbers 0..n that takes constant memory.
 //!
-//! SWIM §4.3 probes the members round-robin in a random order, so that every member is probed within two cycles. A shuffled list would take
-//! memory for each member. A keyed permutation takes none. It is a Feistel network over the next power of four, applied until the value is
-//! in the range (cycle walking, Black and Rogaway, CT-RSA 2002). That takes at most four steps on average.
+//! SWIM §4.3 probes the members round-robin in a random order, so that every member is probed within two cycles. A
+//! shuffled list would take memory for each member, but a keyed permutation does not. The permutation is a Feistel
+//! network over the next power of four, applied repeatedly until the value is in range (cycle walking, Black and
+//! Rogaway, CT-RSA 2002). This takes at most four steps on average.
 
 use crate::base::rng::Rng;
 
@@ -10,15 +11,17 @@ use crate::base::rng::Rng;
 #[derive(Debug, Clone)]
 pub(crate) struct Permutation {
     len: u32,
+    /// The width in bits of each half of the Feistel network.
     half_bits: u32,
+    /// One key for each round of the network.
     keys: [u32; 4],
 }
 
 impl Permutation {
-    /// Permutation of nothing.
+    /// The permutation of length 0.
     pub(crate) const EMPTY: Self = Self { len: 0, half_bits: 1, keys: [0; 4] };
 
-    /// Draws a permutation.
+    /// Draws a random permutation of `0..len`.
     pub(crate) fn new(len: u32, rng: &mut Rng) -> Self {
         let bits = 32 - len.saturating_sub(1).leading_zeros();
         let half_bits = bits.div_ceil(2).max(1);
@@ -30,9 +33,10 @@ impl Permutation {
         self.len
     }
 
-    /// Returns the number at a position below the length.
+    /// Returns the number at `position`, which must be less than the length.
     pub(crate) fn at(&self, position: u32) -> u32 {
         debug_assert!(position < self.len, "position {position} of {}", self.len);
+
         let mut value = self.encrypt(position);
         while value >= self.len {
             value = self.encrypt(value);
@@ -40,6 +44,7 @@ impl Permutation {
         value
     }
 
+    /// Applies the Feistel network once. The result may be `len` or greater.
     fn encrypt(&self, value: u32) -> u32 {
         let mask = ((1_u64 << self.half_bits) - 1) as u32;
         let (mut left, mut right) = ((value >> self.half_bits) & mask, value & mask);
@@ -50,7 +55,7 @@ impl Permutation {
     }
 }
 
-/// Mixes the bits of a number: the last step of MurmurHash3.
+/// Mixes the bits of a number with the finaliser of MurmurHash3.
 fn mix(value: u32) -> u32 {
     let mut h = value;
     h = (h ^ (h >> 16)).wrapping_mul(0x85eb_ca6b);
@@ -85,6 +90,7 @@ mod tests {
         for _ in 0..50_000 {
             counts[Permutation::new(5, &mut rng).at(0) as usize] += 1;
         }
+
         assert!(counts.iter().all(|&c| (9_000..=11_000).contains(&c)), "{counts:?}");
     }
 }

@@ -1,9 +1,11 @@
-//! Random numbers of a node.
+//! The seeded random number generator of a node. The node has no other source of randomness, so its runs are
+//! reproducible.
 
 use rand_core::{Rng as _, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
-/// Generator Xoshiro256++ (Blackman, Vigna, TOMS 2021). It gives the same numbers on every machine and in every release.
+/// A Xoshiro256++ generator (Blackman, Vigna, TOMS 2021). It gives the same numbers on every machine and in every
+/// release.
 #[derive(Debug, Clone)]
 pub(crate) struct Rng(Xoshiro256PlusPlus);
 
@@ -16,9 +18,10 @@ impl Rng {
         self.0.next_u64()
     }
 
-    /// Returns a uniform number below `bound`, which is not 0 (Lemire, TOMACS 2019).
+    /// Returns a uniformly distributed number below `bound`, which must not be 0 (Lemire, TOMACS 2019).
     pub(crate) fn below(&mut self, bound: u32) -> u32 {
         debug_assert!(bound > 0, "nothing is below zero");
+
         let mut product = u64::from(self.0.next_u32()) * u64::from(bound);
         if (product as u32) < bound {
             let threshold = bound.wrapping_neg() % bound;
@@ -26,6 +29,7 @@ impl Rng {
                 product = u64::from(self.0.next_u32()) * u64::from(bound);
             }
         }
+
         (product >> 32) as u32
     }
 }
@@ -41,7 +45,8 @@ mod tests {
         for _ in 0..60_000 {
             counts[rng.below(6) as usize] += 1;
         }
-        // Chi-square with 5 degrees of freedom: 20.5 is its 99.9 % point.
+
+        // 20.5 is the 99.9 % quantile of the chi-square distribution with 5 degrees of freedom.
         let chi2: f64 = counts.iter().map(|&c| (f64::from(c) - 10_000.0).powi(2) / 10_000.0).sum();
         assert!(chi2 < 20.5, "chi² = {chi2}, counts {counts:?}");
     }

@@ -1,12 +1,12 @@
-//! Time, which the driver provides.
+//! The time type of the gossip core. The *driver*, the code that owns the node's socket and clock, supplies all times.
 
 use core::ops::{Add, AddAssign, Sub};
 use core::time::Duration;
 
 /// Point in time, in nanoseconds since an origin that the driver chooses once.
 ///
-/// The core has no clock. Each call brings the time, so a driver may use a hardware clock, virtual time or a recording. Arithmetic
-/// saturates.
+/// The core has no clock. Each call passes in the current time, so a driver may use a hardware clock, virtual time or a
+/// recording. Arithmetic saturates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 #[cfg_attr(feature = "typed", derive(serde::Serialize, serde::Deserialize))]
 pub struct Instant(u64);
@@ -33,7 +33,7 @@ impl Instant {
         self.0
     }
 
-    /// Returns the time since `earlier`, or zero if that is later.
+    /// Returns the time since `earlier`, or zero if `earlier` is after `self`.
     #[must_use]
     #[inline]
     pub const fn since(self, earlier: Self) -> Duration {

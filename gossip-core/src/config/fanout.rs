@@ -1,39 +1,45 @@
-//! Fan-outs: the number of members that a node calls in a round, or forwards an event to.
+//! Computes a node's fan-out: the number of members that it calls (sends gossip to) in a round, or forwards an event
+//! to.
 //!
-//! With a constant fan-out k, the number of informed nodes grows at most by a factor of 1 + 2k in a round, so N nodes take log N rounds.
-//! Two laws lead below that: the fan-out of all nodes grows with the cluster, or a few nodes call many others for life.
+//! With a constant fan-out k, the number of informed nodes grows at most by a factor of 1 + 2k in a round, so informing
+//! N nodes takes log N rounds. There are two ways to be faster: the fan-out of all nodes grows with the cluster, or a
+//! few nodes permanently have a large fan-out.
 
 use crate::model::address::{Address, hash_of};
 
-/// Law for the fan-out of a node.
+/// The rule that determines the fan-out of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "typed", derive(serde::Serialize, serde::Deserialize))]
 pub enum Fanout {
-    /// The same number k for all nodes, 1 to 64. Time grows like log N / log(1 + 2k).
+    /// The same number k for all nodes, 1 to 64. The spreading time grows like log N / log(1 + 2k).
     Fixed(u8),
-    /// k(N) = ⌈(N^(1/log₂ log₂ N) − 1)/2⌉: 2 up to 64 members, 3 up to 450, 6 at 10,000, 12 at a million. Growth by 1 + 2k in a round
-    /// informs N nodes in log₂ log₂ N rounds. All nodes have the same load. Robust against loss.
+    /// k(N) = ⌈(N^(1/log₂ log₂ N) − 1)/2⌉: 2 up to 64 members, 3 up to 450, 6 at 10,000, 12 at a million. If the number
+    /// of informed nodes grows by a factor of 1 + 2k in a round, N nodes are informed in log₂ log₂ N rounds. All nodes
+    /// have the same load, and spreading tolerates packet loss.
     Growing,
-    /// k(N) = ⌈ln N + 1⌉: 6 at 100 members, 8 at 1,000, 11 at 10,000, 15 at a million. This is the law for
-    /// [`Strategy::Eager`](crate::Strategy::Eager). If every node forwards an event once to ln N + c others, it reaches all N with
-    /// probability e^(−e^(−c)) (Kermarrec, Massoulié, Ganesh, *Probabilistic Reliable Dissemination in Large-Scale Systems*, IEEE TPDS
-    /// 14(3), 2003). So the rounds have to reach hardly any node. In rounds, time grows like log N / log log N.
+    /// k(N) = ⌈ln N + 1⌉: 6 at 100 members, 8 at 1,000, 11 at 10,000, 15 at a million. This fan-out is meant for
+    /// [`Strategy::Eager`](crate::Strategy::Eager). If every node forwards an event once to ln N + c others, the event
+    /// reaches all N nodes with probability e^(−e^(−c)) (Kermarrec, Massoulié, Ganesh, *Probabilistic Reliable
+    /// Dissemination in Large-Scale Systems*, IEEE TPDS 14(3), 2003). So hardly any node is left for the gossip rounds
+    /// to reach. With rounds alone, the spreading time grows like log N / log log N.
     Logarithmic,
-    /// A fan-out for each node that never changes, drawn from a power law by the hash of its address: P(C ≥ x) ≈ x^−(β−1), at most
-    /// N^(1/(β−1)). For 2 < β < 3, push-pull informs N nodes in Θ(log log N) rounds with a constant mean fan-out, which is 2.2 at β = 2.5
-    /// (Panagiotou, Pourmiri, Sauerwald, *Faster Rumor Spreading With Multiple Calls*, EJC 22(1), 2015). The load is uneven: the busiest of
-    /// 10,000 nodes calls up to 464 others in a round.
+    /// Each node has its own permanent fan-out C, drawn from a power law by the hash of its address: P(C ≥ x) ≈
+    /// x^−(β−1), and C is at most N^(1/(β−1)). For 2 < β < 3, push-pull informs N nodes in Θ(log log N) rounds with a
+    /// constant mean fan-out, which is 2.2 at β = 2.5 (Panagiotou, Pourmiri, Sauerwald, *Faster Rumor Spreading With
+    /// Multiple Calls*, EJC 22(1), 2015). The load is uneven: the busiest of 10,000 nodes calls up to 464 others in a
+    /// round.
     HeavyTail {
         /// β in hundredths, 150 to 1000: 250 is 2.5.
         beta_hundredths: u16,
     },
 }
 
-/// Greatest fan-out of a heavy tail, as a power of two.
+/// The base-2 logarithm of the largest fan-out that a heavy tail can draw.
 const CLASS_LAST: u32 = 31;
 
 impl Fanout {
-    /// Returns the number of members that the node at `local` calls in a round, in a cluster of `members` with itself.
+    /// Returns the number of members that the node at `local` calls in a round. `members` is the size of the cluster,
+    /// that node included.
     #[must_use]
     pub fn calls<A: Address>(self, local: &A, members: u32) -> u32 {
         match self {
@@ -45,7 +51,7 @@ impl Fanout {
         }
     }
 
-    /// Returns the most calls that any node makes in a round, in a cluster of `members`.
+    /// Returns the largest fan-out that any node can have in a cluster of size `members`.
     #[must_use]
     pub fn calls_max(self, members: u32) -> u32 {
         match self {
@@ -65,16 +71,19 @@ impl Fanout {
     }
 }
 
+/// Returns the fan-out of `Fanout::Growing`.
 fn grown(members: u32) -> u32 {
     // The formula has no meaning for log₂ log₂ N ≤ 1.
     if members <= 4 {
         return 1;
     }
+
     let log = libm::log2(f64::from(members));
     let growth = libm::exp2(log / libm::log2(log));
     (libm::ceil((growth - 1.0) / 2.0) as u32).max(1)
 }
 
+/// Returns the fan-out of `Fanout::Logarithmic`.
 fn covering(members: u32) -> u32 {
     libm::ceil(libm::log(f64::from(members.max(1))) + 1.0) as u32
 }
@@ -84,13 +93,14 @@ fn exponent(beta_hundredths: u16) -> f64 {
     f64::from(beta_hundredths) / 100.0 - 1.0
 }
 
-/// Returns 2^j with probability (1 − r)·r^j, r = 2^−(β−1). The hash serves as the uniform random number.
+/// Draws a heavy-tailed fan-out: 2^j with probability (1 − r)·r^j, where r = 2^−(β−1). The hash serves as the uniform
+/// random number.
 fn drawn(exponent: f64, hash: u32) -> u32 {
     let uniform = (f64::from(hash) + 1.0) / 4_294_967_296.0;
     1 << (-libm::log2(uniform) / exponent).min(CLASS_LAST.into()) as u32
 }
 
-/// Returns N^(1/(β−1)), about the greatest of N draws.
+/// Returns the cap of a heavy-tailed fan-out: N^(1/(β−1)), which is about the largest of N draws.
 fn greatest(exponent: f64, members: u32) -> u32 {
     (libm::pow(f64::from(members), 1.0 / exponent) as u32).clamp(1, members.max(2) - 1)
 }
@@ -99,7 +109,7 @@ fn greatest(exponent: f64, members: u32) -> u32 {
 mod tests {
     use super::*;
 
-    /// These values were computed from the formula with another program.
+    /// The expected values were computed from the formula with another program.
     #[test]
     fn the_growing_fanout_is_that_of_the_formula() {
         let table =
@@ -125,12 +135,15 @@ mod tests {
         let law = Fanout::HeavyTail { beta_hundredths: 250 };
         let fanouts: std::vec::Vec<u32> = (0..60_000_u16).map(|local| law.calls(&local, 1_000_000)).collect();
         let share = |least| fanouts.iter().filter(|&&calls| calls >= least).count() as f64 / 60_000.0;
-        // P(C ≥ 2^j) = 2^−1.5j. Four standard deviations of the widest are 0.008.
+
+        // P(C ≥ 2^j) = 2^−1.5j. The tolerance of 0.008 is four standard deviations of the share that varies most.
         for (least, expected) in [(1, 1.0), (2, 0.3536), (4, 0.125), (8, 0.0442), (16, 0.0156)] {
             assert!((share(least) - expected).abs() < 0.008, "{least}: {}", share(least));
         }
+
         assert!(fanouts.iter().all(|calls| calls.is_power_of_two()));
         assert_eq!(law.calls(&7_u16, 1_000_000), fanouts[7]);
+
         assert!((0..60_000_u16).all(|local| law.calls(&local, 1_000) <= 100), "1000^(1/1.5) is 100");
         assert_eq!((law.calls_max(1_000), law.calls_max(10_000)), (99, 464));
     }
@@ -146,6 +159,7 @@ mod tests {
         ] {
             assert!(valid.is_valid(), "{valid:?}");
         }
+
         for nonsense in [Fanout::Fixed(0), Fanout::Fixed(65), Fanout::HeavyTail { beta_hundredths: 149 }] {
             assert!(!nonsense.is_valid(), "{nonsense:?}");
         }

@@ -1,4 +1,8 @@
-//! Configuration of a node: all values, presets and checks.
+//! The configuration of a gossip node: its settings, the presets, and their validation.
+//!
+//! N is the number of members. A node *calls* a member by sending it a gossip message. Its *news* are the membership
+//! updates and events that it still has to gossip. A *helper* pings a member on behalf of another node, and
+//! an *accuser* is a member that has raised or confirmed a suspicion.
 
 mod fanout;
 mod strategy;
@@ -13,10 +17,11 @@ pub use crate::wire::ClusterTag;
 pub use fanout::Fanout;
 pub use strategy::Strategy;
 
-/// Most helpers of a probe.
+/// The maximum number of helpers in one indirect probe.
 pub(crate) const HELPERS_MAX: usize = 8;
 
-/// Most accusers of a suspect: the first one and the greatest K.
+/// The maximum number of accusers recorded for a suspect: the first accuser, plus the highest valid
+/// `suspicion_confirmations`.
 pub(crate) const ACCUSERS_MAX: usize = 9;
 
 /// The configuration of a node. Start from a preset and change what you need.
@@ -26,117 +31,136 @@ pub struct Config {
     /// Cluster of the node. Datagrams of other clusters are dropped.
     pub cluster: ClusterTag,
 
-    /// Time between two gossip rounds (T_g). Smaller: news spreads quicker in proportion, at the cost of more datagrams while there is news
-    /// (with `idle_calls`: always).
+    /// Time between two gossip rounds (T_g). With a smaller value, news spreads proportionally faster, at the cost of
+    /// more datagrams while there is news (or at all times, with `idle_calls`).
     pub gossip_interval: Duration,
-    /// True if rounds begin at the multiples of `gossip_interval` after the driver's origin. Then nodes with one clock begin them together,
-    /// as in the theory of synchronous rounds. For experiments: on a real network all nodes would call at once. Otherwise each node has a
-    /// random phase.
+    /// True if rounds begin at the multiples of `gossip_interval`, counted from `Instant::ZERO`. Nodes that share a
+    /// clock then begin their rounds together, as in the theory of synchronous rounds. This is meant for experiments:
+    /// on a real network, all nodes would send at once. If false, each node's rounds have a random phase.
     pub synchronous_rounds: bool,
     /// Strategy for spreading events.
     pub strategy: Strategy,
-    /// Number of members that a node calls in a round, or forwards an event to. More: quicker, and more datagrams in proportion while there
-    /// are news.
+    /// Number of members that a node calls in a round, or forwards an event to. A larger fan-out spreads news faster,
+    /// and sends proportionally more datagrams while there is news.
     pub fanout: Fanout,
-    /// True if a node calls in every round, even without news, so that the called members can answer with theirs. Push-pull needs this to
-    /// spread in rounds. Without it, a node that missed an event receives it with its next probe (`probe_interval`). Costs `fanout` small
-    /// datagrams in each round. No effect under push and pull.
+    /// True if a node calls in every round, even without news, so that the called members can answer with their own
+    /// news. Push-pull needs this to spread in rounds. Without it, a node that missed an event receives the event with
+    /// its next probe (`probe_interval`). It costs `fanout` small datagrams in each round, and has no effect under push
+    /// and pull.
     pub idle_calls: bool,
-    /// Most datagrams that forward events at once in a gossip interval ([`Strategy::Eager`]). At the bound events wait for the next round,
-    /// and that is counted. Smaller: a burst of events costs less and spreads slower.
+    /// Maximum number of datagrams per gossip interval that forward events immediately ([`Strategy::Eager`]). At the
+    /// limit, events wait for the next round, and this is counted. With a smaller value, a burst of events costs less
+    /// and spreads more slowly.
     pub forwards_max: u16,
-    /// λ: each node sends an update or event λ·⌈log10(N + 1)⌉ times (SWIM §4.1). Larger: fewer nodes are left to anti-entropy under loss,
-    /// at the cost of redundant bytes. 3 to 6 is usual.
+    /// λ: each node sends an update or event λ·⌈log10(N + 1)⌉ times (SWIM §4.1). With a larger value, fewer nodes
+    /// depend on anti-entropy under packet loss, at the cost of redundant bytes. 3 to 6 is usual.
     pub retransmit_multiplier: u8,
 
-    /// SWIM's protocol period T′: a node probes one member in each. Smaller: quicker detection, more datagrams.
+    /// SWIM's protocol period T′: a node probes one member in each period. A smaller value detects failures faster and
+    /// sends more datagrams.
     pub probe_interval: Duration,
-    /// Time that a direct probe waits for its answer before helpers are asked. It must exceed nearly all round trips, and be less than
-    /// `probe_interval`.
+    /// Time that a direct probe waits for its answer before helpers are asked. It must exceed nearly all round-trip
+    /// times, and be less than `probe_interval`.
     pub probe_timeout: Duration,
-    /// Least value to which measured round trips shorten `probe_timeout` for a member (RFC 6298: G is at least `probe_timeout_min /
-    /// probe_pings`). If it equals `probe_timeout`, nothing is measured. Smaller: helpers are asked earlier about a quick member, and more
-    /// needless pings are sent where round trips vary. The end of the period, and with it a suspicion, does not change. Costs four bytes of
-    /// memory for each member.
+    /// Lower limit to which a member's measured round-trip times can shorten `probe_timeout` (RFC 6298: G is at least
+    /// `probe_timeout_min / probe_pings`). If it equals `probe_timeout`, nothing is measured. With a smaller value,
+    /// helpers are asked earlier about a member that usually answers quickly, and more needless pings are sent where
+    /// round-trip times vary. The protocol period still ends at the same time, so a suspicion does not start earlier.
+    /// Measuring costs four bytes of memory for each member.
     pub probe_timeout_min: Duration,
-    /// SWIM's k: number of helpers that probe a member without an answer. More: fewer false suspicions under loss, more datagrams for each
-    /// failed probe.
+    /// SWIM's k: the number of helpers that are asked to probe a member that has not answered. A larger value causes
+    /// fewer false suspicions under packet loss, and more datagrams for each failed probe.
     pub indirect_probes: u8,
-    /// Number of pings within one probe timeout, while there is no answer. They go on to the end of the period, and a helper pings as
-    /// often. 1 is SWIM's single ping. More: fewer false suspicions under loss, more datagrams where round trips are longer than
-    /// `probe_timeout / probe_pings`.
+    /// Number of pings that are sent within one probe timeout while there is no answer. The pings continue until the
+    /// period ends, and a helper pings at the same rate. 1 is SWIM's single ping. A larger value causes fewer false
+    /// suspicions under packet loss, and more datagrams where round trips take longer than `probe_timeout /
+    /// probe_pings`.
     pub probe_pings: u8,
-    /// α of Lifeguard (LHA-Suspicion). A well-confirmed suspicion ends with a death after min = α·max(1, log10 N)·T′, or after
-    /// `suspicion_min` if that is longer. An unconfirmed one lasts β·min. Larger: more time to refute, slower detection.
+    /// α of Lifeguard (LHA-Suspicion). A fully confirmed suspect is declared dead after min = α·max(1, log10 N)·T′, or
+    /// after `suspicion_min` if that is longer. An unconfirmed suspicion lasts β·min. A larger value gives a suspect
+    /// more time to refute, and makes detection slower.
     pub suspicion_multiplier: u8,
-    /// Shortest suspicion in a cluster of any size. The longest pause of a healthy member, and the time in which its refutation spreads,
-    /// must fit into it and the protocol period before it. Larger: longer pauses are forgiven, slower detection in clusters of less than
-    /// 10^(`suspicion_min`/(α·T′)) members.
+    /// Shortest suspicion in a cluster of any size. This time plus one protocol period must cover the longest pause of
+    /// a healthy member and the time that its refutation takes to spread. A larger value tolerates longer pauses, and
+    /// makes detection slower in clusters of fewer than 10^(`suspicion_min`/(α·T′)) members.
     pub suspicion_min: Duration,
-    /// β of Lifeguard (LHA-Suspicion). 1 is plain SWIM.
+    /// β of Lifeguard (LHA-Suspicion): the longest suspicion as a multiple of the shortest. 1 is plain SWIM.
     pub suspicion_max_multiplier: u8,
     /// K of Lifeguard (LHA-Suspicion): number of independent confirmations after which the timeout is the shortest.
     pub suspicion_confirmations: u8,
-    /// S of Lifeguard (LHA-Probe): greatest local health score. 0 switches LHA-Probe off.
+    /// S of Lifeguard (LHA-Probe): the maximum of the local health score, which slows down the probes of a node that is
+    /// itself in trouble. 0 switches LHA-Probe off.
     pub awareness_max: u8,
 
-    /// Least time between two anti-entropy exchanges that this node starts while it has news to send. Without news, `gossip_interval` takes
-    /// its place. Exchanges that bring nothing new double it.
+    /// Minimum time between two anti-entropy exchanges that this node starts while it has news to send. Without news,
+    /// the minimum is `gossip_interval`. Each exchange that brings nothing new doubles the time to the next.
     ///
-    /// Zero switches anti-entropy off, for experiments: the node starts no exchange, so what gossip misses stays
-    /// missed. It still answers the exchanges of others.
+    /// Zero switches anti-entropy off, for experiments: the node starts no exchange, so it never recovers what gossip
+    /// misses. It still answers the exchanges of other nodes.
     pub sync_interval: Duration,
-    /// Time for which an event is kept and sent to nodes that missed it. Its identity is remembered for half as long again. Larger: nodes
-    /// may be away for longer, at the cost of memory.
+    /// Time for which an event is kept and sent to nodes that missed it. The event's identity is remembered for one and
+    /// a half times as long. A larger value lets nodes be away for longer, at the cost of memory.
     pub event_lifetime: Duration,
-    /// Most events kept. At the bound the oldest one of the lowest priority is forgotten and counted. This may be the new one.
+    /// Maximum number of events kept. At the limit, the oldest event of the lowest priority is forgotten and counted,
+    /// which may be the new event itself.
     pub events_max: usize,
-    /// Most bytes of event payloads kept. At the bound the oldest event of the lowest priority is forgotten and counted.
+    /// Maximum total size in bytes of the payloads of kept events. At the limit, the oldest event of the lowest
+    /// priority is forgotten and counted.
     pub event_bytes_max: usize,
-    /// Most identities of events that are remembered, for one and a half lifetimes, to prevent a second delivery. At the bound the oldest
-    /// is forgotten and counted, and events as old as it are no longer accepted. Kept events do not give
-    /// up their identity, so this should be well above [`events_max`](Self::events_max). Queries have a
-    /// bound of the same size for themselves.
+    /// Maximum number of event identities that are remembered to prevent a second delivery. Each is remembered for one
+    /// and a half lifetimes. At the limit, the oldest identity is forgotten and counted, and events of that age or
+    /// older are no longer accepted. The identity of an event that is still kept is never forgotten, so this value
+    /// should be well above [`events_max`](Self::events_max). Queries have a separate limit of the same size.
     pub event_ids_max: usize,
 
-    /// Most open queries of this node, and most queries of others that it can answer. At the bound a new query of this node is refused. Of
-    /// those of others, the one that ends first is dropped and counted. A query of this node takes two bits for each member.
+    /// Maximum number of open queries of this node, and separately of other members' queries that it can answer. At the
+    /// first limit, a new query of this node is refused. At the second, the query with the earliest deadline is dropped
+    /// and counted. A query of this node takes two bits of memory for each member.
     pub queries_max: usize,
-    /// Number of answers to a query that all members together send in a second. Each waits for a random part of the time that all need at
-    /// this rate, at most for half of the time to the deadline. Larger: quicker answers, and a burst at the origin of which some are lost.
+    /// Number of answers to one query that all members together send in a second. Each member delays its answer by a
+    /// random part of the time that all answers take at this rate, but by at most half of the time to the deadline. A
+    /// larger value brings answers sooner, but in a burst at the asking node, in which some may be lost.
     pub answers_per_second_max: u32,
 
-    /// Time for which members that are dead or left are remembered, so that old claims about them are recognised.
+    /// Time for which members that are dead or have left are remembered, so that outdated claims about them are
+    /// recognised.
     pub tombstone_lifetime: Duration,
-    /// Most members, including those that are dead or left. At the bound new members are refused and counted.
+    /// Maximum number of members, including those that are dead or have left. At the limit, new members are refused and
+    /// counted.
     pub members_max: usize,
-    /// Most members whose network coordinates are remembered (see [`Coordinate`](crate::Coordinate)). 0: no coordinates. Otherwise each
-    /// `Ping` and `Ack` carries 8 to 20 bytes more. Larger: about 150 bytes of memory for each member. In a cluster that is larger than
-    /// this, only the members heard lately are known, and outliers of round trips are not removed.
+    /// Maximum number of members whose network coordinates are remembered (see [`Coordinate`](crate::Coordinate)). 0
+    /// switches coordinates off. Otherwise each `Ping` and `Ack` carries 8 to 20 bytes more, and each remembered member
+    /// takes about 150 bytes of memory. In a cluster that is larger than this limit, only the coordinates of recently
+    /// heard members are known, and outliers among the round-trip times are not removed.
     pub coordinates_max: usize,
-    /// Longest metadata of a member, in bytes.
+    /// Maximum length of a member's metadata, in bytes.
     pub metadata_max: usize,
     /// True to keep an index of the names at the front of the metadata (see [`names`](crate::names)), for
-    /// [`members_named`](crate::Node::members_named). Costs some 16 bytes for each member with a name. A node without an index passes the
-    /// metadata on all the same.
+    /// [`members_named`](crate::Node::members_named). The index costs about 16 bytes for each member with a name. A
+    /// node without an index still passes the metadata on.
     pub name_index: bool,
-    /// Most changes of the membership that are kept for [`changes_since`](crate::Node::changes_since), each as large as an address. Larger:
-    /// a reader may come more rarely and still need not read all members. 0: none are kept.
+    /// Maximum number of membership changes that are kept for [`changes_since`](crate::Node::changes_since). Each takes
+    /// as much memory as an address. With a larger value, a reader can poll less often without having to read all
+    /// members again. With 0, no changes are kept.
     pub changes_max: usize,
-    /// Longest datagram sent, in payload bytes of the transport. 1,200 fits through usual tunnels; it is what QUIC asks of a path (RFC 9000).
-    /// If an exchange or a probe has no answer, the node tries [`SHORT_LEN`](crate::SHORT_LEN).
+    /// Maximum length of a sent datagram, in payload bytes of the transport. 1,200 bytes fit through the usual tunnels;
+    /// QUIC requires the same of a path (RFC 9000). If an anti-entropy exchange or a probe gets no answer, the node
+    /// tries datagrams of at most [`SHORT_LEN`](crate::SHORT_LEN) bytes.
     pub datagram_max: usize,
-    /// Most datagrams sent per second, and a quarter of that at once. 0: no limit. At the limit, messages of failure detection go first,
-    /// gossip calls are skipped and counted, and the rest waits in its order, at most `outbox_max`. Smaller: a bounded load on the network,
-    /// slower spreading and joining. Failure detection alone needs two datagrams per `probe_interval`, and four times that while members
-    /// fail. With less, live members are declared dead.
+    /// Maximum number of datagrams sent per second, of which a quarter may be sent in one burst. 0 means no limit. At
+    /// the limit, failure detection messages go first, gossip calls are skipped and counted, and all other messages
+    /// wait in order, at most `outbox_max` of them.
+    ///
+    /// A smaller value bounds the load on the network, but slows down spreading and joining. Failure detection alone
+    /// needs two datagrams per `probe_interval`, and four times as many while members are failing. With less than that,
+    /// live members are declared dead.
     pub datagrams_per_second_max: u32,
-    /// Most messages that wait to be sent. At the bound new ones are refused and counted.
+    /// Maximum number of messages that wait to be sent. At the limit, new messages are refused and counted.
     pub outbox_max: usize,
 }
 
 impl Config {
-    /// Preset for the nodes of one data centre: round trips of some milliseconds.
+    /// Returns the preset for nodes in one data centre, with round trips of a few milliseconds.
     #[must_use]
     pub const fn lan() -> Self {
         Self {
@@ -177,7 +201,8 @@ impl Config {
         }
     }
 
-    /// Preset for nodes far apart: round trips of hundreds of milliseconds, some loss.
+    /// Returns the preset for nodes that are far apart, with round trips of hundreds of milliseconds and some packet
+    /// loss.
     #[must_use]
     pub const fn wan() -> Self {
         Self {
@@ -193,7 +218,7 @@ impl Config {
         }
     }
 
-    /// Preset for nodes on one machine: round trips well below a millisecond.
+    /// Returns the preset for nodes on one machine, with round trips well below a millisecond.
     #[must_use]
     pub const fn local() -> Self {
         Self {
@@ -204,12 +229,14 @@ impl Config {
         }
     }
 
-    /// Preset for comparisons with models of synchronous rounds.
+    /// Returns the preset for comparisons with theoretical models of synchronous rounds.
     ///
-    /// All nodes call one random member at the multiples of a second and receive an answer (push-pull, k = 1). An event is sent in every
-    /// round. Failure detection and anti-entropy do not disturb. A second is long against the latencies, so a round is over before the next
-    /// begins. A called node may answer with an event that it received in the same round. So all nodes are informed up to a round earlier
-    /// than in the synchronous model.
+    /// At each full second, every node calls one random member and receives an answer (push-pull, k = 1). An event is
+    /// sent in every round. Failure detection and anti-entropy run too rarely to interfere. A second is much longer
+    /// than the network latency, so a round is over before the next begins.
+    ///
+    /// A called node may answer with an event that it received in the same round. So all nodes are informed up to a
+    /// round earlier than in the synchronous model.
     #[must_use]
     pub const fn lab() -> Self {
         Self {
@@ -233,7 +260,7 @@ impl Config {
     /// Checks whether the values are valid and fit together.
     ///
     /// # Errors
-    /// The first value that is not valid.
+    /// Returns an error that names the first invalid value.
     pub fn check(&self) -> Result<(), ConfigError> {
         for (name, span) in [
             ("gossip_interval", self.gossip_interval),
@@ -252,8 +279,10 @@ impl Config {
         }
         let sync = (Duration::from_millis(1)..=Duration::from_secs(86_400)).contains(&self.sync_interval);
         rule(sync || self.sync_interval.is_zero(), "sync_interval", "must be 1 ms to 1 day, or 0 for no anti-entropy")?;
+
         rule(self.probe_timeout < self.probe_interval, "probe_timeout", "must be less than probe_interval")?;
         rule(self.probe_timeout_min <= self.probe_timeout, "probe_timeout_min", "must be at most probe_timeout")?;
+
         rule(self.fanout.is_valid(), "fanout", "must be 1 to 64, or the exponent of a heavy tail 1.5 to 10")?;
         for (name, value) in [
             ("retransmit_multiplier", self.retransmit_multiplier),
@@ -262,31 +291,38 @@ impl Config {
         ] {
             rule((1..=64).contains(&value), name, "must be 1 to 64")?;
         }
+
         rule(usize::from(self.indirect_probes) <= HELPERS_MAX, "indirect_probes", "must be 0 to 8")?;
         rule((1..=16).contains(&self.probe_pings), "probe_pings", "must be 1 to 16")?;
         rule(usize::from(self.suspicion_confirmations) < ACCUSERS_MAX, "suspicion_confirmations", "must be 0 to 8")?;
+
         self.check_bounds()
     }
 
-    /// Returns the time for which an event counts as recent: `sync_interval`, or ten rounds without anti-entropy.
+    /// Returns the time for which an event counts as recent: `sync_interval`, or ten gossip intervals if anti-entropy
+    /// is off.
     pub(crate) fn recent_span(&self) -> Duration {
         if self.sync_interval.is_zero() { self.gossip_interval * 10 } else { self.sync_interval }
     }
 
-    /// Returns the least time before a message is repeated: G of RFC 6298.
+    /// Returns the minimum time before a message is repeated: G of RFC 6298.
     pub(crate) fn retransmission_min(&self) -> Duration {
         self.probe_timeout_min / u32::from(self.probe_pings)
     }
 
+    /// Checks the settings that limit sizes, counts and rates.
     fn check_bounds(&self) -> Result<(), ConfigError> {
         rule((2..=1 << 24).contains(&self.members_max), "members_max", "must be 2 to 16,777,216")?;
         rule((1..=1 << 20).contains(&self.events_max), "events_max", "must be 1 to 1,048,576")?;
         rule(self.changes_max <= 1 << 20, "changes_max", "must be at most 1,048,576")?;
+
         rule(self.event_ids_max >= self.events_max, "event_ids_max", "must be at least events_max")?;
         rule(self.event_ids_max <= 1 << 24, "event_ids_max", "must be at most 16,777,216")?;
+
         rule((1..=1024).contains(&self.queries_max), "queries_max", "must be 1 to 1,024")?;
         let answers = (1..=1_000_000).contains(&self.answers_per_second_max);
         rule(answers, "answers_per_second_max", "must be 1 to 1,000,000")?;
+
         rule((1..=1 << 20).contains(&self.outbox_max), "outbox_max", "must be 1 to 1,048,576")?;
         rule(self.datagrams_per_second_max <= 1_000_000, "datagrams_per_second_max", "must be at most 1,000,000")?;
         rule((512..=65_000).contains(&self.datagram_max), "datagram_max", "must be 512 to 65,000 bytes")?;
@@ -295,6 +331,7 @@ impl Config {
     }
 }
 
+/// Returns an error for the setting `name` unless the rule holds.
 fn rule(holds: bool, name: &'static str, rule: &'static str) -> Result<(), ConfigError> {
     if holds { Ok(()) } else { Err(ConfigError { name, rule }) }
 }
@@ -304,7 +341,7 @@ fn rule(holds: bool, name: &'static str, rule: &'static str) -> Result<(), Confi
 pub struct ConfigError {
     /// Name of the value.
     pub name: &'static str,
-    /// Rule that it breaks.
+    /// The rule that the value breaks.
     pub rule: &'static str,
 }
 
@@ -316,10 +353,11 @@ impl fmt::Display for ConfigError {
 
 impl core::error::Error for ConfigError {}
 
-/// Returns the longest payload of an event. It fits into a datagram beside the headers and an update that tells the receiver that it is
-/// considered suspect, dead or left.
+/// Returns the maximum length of an event's payload. A payload of this length fits into a datagram together with the
+/// headers and with the update that notifies a receiver that it is considered suspect, dead or left.
 ///
-/// There is always room for the seal. So an event that one node accepts fits for the next one too, while encryption is introduced.
+/// The space for encryption is reserved even without a keyring. So an event that one node accepts also fits at the next
+/// node while a cluster is switching to encryption.
 #[must_use]
 pub fn event_payload_max<A: Address>(config: &Config) -> usize {
     let headers = wire::SEALED_HEADER_LEN + wire::TAG_LEN + wire::message_max::<A>();

@@ -1,4 +1,7 @@
-//! Strategies for spreading events.
+//! The strategies by which a node spreads events, and the behaviour that each implies.
+//!
+//! A *call* is the gossip message that a node sends to a random member in a round. A node's *news* are the membership
+//! updates and events that it still has to gossip.
 
 use core::time::Duration;
 
@@ -13,29 +16,32 @@ use super::{Config, Fanout};
 /// | push-pull | with [`idle_calls`](crate::Config::idle_calls) | yes | yes | no |
 /// | eager | with [`idle_calls`](crate::Config::idle_calls) | yes | yes | yes |
 ///
-/// Under each strategy events also travel on probes and on messages between applications, and anti-entropy finds what a node missed.
+/// Under every strategy, events also travel on probes and on messages between applications, and anti-entropy finds the
+/// events that a node missed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(any(feature = "protocol", feature = "typed"), derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(any(feature = "protocol", feature = "typed"), serde(rename_all = "kebab-case"))]
 pub enum Strategy {
     /// A node with news calls random members in each round.
     Push,
-    /// Every node calls random members in each round and receives events in their answers. Quicker than push once half of the nodes are
-    /// informed. But a new event waits until somebody asks, and an idle cluster calls all the same.
+    /// Every node calls random members in each round and receives events in their answers. This is faster than push
+    /// once half of the nodes are informed. But a new event waits until some node asks for it, and an idle cluster
+    /// keeps calling.
     Pull,
     /// Calls carry news, and answers carry what the caller lacks (Karp, Schindelhauer, Shenker, Vöcking, FOCS 2000).
     PushPull,
-    /// A node forwards an event as soon as it receives it, so events spread in network latencies and not in rounds. Rounds of push-pull
-    /// reach the nodes that this misses: a share of about e^−k with fan-out k, and more under loss. With
-    /// [`Fanout::Logarithmic`] one of the k is the node's successor on a ring of the members, so only loss leaves any.
-    /// [`forwards_max`](crate::Config::forwards_max) bounds it.
+    /// A node forwards an event as soon as it receives it, so the spreading time depends on network latency instead of
+    /// rounds. Push-pull rounds reach the nodes that forwarding misses: a share of about e^−k with fan-out k, and more
+    /// under packet loss. With [`Fanout::Logarithmic`], one of the k receivers is the node's successor on a ring of all
+    /// members, so a node is missed only if datagrams are lost. [`forwards_max`](crate::Config::forwards_max) limits
+    /// the forwarding.
     Eager,
 }
 
 /// Behaviour of a strategy: a row of the table at [`Strategy`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Rules {
-    /// `None` if the configuration decides.
+    /// `None` if `Config::idle_calls` decides.
     pub(crate) calls_without_news: Option<bool>,
     pub(crate) asks_for_answer: bool,
     pub(crate) calls_carry_events: bool,
@@ -63,12 +69,13 @@ impl Config {
         self.strategy.rules().calls_without_news.unwrap_or(self.idle_calls)
     }
 
-    /// Returns true if an event is to be sent again after so many transmissions. `held` is the time since this node received it, and
-    /// `limit` the retransmit limit.
+    /// Returns true if an event that was sent `transmissions` times is to be sent again. `held` is the time since this
+    /// node received the event, and `limit` is the retransmit limit.
     pub(crate) fn keeps_sending(&self, transmissions: u8, held: Duration, limit: u8) -> bool {
         match self.fanout {
             Fanout::Fixed(_) | Fanout::Logarithmic => transmissions < limit,
-            // A node that makes many calls would reach the limit in one round. So it sends an event for λ rounds.
+            // A node with a large fan-out would reach the limit in one round. So it sends an event for
+            // `retransmit_multiplier` rounds instead.
             Fanout::Growing | Fanout::HeavyTail { .. } => {
                 held < self.gossip_interval * u32::from(self.retransmit_multiplier)
             }

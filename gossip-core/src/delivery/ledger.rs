@@ -1,4 +1,9 @@
-//! Which events of each origin this node has delivered or reported missing.
+//! Tracks which events this node has delivered or reported as missed, so that it delivers each event once and notices
+//! losses.
+//!
+//! An *origin* is a node that starts events, and a *life* is one run of a node. The events of one life are numbered
+//! consecutively. A *ledger* holds the numbers seen from one life, and a *hole* is a range of numbers that it lacks.
+//! To *give up* a hole means to stop waiting for its events.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -10,43 +15,50 @@ use crate::base::time::Instant;
 use crate::config::Config;
 use crate::model::address::Address;
 
-/// Most ranges in all ledgers, beside the first of each. At the bound, a ledger that grows gives up its first hole.
+/// The maximum number of ranges in all ledgers together, not counting the first range of each. At the limit, a ledger
+/// that grows gives up its first hole.
 const RANGES_MAX: usize = 1 << 16;
 
-/// Ledgers beyond `members_max`, for former members and former lives.
+/// The number of ledgers allowed in addition to `members_max`, for former members and earlier lives.
 const SPARE_LEDGERS: usize = 1024;
 
-/// An origin and one of its lives.
+/// The source of one sequence of event numbers: an origin and one of its lives.
 pub(crate) type Stream<A> = (A, u32);
 
+/// The ledgers of all streams.
 #[derive(Debug)]
 pub(crate) struct Ledgers<A> {
     ledgers: BTreeMap<Stream<A>, Ledger>,
+    /// The number of ranges that count against `RANGES_MAX`.
     ranges: usize,
     /// The ledgers cover all events that were received since this time.
     complete_since: Instant,
     next_sweep: Instant,
-    /// Start of the running `sync_interval`, and the streams that had new events in it and in the one before.
+    /// The start of the current period in which active streams are counted. A period lasts `Config::recent_span`.
     period: Instant,
+    /// The number of streams that had new events in the current period and in the previous one.
     active: [u32; 2],
 }
 
 /// The event numbers of one stream.
 #[derive(Debug)]
 pub(crate) struct Ledger {
-    /// Events that were delivered or reported.
+    /// The numbers of the events that were delivered or given up.
     settled: Ranges,
-    /// First event that started during this node's life, according to its origin.
+    /// The first event that started during this node's life, according to the origin. This node is owed all events from
+    /// this one on.
     owed: Option<u64>,
-    /// The same according to the ages of received events.
+    /// An estimate of `owed` from the ages of received events, for as long as the origin has not stated it.
     young: Option<u64>,
     /// The origin no longer holds the events below this number.
     floor: u64,
-    /// A time at which all events below a number will have expired.
+    /// A time and an event number: at that time, all events below the number will have expired.
     expiry: Option<(Instant, u64)>,
+    /// The time of the last `Ledgers::update` of this ledger.
     used: Instant,
+    /// The time at which the last new event was received.
     last_event: Option<Instant>,
-    /// Missed events that were not reported yet.
+    /// The number of missed events that have not been reported yet.
     missed: u64,
 }
 
@@ -55,17 +67,19 @@ impl<A: Address> Ledgers<A> {
         Self { ledgers: BTreeMap::new(), ranges: 0, complete_since: now, next_sweep: now, period: now, active: [0; 2] }
     }
 
+    /// Returns the time for which the ledgers have been complete. This is the node's uptime, unless a ledger was
+    /// refused for lack of room.
     pub(crate) fn uptime(&self, now: Instant) -> Duration {
         now.since(self.complete_since)
     }
 
-    /// Returns the number of other origins that have started events lately.
+    /// Returns the number of other origins that have started events recently.
     pub(crate) fn active_origins(&self) -> usize {
         self.active[0].max(self.active[1]) as usize
     }
 
-    /// Changes a ledger. Returns the result and the number of events that turned out to be missed, or `None` if there
-    /// is no room for another ledger.
+    /// Applies `change` to the ledger of a stream, which is created if necessary. Returns the result of `change` and
+    /// the number of events that turned out to be missed, or `None` if there is no room for another ledger.
     pub(crate) fn update<R>(
         &mut self,
         now: Instant,
@@ -77,32 +91,39 @@ impl<A: Address> Ledgers<A> {
             self.complete_since = now;
             return None;
         }
+
         let ledger = self.ledgers.entry(stream).or_insert_with(|| Ledger::new(now));
         let was_active = ledger.last_event >= Some(self.period);
         self.ranges -= ledger.further_ranges();
+
         ledger.used = now;
         let result = change(ledger);
+
         if self.ranges + ledger.further_ranges() > RANGES_MAX
             && let Some(hole) = ledger.settled.first_hole()
         {
             ledger.give_up(hole);
         }
+
         self.ranges += ledger.further_ranges();
         self.active[0] += u32::from(!was_active && ledger.last_event >= Some(self.period));
+
         Some((result, core::mem::take(&mut ledger.missed)))
     }
 
-    /// Gives up holes whose events have expired, and returns their origins and sizes. Drops the unused ledgers of
-    /// former lives and of origins that are not `known`.
+    /// Gives up the holes whose events have expired, and returns the origin and the number of missed events for each
+    /// affected ledger. Drops the unused ledgers of earlier lives, and of origins for which `known` returns false.
     pub(crate) fn sweep(&mut self, now: Instant, config: &Config, known: impl Fn(&A) -> bool) -> Vec<(A, u64)> {
         if now.since(self.period) >= config.recent_span() {
             (self.period, self.active) = (now, [0, self.active[0]]);
         }
+
         let mut missed = Vec::new();
         if now < self.next_sweep {
             return missed;
         }
         self.next_sweep = now + config.event_lifetime / 4;
+
         let mut latest: BTreeMap<A, Instant> = BTreeMap::new();
         for (&(origin, _), ledger) in &mut self.ledgers {
             latest.entry(origin).and_modify(|used| *used = ledger.used.max(*used)).or_insert(ledger.used);
@@ -111,11 +132,14 @@ impl<A: Address> Ledgers<A> {
                 missed.push((origin, core::mem::take(&mut ledger.missed)));
             }
         }
+
         self.ledgers.retain(|(origin, _), ledger| {
-            // The margin lets late copies from a former life pass without displacing the present one.
+            // A ledger is outdated only if its origin has another that was used this much later. So a late copy from an
+            // earlier life cannot displace the ledger of the present life.
             let unused_from = ledger.used + 2 * config.event_lifetime;
             now <= unused_from || ledger.expiry.is_some() || (latest[origin] <= unused_from && known(origin))
         });
+
         self.ranges = self.ledgers.values().map(Ledger::further_ranges).sum();
         missed
     }
@@ -127,11 +151,13 @@ impl Ledger {
         Self { settled, owed: None, young: None, floor: 0, expiry: None, used: now, last_event: None, missed: 0 }
     }
 
+    /// Returns the number of ranges after the first, which count against `RANGES_MAX`.
     fn further_ranges(&self) -> usize {
         self.settled.len().saturating_sub(1)
     }
 
-    /// Returns the first event whose loss is reported.
+    /// Returns the first event number whose loss is reported, or `u64::MAX` if no event is known to have started during
+    /// this node's life.
     fn base(&self) -> u64 {
         [self.owed, self.young].into_iter().flatten().min().unwrap_or(u64::MAX)
     }
@@ -144,39 +170,46 @@ impl Ledger {
         self.settled.holes(range)
     }
 
-    /// Notes a received event. Returns false if it was delivered or reported before.
+    /// Records a received event. `is_young` says that it started during this node's life. Returns false if the event
+    /// was delivered or given up before.
     pub(crate) fn receive(&mut self, number: u64, is_young: bool) -> bool {
         if is_young && self.owed.is_none() {
             self.young = Some(self.base().min(number));
         }
+
         let is_new = self.settled.insert(number..number + 1) > 0;
         if is_new {
             self.last_event = Some(self.used);
         }
+
         is_new
     }
 
-    /// These events will not be delivered any more.
+    /// Marks a range of events as never to be delivered. The outstanding events from `base` on count as missed.
     pub(crate) fn give_up(&mut self, range: Range<u64>) {
         self.missed += self.settled.insert(range.start.max(self.base())..range.end);
         self.settled.insert(range);
     }
 
+    /// Records that the origin no longer holds the events below `floor`, and gives them up.
     pub(crate) fn set_floor(&mut self, floor: u64) {
         self.floor = self.floor.max(floor);
         self.give_up(self.base()..self.floor);
     }
 
+    /// Records the origin's statement of the first event of this node's life. Only the first statement counts.
     pub(crate) fn set_owed(&mut self, first: u64) {
         self.owed.get_or_insert(first);
         self.give_up(self.base()..self.floor);
     }
 
-    /// Covers origins that are gone, out of contact, or of wire version 1: they send no floor.
+    /// Gives up the holes that have lasted for `event_lifetime`. This is needed for origins that send no floor, because
+    /// they are gone, out of contact, or of wire version 1.
     fn expire(&mut self, now: Instant, config: &Config) {
         if let Some((_, end)) = self.expiry.take_if(|(at, _)| *at <= now) {
             self.give_up(self.base()..end);
         }
+
         let end = self.settled.end();
         if self.expiry.is_none() && self.holes(self.base()..end).next().is_some() {
             self.expiry = Some((now + config.event_lifetime, end));

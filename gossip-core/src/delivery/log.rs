@@ -1,4 +1,7 @@
-//! The events that this node started. Events of other origins cannot displace them.
+//! The log of the events that this node started, from which it resends the events that a member lacks.
+//!
+//! Unlike in the gossip store, events of other nodes cannot displace them here. The events of one *life* (one run of
+//! the node) are numbered consecutively.
 
 use alloc::collections::VecDeque;
 
@@ -11,27 +14,33 @@ use crate::config::Config;
 use crate::model::event::Priority;
 use crate::wire::{Rumor, RumorAttributes, Stamped};
 
-/// The events `floor..end()`. An event stays until `event_lifetime` is over, or until it is confirmed and newer ones
-/// need the room.
+/// The events with the numbers `floor..end()`. An event stays until `event_lifetime` is over, or until it is confirmed
+/// and newer events need the room.
 #[derive(Debug, Default)]
 pub(crate) struct Log {
+    /// The upper half of the events' sequence numbers, which identifies this life.
     life: u32,
+    /// The number of the oldest event in the log.
     floor: u64,
     entries: VecDeque<Entry>,
+    /// The total length of the payloads in `entries`.
     bytes: usize,
-    /// All members in contact have the events below this number. At least `floor`.
+    /// All members that still respond to polls have the events below this number. It is never less than `floor`.
     confirmed: u64,
-    /// At least one member has the events below this number.
+    /// At least one other member has the events below this number.
     handed_over: u64,
-    /// Number and bytes of the unconfirmed events, by priority.
+    /// The count and the total payload length of the unconfirmed events, indexed by priority.
     unconfirmed: [(usize, usize); Priority::COUNT],
+    /// The start times of all events of this life, including those that have left the log.
     timeline: Timeline,
 }
 
+/// An event or query that this node started.
 #[derive(Debug, Clone)]
 pub(crate) struct Entry {
     pub(crate) started: Instant,
     pub(crate) attributes: RumorAttributes,
+    /// The number that the application attached, such as a Lamport time, or 0 for none.
     pub(crate) stamp: u64,
     pub(crate) payload: Bytes,
 }
@@ -53,38 +62,44 @@ impl Log {
         self.handed_over
     }
 
+    /// Returns the number after that of the newest event.
     pub(crate) fn end(&self) -> u64 {
         self.floor + self.entries.len() as u64
     }
 
+    /// Returns the full sequence number of an event: the life in the upper half, and `number` in the lower half.
     pub(crate) fn sequence(&self, number: u64) -> u64 {
         u64::from(self.life) << 32 | number
     }
 
-    /// Appends an event. Returns false if its number does not follow the last one: then the log begins anew.
+    /// Appends an event. If its number does not follow the previous one, resets the log first and returns false.
     pub(crate) fn push(&mut self, sequence: u64, entry: Entry) -> bool {
         let (life, number) = split(sequence);
         let follows = (life, number) == (self.life, self.end());
         if !follows {
             *self = Self { life, floor: number, confirmed: number, handed_over: number, ..Self::default() };
         }
+
         let (events, bytes) = &mut self.unconfirmed[entry.attributes.priority as usize];
         *events += 1;
         *bytes += entry.payload.len();
         self.bytes += entry.payload.len();
+
         self.timeline.push(entry.started, number);
         self.entries.push_back(entry);
         follows
     }
 
-    /// Returns true if another event fits into one of `shares` equal parts of the store, beside the unconfirmed events
-    /// of the same or a higher priority.
+    /// Returns true if another event of `len` bytes fits into this node's window, which is one of `shares` equal parts
+    /// of the gossip store's limits. Only unconfirmed events of the same or a higher priority count. If there are none,
+    /// the event always fits.
     pub(crate) fn has_room(&self, len: usize, priority: Priority, shares: usize, config: &Config) -> bool {
         let classes = self.unconfirmed[priority as usize..].iter();
         let (events, bytes) = classes.fold((0, len), |sum, class| (sum.0 + class.0, sum.1 + class.1));
         events == 0 || (events < config.events_max / shares && bytes <= config.event_bytes_max / shares)
     }
 
+    /// Marks the events below `end` as confirmed by all members.
     pub(crate) fn confirm(&mut self, end: u64) {
         while self.confirmed < end.min(self.end()) {
             let entry = &self.entries[(self.confirmed - self.floor) as usize];
@@ -95,11 +110,12 @@ impl Log {
         }
     }
 
+    /// Records that at least one other member has the events below `end`.
     pub(crate) fn hand_over(&mut self, end: u64) {
         self.handed_over = self.handed_over.max(end.min(self.end()));
     }
 
-    /// Drops expired events, and confirmed ones beyond the bounds.
+    /// Drops expired events, and confirmed events while the log exceeds `events_max` or `event_bytes_max`.
     pub(crate) fn trim(&mut self, now: Instant, config: &Config) {
         while let Some(oldest) = self.entries.front() {
             let is_full = self.entries.len() > config.events_max
@@ -107,6 +123,7 @@ impl Log {
             if now.since(oldest.started) < config.event_lifetime && !(is_full && self.floor < self.confirmed) {
                 return;
             }
+
             self.bytes -= oldest.payload.len();
             self.confirm(self.floor + 1);
             self.entries.pop_front();
@@ -114,17 +131,18 @@ impl Log {
         }
     }
 
-    /// Returns the first event that was started at `time` or later. If it has left the log, it may be a later one.
+    /// Returns the number of the first event that was started at `time` or later. If that event has left the log, the
+    /// result may be the number of a later event.
     pub(crate) fn first_since(&self, time: Instant) -> u64 {
         self.timeline.first_since(time).unwrap_or(u64::MAX).min(self.first_held_since(time))
     }
 
-    /// Returns the first event in the log that was started at `time` or later.
+    /// Like `first_since`, but considers only the events that are still in the log.
     pub(crate) fn first_held_since(&self, time: Instant) -> u64 {
         self.floor + self.entries.partition_point(|entry| entry.started < time) as u64
     }
 
-    /// Returns an event as it is sent.
+    /// Returns an event in the form in which it is sent, together with its stamp, or `None` if it is not in the log.
     pub(crate) fn get<A>(&self, now: Instant, origin: A, number: u64) -> Option<Stamped<'_, A>> {
         let entry = self.entries.get(usize::try_from(number.checked_sub(self.floor)?).ok()?)?;
         let rumor = Rumor {

@@ -1,4 +1,5 @@
-//! A set of numbers, stored as ranges.
+//! A set of numbers, stored as ranges. A receiver uses it for the numbers of the events that it has seen, which are
+//! mostly consecutive. A *hole* is a range of numbers that are not in the set.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -8,11 +9,12 @@ use core::ops::Range;
 pub(super) struct Ranges(Vec<Range<u64>>);
 
 impl Ranges {
+    /// Returns the number of ranges, not the number of elements.
     pub(super) fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Returns the number after the highest one.
+    /// Returns the highest number plus one, or 0 if the set is empty.
     pub(super) fn end(&self) -> u64 {
         self.0.last().map_or(0, |range| range.end)
     }
@@ -27,16 +29,19 @@ impl Ranges {
         if new.is_empty() {
             return 0;
         }
+
         let first = self.0.partition_point(|range| range.end < new.start);
         let end = self.0.partition_point(|range| range.start <= new.end);
         let touched = &self.0[first..end];
         let known: u64 = touched.iter().map(|range| range.end - range.start).sum();
         let merged = touched.iter().fold(new, |all, range| all.start.min(range.start)..all.end.max(range.end));
         let added = merged.end - merged.start - known;
+
         self.0.splice(first..end, [merged]);
         if self.0.capacity() > 4 * self.0.len() + 16 {
             self.0.shrink_to_fit();
         }
+
         added
     }
 
@@ -45,6 +50,7 @@ impl Ranges {
         let first = self.0.partition_point(|range| range.end <= start);
         let inside = self.0[first..].iter().take_while(move |range| range.start < end).cloned();
         inside
+            // The empty range at the end produces the hole after the last stored range.
             .chain(core::iter::once(end..end))
             .map(move |range| core::mem::replace(&mut start, range.end)..range.start)
             .filter(|hole| !hole.is_empty())
@@ -64,12 +70,15 @@ mod tests {
             let mut rng = Rng::new(seed);
             let mut draw = |bound| u64::from(rng.below(bound));
             let (mut ranges, mut set) = (Ranges::default(), BTreeSet::new());
+
             for _ in 0..40 {
                 let start = draw(100);
                 let new = start..start + draw(6);
                 assert_eq!(ranges.insert(new.clone()), new.filter(|&number| set.insert(number)).count() as u64);
+
                 let asked = draw(110)..draw(110);
                 assert!(ranges.holes(asked.clone()).flatten().eq(asked.filter(|number| !set.contains(number))));
+
                 assert!(ranges.0.windows(2).all(|pair| pair[0].end < pair[1].start));
             }
         }

@@ -1,15 +1,18 @@
-//! When this node started its events, for its whole life, in logarithmic space.
+//! Records when this node started each of its events, from its own start on and in logarithmic space.
+//!
+//! The node uses this to determine which of its events a member should have received, given that member's uptime. The
+//! older the events, the coarser their recorded times.
 
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::base::time::Instant;
 
-/// Events are merged into a run that lasts at most this fraction of their age, or a millisecond. That leaves fewer than
-/// 2 · 64 · ln(age in ms) runs.
+/// Events are merged into a run that lasts at most their age divided by this number, or one millisecond. That leaves
+/// fewer than 2 · 64 · ln(age in ms) runs.
 const RESOLUTION: u32 = 64;
 
-/// Runs that are never worth merging.
+/// Merging does not begin before there are this many runs.
 const RUNS_MIN: usize = 64;
 
 #[derive(Debug, Default)]
@@ -19,15 +22,19 @@ pub(super) struct Timeline {
     merged: usize,
 }
 
-/// Consecutive events.
+/// Consecutive events that share one entry of the timeline.
 #[derive(Debug)]
 struct Run {
+    /// The number of the run's first event.
     first: u64,
+    /// The start time of the first event.
     from: Instant,
+    /// The start time of the last event.
     to: Instant,
 }
 
 impl Timeline {
+    /// Records that the event `number` started at `now`. Merges old runs whenever their count has doubled.
     pub(super) fn push(&mut self, now: Instant, number: u64) {
         if self.runs.len() >= RUNS_MIN.max(2 * self.merged) {
             self.runs.dedup_by(|later, run| {
@@ -40,10 +47,11 @@ impl Timeline {
             });
             self.merged = self.runs.len();
         }
+
         self.runs.push(Run { first: number, from: now, to: now });
     }
 
-    /// Returns the first event that is known to have started at `time` or later.
+    /// Returns the number of the first event that is known to have started at `time` or later.
     pub(super) fn first_since(&self, time: Instant) -> Option<u64> {
         self.runs.get(self.runs.partition_point(|run| run.from < time)).map(|run| run.first)
     }
@@ -58,6 +66,7 @@ mod tests {
         const EVENTS: u64 = 200_000;
         let mut timeline = Timeline::default();
         (0..EVENTS).for_each(|number| timeline.push(Instant::from_millis(number * 10), number));
+
         assert!(timeline.runs.len() < 2_000, "{}", timeline.runs.len());
         for number in (0..EVENTS).step_by(997) {
             let first = timeline.first_since(Instant::from_millis(number * 10)).unwrap();

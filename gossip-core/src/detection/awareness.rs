@@ -1,30 +1,34 @@
-//! Local health (Lifeguard, LHA-Probe): a node that is itself in trouble takes longer before it accuses others.
+//! The local health score of failure detection (Lifeguard, LHA-Probe). A node that is itself in trouble waits longer
+//! before it suspects other members.
 
 use core::time::Duration;
 
-/// Local Health Multiplier. The score is 0 for a healthy node and grows with bad signs up to a maximum. Timeouts and the protocol period
-/// are multiplied by the score + 1.
+/// Lifeguard's Local Health Multiplier. The score is 0 for a healthy node, and grows up to a maximum with each sign of
+/// local trouble. Timeouts and the protocol period are multiplied by the score + 1.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Awareness {
     score: u8,
-    /// The score was above 0 after the last answered probe.
+    /// True if the score was above 0 after the last answered probe.
     was_unhealthy: bool,
 }
 
 impl Awareness {
-    /// A probe was answered in time: score − 1.
+    /// Lowers the score by 1, because a probe was answered in time.
     pub(crate) fn on_probe_success(&mut self) {
         self.score = self.score.saturating_sub(1);
         self.was_unhealthy = self.score > 0;
     }
 
-    /// A probe failed. Helpers that sent neither an Ack nor a Nack point at this node: score + their number. Without helpers: score + 1.
+    /// Raises the score after a failed probe. `helpers` members were asked to probe indirectly, and `silent` of them
+    /// sent neither an `Ack` nor a `Nack`. Each silent helper suggests that this node is at fault, and adds 1. If there
+    /// were no helpers, the score rises by 1.
     pub(crate) fn on_probe_failure(&mut self, helpers: u8, silent: u8, max: u8) {
         let bad = if helpers == 0 { 1 } else { silent };
         self.score = self.score.saturating_add(bad).min(max);
     }
 
-    /// This node had to refute a suspicion about itself, or was stalled: score + 1. (The paper has only the first of these.)
+    /// Raises the score by 1, because this node had to refute a suspicion about itself, or was stalled. The Lifeguard
+    /// paper has only the first of these cases.
     pub(crate) fn on_bad_sign(&mut self, max: u8) {
         self.score = self.score.saturating_add(1).min(max);
     }
@@ -59,14 +63,17 @@ mod tests {
         let mut awareness = Awareness::default();
         awareness.on_probe_success();
         assert_eq!(awareness.score(), 0);
+
         awareness.on_probe_failure(3, 2, 8);
         assert_eq!(awareness.score(), 2);
         awareness.on_probe_failure(3, 0, 8);
         assert_eq!(awareness.score(), 2, "all helpers answered: the target is to blame");
+
         awareness.on_probe_failure(0, 0, 8);
         awareness.on_bad_sign(8);
         assert_eq!(awareness.score(), 4);
         assert_eq!(awareness.scale(Duration::from_millis(500)), Duration::from_millis(2500));
+
         awareness.on_probe_failure(16, 16, 8);
         assert_eq!(awareness.score(), 8);
         awareness.on_probe_success();
@@ -78,8 +85,10 @@ mod tests {
         let mut awareness = Awareness::default();
         awareness.on_probe_failure(2, 2, 8);
         assert!(awareness.was_healthy());
+
         awareness.on_probe_success();
         assert!(!awareness.was_healthy());
+
         awareness.on_probe_success();
         assert!(awareness.was_healthy());
     }

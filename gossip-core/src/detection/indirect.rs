@@ -1,41 +1,49 @@
-//! Probes that a node makes for others (SWIM §3.1).
+//! The schedule of an indirect probe (SWIM §3.1), in which this node, the *helper*, pings a target on behalf of another
+//! member, the *asker*. `node/indirect.rs` carries out the scheduled actions.
 
 use core::time::Duration;
 
 use crate::base::time::Instant;
 use crate::config::Config;
 
-/// Most probes that a node makes for others at a time. Further requests are refused and counted.
+/// The maximum number of indirect probes that a node runs at a time. Further requests are refused and counted.
 pub(crate) const INDIRECT_MAX: usize = 64;
 
-/// Probe that another member asked for.
+/// A probe that another member asked for.
 ///
-/// A helper pings for a whole protocol period, as the asker does. If the target does not answer, that is as good a reason for a suspicion
-/// as a failed probe of its own. So the helper corroborates the suspicion when it learns of it. Without that, LHA-Suspicion would wait a
-/// protocol period for each confirmation. A helper that reached the target does not corroborate a suspicion that the asker's own trouble
-/// caused. (Not in the papers.)
+/// A helper pings for a whole protocol period, as the asker does. If the target does not answer, that is as good a
+/// reason for a suspicion as a failed probe of the helper's own. So the helper confirms the suspicion as soon as it
+/// learns of it. Otherwise LHA-Suspicion would wait a protocol period for each confirmation. A helper that did reach
+/// the target confirms nothing, so a suspicion caused by the asker's own trouble stays unconfirmed. This mechanism is
+/// not in the SWIM and Lifeguard papers.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct IndirectProbe<A> {
+    /// The sequence number of this node's pings to the target.
     pub(crate) seq: u32,
     pub(crate) target: A,
     pub(crate) asker: A,
+    /// The sequence number of the asker's request, which the `Ack` or `Nack` to the asker carries.
     pub(crate) asker_seq: u32,
-    /// Time of the next ping.
+    /// The time of the next ping, or `None` if no more pings follow.
     retry: Option<Instant>,
-    /// Time of the Nack.
+    /// The time at which a `Nack` is sent to the asker, or `None` once it was sent.
     nack: Option<Instant>,
-    /// End of the period. Without an answer until then, the probe has failed.
+    /// The end of the period, at which the unanswered probe counts as failed. `None` once it has failed.
     verdict: Option<Instant>,
-    /// Time until which an Ack is passed on and the verdict is remembered.
+    /// The time until which an `Ack` is still passed on and a failure is remembered.
     expires: Instant,
 }
 
 /// Action that is due for an indirect probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
+    /// Ping the target again.
     Ping,
+    /// Notify the asker that the target has not answered.
     Nack,
+    /// Treat the probe as failed, because the target did not answer for a whole period.
     Fail,
+    /// Drop the probe.
     Forget,
 }
 
@@ -47,7 +55,8 @@ impl<A> IndirectProbe<A> {
             asker,
             asker_seq,
             retry: (config.probe_pings > 1).then_some(now + spacing(config)),
-            // The Nack has to reach the asker before its period ends: at four fifths of the probe timeout, as in memberlist.
+            // The `Nack` has to reach the asker before the asker's period ends. It is sent at four fifths of the probe
+            // timeout, as in memberlist.
             nack: Some(now + config.probe_timeout / 5 * 4),
             verdict: Some(now + config.probe_interval),
             expires: now + config.probe_interval.saturating_mul(2),
@@ -100,10 +109,12 @@ mod tests {
         let config = Config::lan();
         let mut probe = IndirectProbe::new(Instant::ZERO, 1, 2_u16, 3, 4, &config);
         let mut actions: Vec<(u64, Action)> = Vec::new();
+
         while actions.last().is_none_or(|(_, action)| *action != Action::Forget) {
             let now = probe.deadline();
             actions.extend(probe.take_due(now, &config).map(|action| (now.as_nanos() / 1_000_000, action)));
         }
+
         assert_eq!(actions[..4], [(125, Action::Ping), (250, Action::Ping), (375, Action::Ping), (400, Action::Nack)]);
         assert_eq!(actions[8..], [(1_000, Action::Fail), (2_000, Action::Forget)]);
         assert!(probe.has_failed());

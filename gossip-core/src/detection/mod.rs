@@ -1,4 +1,7 @@
-//! Failure detection: the running probe, the suspicions, and the health of this node itself.
+//! The state of SWIM's failure detection: the running probe, the suspicions, and the health of this node itself.
+//!
+//! In each protocol period a node pings one member. If there is no answer, it asks other members, the *helpers*, to
+//! ping that member too. Members are identified by their `Slot`, an index into the member table.
 
 pub(crate) mod awareness;
 pub(crate) mod indirect;
@@ -26,23 +29,27 @@ use suspicion::Suspicion;
 pub(crate) struct Detector<A> {
     /// Probe of the running protocol period.
     pub(crate) probe: Option<Probe<A>>,
-    /// Probes made for others.
+    /// The probes that this node runs as a helper for other members.
     pub(crate) indirect: Vec<IndirectProbe<A>>,
     pub(crate) suspicions: BTreeMap<Slot, Suspicion<A>>,
-    /// Members that this node did not reach by itself, each with the helper that did. `None`: some helpers answered, and none of them had
-    /// reached it.
+    /// Members that this node could not reach directly, each with the helper that did reach it. `None` means that some
+    /// helpers answered, but none of them had reached the member.
     pub(crate) detours: BTreeMap<Slot, Option<Slot>>,
-    /// An accused member in the highest incarnation. It cannot refute, so it is probed out of turn.
+    /// An accused member whose incarnation is at the maximum. It cannot refute the accusation, so it is probed out of
+    /// turn.
     pub(crate) accused: Option<Slot>,
+    /// This node's local health score.
     pub(crate) awareness: Awareness,
     pub(crate) round_trips: RoundTrips,
     pub(crate) stall: Stall,
+    /// The sequence number of this node's next own ping.
     next_seq: u32,
+    /// The counter behind `next_indirect_seq`.
     last_indirect: u32,
 }
 
 impl<A: Copy + Eq> Detector<A> {
-    /// `first_seq` is the number of the first ping.
+    /// Creates an idle detector. `first_seq`, modulo `SEQUENCES`, is the sequence number of the first ping.
     pub(crate) fn new(now: Instant, first_seq: u32) -> Self {
         Self {
             probe: None,
@@ -58,20 +65,22 @@ impl<A: Copy + Eq> Detector<A> {
         }
     }
 
-    /// Starts the probe of a period. Returns the number of its first ping and its timeouts.
+    /// Starts the probe of a protocol period. Returns the sequence number of its first ping, and its timeouts.
     pub(crate) fn start_probe(&mut self, now: Instant, target: Slot, addr: A, config: &Config) -> (u32, ProbeTimeouts) {
         let Config { probe_timeout, probe_pings, .. } = *config;
         let least = config.retransmission_min();
         let rto = self.round_trips.retransmission_timeout(target, least).filter(|_| measures(config));
         let rto = rto.map(|rto| self.awareness.scale(rto));
         let timeouts = ProbeTimeouts::new(self.awareness.scale(probe_timeout), probe_pings, rto);
+
         let seq = self.next_seq;
         self.next_seq = (seq + 1) % SEQUENCES;
         self.probe = Some(Probe::new(target, addr, seq, now, timeouts));
         (seq, timeouts)
     }
 
-    /// Repeats the ping of a probe without an answer. Returns the target, the number of the ping and the time until the next one.
+    /// Records another ping of the running probe. Returns the target, the ping's sequence number and the time until the
+    /// next ping, or `None` if there is no unanswered probe or it has used up its pings.
     pub(crate) fn repeat_ping(&mut self, now: Instant) -> Option<(A, u32, Duration)> {
         let probe = self.probe.as_mut().filter(|probe| !probe.acked)?;
         let seq = probe.repeat(now)?;
@@ -79,7 +88,8 @@ impl<A: Copy + Eq> Detector<A> {
         Some((probe.addr, seq, probe.timeouts.repeat))
     }
 
-    /// Returns the number of a ping for another member. These numbers differ from those of this node's own pings.
+    /// Returns the sequence number for a ping on behalf of another member. These numbers never collide with the numbers
+    /// of this node's own pings.
     pub(crate) fn next_indirect_seq(&mut self) -> u32 {
         self.last_indirect = (self.last_indirect + 1) % SEQUENCES;
         SEQUENCES + self.last_indirect
@@ -93,7 +103,7 @@ impl<A: Copy + Eq> Detector<A> {
     }
 }
 
-/// Returns true if round trips shorten the probe timeout.
+/// Returns true if the configuration lets measured round trips shorten the probe timeout.
 fn measures(config: &Config) -> bool {
     config.probe_timeout_min < config.probe_timeout
 }

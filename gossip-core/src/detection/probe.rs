@@ -1,4 +1,5 @@
-//! Direct probe of one member in each protocol period (SWIM §3.1, §4.3; Nack after Lifeguard).
+//! The state and the timeouts of the direct probe that a node sends to one member in each protocol period (SWIM §3.1,
+//! §4.3; the `Nack` is from Lifeguard). *Helpers* are the members that it asks to ping the target as well.
 //!
 //! ```text
 //!   period begins        answer overdue                     period ends
@@ -6,19 +7,21 @@
 //!   Ping to target       no Ack: PingReq to k helpers        no Ack: suspect the target
 //!                        a helper without an Ack sends a Nack
 //! ```
-//! The Ping is repeated until it is answered or the period ends, because a lost datagram is no reason to suspect a member. Where nothing is
-//! lost, nothing is repeated. (Not in the papers.) Let p be `probe_pings` and q the probe timeout / p. Pings to a member without measured
-//! round trips are q apart, and helpers are asked at the probe timeout. Otherwise, with RTO the time after which the answer is overdue
-//! (see `round_trips`):
+//! Unlike in the papers, the `Ping` is repeated until it is answered or the period ends, because a lost datagram is no
+//! reason to suspect a member. If nothing is lost, nothing is repeated.
+//!
+//! Let p be `probe_pings`, and q the probe timeout divided by p. Pings to a member without measured round trips are q
+//! apart, and helpers are asked at the probe timeout. Otherwise the schedule depends on RTO, the time after which the
+//! member's answer is overdue (see `round_trips`):
 //!
 //! ```text
 //!   second Ping       after min(RTO, probe timeout)
 //!   further ones      min(RTO, q) apart, and q once helpers were asked
 //!   helpers asked     after min(p·RTO, probe timeout)
 //! ```
-//! So helpers are asked early about a quick member, and a slow one is not pinged again while its answer is on its way. The period, and with
-//! it the verdict, ends at the same time with and without a measurement. All of these spans are multiplied by the local health score + 1
-//! (see `awareness`).
+//! So helpers are asked early about a member that usually answers quickly, and a slow member is not pinged again while
+//! its answer is on its way. Measurements do not change the end of the period, at which an unanswered probe fails. All
+//! of these durations are multiplied by the local health score + 1 (see `awareness`).
 
 use core::time::Duration;
 
@@ -26,11 +29,12 @@ use crate::base::time::Instant;
 use crate::config::HELPERS_MAX;
 use crate::members::Slot;
 
-/// Most pings of one probe, however long the period is.
+/// The maximum number of pings in one probe, however long the period is.
 const PINGS_MAX: u32 = 64;
 
-/// Numbers of pings before they repeat: two bytes as a varint, and far more than the pings that can be on their way at a time. Pings for
-/// other members have as many numbers, above these.
+/// The value at which the sequence numbers of pings wrap around. A number takes two bytes as a varint, and there are
+/// far more numbers than pings in flight. Pings on behalf of other members use a range of the same size just above this
+/// one.
 pub(crate) const SEQUENCES: u32 = 1 << 13;
 
 /// Times at which a node acts on a probe without an answer.
@@ -45,8 +49,8 @@ pub(crate) struct ProbeTimeouts {
 }
 
 impl ProbeTimeouts {
-    /// Returns the timeouts for a probe timeout, the number of pings within it, and the RTO if it is known. Both spans are scaled by the
-    /// local health.
+    /// Computes the timeouts from the probe timeout, the number of pings within it, and the RTO if it is known. The
+    /// caller has already scaled `timeout` and `rto` by the local health score.
     pub(crate) fn new(timeout: Duration, pings: u8, rto: Option<Duration>) -> Self {
         let spacing = timeout / u32::from(pings);
         let rto = rto.unwrap_or(spacing).max(Duration::from_micros(1));
@@ -61,21 +65,26 @@ impl ProbeTimeouts {
 /// The probe of the running period.
 #[derive(Debug, Clone)]
 pub(crate) struct Probe<A> {
+    /// The member table slot of the probed member.
     pub(crate) target: Slot,
     pub(crate) addr: A,
-    /// Number of the first ping. It also names the probe to the helpers. The other pings have the numbers after it.
+    /// The sequence number of the first ping, which also identifies the probe to the helpers. Repeated pings have the
+    /// following numbers.
     pub(crate) seq: u32,
     pub(crate) timeouts: ProbeTimeouts,
     pub(crate) acked: bool,
+    /// The number of pings after the first.
     repeats: u32,
+    /// The time of the first ping.
     sent: Instant,
+    /// The time of the latest ping.
     sent_last: Instant,
-    /// True once the round trip is known.
+    /// True once this probe has given a round-trip sample.
     measured: bool,
-    /// Helpers: the first `asked` places.
+    /// The helpers that were asked. Only the first `asked` elements are in use.
     helpers: [Slot; HELPERS_MAX],
     asked: u8,
-    /// A bit for each helper that sent a Nack.
+    /// One bit for each helper that sent a `Nack`, by its index in `helpers`.
     nacks: u8,
 }
 
@@ -102,17 +111,19 @@ impl<A: Copy + Eq> Probe<A> {
         self.sent
     }
 
-    /// Returns the number of another ping that is sent now, or `None` if there were enough.
+    /// Records that another ping is sent now, and returns its sequence number. Returns `None` if the probe has reached
+    /// `PINGS_MAX`.
     pub(crate) fn repeat(&mut self, now: Instant) -> Option<u32> {
         if self.repeats + 1 >= PINGS_MAX {
             return None;
         }
+
         self.repeats += 1;
         self.sent_last = now;
         Some((self.seq + self.repeats) % SEQUENCES)
     }
 
-    /// Returns true if an Ack with this number can answer the probe.
+    /// Returns true if an `Ack` with this sequence number can answer the probe.
     pub(crate) fn expects(&self, seq: u32) -> bool {
         self.repeat_of(seq).is_some()
     }
@@ -128,16 +139,19 @@ impl<A: Copy + Eq> Probe<A> {
         self.place(helper).is_some()
     }
 
+    /// Returns the index of a member in `helpers`, or `None` if it was not asked.
     fn place(&self, helper: Slot) -> Option<usize> {
         self.helpers[..usize::from(self.asked)].iter().position(|&asked| asked == helper)
     }
 
-    /// Returns which ping has this number. The first is 0.
+    /// Returns the index of the ping with this sequence number, counted from 0, or `None` if this probe sent no such
+    /// ping.
     fn repeat_of(&self, seq: u32) -> Option<u32> {
         Some((seq.wrapping_sub(self.seq)) % SEQUENCES).filter(|&repeat| seq < SEQUENCES && repeat <= self.repeats)
     }
 
-    /// Returns the round trip that the target's answer shows: once, and only if the time of the answered ping is known.
+    /// Returns the round-trip time of the ping that the target answered. Each probe gives at most one sample, and only
+    /// from its first or its latest ping, because the times of the other pings are not kept.
     pub(crate) fn measure(&mut self, seq: u32, now: Instant) -> Option<Duration> {
         let sent = match self.repeat_of(seq)? {
             0 => self.sent,
@@ -174,6 +188,7 @@ mod tests {
     fn hand_worked_timeouts() {
         let timeouts = |first, repeat, help| ProbeTimeouts { first: MS(first), repeat: MS(repeat), help: MS(help) };
         let new = |rto: Option<u64>| ProbeTimeouts::new(MS(500), 4, rto.map(MS));
+
         assert_eq!(new(None), timeouts(125, 125, 500), "nothing known: as configured");
         assert_eq!(new(Some(30)), timeouts(30, 30, 120), "quick");
         assert_eq!(new(Some(125)), timeouts(125, 125, 500));
@@ -185,18 +200,22 @@ mod tests {
     fn every_ping_is_known_by_its_number_and_the_round_trip_is_that_of_the_answered_ping() {
         let at = |ms: u64| Instant::from_millis(1_000 + ms);
         let new = || Probe::new(0, 7_u16, SEQUENCES - 2, at(0), ProbeTimeouts::new(MS(500), 4, None));
+
         let mut probe = new();
         let numbers = [125, 250, 375].map(|ms| probe.repeat(at(ms)).unwrap());
         assert_eq!(numbers, [SEQUENCES - 1, 0, 1], "the numbers begin again");
         assert!([SEQUENCES - 2, SEQUENCES - 1, 0, 1].iter().all(|&seq| probe.expects(seq)));
         assert!(![SEQUENCES - 3, 2, SEQUENCES, u32::MAX].iter().any(|&seq| probe.expects(seq)));
+
         probe.ask(5);
         assert!(probe.asked(5) && !probe.asked(6) && !probe.asked(0), "only helpers can pass on an answer");
         [5, 5, 6].iter().for_each(|&helper| probe.on_nack(helper));
         assert_eq!((probe.helpers(), probe.nacks()), (1, 1));
+
         assert_eq!(probe.measure(0, at(400)), None, "the time of that ping was not kept");
         assert_eq!(probe.measure(SEQUENCES - 2, at(410)), Some(MS(410)));
         assert_eq!(probe.measure(1, at(411)), None, "once is enough");
+
         let mut probe = new();
         let last = probe.repeat(at(125)).unwrap();
         assert_eq!(probe.measure(last, at(130)), Some(MS(5)));

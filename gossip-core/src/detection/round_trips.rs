@@ -1,22 +1,24 @@
-//! Round trips to each member, and the time after which its answer is overdue (RFC 6298).
+//! Estimates the round-trip time to each member, and the time after which a member's answer to a ping is overdue (RFC
+//! 6298).
 //!
 //! ```text
 //!   first sample R:   SRTT = R                       RTTVAR = R/2                                (2.2)
 //!   later samples:    RTTVAR = 3/4·RTTVAR + 1/4·|SRTT − R|      SRTT = 7/8·SRTT + 1/8·R          (2.3)
 //!   overdue after     RTO = SRTT + max(G, 4·RTTVAR)                                              (2.2, 2.3)
 //! ```
-//! Each ping has a number of its own, and the `Ack` returns it. So the answer to a repeated ping gives a sample as well. (Karn's rule
-//! forbids samples where it is not known which request was answered; RFC 6298 §3.)
+//! Each ping has its own sequence number, which the `Ack` echoes. So the answer to a repeated ping gives a sample as
+//! well. (Karn's rule forbids samples only if it is not known which request was answered; RFC 6298 §3.)
 //!
-//! In a large cluster, hours lie between two probes of one member. A cache of the members probed lately would have forgotten each by its
-//! next turn, and one estimate for all would be wrong for members that are far away. So each member has its own estimate, in four bytes.
+//! In a large cluster, hours pass between two probes of one member. A cache of recently probed members would have
+//! evicted each member by its next turn, and one estimate for all would be wrong for distant members. So each member
+//! has its own estimate, in four bytes.
 
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::members::Slot;
 
-/// Microseconds in a unit of an estimate. The longest round trip that fits is 4.2 s.
+/// The unit of an estimate, in microseconds. The longest round trip that fits is 4.2 s.
 const UNIT: u64 = 64;
 
 /// Estimate for one member in units of 64 µs. An SRTT of 0 means that nothing is known.
@@ -26,7 +28,7 @@ struct RoundTrip {
     rttvar: u16,
 }
 
-/// Estimates by slot.
+/// The estimates, indexed by the members' slots in the member table.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct RoundTrips(Vec<RoundTrip>);
 
@@ -35,10 +37,11 @@ impl RoundTrips {
     pub(crate) fn sample(&mut self, slot: Slot, rtt: Duration) {
         let (len, wanted) = (self.0.len(), slot as usize + 1);
         if len < wanted {
-            // Members are probed in a random order, so this happens about ln N times.
+            // Members are probed in a random order, so the vector grows only about ln N times for N members.
             self.0.reserve_exact(wanted - len);
             self.0.resize(wanted, RoundTrip::default());
         }
+
         let known = &mut self.0[slot as usize];
         let sample = u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX).div_ceil(UNIT).clamp(1, u16::MAX.into()) as u16;
         *known = if known.srtt == 0 {
@@ -53,19 +56,20 @@ impl RoundTrips {
         };
     }
 
-    /// Forgets what is known of a member: it did not answer, or its slot has another member.
+    /// Discards the estimate for a member. This is needed when the member did not answer, or when its slot is freed for
+    /// another member.
     pub(crate) fn forget(&mut self, slot: Slot) {
         if let Some(known) = self.0.get_mut(slot as usize) {
             *known = RoundTrip::default();
         }
     }
 
-    /// Returns the smoothed round trip (SRTT), if anything is known.
+    /// Returns the smoothed round-trip time (SRTT), or `None` if the member has no estimate.
     pub(crate) fn smoothed(&self, slot: Slot) -> Option<Duration> {
         self.known(slot).map(|known| duration(known.srtt.into()))
     }
 
-    /// Returns the retransmission timeout (RTO) with `least` for G, if anything is known.
+    /// Returns the retransmission timeout (RTO) with `least` as G, or `None` if the member has no estimate.
     pub(crate) fn retransmission_timeout(&self, slot: Slot, least: Duration) -> Option<Duration> {
         let known = self.known(slot)?;
         Some(duration(known.srtt.into()) + least.max(duration(4 * u64::from(known.rttvar))))
@@ -76,6 +80,7 @@ impl RoundTrips {
     }
 }
 
+/// Converts a number of `UNIT`s into a duration.
 fn duration(units: u64) -> Duration {
     Duration::from_micros(units * UNIT)
 }
@@ -90,6 +95,7 @@ mod tests {
     fn hand_worked_estimates() {
         let mut trips = RoundTrips::default();
         assert_eq!((trips.smoothed(3), trips.retransmission_timeout(3, MS(1))), (None, None));
+
         // R = 100: SRTT 100, RTTVAR 50, RTO 300. R = 140: RTTVAR 47.5, SRTT 105, RTO 295.
         trips.sample(3, MS(100));
         let near = |got: Duration, expected: f64| {
@@ -97,10 +103,12 @@ mod tests {
         };
         near(trips.smoothed(3).unwrap(), 100.0);
         near(trips.retransmission_timeout(3, MS(1)).unwrap(), 300.0);
+
         trips.sample(3, MS(140));
         near(trips.smoothed(3).unwrap(), 105.0);
         near(trips.retransmission_timeout(3, MS(1)).unwrap(), 295.0);
         assert_eq!(trips.smoothed(2), None, "a neighbour of the slot is not the slot");
+
         trips.forget(3);
         assert_eq!(trips.smoothed(3), None);
     }
@@ -111,11 +119,13 @@ mod tests {
         (0..50).for_each(|_| trips.sample(0, MS(20)));
         let overdue = trips.retransmission_timeout(0, MS(25)).unwrap();
         assert!((MS(44)..MS(46)).contains(&overdue), "{overdue:?}");
+
         trips.sample(0, MS(200));
         assert!(
             trips.retransmission_timeout(0, MS(25)).unwrap() > MS(200),
             "one sample is enough to wait for the next like it"
         );
+
         (0..50).for_each(|_| trips.sample(0, MS(200)));
         let smoothed = trips.smoothed(0).unwrap();
         assert!((MS(199)..=MS(201)).contains(&smoothed), "{smoothed:?}");

@@ -1,4 +1,7 @@
-//! Signs that this node itself was stalled or cut off. It must not blame others for that time. (Not in the papers.)
+//! Tracks signs that this node itself was stalled (its process did not run) or cut off from the network.
+//!
+//! Failure detection must not blame other members for such a time. This mechanism is not in the SWIM and Lifeguard
+//! papers.
 
 use core::time::Duration;
 
@@ -9,9 +12,10 @@ use crate::base::time::Instant;
 pub(crate) struct Stall {
     /// Time of the last accepted datagram.
     heard: Instant,
-    /// True if a member that is not suspected has owed an answer to a probe since then.
+    /// True if a member that is not suspected has left a probe unanswered since `heard`.
     unanswered: bool,
-    /// After a stall: the time from which on datagrams may have waited unread, and the time when the stall was found.
+    /// After a stall: the time since which datagrams may have waited unread, and the time at which the stall was
+    /// detected.
     input_delayed: Option<(Instant, Instant)>,
 }
 
@@ -20,12 +24,13 @@ impl Stall {
         Self { heard: now, unanswered: false, input_delayed: None }
     }
 
-    /// A member that is not suspected did not answer a probe in time.
+    /// Records that a member which is not suspected did not answer a probe in time.
     pub(crate) fn on_unanswered(&mut self) {
         self.unanswered = true;
     }
 
-    /// A datagram was accepted. Returns the length of the silence that it ended, if a member owed an answer meanwhile.
+    /// Records that a datagram was accepted. Returns the length of the silence before it, but only if a probe went
+    /// unanswered during that silence.
     #[inline]
     pub(crate) fn on_datagram(&mut self, now: Instant) -> Option<Duration> {
         let before = core::mem::replace(&mut self.heard, now);
@@ -37,26 +42,30 @@ impl Stall {
         now.since(self.heard)
     }
 
-    /// Returns true if nobody was heard for `span`, not even a member that owes an answer and is not suspected. Then the fault is likely
-    /// this node's own. Silent suspects are no sign of that: after many members crashed, the others hear little for a while.
+    /// Returns true if no datagram has arrived for `span`, although a member that is not suspected was probed. The
+    /// fault is then likely this node's own. Silent suspects do not count as such a sign, because after many members
+    /// have crashed, the survivors hear little for a while.
     pub(crate) fn is_silent(&self, now: Instant, span: Duration) -> bool {
         self.unanswered && self.silence(now) > span
     }
 
-    /// A timer was served far too late. Datagrams that are read from now on may have waited since `deadline`.
+    /// Records that a timer was served far too late. Datagrams that are read from now on may have waited since
+    /// `deadline`.
     ///
-    /// An event in such a datagram may be older than it says, so it is refused if it may have ended. If it has not,
-    /// it is received again from a member that knows its age.
+    /// An event in such a datagram may be older than its stated age, so the node refuses it if it may have expired. If
+    /// the event has not expired, the node receives it again from a member that knows its true age.
     pub(crate) fn on_late_timer(&mut self, deadline: Instant, now: Instant) {
         self.input_delayed = Some((self.input_delayed.map_or(deadline, |(since, _)| since), now));
     }
 
-    /// A timer was served in time. From now on, datagrams are read as they arrive, except at the very instant at which a stall was found.
+    /// Records that a timer was served in time, so datagrams are again read as they arrive. This has no effect at the
+    /// very instant at which a stall was detected.
     pub(crate) fn on_punctual_timer(&mut self, now: Instant) {
         self.input_delayed = self.input_delayed.filter(|(_, found)| *found >= now);
     }
 
-    /// Returns the time since which the datagram at hand may have waited unread.
+    /// Returns the time since which the current datagram may have waited unread, or `None` if the node is not
+    /// recovering from a stall.
     pub(crate) fn input_delayed_since(&self) -> Option<Instant> {
         self.input_delayed.map(|(since, _)| since)
     }

@@ -1,11 +1,15 @@
-//! Suspicion timeouts (SWIM §4.2; Lifeguard, LHA-Suspicion).
+//! The state and the timeout of a suspicion (SWIM §4.2; Lifeguard, LHA-Suspicion).
+//!
+//! A suspect that does not refute the suspicion before the timeout is declared dead. An *accuser* is a member that has
+//! raised or confirmed the suspicion. Below, N is the number of members and T′ is the protocol period. α, β and K are
+//! the settings `suspicion_multiplier`, `suspicion_max_multiplier` and `suspicion_confirmations`.
 //!
 //! ```text
 //!   min = max(α · max(1, log10 N) · T′, suspicion_min)          max = β · min
 //!   timeout(c) = max(min, max − (max − min) · log(c + 1) / log(K + 1))      c of K confirmations
 //! ```
-//! A suspicion that nobody else confirms may be the fault of its accuser and lasts long. Each independent confirmation shortens it. With K
-//! = 0, or in a cluster that is too small for confirmations, the timeout is `min`.
+//! An unconfirmed suspicion may be the fault of its accuser, so it lasts long. Each independent confirmation shortens
+//! it. If K is 0, or if the cluster is too small for confirmations, the timeout is `min`.
 
 use core::time::Duration;
 
@@ -18,30 +22,33 @@ use crate::model::address::Address;
 #[derive(Debug, Clone)]
 pub(crate) struct Suspicion<A> {
     started: Instant,
-    /// The distinct accusers, the first one included. Places from `count` on are unused.
+    /// The distinct accusers, the first one included. Only the first `count` elements are in use.
     accusers: [A; ACCUSERS_MAX],
     count: u8,
-    /// Number of the accuser that is named next.
+    /// The index of the accuser that the next update about the suspect names.
     turn: u8,
-    /// K: number of confirmations that count.
+    /// K: the number of confirmations at which the timeout is `min`.
     confirmations_max: u8,
+    /// The timeout of a fully confirmed suspicion.
     min: Duration,
+    /// The timeout of an unconfirmed suspicion.
     max: Duration,
-    /// The timeout if no further confirmation can come.
+    /// An upper limit on the timeout, which is set while no further confirmation can come.
     limit: Option<Duration>,
-    /// A datagram of the suspect has arrived, although no refutation.
+    /// True if a datagram from the suspect has arrived that did not refute the suspicion.
     pub(crate) is_heard: bool,
-    /// Member that declared the suspect dead.
+    /// The first other member that declared the suspect dead.
     declared_by: Option<A>,
 }
 
 impl<A: Address> Suspicion<A> {
-    /// Starts a suspicion by `accuser` in a cluster of `members`.
+    /// Starts a suspicion by `accuser` in a cluster of size `members`.
     pub(crate) fn new(now: Instant, accuser: A, members: u32, config: &Config) -> Self {
         // The accuser and the suspect cannot confirm.
         let possible = members.saturating_sub(2).min(u32::from(config.suspicion_confirmations));
         let min = scaled(config.probe_interval.saturating_mul(u32::from(config.suspicion_multiplier)), members)
             .max(config.suspicion_min);
+
         Self {
             started: now,
             accusers: [accuser; ACCUSERS_MAX],
@@ -56,19 +63,21 @@ impl<A: Address> Suspicion<A> {
         }
     }
 
-    /// Adds another accuser. Returns true if this is a new confirmation, which others should learn.
+    /// Adds another accuser. Returns true if this is a new confirmation, which other members should learn of.
     pub(crate) fn confirm(&mut self, accuser: A) -> bool {
         let count = usize::from(self.count);
         if self.confirmations() >= self.confirmations_max || self.accusers[..count].contains(&accuser) {
             return false;
         }
+
         self.accusers[count] = accuser;
         self.turn = self.count;
         self.count += 1;
         true
     }
 
-    /// Another member declared the suspect dead. So this suspicion needs no confirmation.
+    /// Reduces the timeout to `min`, because another member has declared the suspect dead and no confirmation is needed
+    /// any more.
     pub(crate) fn shorten(&mut self, declared_by: A) {
         self.confirmations_max = 0;
         self.declared_by.get_or_insert(declared_by);
@@ -79,13 +88,13 @@ impl<A: Address> Suspicion<A> {
         self.declared_by
     }
 
-    /// Returns the accuser to name in the next update about the suspect: the newest first, then the others in turn. So a member that
-    /// receives several updates learns them all.
+    /// Returns the accuser to name in the next update about the suspect: the newest first, then the others in turn. So
+    /// a member that receives several updates learns of all accusers.
     pub(crate) fn accuser(&self) -> A {
         self.accusers[usize::from(self.turn)]
     }
 
-    /// An update with the accuser was sent.
+    /// Moves on to the next accuser, after an update that names the current one was sent.
     pub(crate) fn on_sent(&mut self) {
         self.turn = self.turn.checked_sub(1).unwrap_or(self.count - 1);
     }
@@ -100,12 +109,13 @@ impl<A: Address> Suspicion<A> {
         self.started + self.limit.map_or(timeout, |limit| limit.min(timeout))
     }
 
-    /// Returns the deadline that it would have with all confirmations.
+    /// Returns the deadline that the suspicion would have with all confirmations.
     pub(crate) fn earliest_end(&self) -> Instant {
         self.started + self.min
     }
 
-    /// Sets or lifts a latest deadline, which is not before the earliest one.
+    /// Sets an upper limit on the deadline, or removes the limit if `end` is `None`. The deadline never moves before
+    /// `earliest_end`.
     pub(crate) fn limit(&mut self, end: Option<Instant>) {
         self.limit = end.map(|end| end.since(self.started).max(self.min));
     }
@@ -114,27 +124,29 @@ impl<A: Address> Suspicion<A> {
         &self.accusers[..usize::from(self.count)]
     }
 
-    /// Extends the suspicion by a time in which this node could not hear a refutation. At most the suspicion starts anew, even if the same
-    /// time is found to be lost several times.
+    /// Extends the suspicion by `span`, a time in which this node could not hear a refutation. The start never moves
+    /// past `now`, so reporting the same lost time repeatedly at most restarts the suspicion.
     pub(crate) fn extend(&mut self, now: Instant, span: Duration) {
         self.started = (self.started + span).min(self.started.max(now));
     }
 
-    /// Moves the deadline to a later time.
+    /// Moves the deadline to a later time. An earlier time is ignored.
     pub(crate) fn postpone(&mut self, deadline: Instant) {
         self.started += deadline.since(self.deadline());
     }
 
-    /// Returns the number of accusers beside the first.
+    /// Returns the number of accusers other than the first.
     pub(crate) fn confirmations(&self) -> u8 {
         self.count - 1
     }
 }
 
+/// Computes timeout(c) of the module comment, with `confirmations` as c and `confirmations_max` as K.
 fn timeout(confirmations: u8, confirmations_max: u8, min: Duration, max: Duration) -> Duration {
     if confirmations_max == 0 || confirmations >= confirmations_max {
         return min;
     }
+
     let span = u64::try_from(max.saturating_sub(min).as_micros()).unwrap_or(u64::MAX);
     let share = log2_fixed(u32::from(confirmations) + 1) * 1024 / log2_fixed(u32::from(confirmations_max) + 1).max(1);
     max.saturating_sub(Duration::from_micros(span / 1024 * share))
@@ -158,11 +170,13 @@ mod tests {
         let within = |got: Duration, expected: f64| {
             assert!((got.as_secs_f64() - expected).abs() < 0.02, "{got:?}, expected {expected} s");
         };
+
         within(timeout(0, 3, S(8), S(24)), 24.0);
         within(timeout(1, 3, S(8), S(24)), 16.0);
         within(timeout(2, 3, S(8), S(24)), 11.32);
         within(timeout(3, 3, S(8), S(24)), 8.0);
         within(timeout(0, 0, S(8), S(24)), 8.0);
+
         within(scaled(S(4), 100), 8.0);
         within(scaled(S(4), 3), 4.0);
         within(scaled(S(4), 1000), 12.0);
@@ -173,10 +187,12 @@ mod tests {
         let config = Config::lan();
         let mut suspicion = Suspicion::<u16>::new(Instant::ZERO, 1, 100, &config);
         let unconfirmed = suspicion.deadline();
+
         assert!(!suspicion.confirm(1), "the first accuser cannot confirm itself");
         assert!(suspicion.confirm(2) && suspicion.confirm(3) && suspicion.confirm(4));
         assert!(!suspicion.confirm(5), "K = 3 are enough");
         assert!(suspicion.deadline() < unconfirmed);
+
         let named: [u16; 5] = core::array::from_fn(|_| {
             let accuser = suspicion.accuser();
             suspicion.on_sent();
@@ -190,12 +206,14 @@ mod tests {
         let at = |seconds| Instant::ZERO + S(seconds);
         let mut suspicion = Suspicion::<u16>::new(at(10), 1, 100, &Config::lan());
         let timeout = suspicion.deadline().since(at(10));
+
         suspicion.extend(at(13), S(2));
         assert_eq!(suspicion.deadline(), at(12) + timeout);
         suspicion.extend(at(13), S(2));
         assert_eq!(suspicion.deadline(), at(13) + timeout);
         suspicion.extend(at(11), S(2));
         assert_eq!(suspicion.deadline(), at(13) + timeout, "never back");
+
         suspicion.postpone(at(500));
         assert_eq!(suspicion.deadline(), at(500));
         suspicion.postpone(at(400));

@@ -1,12 +1,15 @@
-//! Log of the members that changed lately, so that a reader need not read all of them.
+//! A bounded log of the members that changed recently. It backs `Node::changes_since`, with which an application
+//! follows the membership without reading all members.
 
 use alloc::collections::VecDeque;
 
-/// Addresses of the last changes.
+/// The addresses of the members in the most recent changes, oldest first.
 #[derive(Debug, Clone)]
 pub(crate) struct ChangeLog<A> {
     log: VecDeque<A>,
+    /// The maximum length of `log`.
     max: usize,
+    /// The number of changes so far, including those that are no longer kept.
     version: u64,
 }
 
@@ -29,6 +32,7 @@ impl<A: Copy> ChangeLog<A> {
 
     pub(crate) fn record(&mut self, addr: A) {
         self.version += 1;
+
         if self.log.len() >= self.max {
             self.log.pop_front();
         }
@@ -58,14 +62,17 @@ mod tests {
     fn the_last_changes_are_known_and_a_reader_learns_when_it_missed_some() {
         let mut changes = ChangeLog::new(3);
         assert_eq!(since(&changes, 0), Some(Vec::new()));
+
         (10..15).for_each(|addr| changes.record(addr));
         assert_eq!(changes.version(), 5);
         assert_eq!(since(&changes, 5), Some(Vec::new()));
         assert_eq!(since(&changes, 2), Some(alloc::vec![12, 13, 14]));
         assert_eq!(since(&changes, 1), None);
         assert_eq!(since(&changes, 6), None, "a version of another node");
+
         changes.set_max(1);
         assert_eq!((since(&changes, 3), since(&changes, 4)), (None, Some(alloc::vec![14])));
+
         changes.set_max(0);
         changes.record(15);
         assert_eq!((since(&changes, 5), since(&changes, 6)), (None, Some(Vec::new())));

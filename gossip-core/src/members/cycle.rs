@@ -1,16 +1,18 @@
-//! Order in which a node probes the members.
+//! The order in which a node probes the members. Members are identified by their *slot*, an index into the member
+//! table.
 
 use super::Slot;
 use crate::base::permutation::Permutation;
 use crate::base::rng::Rng;
 
-/// Running probe cycle: a random order of slots, drawn anew for each cycle (SWIM §4.3).
+/// The running probe cycle: a random order of slots, drawn anew for each cycle (SWIM §4.3).
 ///
-/// The order covers more slots than the table has. So a new member has a random place in the running cycle. Otherwise nodes that learn of
-/// the same new members in the same order would all probe them at the same time.
+/// The order covers more slots than the table has, so that a new member gets a random position in the running cycle.
+/// Otherwise nodes that learn of the same new members in the same order would all probe them at the same time.
 #[derive(Debug, Clone)]
 pub(crate) struct Cycle {
     order: Permutation,
+    /// The position in `order` of the next slot.
     next: u32,
 }
 
@@ -22,6 +24,7 @@ impl Cycle {
         if self.next == self.order.len() || rows > self.order.len() {
             *self = Self { order: Permutation::new((rows + 1).next_power_of_two(), rng), next: 0 };
         }
+
         self.next += 1;
         self.order.at(self.next - 1)
     }

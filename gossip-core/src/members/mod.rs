@@ -1,4 +1,8 @@
-//! Members of the cluster, and the place of this node among them.
+//! A node's view of the cluster: the member table, and the structures that are kept in step with it (probe order,
+//! successor on the ring, change log and name index).
+//!
+//! A member is identified by its *slot*, an index into the table. *Live* means alive or suspect, and a *peer* is a live
+//! member other than this node. A *claim* is a member's incarnation and state.
 
 pub(crate) mod changes;
 mod cycle;
@@ -26,15 +30,16 @@ use names::{NameIndex, split_name};
 use ring::Ring;
 pub(crate) use table::{Row, Slot, Table};
 
-/// A table of members that several nodes of one process can begin with: see [`Node::with_members`](crate::Node::with_members).
+/// A table of members with which several nodes in one process can start: see
+/// [`Node::with_members`](crate::Node::with_members).
 ///
-/// A clone is the same table. A node that learns something else copies it first.
+/// Clones share one table. A node copies the table before it changes anything in it.
 #[derive(Debug, Clone)]
 pub struct MemberTable<A: Address>(Arc<Table<A>>);
 
 impl<A: Address> MemberTable<A> {
-    /// Makes a table in which these members are alive, each with its address, incarnation and metadata. Of two with the same address the
-    /// first counts.
+    /// Creates a table in which the given members are alive. Each is a tuple of address, incarnation and metadata. If
+    /// an address occurs twice, the first occurrence counts.
     #[must_use]
     pub fn new<'m>(members: impl IntoIterator<Item = (A, u32, &'m [u8])>) -> Self {
         let mut table = Table::new(FixedState::default());
@@ -44,6 +49,7 @@ impl<A: Address> MemberTable<A> {
                 table.insert(addr, alive(incarnation), stated(metadata));
             }
         }
+
         Self(Arc::new(table))
     }
 
@@ -60,11 +66,12 @@ impl<A: Address> MemberTable<A> {
     }
 }
 
+/// Returns the claim that a member is alive, with the incarnation capped at `INCARNATION_MAX`.
 fn alive(incarnation: u32) -> Claim {
     Claim { incarnation: incarnation.min(INCARNATION_MAX), state: MemberState::Alive }
 }
 
-/// Returns the first metadata that a member states.
+/// Returns a member's initial metadata, with version 1, or `None` if they are empty.
 fn stated(bytes: &[u8]) -> Option<Metadata<'_>> {
     (!bytes.is_empty()).then_some(Metadata { version: 1, bytes })
 }
@@ -72,23 +79,27 @@ fn stated(bytes: &[u8]) -> Option<Metadata<'_>> {
 /// The members as one node knows them.
 #[derive(Debug, Clone)]
 pub(crate) struct Members<A: Address> {
-    /// Shared until this node learns something that the others do not know.
+    /// The member table. It may be shared with other nodes until this node changes it (copy on write).
     table: Arc<Table<A>>,
     /// Slot of this node.
     me: Slot,
-    /// Slot of the last sender, which is likely the next receiver. Another member may have taken it since.
+    /// The slot of the last sender, cached because it is likely the next receiver. Another member may have taken the
+    /// slot since.
     sender: Slot,
+    /// The order in which members are probed.
     cycle: Cycle,
+    /// The cached result of `successor`.
     ring: Ring,
     changes: ChangeLog<A>,
+    /// The index of member names, if the configuration asks for one.
     names: Option<NameIndex>,
-    /// Members that have left because an application removed them when they were dead.
+    /// Members that count as having left because an application removed them while they were dead.
     removed: BTreeSet<Slot>,
     hash_seed: u64,
 }
 
 impl<A: Address> Members<A> {
-    /// Makes the members of a node that knows nobody else, or those in `shared`.
+    /// Creates the view of a node that knows only itself, or the members in `shared`.
     pub(crate) fn new(
         local: A,
         incarnation: u32,
@@ -110,9 +121,11 @@ impl<A: Address> Members<A> {
             removed: BTreeSet::new(),
             hash_seed,
         };
+
         match found {
             None => members.me = members.insert(local, alive(incarnation), stated(metadata)),
             Some(me) => {
+                // The node's own row is replaced only if it differs, because any change copies the shared table.
                 let known = members.metadata(me);
                 if members.row(me).claim() != alive(incarnation) || known != stated(metadata).unwrap_or_default() {
                     members.remove(me);
@@ -120,6 +133,7 @@ impl<A: Address> Members<A> {
                 }
             }
         }
+
         members
     }
 
@@ -165,14 +179,14 @@ impl<A: Address> Members<A> {
         self.table.find(addr)
     }
 
-    /// Like [`find`](Self::find), for the sender of a datagram.
+    /// Like [`find`](Self::find), for the sender of a datagram. Caches the slot for `find_receiver`.
     #[inline(always)]
     pub(crate) fn find_sender(&mut self, addr: &A) -> Option<Slot> {
         self.sender = self.table.find(addr)?;
         Some(self.sender)
     }
 
-    /// Like [`find`](Self::find), but quicker for a response to the last sender.
+    /// Like [`find`](Self::find), but faster if the address is that of the last sender, as it is for a response.
     #[inline(always)]
     pub(crate) fn find_receiver(&self, addr: &A) -> Option<Slot> {
         if self.get(self.sender).is_some_and(|row| row.addr == *addr) { Some(self.sender) } else { self.find(addr) }
@@ -182,7 +196,7 @@ impl<A: Address> Members<A> {
         self.table.get(slot)
     }
 
-    /// Returns the row of a slot that has a member.
+    /// Returns the row of a slot. Panics if the slot has no member.
     #[inline]
     pub(crate) fn row(&self, slot: Slot) -> &Row<A> {
         self.table.get(slot).expect("a slot with a member")
@@ -192,7 +206,7 @@ impl<A: Address> Members<A> {
         self.table.metadata(slot)
     }
 
-    /// Returns the slots of all members. Grows with their number.
+    /// Returns the slots of all members. The cost grows with the number of members.
     pub(crate) fn slots(&self) -> impl Iterator<Item = Slot> + '_ {
         self.table.slots_from(0)
     }
@@ -202,40 +216,46 @@ impl<A: Address> Members<A> {
         self.table.slots_from(start)
     }
 
-    /// Returns the live members as items of the set that nodes compare. Grows with their number.
+    /// Returns the live members, each with the item that represents it in anti-entropy. The cost grows with the number
+    /// of members.
     pub(crate) fn items(&self) -> impl Iterator<Item = (Slot, Item)> + '_ {
         self.slots().filter_map(|slot| Some((slot, self.table.item(slot)?)))
     }
 
-    /// Adds a member that is not in the table.
+    /// Adds a member that is not in the table, and returns its slot.
     pub(crate) fn insert(&mut self, addr: A, claim: Claim, metadata: Option<Metadata<'_>>) -> Slot {
         let slot = Arc::make_mut(&mut self.table).insert(addr, claim, metadata);
+
         if let Some(names) = &mut self.names {
             names.replace(slot, &[], metadata.unwrap_or_default().bytes);
         }
         self.ring.update(&self.table, self.me, slot);
         self.changes.record(addr);
+
         slot
     }
 
-    /// Replaces the claim about a member. `None` keeps its metadata.
+    /// Replaces the claim about a member. If `metadata` is `None`, the member keeps its metadata.
     pub(crate) fn set(&mut self, slot: Slot, claim: Claim, metadata: Option<Metadata<'_>>) {
         let has_new_state = self.row(slot).state != claim.state;
         let table = Arc::make_mut(&mut self.table);
+
         if let (Some(names), Some(metadata)) = (&mut self.names, metadata) {
             names.replace(slot, table.metadata(slot).bytes, metadata.bytes);
         }
+
         table.set(slot, claim, metadata);
         if has_new_state {
             self.ring.update(table, self.me, slot);
         }
+
         if !self.removed.is_empty() {
             self.removed.remove(&slot);
         }
         self.changes.record(self.row(slot).addr);
     }
 
-    /// Notes that a member has left because an application removed it.
+    /// Records that a member counts as having left because an application removed it.
     pub(crate) fn set_removed(&mut self, slot: Slot) {
         self.removed.insert(slot);
     }
@@ -244,7 +264,8 @@ impl<A: Address> Members<A> {
         self.removed.contains(&slot)
     }
 
-    /// Sets the number of answers of a member. A table that is shared with other nodes is not copied for that.
+    /// Sets the number of probes that a member has answered. Does nothing if the table is shared with other nodes, to
+    /// avoid copying it.
     pub(crate) fn set_answers(&mut self, slot: Slot, answers: u8) {
         if let Some(row) = Arc::get_mut(&mut self.table).and_then(|table| table.get_mut(slot)) {
             row.answers = answers;
@@ -255,16 +276,19 @@ impl<A: Address> Members<A> {
     pub(crate) fn remove(&mut self, slot: Slot) {
         let addr = self.row(slot).addr;
         let table = Arc::make_mut(&mut self.table);
+
         if let Some(names) = &mut self.names {
             names.replace(slot, table.metadata(slot).bytes, &[]);
         }
+
         table.remove(slot);
         self.ring.update(table, self.me, slot);
         self.removed.remove(&slot);
         self.changes.record(addr);
     }
 
-    /// Keeps an index of the names from now on, or drops it. Grows with the number of members.
+    /// Builds the name index and maintains it from now on, or drops it if `wanted` is false. The cost grows with the
+    /// number of members.
     pub(crate) fn keep_names(&mut self, wanted: bool) {
         self.names = wanted.then(|| {
             let mut names = NameIndex::new(FixedState::with_seed(self.hash_seed));
@@ -273,7 +297,7 @@ impl<A: Address> Members<A> {
         });
     }
 
-    /// Returns the members with a name, in any state. Without an index there are none.
+    /// Returns the members that have this name, in any state. Without a name index, the result is empty.
     pub(crate) fn named<'n>(&'n self, name: &'n str) -> impl Iterator<Item = Slot> + 'n {
         let candidates = self.names.iter().flat_map(move |names| names.candidates(name));
         candidates.filter(move |&slot| split_name(self.metadata(slot).bytes).is_some_and(|(found, _)| found == name))
@@ -284,14 +308,17 @@ impl<A: Address> Members<A> {
         slot != self.me && self.get(slot).is_some_and(|row| row.state.is_live())
     }
 
-    /// Draws up to `count` distinct live members other than this node and `except`.
+    /// Fills `chosen` with up to `count` distinct random live members other than this node and `except`.
     pub(crate) fn random_peers(&self, count: usize, except: Option<Slot>, rng: &mut Rng, chosen: &mut Vec<Slot>) {
         chosen.clear();
+
         let allowed = |slot: Slot| Some(slot) != except && self.is_peer(slot);
         let others = self.peers() - u32::from(except.is_some_and(|slot| self.is_peer(slot)));
         let wanted = count.min(others as usize);
+
         if 2 * wanted >= others as usize {
-            // A partial shuffle of all: drawing until enough are found would take long.
+            // If at least half of the candidates are wanted, repeated drawing would hit many duplicates. So all
+            // candidates are collected and partially shuffled.
             chosen.extend(self.slots().filter(|&slot| allowed(slot)));
             for i in 0..wanted {
                 let j = i + rng.below((chosen.len() - i) as u32) as usize;
@@ -299,6 +326,7 @@ impl<A: Address> Members<A> {
             }
             chosen.truncate(wanted);
         }
+
         while chosen.len() < wanted {
             let slot = rng.below(self.table.rows());
             if allowed(slot) && !chosen.contains(&slot) {
@@ -307,7 +335,8 @@ impl<A: Address> Members<A> {
         }
     }
 
-    /// Returns the alive member with the next higher address, or else the one with the lowest.
+    /// Returns this node's successor on the ring: the alive member with the next higher address, or else the alive
+    /// member with the lowest address.
     pub(crate) fn successor(&mut self) -> Option<Slot> {
         self.ring.successor(&self.table, self.me)
     }
@@ -323,6 +352,7 @@ impl<A: Address> Members<A> {
         if self.peers() == 0 {
             return None;
         }
+
         loop {
             let slot = self.cycle.next(self.table.rows(), rng);
             if self.is_peer(slot) {
@@ -331,15 +361,17 @@ impl<A: Address> Members<A> {
         }
     }
 
-    /// Checks the table and the index of names.
+    /// Checks the invariants of the table, the removed members and the name index.
     ///
     /// # Panics
-    /// If something does not agree.
+    /// Panics if an invariant does not hold.
     #[cfg(any(test, fuzzing, feature = "check"))]
     pub(crate) fn check(&self) {
         self.table.check();
+
         let has_left = |&slot: &Slot| self.get(slot).is_some_and(|row| row.state == MemberState::Left);
         assert!(self.removed.iter().all(has_left), "a removed member has left");
+
         for slot in self.slots() {
             let name = split_name(self.metadata(slot).bytes).map(|(name, _)| name);
             let found = name.is_none_or(|name| self.names.is_none() || self.named(name).any(|named| named == slot));

@@ -1,10 +1,14 @@
-//! The next alive member in the order of addresses. After the highest address comes the lowest.
+//! Finds a node's *successor*: the next alive member in the order of addresses, wrapping around from the highest
+//! address to the lowest.
+//!
+//! The successors form a ring. A node that forwards an event includes its successor among the receivers, so that the
+//! random choice of the others leaves no member out.
 
 use super::{Slot, Table};
 use crate::model::address::Address;
 use crate::model::member::MemberState;
 
-/// The successor of one member. The table is searched only when it is needed and the last one is no longer alive.
+/// The cached slot of the successor. The whole table is searched only when the successor is needed and none is cached.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Ring(Option<Slot>);
 
@@ -16,16 +20,18 @@ impl Ring {
         self.0
     }
 
-    /// Follows a change of a member's state, or its removal.
+    /// Updates the cache after the member in slot `changed` was added, removed or changed its state.
     pub(super) fn update<A: Address>(&mut self, table: &Table<A>, me: Slot, changed: Slot) {
         self.0 = self.0.and_then(|known| nearest(table, me, [known, changed].into_iter()));
     }
 }
 
+/// Returns the alive member among `slots` that comes first after `me` on the ring.
 fn nearest<A: Address>(table: &Table<A>, me: Slot, slots: impl Iterator<Item = Slot>) -> Option<Slot> {
     let local = table.get(me)?.addr;
     let place = |slot| {
         let row = table.get(slot).filter(|row| slot != me && row.state == MemberState::Alive)?;
+        // `false` sorts first, so addresses above the local one come before those that wrap around.
         Some((row.addr < local, row.addr, slot))
     };
     slots.filter_map(place).min().map(|(.., slot)| slot)
@@ -41,9 +47,11 @@ mod tests {
     fn the_successor_follows_all_changes() {
         let (mut rng, mut members) = (Rng::new(1), Members::new(12_u16, 0, &[], 0, None));
         let mut alive = alloc::collections::BTreeSet::new();
+
         for incarnation in 0..5_000 {
             let addr = (13 + rng.below(15) as u16) % 16;
             let state = [MemberState::Alive, MemberState::Suspect, MemberState::Dead][rng.below(3) as usize];
+
             alive.remove(&addr);
             match members.find(&addr) {
                 Some(slot) if state == MemberState::Dead && incarnation % 2 == 0 => members.remove(slot),
@@ -51,6 +59,7 @@ mod tests {
                 None => _ = members.insert(addr, Claim { incarnation, state }, None),
             }
             alive.extend((state == MemberState::Alive).then_some(addr));
+
             if incarnation % 3 == 0 {
                 let expected = alive.range(12..).chain(&alive).next().copied();
                 assert_eq!(members.successor().map(|slot| members.row(slot).addr), expected);

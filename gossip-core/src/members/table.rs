@@ -1,7 +1,10 @@
-//! Table of the members that a node remembers, whatever their state.
+//! The table of all members that a node remembers, whatever their state.
 //!
-//! A member keeps its slot until it is forgotten, so the other parts of a node name a member by its slot. No operation grows with the
-//! number of members, except where its comment says so.
+//! A member keeps its *slot* (its row number) until it is forgotten, so the other parts of a node refer to a member by
+//! its slot. The table also maintains the *digests* of the live members: hashes that two nodes compare to find out
+//! whether they know the same.
+//!
+//! The cost of an operation does not grow with the number of members, unless its comment says so.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -25,7 +28,7 @@ pub(crate) struct Row<A> {
     pub(crate) addr: A,
     pub(crate) incarnation: u32,
     pub(crate) state: MemberState,
-    /// Number of probes that it answered.
+    /// The number of this node's probes that the member has answered.
     pub(crate) answers: u8,
 }
 
@@ -35,20 +38,22 @@ impl<A> Row<A> {
     }
 }
 
-/// Metadata with their version.
+/// The version and the bytes of a member's metadata, in owned form.
 type OwnMetadata = (u32, Box<[u8]>);
 
 /// The members, found by slot and by address.
 #[derive(Debug, Clone)]
 pub(crate) struct Table<A: Address> {
     rows: Vec<Option<Row<A>>>,
-    /// Rows without a member. The lowest is used first.
+    /// The slots without a member. The lowest is reused first.
     free: BTreeSet<Slot>,
+    /// The slots, by the hash of the member's address.
     index: HashTable<Slot>,
     hasher: FixedState,
+    /// The number of members that are alive or suspect.
     live: u32,
     digests: Digests,
-    /// Metadata of the members that stated any.
+    /// The metadata of the members that have published any.
     metadata: HashMap<Slot, OwnMetadata, FixedState>,
 }
 
@@ -105,46 +110,54 @@ impl<A: Address> Table<A> {
         own.map_or(Metadata::default(), |(version, bytes)| Metadata { version: *version, bytes })
     }
 
-    /// Returns the slots with a member, from `start` on. Grows with the table.
+    /// Returns the occupied slots from `start` on. The cost grows with the size of the table.
     pub(crate) fn slots_from(&self, start: Slot) -> impl Iterator<Item = Slot> + '_ {
         let rows = self.rows.get(start as usize..).unwrap_or_default();
-        // The rows come first, because a range that begins at the last number cannot go on.
+        // The rows come first in the `zip`, because advancing `start..` would overflow if `start` is `Slot::MAX`.
         rows.iter().zip(start..).filter_map(|(row, slot)| row.as_ref().map(|_| slot))
     }
 
-    /// Returns the item that stands for a member in digests and sketches, if the member is live.
+    /// Returns the item that represents a member in anti-entropy's digests and sketches, or `None` if the member is not
+    /// live.
     pub(crate) fn item(&self, slot: Slot) -> Option<Item> {
         let row = self.get(slot).filter(|row| row.state.is_live())?;
         Some(member_item(hash_of(&row.addr), row.incarnation, self.metadata(slot)))
     }
 
-    /// Adds a member that is not in the table.
+    /// Adds a member that is not in the table, and returns its slot.
     pub(crate) fn insert(&mut self, addr: A, claim: Claim, metadata: Option<Metadata<'_>>) -> Slot {
         let slot = self.free.pop_first().unwrap_or_else(|| {
             reserve_sixteenth(&mut self.rows);
             self.rows.push(None);
             self.rows() - 1
         });
+
+        // The row starts as `Left`, so that `set` below accounts for it as a member that was not live before.
         self.rows[slot as usize] =
             Some(Row { addr, incarnation: claim.incarnation, state: MemberState::Left, answers: 0 });
+
         let Self { index, hasher, rows, .. } = self;
         let rehash = |&slot: &Slot| hash(hasher, &rows[slot as usize].as_ref().expect("a member").addr);
         index.insert_unique(rehash(&slot), slot, rehash);
+
         self.set(slot, claim, metadata);
         slot
     }
 
-    /// Replaces the claim about a member. `None` keeps its metadata.
+    /// Replaces the claim (incarnation and state) about a member. If `metadata` is `None`, the member keeps its
+    /// metadata.
     pub(crate) fn set(&mut self, slot: Slot, claim: Claim, metadata: Option<Metadata<'_>>) {
         let Some(row) = self.get_mut(slot) else { return };
         let (identity, old) = (hash_of(&row.addr), row.claim());
         (row.incarnation, row.state) = (claim.incarnation, claim.state);
+
         let known = self.metadata(slot);
         let item =
             |claim: Claim, metadata| claim.state.is_live().then(|| member_item(identity, claim.incarnation, metadata));
         let (before, after) = (item(old, known), item(claim, metadata.unwrap_or(known)));
         before.into_iter().chain(after).for_each(|item| self.digests.toggle(item));
         self.live = self.live + u32::from(after.is_some()) - u32::from(before.is_some());
+
         match metadata {
             Some(Metadata { version: 0, .. }) => _ = self.metadata.remove(&slot),
             Some(Metadata { version, bytes }) => _ = self.metadata.insert(slot, (version, bytes.into())),
@@ -157,12 +170,14 @@ impl<A: Address> Table<A> {
         if let Some(item) = self.item(slot) {
             self.digests.toggle(item);
         }
+
         let Some(row) = self.rows[slot as usize].take() else { return };
         self.live -= u32::from(row.state.is_live());
         self.metadata.remove(&slot);
         if let Ok(found) = self.index.find_entry(hash(&self.hasher, &row.addr), |&other| other == slot) {
             found.remove();
         }
+
         self.free.insert(slot);
         while self.rows.last().is_some_and(Option::is_none) {
             self.rows.pop();
@@ -170,10 +185,11 @@ impl<A: Address> Table<A> {
         }
     }
 
-    /// Recomputes everything that is kept up to date beside the rows.
+    /// Recomputes the address index, the live count and the digests from the rows, and compares them with the stored
+    /// values.
     ///
     /// # Panics
-    /// If something does not agree.
+    /// Panics if a stored value is inconsistent with the rows.
     #[cfg(any(test, fuzzing, feature = "check"))]
     pub(crate) fn check(&self) {
         let mut digests = Digests::default();
@@ -184,6 +200,7 @@ impl<A: Address> Table<A> {
             live += u32::from(row.state.is_live());
             self.item(slot).into_iter().for_each(|item| digests.toggle(item));
         }
+
         assert_eq!((self.len(), self.live), (self.index.len(), live));
         assert!(self.free.iter().all(|&slot| slot < self.rows() && self.get(slot).is_none()));
         assert!(self.rows.last().is_none_or(Option::is_some), "free rows at the end are dropped");
@@ -199,7 +216,8 @@ fn hash<A: Address>(state: &FixedState, addr: &A) -> u64 {
     hasher.finish()
 }
 
-/// Makes room for one more item, and for a sixteenth of those that are there. Doubling would waste half of a large table.
+/// Makes sure that there is room for one more item. A full vector grows by a sixteenth, because doubling would waste
+/// half of a large table.
 fn reserve_sixteenth<T>(items: &mut Vec<T>) {
     if items.len() == items.capacity() {
         items.reserve_exact(items.len() / 16 + 4);

@@ -1,4 +1,5 @@
-//! Addresses of members.
+//! The addresses that identify members: the `Address` trait, and its implementations for socket addresses and for
+//! `u16`.
 
 use core::fmt::Debug;
 use core::hash::{Hash, Hasher};
@@ -6,11 +7,11 @@ use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use crate::base::hash::Fnv;
 
-/// Address of a node in the network that carries its datagrams: UDP, a radio, a CAN bus.
+/// The address of a node in the network that carries its datagrams, such as UDP, a radio or a CAN bus.
 ///
 /// The address is the identity of a member. A node that moves to another address is another member.
 pub trait Address: Copy + Eq + Ord + Hash + Debug + 'static {
-    /// Most bytes that [`encode`](Self::encode) writes.
+    /// The maximum number of bytes that [`encode`](Self::encode) writes.
     const ENCODED_MAX: usize;
 
     /// Writes the address to the front of `out` and returns its length, or `None` if it does not fit.
@@ -18,11 +19,12 @@ pub trait Address: Copy + Eq + Ord + Hash + Debug + 'static {
     /// Equal addresses have equal encodings.
     fn encode(&self, out: &mut [u8]) -> Option<usize>;
 
-    /// Reads an address from the front of `bytes`. Returns the address and its length, or `None` if the bytes are no address. The bytes
-    /// come from the network and may hold anything.
+    /// Reads an address from the front of `bytes`. Returns the address and its encoded length, or `None` if the bytes
+    /// are not a valid address. The bytes come from the network and may hold anything.
     fn decode(bytes: &[u8]) -> Option<(Self, usize)>;
 
-    /// Returns the address without those parts that its encoding leaves out. A node does this once, where an address enters.
+    /// Returns the address without the parts that its encoding leaves out. A node applies this once to each address
+    /// that is passed to it.
     #[must_use]
     fn canonical(self) -> Self {
         self
@@ -36,13 +38,13 @@ pub trait Address: Copy + Eq + Ord + Hash + Debug + 'static {
     }
 }
 
-/// One byte for the family (4 or 6), the IP address, and the port in network order: 7 or 19 bytes.
+/// The encoding is one byte for the family (4 or 6), the IP address, and the port in network order: 7 or 19 bytes.
 ///
-/// The flow label and the scope of an IPv6 address have a meaning on one host only. They are neither kept nor sent, so link-local
-/// addresses do not work.
+/// The flow label and the scope of an IPv6 address are meaningful only on one host. They are neither kept nor sent, so
+/// link-local addresses do not work.
 ///
-/// An IPv4 address in IPv6 form (`::ffff:10.0.0.1`, as sockets for both families report it) is the IPv4 address. A driver with such a
-/// socket maps it back when it sends.
+/// An IPv4-mapped IPv6 address (`::ffff:10.0.0.1`, as dual-stack sockets report it) is treated as the IPv4 address. A
+/// driver with such a socket maps the address back when it sends.
 impl Address for SocketAddr {
     const ENCODED_MAX: usize = 19;
 
@@ -60,6 +62,7 @@ impl Address for SocketAddr {
                 17
             }
         };
+
         out.get_mut(len..len + 2)?.copy_from_slice(&self.port().to_be_bytes());
         Some(len + 2)
     }
@@ -75,11 +78,12 @@ impl Address for SocketAddr {
             6 => {
                 let (octets, rest) = rest.split_first_chunk::<16>()?;
                 let ip = Ipv6Addr::from(*octets);
-                // The IPv4 form is the only one.
+                // An IPv4-mapped address is rejected, so that each address has only one encoding.
                 (ip.to_ipv4_mapped().is_none().then_some(ip)?.into(), rest)
             }
             _ => return None,
         };
+
         let (port, rest) = rest.split_first_chunk::<2>()?;
         Some((Self::new(ip, u16::from_be_bytes(*port)), bytes.len() - rest.len()))
     }
@@ -98,7 +102,8 @@ impl Address for SocketAddr {
     }
 }
 
-/// Two bytes in network order: the short address of a radio, or the number of a node in a simulation.
+/// The encoding is two bytes in network order. Such an address is the short address of a radio, or the number of a node
+/// in a simulation.
 impl Address for u16 {
     const ENCODED_MAX: usize = 2;
 
@@ -114,10 +119,11 @@ impl Address for u16 {
     }
 }
 
-/// Hashes an address. The hash is part of the protocol.
+/// Hashes the encoding of an address. The hash is part of the protocol, so it must never change.
 pub(crate) fn hash_of<A: Address>(addr: &A) -> Fnv {
     let mut buffer = [0; 64];
-    // All addresses that do not fit have the same hash. That makes digests less sharp, but not wrong.
+    // All addresses that do not fit into the buffer get the same hash. Digests then detect fewer differences, but never
+    // report a false one.
     let len = addr.encode(&mut buffer).unwrap_or(0);
     Fnv::NEW.bytes(&buffer[..len])
 }
@@ -135,11 +141,13 @@ mod tests {
             let mut bytes = [0; 19];
             let len = address.encode(&mut bytes).unwrap();
             assert_eq!(SocketAddr::decode(&bytes[..len]), Some((address, len)));
+
             for short in 0..len {
                 assert_eq!(SocketAddr::decode(&bytes[..short]), None);
                 assert_eq!(address.encode(&mut [0; 19][..short]), None);
             }
         }
+
         assert_eq!(SocketAddr::decode(&[5, 1, 2, 3, 4, 5, 6]), None);
     }
 
@@ -153,9 +161,11 @@ mod tests {
     fn an_ipv4_address_has_one_form() {
         let [mapped, plain]: [SocketAddr; 2] = ["[::ffff:10.0.0.1]:7", "10.0.0.1:7"].map(|text| text.parse().unwrap());
         assert_eq!(mapped.canonical(), plain);
+
         let mut bytes = [0; 19];
         assert_eq!(mapped.encode(&mut bytes), Some(7));
         assert_eq!(SocketAddr::decode(&bytes), Some((plain, 7)));
+
         bytes = [0; 19];
         bytes[0] = 6;
         bytes[11..17].copy_from_slice(&[0xff, 0xff, 10, 0, 0, 1]);

@@ -1,16 +1,17 @@
-//! Keys that seal datagrams (feature `keyring`).
+//! The keys with which a node encrypts and authenticates its datagrams (feature `keyring`). To *seal* a datagram means
+//! to encrypt it, and to *open* it means to decrypt and verify it. A *plain* datagram is not encrypted.
 //!
-//! A [`Keyring`] has several keys. All of them open datagrams, and the first seals them. So a key is replaced without losing a datagram, in
-//! three steps. Each is finished at all nodes before the next begins:
+//! A [`Keyring`] has several keys. All of them open datagrams, and the first key seals them. So a key can be replaced
+//! without losing a datagram, in three steps. Complete each step at all nodes before you begin the next:
 //! 1. add the new key behind the old one;
 //! 2. put the new key in front;
 //! 3. remove the old key.
 //!
-//! In the same way a running cluster introduces encryption, with [`Plain`]: [`Plain::Sent`], then
+//! A running cluster switches to encryption in a similar way, with the three values of [`Plain`]: [`Plain::Sent`], then
 //! [`Plain::Accepted`], then [`Plain::Refused`].
 //!
-//! [`crate::wire::sealed`] and `docs/protocol.md` describe sealed datagrams and what they defend against. The application makes the keys
-//! and distributes them. Only their ids are visible on the network.
+//! [`crate::wire::sealed`] and `docs/protocol.md` describe sealed datagrams and what they protect against. The
+//! application generates the keys and distributes them. Only their ids are visible on the network.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -20,11 +21,11 @@ use zeroize::Zeroize;
 /// Length of a key in bytes.
 pub const KEY_LEN: usize = 32;
 
-/// Most keys of a keyring.
+/// The maximum number of keys in a keyring.
 pub const KEYS_MAX: usize = 16;
 
-/// A secret, and the id by which datagrams refer to it. The secret is overwritten in memory when the key is dropped. `Debug` and serde show
-/// only the id.
+/// A secret, and the id by which datagrams refer to it. The secret is overwritten in memory when the key is dropped.
+/// `Debug` and serde show only the id.
 #[derive(Clone, PartialEq, Eq)]
 #[cfg_attr(feature = "typed", derive(serde::Serialize, serde::Deserialize))]
 pub struct Key {
@@ -34,9 +35,10 @@ pub struct Key {
 }
 
 impl Key {
-    /// Makes a key. The secret consists of 32 random bytes from the system's generator. It is no password.
+    /// Creates a key. The secret must be 32 random bytes from the system's generator, and not a password.
     ///
-    /// All nodes use the same id for a key. An id is not used for another key while any node may still have the old one.
+    /// All nodes must use the same id for a key. Do not reuse an id for another key while any node may still have the
+    /// old key.
     #[must_use]
     pub const fn new(id: u8, secret: [u8; KEY_LEN]) -> Self {
         Self { id, secret }
@@ -67,16 +69,19 @@ impl fmt::Debug for Key {
     }
 }
 
-/// Rule of a node with a keyring for plain datagrams, to introduce encryption in a running cluster.
+/// How a node with a keyring treats plain (unencrypted) datagrams. The variants are the steps by which a running
+/// cluster switches to encryption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(feature = "typed", derive(serde::Serialize, serde::Deserialize))]
 pub enum Plain {
-    /// The node seals its datagrams. It drops and counts plain ones.
+    /// The node seals its datagrams, and drops and counts plain datagrams. This is the last step.
     #[default]
     Refused,
-    /// The node seals its datagrams and accepts both kinds. This is the second step. Plain datagrams may still be forged.
+    /// The node seals its datagrams and accepts both kinds. This is the second step, in which plain datagrams can still
+    /// be forged.
     Accepted,
-    /// The node sends plain datagrams and accepts both kinds. This is the first step: all nodes get the keys before one uses them.
+    /// The node sends plain datagrams and accepts both kinds. This is the first step, in which all nodes get the keys
+    /// before any node seals with them.
     Sent,
 }
 
@@ -89,7 +94,7 @@ pub struct Keyring {
 }
 
 impl Keyring {
-    /// Makes a keyring that refuses plain datagrams.
+    /// Creates a keyring that refuses plain datagrams.
     ///
     /// # Errors
     /// See [`KeyringError`].
@@ -100,14 +105,15 @@ impl Keyring {
                 return Err(KeyringError::RepeatedId(key.id));
             }
         }
+
         Ok(keyring)
     }
 
-    /// Like [`new`](Self::new), but keys may have the same id, as happens when ids are derived from secrets. A datagram
-    /// is tried with each key of its id.
+    /// Like [`new`](Self::new), but keys may have the same id, as happens when ids are derived from secrets. To open a
+    /// datagram, the node tries every key with the datagram's key id.
     ///
     /// # Errors
-    /// If there are no keys or too many.
+    /// Fails if there are no keys or too many.
     pub fn with_shared_ids(keys: &[Key]) -> Result<Self, KeyringError> {
         if keys.is_empty() {
             return Err(KeyringError::Empty);
@@ -115,6 +121,7 @@ impl Keyring {
         if keys.len() > KEYS_MAX {
             return Err(KeyringError::TooMany { count: keys.len() });
         }
+
         Ok(Self { keys: keys.into(), plain: Plain::Refused })
     }
 
@@ -131,7 +138,7 @@ impl Keyring {
         self.plain
     }
 
-    /// Returns the ids of the keys, that of the sealing key first.
+    /// Returns the ids of the keys, starting with the sealing key.
     pub fn ids(&self) -> impl Iterator<Item = u8> + '_ {
         self.keys.iter().map(Key::id)
     }
@@ -142,7 +149,8 @@ impl Keyring {
         &self.keys
     }
 
-    /// Returns the keyring with the secrets of `keys`, or `None` if one is missing. A recorded keyring has only ids.
+    /// Returns a copy of this keyring whose secrets are looked up by id in `keys`. This is needed for a keyring from a
+    /// recording, which has only ids. Returns `None` if an id is missing from `keys`, or occurs twice in this keyring.
     #[cfg(feature = "typed")]
     pub fn with_secrets(&self, keys: &[Key]) -> Option<Self> {
         let find = |id| keys.iter().find(|key| key.id == id).cloned();
@@ -150,7 +158,8 @@ impl Keyring {
         Some(Self::new(&keys).ok()?.with_plain(self.plain))
     }
 
-    /// Returns true if all keys have their secrets. Keyrings that were read by serde have none.
+    /// Returns true if there are keys and all of them have their secrets. A keyring that was deserialised has no
+    /// secrets.
     pub(crate) fn has_secrets(&self) -> bool {
         !self.keys.is_empty() && self.keys.iter().all(|key| key.secret != [0; KEY_LEN])
     }
@@ -165,14 +174,14 @@ impl Keyring {
     }
 }
 
-/// Reason why keys make no keyring.
+/// The reason why a list of keys is not a valid keyring.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyringError {
     /// There is no key.
     Empty,
-    /// There are more than [`KEYS_MAX`].
+    /// There are more than [`KEYS_MAX`] keys.
     TooMany {
-        /// Their number.
+        /// The number of keys given.
         count: usize,
     },
     /// Two keys have the same id.
@@ -200,8 +209,10 @@ mod tests {
         let keys: Vec<Key> = (0..17).map(|id| Key::new(id, [id; KEY_LEN])).collect();
         assert_eq!(Keyring::new(&[]), Err(KeyringError::Empty));
         assert_eq!(Keyring::new(&keys), Err(KeyringError::TooMany { count: 17 }));
+
         let twice = [Key::new(3, [1; KEY_LEN]), keys[2].clone(), Key::new(3, [2; KEY_LEN])];
         assert_eq!(Keyring::new(&twice), Err(KeyringError::RepeatedId(3)));
+
         let keyring = Keyring::new(&keys[..16]).unwrap();
         assert_eq!((keyring.sealing().id(), keyring.find(15), keyring.find(16)), (0, Some(&keys[15]), None));
     }

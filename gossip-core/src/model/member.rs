@@ -1,4 +1,7 @@
-//! States of members and claims about them.
+//! The states of members, the claims that nodes gossip about them, and the rules for which claim or metadata wins.
+//!
+//! A member's *incarnation* is a number that only the member itself raises, to refute a claim or to return after a
+//! restart. A *life* is one run of a node, from its start to its exit or crash.
 
 /// State of a member.
 ///
@@ -8,7 +11,8 @@
 pub enum MemberState {
     /// The member answers. It is probed, receives gossip, and counts as a member.
     Alive = 0,
-    /// The member did not answer. It still counts as a member and may refute by a higher incarnation.
+    /// The member did not answer a probe. It still counts as a member, and may refute the suspicion by raising its
+    /// incarnation.
     Suspect = 1,
     /// The member was declared faulty and no longer counts as a member. It may return with a higher incarnation.
     Dead = 2,
@@ -24,26 +28,27 @@ impl MemberState {
     }
 }
 
-/// Highest incarnation that is accepted from the network. A member needs 2^30 refutations to reach it.
+/// The highest incarnation that is accepted from the network. A member needs 2^30 refutations to reach it.
 ///
-/// A member that a forged claim brought there stays there. It is still heard, but it can refute nothing more: once declared dead, it
-/// returns only after the others have forgotten it.
+/// A forged claim can raise a member to this incarnation, where it then stays and can refute nothing more. For such a
+/// member, a node therefore counts only its own suspicion, and a direct response from the member makes it alive again.
 pub const INCARNATION_MAX: u32 = 1 << 30;
 
-/// Longest metadata that any configuration allows, in bytes.
+/// The maximum length of metadata that any configuration allows, in bytes.
 pub const METADATA_MAX: usize = 256;
 
-/// Returns the next incarnation. At the maximum it stays the same: others would refuse a higher one, and with it every datagram of the
-/// member that states it.
+/// Returns the next incarnation, saturating at `INCARNATION_MAX`. Other nodes would refuse a higher incarnation, and
+/// with it every datagram of the member that states it.
 pub(crate) fn next_incarnation(incarnation: u32) -> u32 {
     incarnation.saturating_add(1).min(INCARNATION_MAX)
 }
 
-/// Incarnations that belong to one life of a member: it begins with a multiple of this, and each refutation adds one. So the others see
-/// that a member was restarted. After 255 refutations it seems so too.
+/// The number of incarnations that belong to one life of a member. A life begins at a multiple of this number, and each
+/// refutation adds one. So other nodes can see from the incarnation that a member was restarted. After 256 refutations,
+/// a member also appears to have restarted.
 const INCARNATIONS_PER_LIFE: u32 = 256;
 
-/// Returns the first incarnation of the life after that of an incarnation.
+/// Returns the first incarnation of the life that follows the life of `incarnation`.
 pub(crate) fn next_life(incarnation: u32) -> u32 {
     (life_of(incarnation) + 1).saturating_mul(INCARNATIONS_PER_LIFE).min(INCARNATION_MAX)
 }
@@ -53,7 +58,7 @@ pub(crate) fn life_of(incarnation: u32) -> u32 {
     incarnation / INCARNATIONS_PER_LIFE
 }
 
-/// Claim that a member is in some state.
+/// A claim that a member is in some state in some incarnation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "typed", derive(serde::Serialize, serde::Deserialize))]
 pub struct Claim {
@@ -66,11 +71,11 @@ pub struct Claim {
 impl Claim {
     /// Returns true if this claim replaces the `known` one (SWIM §4.2, extended).
     ///
-    /// The higher incarnation wins. At the same incarnation `Left` beats `Dead` beats `Suspect` beats `Alive`. This is a total order, so
-    /// nodes agree whatever the order in which claims reach them.
+    /// The higher incarnation wins. At the same incarnation, `Left` beats `Dead`, which beats `Suspect`, which beats
+    /// `Alive`. This is a total order, so nodes agree whatever the order in which claims reach them.
     ///
-    /// In the paper a Confirm is final. Here a higher incarnation revives a dead member, so that a member which was declared dead by
-    /// mistake, or was restarted, returns by itself.
+    /// In the SWIM paper, a death (*Confirm*) is final. Here a higher incarnation revives a dead member, so that a
+    /// member which was declared dead by mistake, or was restarted, returns by itself.
     #[must_use]
     #[inline]
     pub fn supersedes(self, known: Self) -> bool {
@@ -80,12 +85,13 @@ impl Claim {
 
 /// Bytes that a member publishes beside its address, with a version that only this member raises.
 ///
-/// The order is that of precedence, apart from all claims: the higher version wins. At the same version the greater bytes win, so that
-/// nodes agree if a restarted member used the same version for other bytes. A member that receives metadata which win over its own (it had
-/// others in a former life) raises its version above theirs.
+/// The derived ordering decides which metadata win, independently of any claim: the higher version wins. At the same
+/// version the greater bytes win, so that nodes agree even if a restarted member reused a version for other bytes. A
+/// member may receive metadata from its own earlier life that win over its present ones. It then raises its version
+/// above theirs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Metadata<'a> {
-    /// Version: 0 if the member never stated any metadata.
+    /// The version, which is 0 if the member has never published metadata.
     pub version: u32,
     /// The bytes.
     pub bytes: &'a [u8],
@@ -96,11 +102,11 @@ mod tests {
     use super::MemberState::{Alive, Dead, Left, Suspect};
     use super::*;
 
-    /// Every claim against every knowledge, at a lower, the same and a higher incarnation.
+    /// Compares every claimed state with every known state, at a lower, the same and a higher incarnation.
     #[test]
     fn claims_have_the_documented_precedence() {
         let states = [Alive, Suspect, Dead, Left];
-        // Rows: the claim. Columns: what is known. At the same incarnation.
+        // The expected results at the same incarnation. Rows are the claimed state, and columns are the known state.
         let same = [
             // Alive, Suspect, Dead, Left
             [false, false, false, false], // Alive
@@ -108,6 +114,7 @@ mod tests {
             [true, true, false, false],   // Dead
             [true, true, true, false],    // Left
         ];
+
         for (row, &state) in states.iter().enumerate() {
             for (column, &known) in states.iter().enumerate() {
                 let known = Claim { incarnation: 5, state: known };

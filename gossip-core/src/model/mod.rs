@@ -1,4 +1,4 @@
-//! Terms that every part of the protocol uses: addresses, members, events, keys.
+//! The basic types that every part of the protocol uses: addresses, members, events and keys.
 
 pub(crate) mod address;
 pub(crate) mod event;

@@ -1,4 +1,9 @@
-//! Anti-entropy: two nodes find and exchange what only one of them knows, at a cost in proportion to that.
+//! Anti-entropy: two nodes find and exchange the *items* (members and events) that only one of them knows, at a cost
+//! proportional to the difference.
+//!
+//! Items are divided into 2^`bits` *buckets* by their hash, and `buckets` is a bit mask that selects some of them.
+//! A *digest* is a hash of a set of items. A *sketch* is a stream of *symbols* (a rateless invertible Bloom lookup
+//! table), from which the receiver decodes the difference once it has enough of them. One *exchange* runs as follows:
 //!
 //! ```text
 //!   A (its digest differs)                      B
@@ -9,8 +14,8 @@
 //!     SyncWant: what A lacks; with it what B lacks ─▶
 //!                                     ◀─────── SyncWant: nothing; with it what A lacks
 //! ```
-//! In small clusters, or if the sets have little in common, a list of all items in those buckets is shorter than a sketch. Then lists are
-//! sent instead (`SyncList`). B keeps no state between two messages.
+//! In small clusters, or if the two nodes have little in common, a list of all items in the differing buckets is
+//! shorter than a sketch. Then the nodes send lists instead (`SyncList`). B keeps no state between two messages.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -25,33 +30,36 @@ use crate::reconcile::digest::{bucket_bits, estimate, identity, is_in};
 use crate::reconcile::sketch::{self, Difference, Item, Symbol};
 use crate::wire::{Message, Reader, SEALED_HEADER_LEN, SYMBOL_LEN, SYMBOLS_MAX, TAG_LEN, message_max};
 
-/// Datagrams that others may request from one gossip round to the next: more than the longest exchange takes. The requests may be forged. A
-/// refused node finds another member, or asks again.
+/// The maximum number of datagrams that other nodes may request between two gossip rounds. It is more than the longest
+/// exchange takes, and is limited because the requests may be forged. A refused node finds another member, or asks
+/// again.
 const GRANTS_MAX: u8 = 32;
 
-/// Grants that a list takes, however long it is.
+/// The number of datagrams that a list counts as against `GRANTS_MAX`, however long it is.
 const LIST_GRANTS: u8 = 4;
 
-/// Doublings of the time between exchanges that bring nothing: 64 times `gossip_interval` in a quiet cluster.
+/// The maximum number of times that the pause between fruitless exchanges doubles. In a quiet cluster, the pause grows
+/// to 64 times `gossip_interval`.
 const DOUBLINGS_MAX: u8 = 6;
 
-/// Most late sketches that count. Each doubles the time for which a response is awaited.
+/// The maximum number of late sketches that are counted. Each one doubles the time for which a response is awaited.
 const LATE_MAX: u8 = 3;
 
-/// Most datagrams of symbols that are requested at once.
+/// The maximum number of datagrams of symbols that one `SyncMore` requests.
 const DATAGRAMS_MAX: u8 = 8;
 
-/// Most symbols in a datagram of any length.
+/// The maximum number of symbols in one datagram, however long it may be.
 const SYMBOLS_PER_DATAGRAM_MAX: u32 = 128;
 
-/// Approximate length of a member in a list: a tag, and the part of the address that differs from the previous one.
+/// The approximate length of a member in a list: a tag, and the part of its address that differs from the previous
+/// address.
 const MEMBER_BYTES: usize = 6;
 
 /// Approximate length of an event in a list, without its payload.
 const EVENT_BYTES: usize = 20;
 
-/// Returns true if the next exchange uses short datagrams: every second one after those that brought nothing, because long datagrams may get
-/// lost.
+/// Returns true if an exchange is to use short datagrams, given the number of fruitless and unanswered exchanges before
+/// it. After a failure every second exchange is short, because the path may lose long datagrams.
 const fn is_short(fruitless: u8, unanswered: u8) -> bool {
     (fruitless ^ unanswered) & 1 == 1
 }
@@ -61,22 +69,23 @@ const fn is_short(fruitless: u8, unanswered: u8) -> bool {
 pub(super) struct AntiEntropy<A> {
     /// Start of the last exchange that this node opened.
     opened: Option<Instant>,
-    /// Number of things that this node had learnt by then.
+    /// The value of `Node::learnt` when that exchange was opened.
     learnt: u64,
     /// True if the last exchange was answered.
     answered: bool,
-    /// Exchanges in a row that brought nothing.
+    /// The number of exchanges in a row that were answered but brought nothing new.
     fruitless: u8,
-    /// The differences of digests that these exchanges tried to repair, as one bit each.
+    /// The digest differences that the fruitless exchanges tried to repair, as a bit set indexed by the difference
+    /// modulo 64.
     tried: u64,
-    /// Exchanges in a row without an answer.
+    /// The number of exchanges in a row that got no answer.
     unanswered: u8,
-    /// Short datagrams that brought something since the last exchange began.
+    /// The number of short datagrams that brought new items since the last exchange began.
     short_news: u8,
-    /// Sketches that came too late since the last exchange that was answered.
+    /// The number of sketches that came too late, or unrequested, since the last answered exchange.
     late: u8,
     running: Option<Exchange<A>>,
-    /// Datagrams granted to others since the last gossip round.
+    /// The number of datagrams that other nodes were allowed to request since the last gossip round.
     granted: u8,
 }
 
@@ -84,17 +93,23 @@ pub(super) struct AntiEntropy<A> {
 #[derive(Debug)]
 struct Exchange<A> {
     peer: A,
+    /// The base-2 logarithm of the number of buckets.
     bits: u8,
+    /// The bit mask of the buckets that the sketch covers.
     buckets: u64,
+    /// The symbols received so far, from the first one on and without gaps.
     symbols: Vec<Symbol>,
-    /// Digest of the peer when it computed the symbols. Later symbols do not fit if the peer has learnt something.
+    /// The peer's digest when it computed the symbols. If the digest changes, later symbols do not match the earlier
+    /// ones.
     digest: u32,
-    /// Symbols that overtook those in front of them, with the number of the first: at most seven datagrams.
+    /// Symbols that arrived out of order, with the index of each datagram's first symbol. There are at most seven such
+    /// datagrams.
     early: Vec<(u32, Vec<Symbol>)>,
-    /// Datagrams of symbols that arrived, and that are still expected.
+    /// The number of datagrams of symbols that have arrived.
     received: u8,
+    /// The number of datagrams of symbols that are still expected.
     expected: u8,
-    /// Time of the last of them.
+    /// The time at which the last datagram of symbols arrived.
     heard: Option<Instant>,
 }
 
@@ -118,9 +133,11 @@ impl<A> AntiEntropy<A> {
         self.granted = 0;
     }
 
-    /// Returns true if the running exchange is likely to go on: symbols have just come, or responses tend to be late.
+    /// Returns true if the running exchange is likely to continue, because symbols have just arrived or responses tend
+    /// to be late.
     fn awaits_response(&self, now: Instant, config: &Config) -> bool {
         let Some(Exchange { heard, .. }) = self.running else { return false };
+
         let is_recent = |at: Option<Instant>, span| at.is_some_and(|at| now.since(at) < span);
         let is_slow = self.late > 0 && !self.answered;
         is_recent(heard, config.probe_timeout)
@@ -129,20 +146,28 @@ impl<A> AntiEntropy<A> {
 }
 
 impl<A: Address> Node<A> {
-    /// Opens an exchange with a peer that knows something else.
+    /// Opens an exchange with a peer whose digest differs, unless the last exchange is too recent. `difference` is the
+    /// xor of the two digests.
     ///
-    /// While this node has news, digests differ everywhere, and the difference is likely to disappear by itself. So the exchange waits. An
-    /// exchange without an answer is repeated sooner than one with an answer. Each exchange that brings nothing new doubles the time to the
-    /// next, because it cannot repair the difference: this node may be at a bound. But a `difference` of the digests that was not tried
-    /// yet waits for at most `sync_interval`, so that peers at a bound do not keep this node from the others.
+    /// The minimum pause since the last exchange follows these rules:
+    /// - While this node has news to gossip, digests differ everywhere and the difference is likely to disappear by
+    ///   itself, so the pause is longer.
+    /// - An unanswered exchange is repeated sooner than an answered one.
+    /// - Each exchange that brings nothing new doubles the pause, because the difference may be impossible to repair,
+    ///   for example if this node's store is full.
+    /// - A `difference` that was not tried yet waits for at most `sync_interval`, so that peers with full stores do not
+    ///   keep this node from exchanging with others.
     pub(super) fn maybe_open_exchange(&mut self, now: Instant, peer: A, difference: u32) {
         if self.config.sync_interval.is_zero() {
             return;
         }
-        // A large difference takes several round trips. On a slow path a new exchange would always cut them short.
+
+        // A large difference takes several round trips. On a slow path, each new exchange would otherwise interrupt the
+        // previous one.
         if self.has_extensions() && self.anti_entropy.awaits_response(now, &self.config) {
             return;
         }
+
         let learnt = self.learnt();
         let quiet = !self.has_news();
         let state = &mut self.anti_entropy;
@@ -152,19 +177,23 @@ impl<A: Address> Node<A> {
             (false, true) => (state.fruitless, state.unanswered.saturating_add(1)),
             (false, false) => (0, state.unanswered.saturating_add(1)),
         };
+
         let (least, doublings) = match (quiet, state.answered) {
             (true, _) => (self.config.gossip_interval, fruitless),
             (false, true) => (self.config.sync_interval, fruitless),
             (false, false) => (self.config.gossip_interval, unanswered),
         };
         let mut gap = least.saturating_mul(1 << doublings.min(DOUBLINGS_MAX));
+
         let (tried, bit) = (if fruitless == 0 { 0 } else { state.tried }, 1 << (difference % u64::BITS));
         if fruitless > 0 && tried & bit == 0 {
             gap = gap.min(self.config.sync_interval);
         }
+
         if self.phase != Phase::Member || state.opened.is_some_and(|opened| now.since(opened) < gap) {
             return;
         }
+
         let exchange = Exchange {
             peer,
             bits: 0,
@@ -188,6 +217,7 @@ impl<A: Address> Node<A> {
             running: Some(exchange),
             granted: state.granted,
         };
+
         self.counters.syncs_opened += 1;
         if is_short(fruitless, unanswered) {
             self.enqueue_short(peer, Content::Digests);
@@ -196,19 +226,21 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Returns the number of updates and events that were new to this node.
+    /// Returns the total number of membership updates and events that were new to this node.
     pub(super) fn learnt(&self) -> u64 {
         self.counters.updates_applied + self.counters.events_received
     }
 
-    /// A short datagram of an exchange brought something. Only a second one suggests that the exchange before lost a long datagram.
+    /// Records that a short datagram of an exchange brought new items. The exchange is counted in `syncs_shortened`
+    /// only at the second such datagram, because only then is it likely that the previous exchange lost a long
+    /// datagram.
     pub(super) fn on_short_news(&mut self) {
         let state = &mut self.anti_entropy;
         state.short_news = state.short_news.saturating_add(u8::from(is_short(state.fruitless, state.unanswered)));
         self.counters.syncs_shortened += u64::from(state.short_news == 2);
     }
 
-    /// Returns the log2 of the number of buckets with which this node compares.
+    /// Returns the base-2 logarithm of the number of buckets that this node uses when it opens an exchange.
     pub(super) fn bucket_bits(&self) -> u8 {
         bucket_bits(self.members.len() + self.rumors.len())
     }
@@ -218,6 +250,7 @@ impl<A: Address> Node<A> {
         self.members.digests().bucket(number, bits) ^ self.rumors.digests().bucket(number, bits)
     }
 
+    /// Answers a `SyncOpen` with a sketch of the buckets whose digests differ, or with a list if that is shorter.
     pub(super) fn on_sync_open(&mut self, from: A, bits: u8, digests: &[u8]) {
         let mut reader = Reader::new(digests);
         let buckets = (0..1_usize << bits).fold(0, |buckets, number| {
@@ -227,17 +260,21 @@ impl<A: Address> Node<A> {
         if buckets == 0 {
             return;
         }
+
         let room = self.symbols_per_datagram();
         let symbols = match estimate(bits, buckets.count_ones()) {
-            // Somewhat more than the 1.7 per item that a small difference takes, and more for news that arrives meanwhile.
+            // A small difference takes about 1.7 symbols per item. Both formulas add a margin, which is larger while
+            // news may arrive during the exchange.
             Some(items) if self.has_news() => (3 * items + 16).min(room),
             Some(items) => (2 * items + 6).min(room),
             None => room,
         };
+
         let by_list = self.list_bytes(bits, buckets) <= symbols as usize * SYMBOL_LEN;
         if !self.grant(if by_list { LIST_GRANTS } else { 1 }) {
             return;
         }
+
         self.counters.syncs_answered += 1;
         if by_list {
             self.send_list(from, bits, buckets, true);
@@ -249,7 +286,8 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Symbols of the requested sketch arrived. `digest` is the digest of the peer.
+    /// Handles symbols of the requested sketch. Decodes the difference if possible, and otherwise waits or asks for
+    /// more. `digest` is the peer's digest, and `first` is the index of the first symbol.
     pub(super) fn on_sync_sketch(
         &mut self,
         now: Instant,
@@ -259,12 +297,13 @@ impl<A: Address> Node<A> {
         first: u32,
         symbols: &[u8],
     ) {
-        // Symbols that nobody requested leave the running exchange as it is.
+        // Symbols that this node did not request leave the running exchange unchanged.
         let few = symbols.len() <= SYMBOLS_PER_DATAGRAM_MAX as usize * SYMBOL_LEN;
         let requested = self.anti_entropy.running.take_if(|exchange| {
             let (held, same) = (exchange.symbols.len(), (exchange.bits, exchange.buckets) == (bits, buckets));
             let next = first == 0 || (same && first as usize == held);
-            // After a new start, symbols of the earlier sketch fit nowhere.
+            // Symbols can be early only if some are held already. After the sketch was restarted, symbols of the
+            // earlier sketch are useless.
             let early = same && held > 0 && first as usize > held && !symbols.is_empty();
             let repeated = exchange.early.iter().any(|&(other, _)| other == first);
             exchange.peer == from && exchange.expected > 0 && (next || (early && !repeated)) && few
@@ -274,32 +313,38 @@ impl<A: Address> Node<A> {
             self.counters.syncs_refused += 1;
             return;
         };
+
         exchange.received = exchange.received.saturating_add(1);
         exchange.expected -= 1;
         exchange.heard = Some(now);
+
         if first == 0 {
             exchange.symbols.clear();
             exchange.early.clear();
             (exchange.bits, exchange.buckets, exchange.digest) = (bits, buckets, digest);
         } else if exchange.digest != digest {
-            // The peer has learnt something between two datagrams: start anew.
+            // The peer's items changed between two datagrams, so the sketch has to start again.
             exchange.symbols.clear();
             self.ask_for_more(exchange);
             return;
         }
+
         let held = exchange.symbols.len();
         exchange.early.push((first, symbols.as_chunks().0.iter().map(Symbol::from_bytes).collect()));
         while let Some(next) = exchange.early.iter().position(|&(first, _)| first as usize == exchange.symbols.len()) {
             let (_, symbols) = exchange.early.swap_remove(next);
             exchange.symbols.extend(symbols);
         }
-        // Each attempt takes a look at everything known. Some come before the last datagram, which may be lost.
+
+        // Each attempt to decode scans all known items, so it is not made for every datagram. But some attempts come
+        // before the last datagram, because that one may be lost.
         let grew = exchange.symbols.len() > held && exchange.expected.is_power_of_two();
         let more_expected = exchange.expected > 0 && !symbols.is_empty();
         if more_expected && !grew {
             self.anti_entropy.running = Some(exchange);
             return;
         }
+
         let mut difference = exchange.symbols.clone();
         self.items_in(bits, buckets).for_each(|item| sketch::take(&mut difference, 0, item));
         if let Some(difference) = sketch::peel(difference) {
@@ -311,11 +356,12 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Requests as many symbols again as there were, unless lists of everything would be shorter.
+    /// Requests as many datagrams of symbols again as have arrived, or switches to lists if they would be shorter.
     fn ask_for_more(&mut self, mut exchange: Exchange<A>) {
         let Exchange { peer, bits, buckets, received, .. } = exchange;
         let first = exchange.symbols.len() as u32;
         exchange.early.clear();
+
         let datagrams = received.clamp(1, DATAGRAMS_MAX);
         let all = u32::from(received.saturating_add(datagrams)) * self.symbols_per_datagram();
         if all > SYMBOLS_MAX || self.list_bytes(bits, buckets) < all as usize * SYMBOL_LEN {
@@ -326,23 +372,28 @@ impl<A: Address> Node<A> {
             self.send_list(peer, bits, buckets, true);
             return;
         }
+
         exchange.expected = datagrams;
         self.anti_entropy.running = Some(exchange);
         self.send(peer, Message::SyncMore { bits, buckets, first, datagrams });
     }
 
-    /// Sends what the peer lacks, and requests what this node lacks.
+    /// Sends the items that the peer lacks, and requests the items that this node lacks.
     fn exchange(&mut self, peer: A, difference: &Difference) {
         self.anti_entropy.answered = true;
+
         let mut wanted: Vec<u32> = difference.added.iter().map(|&item| identity(item)).collect();
         wanted.sort_unstable();
         wanted.dedup();
+
         let mut ours = difference.taken.clone();
         ours.sort_unstable();
         let (members, events) = self.select(|item| ours.binary_search(&item).is_ok());
+
         self.send_missing(peer, MissingItems { wanted, members, events, event_datagrams: 0 });
     }
 
+    /// Answers a `SyncMore` with further symbols, starting at index `first`.
     pub(super) fn on_sync_more(&mut self, from: A, bits: u8, buckets: u64, first: u32, datagrams: u8) {
         let datagrams = datagrams.min(DATAGRAMS_MAX);
         if datagrams > 0 && self.grant(datagrams) {
@@ -351,21 +402,28 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// The peer knows the difference. Its items for this node were on the same datagram. `corrections` are members that it considers alive
-    /// and that are dead or left: these are in no digest.
+    /// Answers a `SyncWant` with the items whose `identities` the peer requests. The items that the peer sent in the
+    /// same datagram have already been processed.
+    ///
+    /// `corrections` are members that the peer considers live but that are dead or have left. They are sent too,
+    /// because no digest covers such members.
     pub(super) fn on_sync_want(&mut self, from: A, identities: &[u8], corrections: Vec<Slot>) {
         let mut reader = Reader::new(identities);
         let mut wanted: Vec<u32> = core::iter::from_fn(|| reader.u32()).collect();
         wanted.sort_unstable();
+
         let (mut members, mut events) = (corrections, Vec::new());
         if !wanted.is_empty() && self.grant(LIST_GRANTS) {
             let (known, kept) = self.select(|item| wanted.binary_search(&identity(item)).is_ok());
             members.extend(known);
             events = kept;
         }
+
         self.send_missing(from, MissingItems { wanted: Vec::new(), members, events, event_datagrams: 0 });
     }
 
+    /// Handles a `SyncList`, which ends a running exchange with its sender. Replies with this node's own list if `want`
+    /// is set.
     pub(super) fn on_sync_list(&mut self, from: A, bits: u8, want: bool, buckets: u64) {
         let requested = self.anti_entropy.running.take_if(|exchange| exchange.peer == from).is_some();
         self.anti_entropy.answered |= requested;
@@ -374,7 +432,7 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Returns the slots of the members and of the events that a condition selects.
+    /// Returns the slots of the members and the slots of the events whose items satisfy `condition`.
     fn select(&self, condition: impl Fn(Item) -> bool) -> (Vec<Slot>, Vec<u32>) {
         let selected = |(slot, item)| condition(item).then_some(slot);
         (self.members.items().filter_map(selected).collect(), self.rumors.items().filter_map(selected).collect())
@@ -394,24 +452,26 @@ impl<A: Address> Node<A> {
         self.enqueue(to, Content::Sketch(Box::new(batch)));
     }
 
-    /// Returns true if others may request so many more datagrams before the next gossip round.
+    /// Charges `datagrams` to the allowance that other nodes may request before the next gossip round. Returns false,
+    /// and counts a refusal, if that would exceed `GRANTS_MAX`.
     fn grant(&mut self, datagrams: u8) -> bool {
         let granted = self.anti_entropy.granted.saturating_add(datagrams);
         if granted > GRANTS_MAX {
             self.counters.syncs_refused += 1;
             return false;
         }
+
         self.anti_entropy.granted = granted;
         true
     }
 
-    /// Returns the items that this node has in some buckets.
+    /// Returns this node's items in the selected buckets.
     fn items_in(&self, bits: u8, buckets: u64) -> impl Iterator<Item = Item> + '_ {
         let items = self.members.items().chain(self.rumors.items()).map(|(_, item)| item);
         items.filter(move |&item| is_in(identity(item), bits, buckets))
     }
 
-    /// Computes `count` symbols from number `first` on.
+    /// Computes and encodes `count` symbols of the sketch of the selected buckets, starting at index `first`.
     pub(super) fn symbols(&self, bits: u8, buckets: u64, first: u32, count: u32) -> Vec<u8> {
         let mut symbols = alloc::vec![Symbol::default(); count.min(SYMBOLS_MAX.saturating_sub(first)) as usize];
         self.items_in(bits, buckets).for_each(|item| sketch::add(&mut symbols, first, item));
@@ -422,14 +482,15 @@ impl<A: Address> Node<A> {
         self.symbols_in(self.config.datagram_max)
     }
 
-    /// Returns the number of symbols that fit into a datagram of so many bytes, sealed or not.
+    /// Returns the number of symbols that fit into a datagram of `len` bytes, whether it is encrypted or not.
     pub(super) fn symbols_in(&self, len: usize) -> u32 {
-        // Beside the message: the buckets, the number of the first symbol, and the length.
+        // The 8 further bytes are for the message's other fields: the buckets, the index of the first symbol, and the
+        // length.
         let taken = SEALED_HEADER_LEN + TAG_LEN + message_max::<A>() + 8;
         ((len.saturating_sub(taken) / SYMBOL_LEN) as u32).clamp(1, SYMBOLS_PER_DATAGRAM_MAX)
     }
 
-    /// Returns the approximate length of the lists that two nodes would send each other of these buckets.
+    /// Returns the approximate total length of the two lists that the nodes would exchange for the selected buckets.
     fn list_bytes(&self, bits: u8, buckets: u64) -> usize {
         let all = self.members.len() * MEMBER_BYTES + self.rumors.len() * EVENT_BYTES + self.rumors.bytes();
         2 * ((all * buckets.count_ones() as usize) >> bits)

@@ -1,4 +1,5 @@
-//! Commands of the application.
+//! Dispatches the commands and requests that an application gives to its node, and implements joining and changing the
+//! node's metadata.
 
 use super::transmit::Content;
 use super::{ADDRESSEES_MAX, Node, Phase, SEEDS_MAX};
@@ -9,15 +10,16 @@ use crate::model::member::Metadata;
 use crate::wire::extension::KIND_SERVICE;
 
 impl<A: Address> Node<A> {
-    /// Processes a request at `now`. Pull the outputs afterwards, as after [`handle`](Self::handle).
+    /// Processes a request at `now`. Drain the outputs afterwards, as after [`handle`](Self::handle).
     ///
     /// # Errors
-    /// The reason why the request was refused.
+    /// Returns the reason why the request was refused.
     #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
     pub fn request(&mut self, now: Instant, request: Request<A>) -> Result<(), CommandError> {
         if matches!(self.phase, Phase::Leaving(_) | Phase::Left) {
             return Err(CommandError::Left);
         }
+
         self.is_short = false;
         match request {
             Request::Flush => {
@@ -57,6 +59,7 @@ impl<A: Address> Node<A> {
                 self.sealing.set_keyring(&local, self.life, keyring)?;
             }
             Command::Reconfigure { config } => self.reconfigure(now, *config)?,
+            // Only the commands above are accepted while the node is leaving or has left.
             _ if leaving => return Err(CommandError::Left),
             Command::Leave => self.begin_leave(),
             Command::StartEvent { payload, options } => {
@@ -73,17 +76,22 @@ impl<A: Address> Node<A> {
         Ok(Outcome::Done)
     }
 
+    /// Replaces the seeds and asks them to let this node join. If the node is `leaving` or has left, it comes back
+    /// first.
     fn join(&mut self, now: Instant, mut seeds: alloc::vec::Vec<A>, leaving: bool) -> Result<(), CommandError> {
         if seeds.len() > SEEDS_MAX {
             return Err(CommandError::TooManySeeds { count: seeds.len(), max: SEEDS_MAX });
         }
+
         if leaving {
             self.come_back(now);
         }
+
         let local = self.local();
         seeds.iter_mut().for_each(|seed| *seed = seed.canonical());
         seeds.retain(|seed| *seed != local);
         self.seeds = seeds;
+
         self.call_seeds(now);
         Ok(())
     }
@@ -93,9 +101,11 @@ impl<A: Address> Node<A> {
         if bytes.len() > max {
             return Err(CommandError::MetadataTooLong { len: bytes.len(), max });
         }
+
         let me = self.members.me();
         let version = self.members.metadata(me).version.saturating_add(1);
         self.members.set(me, self.members.row(me).claim(), Some(Metadata { version, bytes }));
+
         self.updates.insert(me);
         self.check_name(me);
         Ok(())

@@ -1,4 +1,8 @@
-//! The receiver's part of the delivery guarantee: each event is delivered once, or reported missing.
+//! The receiver's part of the delivery guarantee: each event is delivered once, or reported as missed.
+//!
+//! A *rumor* is an event or query in transit, and its *origin* is the node that started it. The *store* holds the
+//! rumors that this node gossips. A *ledger* records which event numbers of one *life* (one run) of an origin were
+//! delivered, and a *hole* is a range of numbers that it lacks.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -19,29 +23,33 @@ use crate::rumors::{Received, lifetime};
 use crate::wire::extension::{HOLES_MAX, KIND_RECEIPT, Owed, Receipt};
 use crate::wire::{Rumor, RumorKind, Stamped};
 
-/// How a rumor arrived.
+/// The circumstances in which a rumor arrived.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Arrival<A> {
     pub(super) from: A,
     pub(super) via: Via,
-    /// True in a `Repair`, which this node asked for.
+    /// True if the rumor came in a `Repair`, in which an origin resends events that this node reported as lacking.
     pub(super) is_repair: bool,
-    /// True in an `Ask`, whose query is for few members.
+    /// True if the rumor came in an `Ask`: a query that is sent directly to a few members instead of being gossiped.
     pub(super) is_direct: bool,
 }
 
 impl<A: Address> Node<A> {
-    /// Returns true if the event is new and is kept.
+    /// Handles a received event or query, and delivers it if it is new. Returns true if it is new and was added to the
+    /// store, so that it can be forwarded.
     pub(super) fn on_rumor(&mut self, now: Instant, arrival: Arrival<A>, (rumor, stamp): Stamped<'_, A>) -> bool {
         let is_too_long = self.is_current && rumor.payload.len() > event_payload_max::<A>(&self.config);
         let is_event = rumor.attributes.kind == RumorKind::Event;
         let delayed_since = self.detector.stall.input_delayed_since();
+
+        // A rumor that this node cannot or must not pass on is only noted, not stored.
         let (received, evicted) = if is_too_long || (arrival.is_direct && !is_event) {
             self.rumors.note(now, &rumor, delayed_since, &self.config)
         } else {
             self.rumors.receive(now, &rumor, delayed_since, &self.config)
         };
         self.count_evicted(evicted);
+
         let stamp = if self.has_extensions() { stamp } else { 0 };
         let is_repair = arrival.is_repair && arrival.from == rumor.origin;
         match received {
@@ -49,34 +57,41 @@ impl<A: Address> Node<A> {
                 let id = EventId { origin: rumor.origin, sequence: rumor.sequence };
                 self.skip_event_numbers(&id);
                 self.rumors.stamp(&id, stamp);
+
                 if is_repair {
                     self.rumors.stop_sending(&id);
                 }
                 if is_too_long && !arrival.is_direct {
                     self.on_too_long(now, rumor.origin, is_event && !is_repair);
                 }
+
                 if self.enter(now, &rumor) {
                     self.deliver(now, arrival, (rumor, stamp), payload);
                 }
                 return kept;
             }
+
             Received::Duplicate => {
                 self.counters.events_duplicate += 1;
-                // A former life delivered it.
+                // A repair of a known event means that the ledger lacks it, because an earlier life of this node
+                // delivered it.
                 if is_repair {
                     self.enter(now, &rumor);
                 }
             }
+
             Received::Expired | Received::TooLong if is_repair && self.rescue(now, &rumor) => {
                 self.deliver(now, arrival, (rumor, stamp), Bytes::copy_from_slice(rumor.payload));
             }
+
             Received::Expired => self.counters.events_expired += 1,
             Received::TooLong => self.counters.events_too_long += 1,
         }
         false
     }
 
-    /// This node cannot pass a new event on, so it asks the origin to resend it to all that lack it.
+    /// Handles a new rumor that is too long for this node's datagrams, so that this node cannot pass it on. If
+    /// `asks_origin` is true, asks the origin to resend it to all members that lack it.
     fn on_too_long(&mut self, now: Instant, origin: A, asks_origin: bool) {
         self.counters.events_too_long += 1;
         if asks_origin && self.live_peer(&origin).is_some() {
@@ -89,22 +104,26 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Enters an event into its ledger. Returns false if it was delivered or reported missing before.
+    /// Records an event in its ledger. Returns false if it was delivered or reported as missed before. Returns true for
+    /// a rumor that no ledger tracks, such as a query.
     fn enter(&mut self, now: Instant, rumor: &Rumor<'_, A>) -> bool {
         if rumor.sequence & QUERY_BIT != 0 || rumor.origin == self.local() || !self.has_extensions() {
             return true;
         }
+
         let (life, number) = split(rumor.sequence);
-        // Ages do not count the time on the wire, hence the margin.
+        // The event is young if it started during this node's life. Ages do not include the time in transit, so one
+        // probe interval is added as a margin.
         let is_young = self.age_at_most(now, rumor) + self.config.probe_interval < self.ledgers.uptime(now);
         self.with_ledger(now, (rumor.origin, life), |ledger| ledger.receive(number, is_young)).unwrap_or(true)
     }
 
-    /// Returns true if a resent event is delivered although the store refused it. The store refuses all events that it
-    /// may have forgotten, but the ledger knows exactly.
+    /// Returns true if a resent event is to be delivered although the store refused it. The store refuses every event
+    /// that it may have seen and forgotten, but the ledger knows exactly which events were delivered.
     fn rescue(&mut self, now: Instant, rumor: &Rumor<'_, A>) -> bool {
         let (life, number) = split(rumor.sequence);
         let is_expired = self.age_at_most(now, rumor) >= lifetime(&rumor.attributes, &self.config);
+
         let decide = |ledger: &mut Ledger| match ledger.owed() {
             Some(first) if number >= first && !is_expired => ledger.receive(number, false),
             Some(_) => {
@@ -113,16 +132,20 @@ impl<A: Address> Node<A> {
             }
             None => false,
         };
+
         rumor.attributes.kind == RumorKind::Event && self.with_ledger(now, (rumor.origin, life), decide) == Some(true)
     }
 
-    /// Returns the age of a copy, with the time for which it may have waited unread.
+    /// Returns the stated age of a rumor, plus the time for which it may have waited unread while this node was
+    /// stalled.
     fn age_at_most(&self, now: Instant, rumor: &Rumor<'_, A>) -> Duration {
         Duration::from_millis(rumor.age_ms.into()) + now.since(self.detector.stall.input_delayed_since().unwrap_or(now))
     }
 
+    /// Queues an event or query for the application, preceded by its stamp if it has one.
     fn deliver(&mut self, now: Instant, arrival: Arrival<A>, (rumor, stamp): Stamped<'_, A>, payload: Bytes) {
         self.counters.events_received += 1;
+
         let (id, hops) = (EventId { origin: rumor.origin, sequence: rumor.sequence }, rumor.hops);
         let Arrival { from, via, .. } = arrival;
         let event = match rumor.attributes.kind {
@@ -136,13 +159,17 @@ impl<A: Address> Node<A> {
                 Event::Query { id, payload, hops, from, via, respond_within }
             }
         };
+
         if stamp != 0 {
             self.events.push_back(Event::Stamp { id, stamp });
         }
         self.events.push_back(event);
     }
 
-    /// An origin states its floor. `poll` has the token and the numbers that it asks about.
+    /// Handles an origin's statement of its `floor`, the number below which it no longer holds events. If the origin
+    /// also polls, `poll` has the token to echo and the event numbers that it asks about.
+    ///
+    /// Replies with a `Receipt` if this node was polled, or if it needs to learn the first event that it is owed.
     pub(super) fn on_progress(&mut self, now: Instant, stream: Stream<A>, floor: u64, poll: Option<(u32, Range<u64>)>) {
         let (token, asked) = poll.unwrap_or_default();
         let read = |ledger: &mut Ledger| {
@@ -151,6 +178,7 @@ impl<A: Address> Node<A> {
             (wants_owed, ledger.holes(asked).take(HOLES_MAX).collect::<Vec<_>>())
         };
         let Some((wants_owed, holes)) = self.with_ledger(now, stream, read) else { return };
+
         if token != 0 || wants_owed {
             let uptime_ms = self.ledgers.uptime(now).as_millis() as u64;
             let body = Receipt { token, uptime_ms, wants_owed, wants_polls: false, holes }.to_bytes();
@@ -158,13 +186,16 @@ impl<A: Address> Node<A> {
         }
     }
 
+    /// Handles an origin's statement of the first event that it started during this node's life.
     pub(super) fn on_owed(&mut self, now: Instant, origin: A, owed: Owed) {
-        // Otherwise a former life asked.
+        // The message echoes the uptime that this node reported. A longer uptime than the present one comes from an
+        // earlier life of this node.
         if Duration::from_millis(owed.uptime_ms) <= self.ledgers.uptime(now) {
             self.with_ledger(now, (origin, owed.life), |ledger| ledger.set_owed(owed.first));
         }
     }
 
+    /// Reports the missing events that have expired, and drops unused ledgers.
     pub(super) fn sweep_ledgers(&mut self, now: Instant) {
         let known = |origin: &A| self.members.find(origin).is_some() || self.former.get(origin).is_some();
         for (origin, count) in self.ledgers.sweep(now, &self.config, known) {
@@ -172,11 +203,14 @@ impl<A: Address> Node<A> {
         }
     }
 
+    /// Applies `change` to a ledger, and reports any events that turn out to be missed. Returns `None` if there is no
+    /// room for another ledger.
     fn with_ledger<R>(&mut self, now: Instant, stream: Stream<A>, change: impl FnOnce(&mut Ledger) -> R) -> Option<R> {
         let Some((result, missed)) = self.ledgers.update(now, stream, &self.config, change) else {
             self.counters.event_origins_refused += 1;
             return None;
         };
+
         self.report_missed(stream.0, missed);
         Some(result)
     }

@@ -1,6 +1,8 @@
-//! Queries that go to few members, and not by gossip. Each is repeated until the member confirms its receipt.
+//! Sends direct queries, which go to a few named members (the *addressees*) in an `Ask` message instead of spreading by
+//! gossip. The query is repeated to each addressee until that member confirms its receipt.
 //!
-//! A member of an earlier release takes such a query for gossip, so it responds as well, and spreads the query.
+//! A member of release 0.1.2 or earlier treats such a query as gossip. So it responds as well, but also spreads the
+//! query.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -15,21 +17,23 @@ use crate::model::address::Address;
 use crate::wire::extension::KIND_ASK;
 use crate::wire::{Message, Rumor};
 
-/// Most members to which a query can go directly.
+/// The maximum number of members to which a query can be sent directly.
 pub const ADDRESSEES_MAX: usize = 16;
 
-/// A query, as it is sent.
+/// The contents of a direct query.
 #[derive(Debug, Clone)]
 pub(super) struct Ask {
     pub(super) sequence: u64,
     pub(super) entry: Entry,
 }
 
-/// A query that some of its addressees have not confirmed.
+/// A direct query that some of its addressees have not confirmed.
 #[derive(Debug)]
 pub(super) struct Asking<A> {
     ask: Ask,
+    /// The addressees that had not confirmed the query when it was last sent.
     members: Vec<A>,
+    /// The number of times that the query has been sent.
     attempts: u32,
 }
 
@@ -40,14 +44,18 @@ impl<A: Address> Node<A> {
         self.on_ask_timeout(now, sequence);
     }
 
+    /// Sends a direct query to the live addressees that have not confirmed it, and schedules the next repetition with
+    /// exponential backoff. Drops the query's state if no such addressee is left.
     pub(super) fn on_ask_timeout(&mut self, now: Instant, sequence: u64) {
         let Some(mut asking) = self.asking.remove(&sequence) else { return };
         asking.members.retain(|to| self.live_peer(to).is_some_and(|slot| self.queries.awaits(now, sequence, slot)));
+
         let mut pause = None;
         for &to in &asking.members {
             self.enqueue_request(now, to, asking.attempts > 0, || Content::Ask(Box::new(asking.ask.clone())));
             pause = pause.max(Some(self.response_timeout(&to)));
         }
+
         if let Some(pause) = pause {
             let pause = pause.saturating_mul(1 << asking.attempts.min(16)).min(self.config.probe_timeout);
             self.timers.set(Timer::Ask(sequence), now + pause);
@@ -55,6 +63,7 @@ impl<A: Address> Node<A> {
         }
     }
 
+    /// Returns the retransmission timeout measured for a member, or `probe_timeout` if there is no measurement.
     fn response_timeout(&self, member: &A) -> Duration {
         let least = self.config.retransmission_min();
         let slot = self.members.find(member);
@@ -62,13 +71,14 @@ impl<A: Address> Node<A> {
         measured.unwrap_or(self.config.probe_timeout)
     }
 
-    /// Frees what a query that has ended needed.
+    /// Stops repeating a direct query that has ended.
     pub(super) fn stop_asking(&mut self, sequence: u64) {
         if self.asking.remove(&sequence).is_some() {
             self.timers.clear(Timer::Ask(sequence));
         }
     }
 
+    /// Encodes an `Ask` datagram. Returns its length, or `None` if it does not fit into `buffer`.
     pub(super) fn encode_ask(&self, now: Instant, buffer: &mut [u8], Ask { sequence, entry }: &Ask) -> Option<usize> {
         let mut encoder = self.encoder(buffer, &Message::Extension { kind: KIND_ASK, body: &[] })?;
         let age_ms = u32::try_from(now.since(entry.started).as_millis()).unwrap_or(u32::MAX);

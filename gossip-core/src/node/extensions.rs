@@ -1,4 +1,5 @@
-//! Dispatch of the additions of wire version 2, and the members that do not know them.
+//! Dispatches the *extensions*, which are the items and message kinds that wire version 2 added, and tracks the members
+//! that do not understand them. Also lets a node emulate older releases.
 
 use bytes::Bytes;
 
@@ -15,13 +16,17 @@ use crate::wire::{Header, Items, Message};
 /// Extension items of one datagram.
 #[derive(Debug, Default)]
 pub(super) struct Extras<'a> {
+    /// The sender's life (one run of its process), and the event number below which it no longer holds its events.
     progress: Option<(u32, u64)>,
+    /// The first and the end of the range of event numbers that the sender asks about.
     poll: Option<(u64, u64)>,
+    /// The payload of a message from the sender's driver.
     service: Option<&'a [u8]>,
 }
 
 impl<'a> Extras<'a> {
-    /// Collects the extensions before the next item. Returns the stamp of that item, or 0.
+    /// Collects the extensions that precede the next ordinary item. Returns the stamp for that item, or 0 if it has
+    /// none.
     #[inline]
     pub(super) fn collect<A: Address>(&mut self, items: &mut Items<'a, A>) -> u64 {
         let mut stamp = 0;
@@ -53,16 +58,18 @@ impl<A: Address> Node<A> {
         self.header = Header::new(1, self.config.cluster);
     }
 
-    /// Makes a new node behave like one of release 0.1.2, for the same purposes.
+    /// Makes a new node behave like one of release 0.1.2, to replay its recordings and to simulate mixed clusters.
     #[doc(hidden)]
     pub const fn emulate_a4a1164(&mut self) {
         self.is_current = false;
     }
 
+    /// Returns false if this node emulates wire version 1.
     pub(super) const fn has_extensions(&self) -> bool {
         self.version >= VERSION_MIN
     }
 
+    /// Records whether a member's latest datagram had a wire version without extensions.
     pub(super) fn note_version(&mut self, from: A, version: u8) {
         if version < VERSION_MIN {
             self.old_members.extend(self.members.find(&from));
@@ -73,8 +80,8 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Handles the extensions in a datagram of a live member. Returns true if nothing else is to be done for the
-    /// message.
+    /// Handles the extensions in a datagram from a live member. Returns true if the message is fully handled, and false
+    /// if the caller still has to process it as an ordinary message.
     pub(super) fn on_extensions(
         &mut self,
         now: Instant,
@@ -85,13 +92,16 @@ impl<A: Address> Node<A> {
         if let Some(payload) = extras.service {
             self.events.push_back(Event::ServiceMessage { from, payload: Bytes::copy_from_slice(payload) });
         }
+
         if let Some((life, floor)) = extras.progress {
+            // A `Ping` with a poll is answered by a `Receipt` instead of an `Ack`.
             if let (Message::Ping { seq }, Some((first, end))) = (*message, extras.poll) {
                 self.on_progress(now, (from, life), floor, Some((seq, first..end)));
                 return true;
             }
             self.on_progress(now, (from, life), floor, None);
         }
+
         match *message {
             Message::Extension { kind: KIND_RECEIPT, body } if let Some(receipt) = Receipt::read(body) => {
                 self.on_receipt(now, from, receipt);
@@ -117,6 +127,8 @@ impl<A: Address> Node<A> {
             Message::Ack { seq } => self.on_poll_ack(now, from, seq),
             _ => {}
         }
+
+        // This is the highest extension kind that this node knows, given the release that it behaves like.
         let last = if self.is_current { KIND_ASK } else { KIND_SERVICE };
         matches!(*message, Message::Extension { kind, .. } if kind <= last)
     }

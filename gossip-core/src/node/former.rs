@@ -1,9 +1,12 @@
-//! Former members. A node calls them again, and remembers that they died or left.
+//! The list of *former members*, which have died or left. A node remembers their last state, and keeps *calling* them,
+//! which means sending them a `Join`.
 //!
-//! The member table forgets the dead after a while. This list keeps them until it needs the room. So a node that lost all others finds them
-//! again, two sides of a partition meet again however long it lasted, and nobody brings back a member that is gone by telling old news.
+//! The member table forgets such members after a while, but this list keeps them until it needs the room. So a node
+//! that has lost all other members finds them again, and the two sides of a partition meet again however long it
+//! lasted. The list also prevents outdated gossip from bringing back a member that is gone.
 //!
-//! A member that left or was removed is called for an hour only, because another cluster may get its address.
+//! A member that left or was removed is called for only an hour, because its address may be reassigned to a node of
+//! another cluster.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -16,38 +19,45 @@ use crate::model::address::Address;
 use crate::model::member::{Claim, MemberState};
 use crate::wire::Message;
 
-/// Most former members that are kept: 30 KiB.
+/// The maximum number of former members that are kept. They take up to 30 KiB.
 const FORMER_MAX: usize = 768;
 
-/// Most former members that a newcomer inherits.
+/// The maximum number of former members that a joining node inherits with the member list.
 const INHERITED_MAX: usize = 256;
 
-/// Former members that a node without others asks in each protocol period. The first that answers lists all members, so more calls would
-/// cost more than they gain.
+/// The number of former members that a node without any other member calls in each protocol period. The first that
+/// answers sends the whole member list, so more calls would cost more than they gain.
 const CALLS_ALONE: usize = 3;
 
-/// Calls to a former member that never answered a probe of this node.
+/// The maximum number of calls to a former member that never answered a probe of this node.
 const CALLS_MAX: u8 = 3;
 
-/// Most favourites: former members with more answers than the others, because who was here for long is likely to come back. A round of
-/// calls goes to each favourite and to some others in turn.
+/// The maximum number of *favourites*: former members that answered more probes than the others. They are called more
+/// often, because a long-lived member is likely to come back. A round of calls goes to each favourite, and to a few of
+/// the others in turn.
 const FAVOURITES_MAX: usize = 40;
+/// The number of former members other than favourites that are called in each round.
 const OTHERS: usize = 8;
 
-/// Protocol periods of a round. But a node waits for at most [`PERIODS_MAX`] from one call to the next.
+/// The number of protocol periods that a round of calls is spread over. However, a node waits at most [`PERIODS_MAX`]
+/// periods between two calls.
 const ROUND: usize = FAVOURITES_MAX + OTHERS;
+/// The maximum number of protocol periods between two calls.
 const PERIODS_MAX: usize = 4;
 
-/// Members that others call alive, against what this node knows, and that it asks itself in one protocol period.
+/// The maximum number of calls per protocol period that check a report that a former member is alive (see
+/// `Node::doubt`).
 const DOUBTS_MAX: u8 = 32;
 
-/// Minutes for which a member is called after it left or was removed.
+/// The number of minutes for which a member is still called after it left or was removed.
 const GRACE: u8 = 60;
 
-/// The same for a member that left while this node was leaving too. Both keep each other in their snapshots.
+/// Replaces `GRACE` for a member that left while this node was leaving too. The higher value makes `addresses` include
+/// the member, so that both nodes keep each other in their snapshots.
 const LEFT_TOGETHER: u8 = GRACE + 1;
 
-/// A dead member may be on the other side of a partition, for any time.
+/// The value of `Entry::minutes` for a member that is called indefinitely. A dead member may be on the other side of a
+/// partition, which can last for any time.
 const UNLIMITED: u8 = u8::MAX;
 
 /// A former member.
@@ -56,30 +66,31 @@ pub(super) struct Entry<A> {
     pub(super) addr: A,
     /// Incarnation in which it died or left.
     pub(super) incarnation: u32,
-    /// Its last state. A member that is only known from a snapshot is alive.
+    /// The member's last state. It is `Alive` for a member that is known only from a snapshot, which stores no states.
     pub(super) state: MemberState,
-    /// Number of probes that it answered.
+    /// The number of this node's probes that the member answered.
     pub(super) answers: u8,
-    /// Calls since then.
+    /// The number of calls since the member died or left.
     pub(super) calls: u8,
-    /// Minutes for which it is still called, or [`UNLIMITED`].
+    /// The remaining minutes for which the member is called, or [`UNLIMITED`].
     pub(super) minutes: u8,
 }
 
 /// List of the former members.
 #[derive(Debug)]
 pub(super) struct Former<A> {
-    /// Those with the most answers first.
+    /// The entries, sorted by `answers` in descending order.
     entries: Vec<Entry<A>>,
-    /// Number of the next call.
+    /// The running number of the next call, which selects its receiver.
     turn: usize,
     /// Protocol periods since the last call.
     periods: usize,
-    /// Doubts in this protocol period.
+    /// The number of calls by `Node::doubt` in this protocol period.
     doubts: u8,
     /// Time up to which the minutes of the entries are counted down.
     aged_at: Instant,
-    /// End of the time in which this node expects a list of members. A list at any other time may be forged.
+    /// The time until which this node accepts former members from a member list, because it has just asked to join. A
+    /// list at any other time may be forged.
     pub(super) inherits_until: Instant,
 }
 
@@ -88,7 +99,8 @@ impl<A: Copy + PartialEq> Former<A> {
         Self { entries: Vec::new(), turn: 0, periods: 0, doubts: 0, aged_at: now, inherits_until: Instant::ZERO }
     }
 
-    /// Adds a former member. In a full list it takes the place of one with the fewest answers.
+    /// Adds a former member. If the list is full, the entry with the fewest answers is dropped, which may be the new
+    /// one.
     pub(super) fn insert(&mut self, entry: Entry<A>) {
         self.remove(&entry.addr);
         let place = self.entries.partition_point(|other| other.answers > entry.answers);
@@ -98,11 +110,13 @@ impl<A: Copy + PartialEq> Former<A> {
         }
     }
 
-    /// Starts with members of a former life, in random order. If there are too many, a random choice. Their states are not known.
+    /// Fills the list with the members from a snapshot, in random order. If there are too many, keeps a random sample
+    /// (reservoir sampling). Their states are not known.
     pub(super) fn restore(&mut self, members: impl Iterator<Item = A>, rng: &mut Rng) {
         for (seen, addr) in (1..).zip(members) {
             let entry =
                 Entry { addr, incarnation: 0, state: MemberState::Alive, answers: 1, calls: 0, minutes: UNLIMITED };
+
             let place = rng.below(seen) as usize;
             if self.entries.len() < FORMER_MAX {
                 self.entries.push(entry);
@@ -114,8 +128,12 @@ impl<A: Copy + PartialEq> Former<A> {
         }
     }
 
-    /// Adds a former member from the list that a newcomer gets. A dead one is called like one that answered, because it may be on the other
-    /// side of a partition. One that left is only remembered, and as dead, so that a new process at its address can refute that.
+    /// Adds a former member from the member list that a joining node receives.
+    ///
+    /// A dead member is called as if it had answered a probe, because it may be on the other side of a partition. A
+    /// member that left is not called. It is remembered as dead, so that a new process at its address can refute the
+    /// claim. A member that is already in the list keeps its number of answers and gets the listed state; if that is
+    /// `Left`, `limits_calls` ends the calls to it.
     pub(super) fn inherit(&mut self, addr: A, Claim { incarnation, state }: Claim, limits_calls: bool) {
         let minutes = if state == MemberState::Left && limits_calls { 0 } else { UNLIMITED };
         let unknown = (MemberState::Dead, u8::from(state == MemberState::Dead));
@@ -123,13 +141,14 @@ impl<A: Copy + PartialEq> Former<A> {
         self.insert(Entry { addr, incarnation, state, answers, calls: CALLS_MAX, minutes });
     }
 
-    /// Limits the calls to a dead member that was removed.
+    /// Limits the calls to a dead member to `GRACE` minutes, because an application has removed it.
     pub(super) fn retire(&mut self, addr: &A) {
         if let Some(entry) = self.entries.iter_mut().find(|entry| entry.addr == *addr) {
             entry.minutes = entry.minutes.min(GRACE);
         }
     }
 
+    /// Counts down the `minutes` of all entries by the whole minutes that have passed.
     fn age(&mut self, now: Instant) {
         let minutes = now.since(self.aged_at).as_secs() / 60;
         if minutes > 0 {
@@ -140,10 +159,10 @@ impl<A: Copy + PartialEq> Former<A> {
         }
     }
 
-    /// Returns the former members that a newcomer inherits.
+    /// Returns the former members that are passed on to a joining node.
     pub(super) fn inheritance(&self) -> impl Iterator<Item = (A, Claim)> + '_ {
         let entries = self.entries.iter().filter(|entry| entry.answers > 0 && !entry.state.is_live());
-        // A removed member would be inherited as dead, and called for ever.
+        // Removed members are left out, because the receiver would inherit them as dead and call them for ever.
         let entries = entries.filter(|entry| entry.state == MemberState::Left || entry.minutes == UNLIMITED);
         entries.take(INHERITED_MAX).map(|&Entry { addr, incarnation, state, .. }| (addr, Claim { incarnation, state }))
     }
@@ -152,35 +171,41 @@ impl<A: Copy + PartialEq> Former<A> {
         self.entries.iter().find(|entry| entry.addr == *addr)
     }
 
-    /// Removes a member that is back.
+    /// Removes a member that has returned, and returns its entry.
     pub(super) fn remove(&mut self, addr: &A) -> Option<Entry<A>> {
         let at = self.entries.iter().position(|entry| entry.addr == *addr)?;
         Some(self.entries.remove(at))
     }
 
-    /// Returns the last state of a former member.
+    /// Returns the last incarnation and state of a former member, or `None` if it is not in the list or its state is
+    /// not known.
     pub(super) fn claim(&self, addr: &A) -> Option<Claim> {
         let entry = self.get(addr).filter(|entry| !entry.state.is_live())?;
         Some(Claim { incarnation: entry.incarnation, state: entry.state })
     }
 
-    /// Returns the addresses for a snapshot: of those with the most answers, and of all whose state is not known.
+    /// Returns the addresses to save in a snapshot: the former members with the most answers, and all whose state is
+    /// not known.
     pub(super) fn addresses(&self) -> impl Iterator<Item = A> + '_ {
-        // A snapshot has no states, so the next life would call those that left for ever.
+        // Members that left or were removed are omitted: a snapshot stores no states, so the restored node would call
+        // them for ever.
         let expected = self.entries.iter().filter(|entry| entry.minutes >= LEFT_TOGETHER);
         let kept = expected.enumerate().filter(|(at, entry)| *at < FAVOURITES_MAX || entry.state.is_live());
         kept.map(|(_, entry)| entry.addr)
     }
 
-    /// Returns the address for the next call: a seed or a former member.
+    /// Returns the address to call next, or `None` if there is none. Each round goes through the seeds, the favourites,
+    /// and the next `OTHERS` of the remaining former members.
     fn next(&mut self, seeds: &[A]) -> Option<A> {
         let is_called = |entry: &&mut Entry<A>| entry.minutes > 0 && (entry.answers > 0 || entry.calls < CALLS_MAX);
         let called = self.entries.iter_mut().filter(is_called).count();
-        // The numbers of answers vary by chance. So those with the same highest bit count as equal.
+
+        // The numbers of answers vary by chance, so numbers with the same highest bit count as equal.
         let has_more = |a: &Entry<A>, b: &Entry<A>| a.answers.leading_zeros() < b.answers.leading_zeros();
         let current = || self.entries.iter().filter(|entry| entry.minutes > 0);
         let next = current().nth(FAVOURITES_MAX);
         let favourites = next.map_or(called, |next| current().take_while(|entry| has_more(entry, next)).count());
+
         let (first, others) = (seeds.len() + favourites, called - favourites);
         let round = first + others.min(OTHERS);
         let (rounds, mut place) = (self.turn.checked_div(round)?, self.turn % round);
@@ -188,9 +213,11 @@ impl<A: Copy + PartialEq> Former<A> {
         if place >= first {
             place = first + (rounds * others.min(OTHERS) + place - first) % others;
         }
+
         if let Some(seed) = seeds.get(place) {
             return Some(*seed);
         }
+
         let entry = self.entries.iter_mut().filter(is_called).nth(place - seeds.len())?;
         entry.calls = entry.calls.saturating_add(1);
         Some(entry.addr)
@@ -204,7 +231,7 @@ impl<A: Address> Node<A> {
         &self.seeds
     }
 
-    /// Returns the minutes for which a member is called that has just died or left.
+    /// Returns the number of minutes for which to call a member that has just died or left.
     pub(super) const fn minutes_to_call(&self, state: MemberState) -> u8 {
         match (state, self.phase) {
             _ if !self.has_extensions() => UNLIMITED,
@@ -214,19 +241,22 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Calls former members and seeds that are no members, once in a protocol period.
+    /// Calls former members, and seeds that are not live members. This runs once in each protocol period.
     pub(super) fn contact_outsiders(&mut self, now: Instant) {
         self.former.age(now);
         self.former.doubts = 0;
+
         if self.members.peers() == 0 {
             self.call_seeds(now);
             self.call_former(now);
             return;
         }
+
         self.former.periods += 1;
         let is_live = |seed: &A| self.members.find(seed).is_some_and(|slot| self.members.row(slot).state.is_live());
         let seeds: Vec<A> = self.seeds.iter().copied().filter(|seed| !is_live(seed)).collect();
         let all = self.former.entries.len() + seeds.len();
+
         if all > 0 && self.former.periods >= (ROUND / all).clamp(1, PERIODS_MAX) {
             self.former.periods = 0;
             if let Some(to) = self.former.next(&seeds) {
@@ -235,14 +265,14 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Asks the seeds to join.
+    /// Sends a `Join` to every seed.
     pub(super) fn call_seeds(&mut self, now: Instant) {
         for i in 0..self.seeds.len() {
             self.ask_to_join(now, self.seeds[i]);
         }
     }
 
-    /// Asks some former members to join.
+    /// Sends a `Join` to up to `CALLS_ALONE` former members.
     pub(super) fn call_former(&mut self, now: Instant) {
         for _ in 0..CALLS_ALONE.min(self.former.entries.len()) {
             if let Some(to) = self.former.next(&[]) {
@@ -251,8 +281,9 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Another member says that a former one is alive, in an incarnation in which it died or left. It may be old news, or both were on the
-    /// other side of a partition. So this node tells what it knows, and asks the former member itself.
+    /// Handles a report that a former member is alive, in an incarnation in which it died or left. The report may be
+    /// outdated, or the reporter and the former member may both have been on the other side of a partition. So this
+    /// node sends the reporter what it knows, and calls the former member itself.
     pub(super) fn doubt(&mut self, now: Instant, reported_by: A, addr: A) {
         if self.former.doubts < DOUBTS_MAX {
             self.former.doubts += 1;
@@ -274,8 +305,10 @@ mod tests {
     fn all_are_called_in_turn_and_those_that_never_answered_three_times() {
         let mut former = Former::new(Instant::ZERO);
         assert_eq!(former.next(&[]), None);
+
         (0..4).for_each(|addr| former.insert(entry(addr, u8::from(addr < 2))));
         former.remove(&1);
+
         let called: Vec<u16> = (0..20).filter_map(|_| former.next(&[9])).collect();
         let times = [0, 1, 2, 3, 9].map(|addr| called.iter().filter(|&&to| to == addr).count());
         assert_eq!((times[1], times[2], times[3]), (0, 3, 3));
@@ -286,10 +319,12 @@ mod tests {
     fn those_that_answered_most_are_called_most_and_equals_in_turn() {
         let mut former = Former::new(Instant::ZERO);
         (0..500).for_each(|addr| former.insert(entry(addr, if addr % 100 == 0 { 9 } else { 1 })));
+
         let called: Vec<u16> = (0..1_300).filter_map(|_| former.next(&[])).collect();
         let times = |addr| called.iter().filter(|&&to| to == addr).count();
         let holds = |addr| if addr % 100 == 0 { times(addr) == 100 } else { (1..=2).contains(&times(addr)) };
         assert!((0..500).all(holds));
+
         let mut equal = Former::new(Instant::ZERO);
         (0..500).for_each(|addr| equal.insert(entry(addr, 1)));
         assert!((0..500).all(|_| equal.next(&[]).is_some()) && equal.entries.iter().all(|entry| entry.calls == 1));
@@ -299,6 +334,7 @@ mod tests {
     fn of_too_many_members_of_a_former_life_a_random_choice_is_kept() {
         let mut former = Former::new(Instant::ZERO);
         former.restore(0..60_000_u16, &mut Rng::new(1));
+
         assert_eq!(former.entries.len(), FORMER_MAX);
         let early = former.entries.iter().filter(|entry| entry.addr < 30_000).count();
         assert!((300..468).contains(&early), "{early} of the first half");
@@ -309,6 +345,7 @@ mod tests {
         let mut former = Former::new(Instant::ZERO);
         (0..1_000).for_each(|addr| former.insert(entry(addr, (addr % 10) as u8)));
         (1_000..2_000).for_each(|addr| former.insert(entry(addr, 0)));
+
         assert_eq!(former.entries.len(), FORMER_MAX);
         assert!((0..1_000).filter(|addr| addr % 10 > 2).all(|addr| former.claim(&addr).is_some()));
         assert!(FORMER_MAX * size_of::<Entry<core::net::SocketAddr>>() <= 30 * 1024);

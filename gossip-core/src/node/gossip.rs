@@ -1,4 +1,8 @@
-//! Gossip rounds, forwarding of events, and leaving.
+//! Runs a node's gossip rounds, forwards new events immediately, and handles leaving the cluster and coming back.
+//!
+//! To *call* a member means to send it a `Gossip` message. *News* are the membership updates and events that the node
+//! still has to gossip. A *digest* is a hash of the live members and the events that a node knows, and every datagram
+//! carries its sender's digest.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -15,34 +19,37 @@ use crate::model::address::Address;
 use crate::model::member::{Claim, MemberState, next_incarnation};
 use crate::wire::{Message, Sender};
 
-/// Rounds in which a leaving node says so.
+/// The number of rounds in which a leaving node announces that it leaves.
 const LEAVE_ROUNDS: u8 = 3;
 
-/// Least and greatest number of members to which a leaving node says so in each of these rounds.
+/// The minimum and maximum number of members that get the announcement in each of these rounds.
 const LEAVE_FANOUT: core::ops::RangeInclusive<u32> = 3..=64;
 
-/// Calls that a node makes at once. A round with more is made in parts, evenly over the interval.
+/// The maximum number of calls that a node makes at once. A round with more calls is split into parts, which are spread
+/// evenly over the interval.
 const CALLS_AT_ONCE: u32 = 32;
 
-/// Approximate length of the shortest update.
+/// The approximate length in bytes of the shortest membership update.
 const UPDATE_LEN: usize = 8;
 
 /// Progress of the running gossip round.
 #[derive(Debug)]
 pub(super) struct GossipRound<A> {
-    /// Parts of the round that are over.
+    /// The number of parts of the round that are over.
     parts: u32,
-    /// Datagrams that forwarded events since the round began.
+    /// The number of datagrams that have forwarded events since the round began.
     pub(super) forwards: u16,
     feedback: Feedback<A>,
 }
 
-/// Members in a row that knew exactly what this node knows.
+/// A streak of members whose digest was equal to this node's digest (see `Node::on_feedback`).
 #[derive(Debug, Clone, Copy)]
 struct Feedback<A> {
+    /// The digest that the members had in common with this node.
     digest: u32,
+    /// The length of the streak.
     members: u8,
-    /// The last of them, so that one member counts once.
+    /// The last member of the streak, so that consecutive datagrams of one member count once.
     last: Option<A>,
 }
 
@@ -53,33 +60,37 @@ impl<A> GossipRound<A> {
 }
 
 impl<A: Address> Node<A> {
-    /// A gossip round begins, or one of its parts.
+    /// Runs a gossip round, or one part of a round that is split because of a large fan-out.
     pub(super) fn on_gossip_round(&mut self, now: Instant, deadline: Instant) {
         let calls = self.config.fanout.calls(&self.local(), self.members.live());
         let leaving = matches!(self.phase, Phase::Leaving(_));
         let parts = if leaving || self.config.synchronous_rounds { 1 } else { calls.div_ceil(CALLS_AT_ONCE) };
         self.timers.set(Timer::Gossip, next_tick(now, deadline, self.config.gossip_interval / parts));
         self.synchronise(now);
+
         self.round.parts += 1;
         if self.round.parts >= parts {
             self.round.parts = 0;
             self.round.forwards = 0;
             self.anti_entropy.on_gossip_round();
+
             if let Phase::Leaving(rounds) = self.phase {
                 self.on_leave_round(rounds);
                 return;
             }
+
             self.sweep_ledgers(now);
             self.sweep_routes(now);
             self.on_repair_round(now);
         }
+
         if self.has_news() || self.config.calls_without_news() {
             self.members.random_peers(calls.div_ceil(parts) as usize, None, &mut self.rng, &mut self.drawn);
             self.call_drawn(self.config.strategy.rules().asks_for_answer);
         }
     }
 
-    /// Moves the next round to a multiple of the interval, if the configuration says so.
+    /// With `synchronous_rounds`, moves the next round to the next multiple of the gossip interval.
     pub(super) fn synchronise(&mut self, now: Instant) {
         if self.config.synchronous_rounds && self.timers.get(Timer::Gossip).is_some() {
             let interval = u64::try_from(self.config.gossip_interval.as_nanos()).unwrap_or(u64::MAX).max(1);
@@ -88,31 +99,37 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Forwards the events that `sender` just brought, if the strategy says so. The backlog decides what the datagrams carry.
+    /// Forwards new events to random members at once, if the strategy says so. `sender` is the member that they came
+    /// from, which is left out. The datagrams are filled from the queue of news when they are encoded.
     pub(super) fn forward(&mut self, now: Instant, sender: Option<A>) {
         if !self.config.strategy.rules().forwards_at_once {
             return;
         }
+
         let except = sender.and_then(|sender| self.members.find(&sender));
         let count = self.config.fanout.calls(&self.local(), self.members.live()) as usize;
         self.members.random_peers(count, except, &mut self.rng, &mut self.drawn);
         let has_successor =
             self.config.fanout == Fanout::Logarithmic && self.has_extensions() && self.draw_successor(except);
+
         let allowed = usize::from(self.config.forwards_max.saturating_sub(self.round.forwards));
         if self.drawn.len() > allowed {
             self.drawn.truncate(allowed);
             self.counters.events_not_forwarded += 1;
         }
+
         let calls = self.call_drawn(false);
         self.round.forwards += calls as u16;
         self.counters.events_forwarded += calls as u64;
+
         if has_successor && calls > 0 && self.is_current {
             self.on_successor_called(now);
         }
     }
 
-    /// Makes the successor the first of the drawn members. Random calls alone often miss some node, which would wait
-    /// for a round. Now its predecessor calls it. Returns false if there is none to call.
+    /// Puts this node's successor on the ring first among the drawn members. Random calls alone often miss some node,
+    /// which would then wait for a round. With the ring, its predecessor always calls it. Returns false if there is no
+    /// successor, or if it is `except`.
     fn draw_successor(&mut self, except: Option<Slot>) -> bool {
         let Some(successor) = self.members.successor().filter(|&slot| Some(slot) != except) else { return false };
         match self.drawn.iter().position(|&slot| slot == successor) {
@@ -122,13 +139,15 @@ impl<A: Address> Node<A> {
         true
     }
 
-    /// Calls the drawn members and returns their number. While the rate limit delays earlier datagrams, all calls are skipped: later ones
-    /// carry the same news.
+    /// Calls the members in `self.drawn`, and returns their number. `answer` says whether the calls ask for an answer.
+    /// While the rate limit delays earlier datagrams, all calls are skipped, because later datagrams carry the same
+    /// news.
     fn call_drawn(&mut self, answer: bool) -> usize {
         if self.is_rate_limited() {
             self.counters.calls_rate_limited += self.drawn.len() as u64;
             self.drawn.clear();
         }
+
         for i in 0..self.drawn.len() {
             self.send(self.members.row(self.drawn[i]).addr, Message::Gossip { answer });
         }
@@ -149,65 +168,80 @@ impl<A: Address> Node<A> {
         self.config.retransmit_multiplier.saturating_mul(digits(self.members.live())).min(TRANSMISSIONS_MAX)
     }
 
-    /// Returns true if more updates wait than a datagram holds.
+    /// Returns true if more updates are waiting than fit into one datagram.
     pub(super) fn overflows_datagram(&self) -> bool {
         self.updates.len() * UPDATE_LEN > self.config.datagram_max
     }
 
-    /// Uses the digest of a live member as feedback on the updates that this node sends.
+    /// Uses the digest of a live member as feedback on whether this node's updates are still needed. `digest` is this
+    /// node's digest, and `differs` says whether the member's digest differs from it.
     ///
-    /// SWIM sends each update λ·log N times (§4.1), whether it is still needed or not. If a thousand members join at once, each node has a
-    /// thousand updates to send, and goes on long after all nodes know them. But each datagram has a digest of what its sender knows. After
-    /// as many members in a row as there are transmissions knew exactly what this node knows, nobody needs its updates: rumor mongering
-    /// with feedback (Demers et al., PODC 1987, §1.4). Anti-entropy finds a node that lacks something all the same.
+    /// SWIM sends each update λ·log N times (§4.1), whether it is still needed or not. If a thousand members join at
+    /// once, each node has a thousand updates to send, and continues long after all nodes know them. So this node
+    /// counts the members in a row whose digest equals its own. When the count reaches the retransmit limit, it drops
+    /// its updates about alive members. This is rumor mongering with feedback (Demers et al., PODC 1987, §1.4).
+    /// Anti-entropy still finds any node that lacks something.
     ///
-    /// This applies only if more updates wait than a datagram holds. Others ride along at no cost.
+    /// This applies only while more updates are waiting than fit into a datagram. Fewer updates are piggybacked at no
+    /// extra cost.
     pub(super) fn on_feedback(&mut self, from: A, digest: u32, differs: bool, message: &Message<'_, A>) {
         let unused = Feedback { digest, members: 0, last: None };
         let feedback = &mut self.round.feedback;
         if differs || feedback.digest != digest {
             *feedback = unused;
         }
-        // These messages come from members that were drawn at random. Others may come from one member again and again.
+
+        // Only these messages count, because their senders are a random sample. Other kinds may come from one member
+        // again and again.
         let drawn =
             matches!(message, Message::Gossip { .. } | Message::Answer | Message::Ping { .. } | Message::Ack { .. });
         if differs || !drawn || feedback.last == Some(from) || !self.overflows_datagram() {
             return;
         }
+
         let feedback = &mut self.round.feedback;
         feedback.members += 1;
         feedback.last = Some(from);
         if feedback.members < self.retransmit_limit() {
             return;
         }
+
         self.round.feedback = unused;
-        // The digest does not cover that a member is suspect, dead or left.
+        // Only updates about alive members are dropped, because the digest does not show that a member is suspect, dead
+        // or left.
         let alive = |&(slot, _): &(Slot, u8)| self.members.row(slot).state == MemberState::Alive;
         let known: Vec<_> = self.updates.iter().filter(alive).collect();
         known.iter().for_each(|&(slot, _)| self.updates.remove(slot));
         self.counters.updates_dropped_by_feedback += known.len() as u64;
     }
 
+    /// Marks this node as having left, abandons its running probe, and sends the first round of announcements.
     pub(super) fn begin_leave(&mut self) {
         let me = self.members.me();
         let incarnation = self.members.row(me).incarnation;
         self.members.set(me, Claim { incarnation, state: MemberState::Left }, None);
         self.updates.insert(me);
+
         self.detector.probe = None;
         self.clear_probe_timers();
+
         self.on_leave_round(LEAVE_ROUNDS);
     }
 
+    /// Announces to random members that this node leaves. Finishes leaving instead if no `rounds` remain or there is no
+    /// other member.
     fn on_leave_round(&mut self, rounds: u8) {
         if rounds == 0 || self.members.peers() == 0 {
             self.phase = Phase::Left;
             self.timers.clear(Timer::Gossip);
             self.timers.clear(Timer::Probe);
             self.drop_indirect_probes();
+            // The maximum time makes every open query end now.
             self.serve_queries(Instant::from_nanos(u64::MAX));
             self.events.push_back(Event::Left);
             return;
         }
+
         self.phase = Phase::Leaving(rounds - 1);
         let calls = self.config.fanout.calls(&self.local(), self.members.live());
         let count = calls.clamp(*LEAVE_FANOUT.start(), *LEAVE_FANOUT.end()) as usize;
@@ -217,23 +251,26 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// A node that left joins again.
+    /// Makes a node that is leaving or has left alive again, with a higher incarnation, so that it can rejoin.
     pub(super) fn come_back(&mut self, now: Instant) {
         let me = self.members.me();
         let incarnation = next_incarnation(self.members.row(me).incarnation);
         self.members.set(me, Claim { incarnation, state: MemberState::Alive }, None);
         self.updates.insert(me);
         self.phase = Phase::Alone;
-        // Its suspects could not refute while it did not listen.
+
+        // Suspects could not refute while this node was not listening, so that time does not count.
         self.extend_suspicions(now, self.detector.stall.silence(now));
         self.detector.stall.on_datagram(now);
+
         let overdue: Vec<Slot> =
             self.timers.tombstones().filter(|&(_, deadline)| deadline <= now).map(|(slot, _)| slot).collect();
         overdue.into_iter().for_each(|slot| self.forget(slot));
+
         self.start_timers(now);
     }
 
-    /// Returns what a datagram tells about its sender.
+    /// Returns the header fields that describe this node as the sender of a datagram.
     pub(super) fn sender(&self) -> Sender {
         Sender { incarnation: self.members.row(self.members.me()).incarnation, digest: self.digest() }
     }

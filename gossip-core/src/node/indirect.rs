@@ -1,4 +1,6 @@
-//! Probes for other members: the ping that a `PingReq` asks for, the Nack, and the second opinion.
+//! The helper's side of an indirect probe. Another member, the *asker*, sends a `PingReq` for a target that has not
+//! answered it. This node pings the target and passes its `Ack` on, or else sends a `Nack` and confirms the suspicion
+//! of the target.
 
 use super::Node;
 use super::timers::Timer;
@@ -10,25 +12,28 @@ use crate::model::member::MemberState;
 use crate::wire::Message;
 
 impl<A: Address> Node<A> {
-    /// Another member asks this node to probe `target`.
+    /// Starts an indirect probe of `target` on behalf of `asker`.
     pub(super) fn on_ping_req(&mut self, now: Instant, asker: A, asker_seq: u32, target: A) {
         if target == self.local() {
             self.send(asker, Message::Ack { seq: asker_seq });
             return;
         }
-        // Only members are probed: a request must not make this node send datagrams to any address.
+
+        // Only known members are probed, so that a request cannot make this node send datagrams to arbitrary addresses.
         if self.detector.indirect.len() >= INDIRECT_MAX || self.members.find(&target).is_none() {
             self.counters.relays_refused += 1;
             return;
         }
+
         let seq = self.detector.next_indirect_seq();
         let probe = IndirectProbe::new(now, seq, target, asker, asker_seq, &self.config);
         self.timers.set(Timer::IndirectProbe(seq), probe.deadline());
         self.detector.indirect.push(probe);
+
         self.send(target, Message::Ping { seq });
     }
 
-    /// Passes an Ack on to the member that asked for the probe.
+    /// Passes an `Ack` from the target of an indirect probe on to the asker. Ignores any other `Ack`.
     pub(super) fn pass_on_ack(&mut self, from: A, seq: u32) {
         let answered = |probe: &IndirectProbe<A>| probe.seq == seq && probe.target == from;
         if let Some(i) = self.detector.indirect.iter().position(answered) {
@@ -38,8 +43,10 @@ impl<A: Address> Node<A> {
         }
     }
 
+    /// Carries out the due actions of the indirect probe whose pings have the number `seq`, and sets its timer again.
     pub(super) fn on_indirect_probe(&mut self, now: Instant, seq: u32) {
         let Some(i) = self.detector.indirect.iter().position(|probe| probe.seq == seq) else { return };
+
         while let Some(action) = self.detector.indirect[i].take_due(now, &self.config) {
             let IndirectProbe { target, asker, asker_seq, .. } = self.detector.indirect[i];
             match action {
@@ -56,6 +63,7 @@ impl<A: Address> Node<A> {
                 }
             }
         }
+
         self.timers.set(Timer::IndirectProbe(seq), self.detector.indirect[i].deadline());
     }
 
@@ -65,8 +73,8 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Confirms the suspicion of a member that did not answer an indirect probe of this node. A node in doubtful health does not: the fault
-    /// may be its own.
+    /// Confirms the suspicion of a member if that member has failed an indirect probe by this node. A node whose local
+    /// health score is above 0 does not confirm, because the fault may be its own.
     pub(super) fn corroborate_suspicion(&mut self, slot: Slot) {
         let (addr, state) = (self.members.row(slot).addr, self.members.row(slot).state);
         if state == MemberState::Suspect

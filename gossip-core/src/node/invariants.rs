@@ -1,4 +1,4 @@
-//! Conditions that always hold for a node, for tests, fuzzing and simulators (feature `check`).
+//! Checks the invariants of a node's state. Tests, fuzzers and simulators use this (feature `check`).
 
 use alloc::vec::Vec;
 
@@ -10,10 +10,10 @@ use crate::model::address::Address;
 use crate::model::member::MemberState;
 
 impl<A: Address> Node<A> {
-    /// Checks the whole state. The cost grows with everything that is kept.
+    /// Checks the whole state. The cost grows with the amount of state that the node keeps.
     ///
     /// # Panics
-    /// If a condition does not hold.
+    /// Panics if an invariant does not hold.
     #[doc(hidden)]
     #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
     pub fn check_invariants(&self) {
@@ -21,12 +21,15 @@ impl<A: Address> Node<A> {
         self.rumors.check(&self.config);
         self.check_bounds();
         self.check_failure_detection();
+
         for (slot, _) in self.updates.iter() {
             assert!(self.members.get(slot).is_some(), "an update about slot {slot} without a member");
         }
+
         let own = self.members.row(self.members.me());
         let leaving = matches!(self.phase, Phase::Leaving(_) | Phase::Left);
         assert_eq!(own.state, if leaving { MemberState::Left } else { MemberState::Alive });
+
         for timer in [Timer::Gossip, Timer::Probe] {
             assert_eq!(
                 self.timers.get(timer).is_none(),
@@ -50,20 +53,24 @@ impl<A: Address> Node<A> {
             let others = self.members.slots().filter(|&slot| slot != self.members.me());
             others.filter(|&slot| states(self.members.row(slot).state)).collect()
         };
+
         let tombstones: Vec<Slot> = self.timers.tombstones().map(|(slot, _)| slot).collect();
         assert_eq!(
             tombstones,
             in_state(|state| !state.is_live()),
             "each member that is dead or left is forgotten some time"
         );
+
         let suspects = in_state(|state| state == MemberState::Suspect);
         assert!(self.detector.suspicions.keys().eq(&suspects), "there is a suspicion for each suspect");
         for (&slot, suspicion) in &self.detector.suspicions {
             assert_eq!(self.timers.get(Timer::Suspicion(slot)), Some(suspicion.deadline()), "suspicion of slot {slot}");
         }
+
         for probe in &self.detector.indirect {
             assert!(self.timers.get(Timer::IndirectProbe(probe.seq)).is_some(), "{probe:?}");
         }
+
         if let Some(probe) = &self.detector.probe {
             let target = self.members.get(probe.target).expect("the target is in the table");
             assert!(target.addr == probe.addr && target.state.is_live(), "{target:?} is probed");

@@ -1,4 +1,8 @@
-//! Changes of the membership, and everything that follows from them.
+//! Applies accepted claims to the member table, and updates everything that depends on a member's state: suspicions,
+//! timers, former members, gossip, and the events for the application.
+//!
+//! A *claim* is an incarnation and a state of a member. A *slot* is an index into the member table, and a *life* is one
+//! run of a node. A *tombstone* is the row of a member that is dead or has left, which a timer removes later.
 
 use alloc::vec::Vec;
 
@@ -14,21 +18,24 @@ use crate::members::{Row, Slot};
 use crate::model::address::Address;
 use crate::model::member::{Claim, INCARNATION_MAX, MemberState, Metadata, life_of};
 
-/// Greatest number of decimal digits of a cluster: ten million members.
+/// The number of decimal digits in the size of the largest expected cluster, which has up to ten million members. It
+/// bounds the factor ⌈log10(N + 1)⌉ of the retransmit limit.
 const DIGITS_MAX: u8 = 7;
 
-/// Origin of a claim.
+/// Where a claim came from.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Source<A> {
     /// Member that reported the claim. `None` if this node detected it.
     pub(super) reported_by: Option<A>,
+    /// The member that raised the suspicion, if the claim is one.
     pub(super) accuser: A,
-    /// True for a claim from the list of members that a new node receives.
+    /// True for a claim from the member list that a joining node receives.
     pub(super) is_listed: bool,
 }
 
 impl<A: Address> Node<A> {
-    /// Accepts a claim about a known member.
+    /// Applies a claim about a known member, queues it for gossip, and notifies the application. The caller has already
+    /// decided that the claim wins.
     pub(super) fn apply(
         &mut self,
         now: Instant,
@@ -39,20 +46,24 @@ impl<A: Address> Node<A> {
     ) {
         let old = self.members.row(slot).claim();
         let known = self.members.metadata(slot);
+        // A new life always replaces the metadata, with empty ones if it brings none.
         let newer = if self.is_new_life(slot, claim.incarnation) {
             Some(metadata.unwrap_or_default())
         } else {
             metadata.filter(|metadata| *metadata > known)
         };
         let changed = newer.is_some_and(|newer| newer.bytes != known.bytes);
+
         self.members.set(slot, claim, newer);
         self.updates.insert(slot);
         self.after_change(now, slot, Some(old), source);
-        // Only forged claims lead to the highest incarnation.
+
+        // The highest incarnation is no sign of a restart, because only forged claims lead to it.
         let is_true = claim.state.is_live() && claim.incarnation < INCARNATION_MAX;
         if is_true && life_of(claim.incarnation) > life_of(old.incarnation) {
             self.events.push_back(Event::MemberRestarted { addr: self.members.row(slot).addr });
         }
+
         if changed && old.state == claim.state {
             self.events.push_back(Event::MetadataChanged { addr: self.members.row(slot).addr });
         }
@@ -61,22 +72,27 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Returns true if an incarnation ends the life to which the known metadata of a member belong.
+    /// Returns true if `incarnation` belongs to a later life of the member than the known one, so that its known
+    /// metadata are obsolete.
     #[inline]
     pub(super) fn is_new_life(&self, slot: Slot, incarnation: u32) -> bool {
         let known = self.members.row(slot).incarnation;
         life_of(incarnation) > life_of(known) && incarnation < INCARNATION_MAX && self.is_current
     }
 
-    /// Raises the incarnation of this node above a claim. The first such claim may be about a former process, so the
-    /// metadata get a version that outbids those of that process, also at members that do not notice the restart.
+    /// Raises the incarnation of this node to override a claim about it.
+    ///
+    /// The first such claim may be about an earlier process at this address. So the metadata also get a version that
+    /// overrides the metadata of that process, even at members that do not notice the restart.
     pub(super) fn raise_incarnation(&mut self, incarnation: u32) {
         let me = self.members.me();
         let (own, is_first) = (self.members.metadata(me), self.members.row(me).incarnation == 0);
+
         let version = incarnation.checked_mul(TAKEOVER_STEP).filter(|&version| version < INCARNATION_MAX);
         let version = version.filter(|&version| self.is_current && is_first && (1..version).contains(&own.version));
         let bytes = version.map(|_| Vec::from(own.bytes)).unwrap_or_default();
         let metadata = version.map(|version| Metadata { version, bytes: &bytes });
+
         self.members.set(me, Claim { incarnation, state: MemberState::Alive }, metadata);
         self.updates.insert(me);
     }
@@ -94,35 +110,45 @@ impl<A: Address> Node<A> {
             self.counters.members_refused += 1;
             return false;
         }
+
         let slot = self.members.insert(addr, claim, metadata);
-        // The others know the members that they listed. So these are sent once, after all else.
+
+        // The rest of the cluster already knows the members in a member list. So their updates are queued as if nearly
+        // all transmissions were done, and are sent only once, after all other updates.
         let known = source.is_listed && claim.state == MemberState::Alive;
         let all_but_one = self.config.retransmit_multiplier.saturating_mul(DIGITS_MAX).min(TRANSMISSIONS_MAX) - 1;
         self.updates.insert_sent(slot, if known { all_but_one } else { 0 });
+
         self.after_change(now, slot, None, source);
         self.check_name(slot);
         true
     }
 
+    /// Updates suspicions, timers and the list of former members after a member's claim has changed, and reports a
+    /// change of state. `old` is `None` for a new member.
     fn after_change(&mut self, now: Instant, slot: Slot, old: Option<Claim>, source: Source<A>) {
         let Source { reported_by, accuser, .. } = source;
         let &Row { addr, incarnation, state, answers } = self.members.row(slot);
         let claim = Claim { incarnation, state };
         self.counters.updates_applied += 1;
+
         // A member that stays alive has no suspicion and no tombstone.
         if state == MemberState::Alive && old.is_some_and(|old| old.state == state) {
             return;
         }
+
         let ended = self.detector.suspicions.remove(&slot);
         if ended.is_some() {
             self.timers.clear(Timer::Suspicion(slot));
         }
+
         if claim.state == MemberState::Suspect {
             let suspicion = Suspicion::new(now, accuser, self.members.live(), &self.config);
             self.timers.set(Timer::Suspicion(slot), suspicion.deadline());
             self.detector.suspicions.insert(slot, suspicion);
             self.corroborate_suspicion(slot);
         }
+
         if claim.state.is_live() {
             self.timers.clear(Timer::Tombstone(slot));
             if old.is_none_or(|old| !old.state.is_live())
@@ -134,6 +160,7 @@ impl<A: Address> Node<A> {
             self.timers.set(Timer::Tombstone(slot), now + self.config.tombstone_lifetime);
             let minutes = self.minutes_to_call(state);
             self.former.insert(Entry { addr, incarnation, state, answers, calls: 0, minutes });
+
             self.detector.detours.remove(&slot);
             self.polls.peers.remove(&slot);
             self.routes.remove(&slot);
@@ -142,7 +169,9 @@ impl<A: Address> Node<A> {
                 self.clear_probe_timers();
             }
         }
+
         self.review_suspicions();
+
         if old.map(|old| old.state) != Some(claim.state) {
             let (accuser, confirmations) = match claim.state {
                 MemberState::Suspect => (Some(accuser), 0),
@@ -163,7 +192,7 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Forgets a member that is dead or left.
+    /// Removes a member that is dead or has left from the table, and notifies the application.
     pub(super) fn forget(&mut self, slot: Slot) {
         let addr = self.members.row(slot).addr;
         self.timers.clear(Timer::Tombstone(slot));
@@ -174,10 +203,11 @@ impl<A: Address> Node<A> {
         self.events.push_back(Event::MemberForgotten { addr });
     }
 
-    /// Reports another live member with the same name.
+    /// Reports a `NameConflict` if this member is live and another live member has the same name.
     pub(super) fn check_name(&mut self, slot: Slot) {
         let is_live = |slot| self.members.row(slot).state.is_live();
         let Some((name, _)) = split_name(self.members.metadata(slot).bytes).filter(|_| is_live(slot)) else { return };
+
         if let Some(other) = self.members.named(name).find(|&other| other != slot && is_live(other)) {
             let [addr, other] = [slot, other].map(|slot| self.members.row(slot).addr);
             self.events.push_back(Event::NameConflict { addr, other });

@@ -1,4 +1,8 @@
-//! The node: everything that has an effect outside of a part.
+//! The `Node` state machine, which connects the mechanisms of the protocol. This file has its state, its inputs and
+//! outputs, and the dispatch of timers. The submodules add the methods for one topic each.
+//!
+//! The *driver* is the code that owns the socket and the clock. A *life* is one run of a node, and a *slot* is an index
+//! into the member table. Data flows through the submodules as follows:
 //!
 //! ```text
 //!  bytes ─▶ wire::decode ─▶ receive ─┬─▶ membership ─▶ members · detector · updates
@@ -73,10 +77,11 @@ use strangers::Proofs;
 use timers::{Timer, Timers};
 use transmit::{Content, Outgoing};
 
-/// Longest datagram on a path that loses long ones: what each host accepts by IPv4 (RFC 791), without the headers of IP and UDP.
+/// The maximum length of a *short* datagram, which a node uses on a path that may lose long ones. Every IPv4 host
+/// accepts this length (RFC 791). It excludes the IP and UDP headers.
 pub const SHORT_LEN: usize = 548;
 
-/// Most seeds that a node remembers.
+/// The maximum number of seeds that a node remembers.
 pub const SEEDS_MAX: usize = 64;
 
 /// Relation of a node to its cluster.
@@ -86,85 +91,102 @@ enum Phase {
     Alone,
     /// The node has met another member.
     Member,
-    /// The node announces for so many more rounds that it leaves.
+    /// The node is announcing that it leaves, for this many more gossip rounds.
     Leaving(u8),
-    /// The node is silent.
+    /// The node has left and is silent.
     Left,
 }
 
 /// One member of a cluster.
 ///
 /// # How to drive it
-/// Call [`handle`](Self::handle) with everything that happens. After each call, pull until they are empty: first
-/// [`poll_transmit`](Self::poll_transmit) (send each datagram), then [`poll_event`](Self::poll_event). Then wait for a datagram, a command,
-/// or the time that [`poll_timeout`](Self::poll_timeout) returns. That time may change with every call. Times must not run backwards.
-/// Several calls may share a time. A datagram is encoded when it is pulled, so it carries the newest knowledge.
+/// Call [`handle`](Self::handle) for everything that happens. After each call, drain the outputs: first
+/// [`poll_transmit`](Self::poll_transmit) (send each datagram), then [`poll_event`](Self::poll_event). Then wait for a
+/// datagram, a command, or the time that [`poll_timeout`](Self::poll_timeout) returns. That time may change with every
+/// call.
+///
+/// Time must not run backwards, but several calls may pass the same time. A datagram is encoded only when it is pulled,
+/// so it carries the node's newest knowledge.
 ///
 /// # Bounds
-/// The [`Config`] or constants bound the members, events, identities of events, waiting messages, probes for others, and seeds. What
-/// happens at each bound is counted. The driver bounds the waiting [`Event`]s: one input makes at most as many as a datagram has items, and
-/// those of timers.
+/// The [`Config`] or constants limit the number of members, events, event identities, waiting messages, indirect probes
+/// and seeds. A counter records what happens at each limit. Only the driver limits the waiting [`Event`]s, by draining
+/// them: one input produces at most as many as a datagram has items, plus the events of due timers.
 #[derive(Debug)]
 pub struct Node<A: Address> {
     config: Arc<Config>,
     phase: Phase,
     /// True until this life meets a member for the first time.
     is_newborn: bool,
-    /// True if this life has shown itself to somebody, who may know this node from then on.
+    /// True once this life has answered a non-member's handshake, so that others may know this node from its present
+    /// life.
     has_greeted: bool,
     rng: Rng,
-    /// All deadlines but those of events, queries and the rate limit.
+    /// All deadlines except those of events, queries and the rate limit.
     timers: Timers,
     members: Members<A>,
     detector: Detector<A>,
-    /// Members about which updates are still to be sent.
+    /// The slots of the members about which updates are still to be sent.
     updates: Backlog,
-    /// Events and queries on their way.
+    /// The gossip store: the events and queries that are spreading.
     rumors: Rumors<A>,
-    /// Wire version that this node speaks.
+    /// The wire version that this node sends.
     version: u8,
-    /// False if the node emulates release 0.1.2 or an earlier one.
+    /// False if the node emulates release 0.1.2 or earlier, as it does for old recordings and simulated mixed clusters.
     is_current: bool,
+    /// The datagram header for this node's wire version and cluster.
     header: Header,
+    /// The events that this node started, kept for resending.
     log: Log,
+    /// Which of the events in `log` each member has confirmed.
     polls: Polls,
+    /// Which events of other nodes this node has delivered or reported as missed.
     ledgers: Ledgers<A>,
-    /// Stamp for the next command, or 0.
+    /// The stamp (`Request::Stamp`) for the event or query that the next command starts, or 0.
     stamp: u64,
-    /// The only receivers of the query that the next command starts.
+    /// The receivers (`Request::Address`) of the query that the next command starts, if it is a direct query.
     addressees: Option<Vec<A>>,
     /// Members whose last datagram had wire version 1.
     old_members: BTreeSet<Slot>,
-    /// Queries of this node, and those that it may answer.
+    /// The open queries of this node, and the queries of other members that it may answer.
     queries: Queries<A>,
-    /// Queries of this node that go directly, by their numbers.
+    /// The direct queries of this node that are still being repeated, by sequence number.
     asking: BTreeMap<u64, direct::Asking<A>>,
+    /// The routes through a third member to members that do not respond directly.
     routes: BTreeMap<Slot, relay::Route>,
     round: GossipRound<A>,
+    /// The forwarded events that this node's successor on the ring has not acknowledged.
     unconfirmed: successor::Unconfirmed<A>,
     anti_entropy: AntiEntropy<A>,
     seeds: Vec<A>,
+    /// The secret behind the numbers with which non-members validate their address.
     proofs: Proofs,
-    /// Addresses outside of the cluster that may lead back to it.
+    /// Members that died or left. The node keeps contacting them, because they may lead back to the cluster.
     former: Former<A>,
     coordinates: Option<Coordinates<A>>,
-    /// Against a second node with the same address.
+    /// Limits how often this node restates its metadata, which a second node with the same address would provoke for
+    /// ever.
     metadata_backoff: Backoff<12>,
-    /// Against members that declare this node dead again and again.
+    /// Limits how often this node refutes claims that it is dead or has left, in case members keep making them.
     return_backoff: Backoff<5>,
+    /// The sequence number of the next event that this node starts.
     next_sequence: u64,
+    /// The sequence number of the next query that this node starts.
     next_query: u64,
+    /// The random number of this life (`Setup::life`), which is part of every nonce.
     #[cfg(feature = "keyring")]
     life: u64,
+    /// The keyring, and the state for encrypting and decrypting datagrams.
     #[cfg(feature = "keyring")]
     sealing: sealing::Sealing<A>,
     outbox: Outbox<A>,
-    /// True while the node answers a datagram that asks for short ones, or writes a short one.
+    /// True while the node answers a datagram that asks for short responses, or queues or encodes a short datagram (see
+    /// `SHORT_LEN`).
     is_short: bool,
     /// Events for the application.
     events: VecDeque<Event<A>>,
     counters: Counters,
-    /// Members drawn at random. Kept to reuse its memory.
+    /// The members that were last drawn at random. This is a field only so that its allocation is reused.
     drawn: Vec<Slot>,
 }
 
@@ -172,13 +194,17 @@ impl<A: Address> Node<A> {
     /// Processes something that happened at `now`.
     ///
     /// # Errors
-    /// The reason why the input was refused. A driver may ignore the error of a datagram, which is counted.
+    /// Returns the reason why the input was refused. A driver may ignore the error for a datagram, because the node
+    /// counts it.
     #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
     pub fn handle(&mut self, now: Instant, input: Input<'_, A>) -> Result<Outcome<A>, InputError> {
         self.check_for_stall(now, matches!(input, Input::Timeout));
         self.is_short = false;
-        // Not on receipt: the application has first declined the queries that are not for it.
+
+        // Excess queries are dropped at the next input instead of on receipt, so that the application can first close
+        // the queries that are not meant for it.
         self.counters.queries_dropped += self.queries.shrink(self.config.queries_max);
+
         match input {
             Input::Datagram { from, bytes } => self.on_datagram(now, from, bytes).map(|()| Outcome::Done),
             Input::Timeout => {
@@ -187,15 +213,16 @@ impl<A: Address> Node<A> {
             }
             Input::Command(command) => {
                 let result = self.on_command(now, command);
+                // A stamp and addressees apply to one command only, even if it fails.
                 (self.stamp, self.addressees) = (0, None);
                 result.map_err(InputError::from)
             }
         }
     }
 
-    /// Writes the next datagram into `buffer`, which should hold [`datagram_max`](Config::datagram_max) bytes. A shorter buffer makes
-    /// shorter datagrams. Returns `None` if there is nothing to send, or not yet: see
-    /// [`datagrams_per_second_max`](Config::datagrams_per_second_max).
+    /// Writes the next datagram into `buffer`, which should hold [`datagram_max`](Config::datagram_max) bytes. A
+    /// shorter buffer results in shorter datagrams. Returns `None` if there is nothing to send, or if the rate limit
+    /// delays the next datagram: see [`datagrams_per_second_max`](Config::datagrams_per_second_max).
     #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
     pub fn poll_transmit(&mut self, now: Instant, buffer: &mut [u8]) -> Option<Transmit<A>> {
         self.encode_next(now, buffer)
@@ -206,8 +233,8 @@ impl<A: Address> Node<A> {
         self.events.pop_front()
     }
 
-    /// Returns the time at which to call [`handle`](Self::handle) with [`Input::Timeout`], unless something else happens before. Returns
-    /// `None` if time changes nothing: the node has left.
+    /// Returns the time at which to call [`handle`](Self::handle) with [`Input::Timeout`], unless another input comes
+    /// first. Returns `None` once the node has left and no datagram waits for the rate limit.
     #[must_use]
     #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
     pub fn poll_timeout(&self) -> Option<Instant> {
@@ -215,15 +242,19 @@ impl<A: Address> Node<A> {
         if self.phase == Phase::Left {
             return transmit;
         }
+
         [transmit, self.timers.first(), self.rumors.next_expiry(), self.queries.next_wake()].into_iter().flatten().min()
     }
 
+    /// Serves all timers that are due, then expires events and serves queries.
     #[inline(never)]
     fn on_timeout(&mut self, now: Instant) {
         if self.phase == Phase::Left {
             return;
         }
-        // Each timer at most once: at the end of all time, a timer that is set again is due at once.
+
+        // The loop is bounded because time saturates: at the maximum `Instant`, a timer that is set again is due at
+        // once.
         for _ in 0..self.timers.len() {
             let Some((timer, deadline)) = self.timers.take_due(now) else { break };
             match timer {
@@ -238,23 +269,26 @@ impl<A: Address> Node<A> {
                 Timer::Ask(sequence) => self.on_ask_timeout(now, sequence),
             }
         }
+
         self.rumors.expire(now, &self.config);
         self.serve_queries(now);
     }
 
-    /// Queues a message that borrows nothing.
+    /// Queues a message that has no borrowed data.
     #[inline(always)]
     fn send(&mut self, to: A, message: Message<'static, A>) {
         self.enqueue(to, Content::Plain(message));
     }
 
-    /// Queues a message that is repeated because it had no answer. The path may lose long datagrams, so this one and its answers are short.
+    /// Queues a message whose earlier copy got no answer. The path may lose long datagrams, so this message and its
+    /// answers use short ones.
     fn enqueue_short(&mut self, to: A, content: Content<A>) {
         let before = core::mem::replace(&mut self.is_short, true);
         self.enqueue(to, content);
         self.is_short = before;
     }
 
+    /// Adds a message to the outbox. If the outbox is full, the message is dropped and counted.
     #[inline(always)]
     fn enqueue(&mut self, to: A, content: Content<A>) {
         if self.outbox.len() >= self.config.outbox_max {
@@ -267,7 +301,8 @@ impl<A: Address> Node<A> {
     }
 }
 
-/// Returns the next time of a periodic timer. A driver that is a whole interval late skips times rather than serve them in a burst.
+/// Returns the next deadline of a periodic timer. If the driver is a whole interval late, the missed ticks are skipped
+/// instead of being served in a burst.
 fn next_tick(now: Instant, deadline: Instant, interval: core::time::Duration) -> Instant {
     let next = deadline + interval;
     if next <= now { now + interval } else { next }

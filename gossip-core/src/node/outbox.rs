@@ -1,9 +1,11 @@
-//! Messages that wait to be sent, and the limit on datagrams per second.
+//! The queue of messages that a node has yet to send, and the limit on datagrams per second.
 //!
-//! The limit is a token bucket in the form of the generic cell rate algorithm (ITU-T I.371): one point in time says when the datagrams sent
-//! so far are paid for. A quarter of a second's worth may be sent at once. Half of that is reserved for failure detection, whose messages
-//! go first, so that a node which must save datagrams does not seem dead. Of these the newest goes first, and at most half a second's
-//! worth waits. Otherwise all would arrive too late once too many wait, and be repeated.
+//! The limit is a token bucket in the form of the generic cell rate algorithm (ITU-T I.371): its only state is the time
+//! until which the datagrams sent so far have used up the allowance. A burst may use a quarter of a second's allowance.
+//!
+//! Half of the burst is reserved for failure detection messages, which go first, so that a rate-limited node does not
+//! seem dead. Among these messages the newest goes first, and at most half a second's allowance waits. Otherwise, once
+//! the queue is long, all of them would arrive too late and be repeated.
 
 use alloc::collections::VecDeque;
 use core::time::Duration;
@@ -12,18 +14,19 @@ use super::transmit::{Content, Outgoing};
 use crate::base::time::Instant;
 use crate::wire::Message;
 
-/// Most datagrams per second. 0: no limit.
+/// The maximum number of datagrams per second. 0 means no limit.
 type Rate = u32;
 
 /// The waiting messages.
 #[derive(Debug)]
 pub(super) struct Outbox<A: 'static> {
-    /// Receiver and number of an `Ack` that found the outbox empty. Most messages are such, and a queue would copy
-    /// each of them several times.
+    /// The receiver and sequence number of an `Ack` that found the outbox empty. This is a fast path: most messages are
+    /// such `Ack`s, and a queue would copy each of them several times.
     ack: Option<(A, u32)>,
-    /// Messages of failure detection under a limit.
+    /// Failure detection messages. They use this queue only if there is a rate limit.
     urgent: VecDeque<Outgoing<A>>,
     others: VecDeque<Outgoing<A>>,
+    /// The time until which the datagrams sent so far have used up the allowance.
     paid: Instant,
 }
 
@@ -36,7 +39,7 @@ impl<A> Outbox<A> {
         usize::from(self.ack.is_some()) + self.urgent.len() + self.others.len()
     }
 
-    /// Drops the newest messages beyond `max`, those of failure detection last. Returns their number.
+    /// Drops the newest messages beyond `max`, failure detection messages last. Returns the number of dropped messages.
     pub(super) fn truncate(&mut self, max: usize) -> usize {
         let (before, max) = (self.len(), max.saturating_sub(self.ack.is_some().into()));
         self.others.truncate(max.saturating_sub(self.urgent.len()));
@@ -44,7 +47,7 @@ impl<A> Outbox<A> {
         before - self.len()
     }
 
-    /// Adds a message. Returns false if the oldest message of failure detection gives way.
+    /// Adds a message. Returns false if the oldest failure detection message was dropped to make room for it.
     #[inline(always)]
     pub(super) fn push_back(&mut self, outgoing: Outgoing<A>, rate: Rate) -> bool {
         let urgent = rate > 0 && outgoing.detects_failure();
@@ -52,7 +55,8 @@ impl<A> Outbox<A> {
         !urgent || self.urgent.len() <= rate.div_ceil(2) as usize || self.urgent.pop_front().is_none()
     }
 
-    /// Adds an `Ack`, unless it would have to wait. Returns true if it did.
+    /// Stores an `Ack` on the fast path, which requires an empty outbox and no rate limit. Returns true if it was
+    /// stored. Otherwise the caller has to queue it as usual.
     #[inline]
     pub(super) fn push_ack(&mut self, to: A, seq: u32, rate: Rate) -> bool {
         let is_next = rate == 0 && self.len() == 0;
@@ -62,30 +66,32 @@ impl<A> Outbox<A> {
         is_next
     }
 
-    /// Takes that `Ack`, like [`pop`](Self::pop).
+    /// Takes the `Ack` of the fast path, which [`pop`](Self::pop) would otherwise return next.
     #[inline]
     pub(super) fn pop_ack(&mut self) -> Option<(A, u32)> {
         self.ack.take()
     }
 
-    /// Returns the rest of a message that takes several datagrams.
+    /// Puts the rest of a message that takes several datagrams back at the front of the queue.
     pub(super) fn push_front(&mut self, outgoing: Outgoing<A>) {
         self.others.push_front(outgoing);
     }
 
-    /// Returns the next message, unless the limit delays it.
+    /// Takes the next message. Returns `None` if there is none, or if the rate limit delays it.
     #[inline]
     pub(super) fn pop(&mut self, now: Instant, rate: Rate) -> Option<Outgoing<A>> {
         if let Some((to, seq)) = self.pop_ack() {
             return Some(Outgoing { to, content: Content::Plain(Message::Ack { seq }), is_short: false });
         }
+
         if self.due(rate).is_some_and(|due| due > now) {
             return None;
         }
+
         if self.urgent.is_empty() { self.others.pop_front() } else { self.urgent.pop_back() }
     }
 
-    /// Counts a sent datagram.
+    /// Charges one sent datagram against the rate limit.
     #[inline]
     pub(super) fn pay(&mut self, now: Instant, rate: Rate) {
         if rate > 0 {
@@ -93,13 +99,15 @@ impl<A> Outbox<A> {
         }
     }
 
-    /// Returns the time at which the limit allows the next message. Without a limit or a message there is none.
+    /// Returns the time at which the rate limit allows the next message, or `None` if there is no limit or no message.
     #[inline]
     pub(super) fn due(&self, rate: Rate) -> Option<Instant> {
         if rate == 0 {
             return None;
         }
-        // Datagrams that may be sent ahead, beside the one at hand.
+
+        // The burst allowance as a duration, not counting the next datagram itself. Only failure detection may use all
+        // of it.
         let ahead = interval(rate) * (rate / 4).saturating_sub(1);
         match (self.urgent.is_empty(), self.others.is_empty()) {
             (false, _) => Some(self.paid - ahead),
@@ -109,6 +117,7 @@ impl<A> Outbox<A> {
     }
 }
 
+/// Returns the time between two datagrams at this rate.
 fn interval(rate: Rate) -> Duration {
     Duration::from_nanos(1_000_000_000 / u64::from(rate.max(1)))
 }
@@ -133,7 +142,8 @@ mod tests {
         Outgoing { to: 3, content: Content::Plain(Message::Ack { seq: 0 }), is_short: false }
     }
 
-    /// Returns the numbers of messages of failure detection and of others that may be sent at that time.
+    /// Sends all that the limit allows at `now`. Returns the number of failure detection messages and the number of
+    /// other messages.
     fn send(outbox: &mut Outbox<u16>, now: Instant, rate: Rate) -> (u32, u32) {
         let mut sent = (0, 0);
         while let Some(outgoing) = outbox.pop(now, rate) {
@@ -143,6 +153,7 @@ mod tests {
         sent
     }
 
+    /// Returns an outbox with `pairs` gossip messages and as many `Ack`s, alternating.
     fn outbox(pairs: usize, rate: Rate) -> Outbox<u16> {
         let mut outbox = Outbox::new();
         for _ in 0..pairs {
@@ -155,18 +166,22 @@ mod tests {
     #[test]
     fn a_burst_is_sent_at_once_then_the_rate_holds_and_failure_detection_goes_first() {
         let mut outbox = outbox(100, RATE);
+
         // 40 per second: a burst of ten, then one every 25 ms.
         assert_eq!(send(&mut outbox, at(1_000), RATE), (10, 0));
         assert_eq!(outbox.due(RATE), Some(at(1_025)));
         assert_eq!(send(&mut outbox, at(1_024), RATE), (0, 0));
         assert_eq!(send(&mut outbox, at(1_025), RATE), (1, 0));
         assert_eq!(send(&mut outbox, at(1_100), RATE), (3, 0));
+
         (0..10).for_each(|_| _ = outbox.push_back(ack(), RATE));
         assert_eq!(send(&mut outbox, at(9_000), RATE), (10, 0), "a quiet time allows another burst, and no more");
+
         outbox.urgent.clear();
         assert_eq!(send(&mut outbox, at(9_025), RATE), (0, 0), "half of the burst is left to failure detection");
         assert_eq!(outbox.due(RATE), Some(Instant::from_nanos(9_137_500_000)));
         assert_eq!(send(&mut outbox, at(12_000), RATE), (0, 5));
+
         outbox.push_back(ack(), RATE);
         assert_eq!(send(&mut outbox, at(12_000), RATE), (1, 0), "which may still go");
     }
@@ -176,6 +191,7 @@ mod tests {
         let mut outbox = Outbox::new();
         let kept = (0..100).filter(|&to| outbox.push_back(Outgoing { to, ..ack() }, RATE)).count();
         assert_eq!((kept, outbox.len()), (20, 20));
+
         let sent: Vec<u16> =
             (1..=20).filter_map(|second| outbox.pop(at(1_000 * second), RATE)).map(|it| it.to).collect();
         assert_eq!(sent, (80..100).rev().collect::<Vec<_>>());
@@ -192,10 +208,12 @@ mod tests {
     fn without_a_limit_all_are_sent_at_once_in_their_order() {
         let mut outbox = outbox(10, 0);
         assert_eq!(outbox.due(0), None);
+
         for _ in 0..10 {
             assert_eq!(outbox.pop(at(0), 0).map(|outgoing| outgoing.to), Some(2));
             assert_eq!(outbox.pop(at(0), 0).map(|outgoing| outgoing.to), Some(3));
         }
+
         assert_eq!(outbox.len(), 0);
     }
 
@@ -203,6 +221,7 @@ mod tests {
     fn a_rate_of_one_datagram_per_second_holds() {
         let mut outbox = outbox(5, 1);
         outbox.urgent.clear();
+
         let sent: u32 = (1_000..4_000).map(|millis| send(&mut outbox, at(millis), 1).1).sum();
         assert_eq!(sent, 3);
     }

@@ -1,9 +1,10 @@
-//! Compiles the node for both built-in address types, so that the workspace's tests need not do that again.
+//! Instantiates the generic node for both built-in address types, so that the workspace's tests need not compile it
+//! again.
 //!
 //! Generic code is normally compiled in each crate that uses it, at that crate's level of optimisation. But if a
-//! function is `#[inline(never)]`, the compiler links to a copy that a dependency already has. The methods below have
-//! that attribute in a debug build. So every test, example and program uses this crate's optimised copies, and is
-//! quicker both to build and to run.
+//! function is `#[inline(never)]`, the compiler links to a copy that a dependency already has. The methods that
+//! `refer_to_node` lists have that attribute in a debug build. So every test, example and program uses this crate's
+//! optimised copies, and is faster both to build and to run.
 
 use core::hint::black_box;
 use core::net::SocketAddr;
@@ -11,7 +12,7 @@ use core::net::SocketAddr;
 use super::Node;
 use crate::model::address::Address;
 
-/// Nothing calls these functions. `#[used]` makes the compiler generate them, and all that they refer to.
+/// Nothing calls these functions. `#[used]` makes the compiler generate them, and all code that they refer to.
 #[used]
 static ENTRY_POINTS: [fn(); 2] = [refer_to_node::<u16>, refer_to_node::<SocketAddr>];
 

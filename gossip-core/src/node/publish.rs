@@ -1,4 +1,8 @@
-//! Events and messages that the application of this node sends.
+//! Starts the events that this node's application publishes, and sends its messages to single members. Queries share
+//! the checks and the numbering.
+//!
+//! A *rumor* is an event or query that spreads by gossip. The upper half of its sequence number identifies the *life*
+//! (one run) of the node that started it.
 
 use core::time::Duration;
 
@@ -16,6 +20,8 @@ use crate::rumors::Evicted;
 use crate::wire::{RumorAttributes, RumorKind};
 
 impl<A: Address> Node<A> {
+    /// Validates and starts an event, and returns its identity. Refuses it if too many earlier events of this node are
+    /// unconfirmed.
     pub(super) fn start_event(
         &mut self,
         now: Instant,
@@ -24,13 +30,17 @@ impl<A: Address> Node<A> {
     ) -> Result<EventId<A>, CommandError> {
         options.lifetime.map_or(Ok(()), |lifetime| self.check_lifetime(lifetime))?;
         self.check_room(&payload, options.priority)?;
+
         if !self.has_window(payload.len(), options.priority) {
             self.counters.events_refused += 1;
+            // The members are polled for all events so far, so that their confirmations free the window.
             self.polls.target = self.log.end();
             return Err(CommandError::NoRoom);
         }
+
         let lifetime = options.lifetime.filter(|&lifetime| lifetime < self.config.event_lifetime);
         let lifetime_ms = lifetime.map(|lifetime| u32::try_from(lifetime.as_millis()).unwrap_or(u32::MAX));
+
         let id = self.next_id(RumorKind::Event);
         self.counters.events_started += 1;
         let attributes = RumorAttributes { priority: options.priority, lifetime_ms, kind: RumorKind::Event };
@@ -47,7 +57,7 @@ impl<A: Address> Node<A> {
         Ok(())
     }
 
-    /// Checks that the payload fits into a datagram and finds room among events of higher priority.
+    /// Checks that the payload fits into a datagram, and that events of higher priority leave room for it in the store.
     pub(super) fn check_room(&self, payload: &[u8], priority: Priority) -> Result<(), CommandError> {
         self.check_payload(payload)?;
         if !self.rumors.has_room(payload.len(), priority, &self.config) {
@@ -56,6 +66,7 @@ impl<A: Address> Node<A> {
         Ok(())
     }
 
+    /// Adds a new event or query of this node to the gossip store, and forwards it if the strategy says so.
     pub(super) fn start_rumor(&mut self, now: Instant, id: EventId<A>, attributes: RumorAttributes, payload: Bytes) {
         let evicted = self.rumors.start(now, id, attributes, payload, &self.config);
         self.rumors.stamp(&id, self.stamp);
@@ -68,13 +79,16 @@ impl<A: Address> Node<A> {
         let origin = self.local();
         let is_apart = kind != RumorKind::Event && self.has_extensions();
         let next = if is_apart { &mut self.next_query } else { &mut self.next_sequence };
+
         loop {
             let id = EventId { origin, sequence: *next };
             if self.rumors.is_old(&id) {
-                // Others would refuse it. This takes another number of the life.
+                // Other members would refuse this number as old. So the numbering continues with the next life number
+                // in the upper half.
                 *next = (*next | u64::from(u32::MAX)).wrapping_add(1);
                 continue;
             }
+
             *next = next.wrapping_add(1);
             if !self.rumors.remembers(&id) {
                 return id;
@@ -82,12 +96,14 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Skips numbers that were received under this node's name, from a former life or forged: others would take a new event with such a
-    /// number, or a lower one, for an old one.
+    /// Advances this node's sequence numbers past an event that was received with this node as its origin. Such an
+    /// event is from an earlier life, or forged. Other members would mistake a new event with the same or a lower
+    /// number for an old one.
     pub(super) fn skip_event_numbers(&mut self, received: &EventId<A>) {
         if received.origin != self.local() {
             return;
         }
+
         for next in [&mut self.next_sequence, &mut self.next_query] {
             if received.sequence >> 32 == *next >> 32 && received.sequence >= *next {
                 *next = received.sequence.wrapping_add(1);
@@ -95,7 +111,8 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Sends a message to the application or the driver of a member.
+    /// Sends a message to the application or the driver of a member. `content` wraps the payload in the right kind of
+    /// message.
     pub(super) fn send_payload(
         &mut self,
         to: A,
@@ -107,14 +124,16 @@ impl<A: Address> Node<A> {
         Ok(())
     }
 
-    /// Sends a call to the driver of a member.
+    /// Sends a service message that expects a response to the driver of a member. `again` marks a repetition, of which
+    /// a copy also goes through a third member.
     pub(super) fn send_call(&mut self, now: Instant, to: A, payload: &Bytes, again: bool) -> Result<(), CommandError> {
         let to = self.check_receiver(to, payload)?;
         self.enqueue_request(now, to, again, || Content::Service(payload.clone()));
         Ok(())
     }
 
-    /// Returns the canonical address, if the payload can be sent to it now.
+    /// Checks that the payload fits, that `to` is another live member, and that the outbox has room. Returns the
+    /// canonical form of `to`.
     fn check_receiver(&self, to: A, payload: &[u8]) -> Result<A, CommandError> {
         self.check_payload(payload)?;
         let to = to.canonical();

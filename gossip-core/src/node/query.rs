@@ -1,4 +1,9 @@
-//! Queries and their answers. [`crate::queries`] remembers them.
+//! Starts queries, answers the queries of other members, and handles the answers and receipts that come back.
+//! [`crate::queries`] holds their state.
+//!
+//! A query is an event that every member may answer until a deadline. Its *origin* is the node that started it.
+//! A *receipt* confirms only that a member has received the query. A *direct* query goes to named members instead of
+//! spreading by gossip.
 
 use core::time::Duration;
 
@@ -16,12 +21,13 @@ use crate::queries::{Draw, Due, Noted};
 use crate::wire::{Message, Part, Response, RumorAttributes, RumorKind};
 
 impl<A: Address> Node<A> {
-    /// Returns the live member that asked, for each answer of this node that it has not confirmed. Such an answer is
-    /// still repeated, and may be lost if this node leaves.
+    /// Returns the origin of each query whose answer from this node has not been acknowledged yet, if that origin is a
+    /// live member. Such an answer is still being repeated, and may be lost if this node leaves.
     pub fn answers_unconfirmed(&self) -> impl Iterator<Item = A> {
         self.queries.awaiting_acknowledgement().filter(|origin| self.live_peer(origin).is_some())
     }
 
+    /// Validates and starts a query, and returns its identity. The query is direct if a `Request::Address` preceded it.
     pub(super) fn start_query(
         &mut self,
         now: Instant,
@@ -34,6 +40,7 @@ impl<A: Address> Node<A> {
             return Err(CommandError::TooManyQueries { max: self.config.queries_max });
         }
         self.check_room(&payload, options.priority)?;
+
         let mut addressees = self.addressees.take();
         if let Some(members) = &mut addressees {
             members.iter_mut().for_each(|member| *member = member.canonical());
@@ -41,16 +48,19 @@ impl<A: Address> Node<A> {
             members.sort_unstable();
             members.dedup();
         }
+
         let kind = RumorKind::Query { receipts: options.receipts || addressees.is_some() };
         let id = self.next_id(kind);
         self.counters.queries_started += 1;
         let count = addressees.as_ref().map_or(self.members.peers(), |members| members.len() as u32);
         self.queries.start(id, now + deadline, count);
+
         let attributes = RumorAttributes {
             priority: options.priority,
             lifetime_ms: Some(u32::try_from(deadline.as_millis()).unwrap_or(u32::MAX)),
             kind,
         };
+
         if let Some(members) = addressees {
             self.counters.event_ids_evicted += self.rumors.note_identity(now, id, Duration::ZERO, &self.config);
             let entry = Entry { started: now, attributes, stamp: self.stamp, payload };
@@ -61,7 +71,8 @@ impl<A: Address> Node<A> {
         Ok(id)
     }
 
-    /// Receives a query. Returns false for one of a former life of this node, or a forged one: there is nobody to answer.
+    /// Registers a received query, so that the application can answer it. Returns false if the query names this node as
+    /// its origin. It is then from an earlier run of this node or forged, and nobody waits for an answer.
     pub(super) fn on_query(
         &mut self,
         now: Instant,
@@ -73,6 +84,7 @@ impl<A: Address> Node<A> {
             self.counters.queries_dropped += 1;
             return false;
         }
+
         let mut draw = Draw::new(&mut self.rng, self.members.live(), &self.config);
         let deadline = now + respond_within;
         self.queries.receive(now, id, deadline, receipts, &mut draw);
@@ -82,17 +94,22 @@ impl<A: Address> Node<A> {
         true
     }
 
+    /// Stores the application's answer to a query, and sends it if it is already due.
     pub(super) fn respond(&mut self, now: Instant, id: EventId<A>, payload: Bytes) -> Result<(), CommandError> {
         self.check_payload(&payload)?;
+
         let id = EventId { origin: id.origin.canonical(), ..id };
         let mut draw = Draw::new(&mut self.rng, self.members.live(), &self.config);
         if !self.queries.respond(now, id, payload, &mut draw) {
             return Err(CommandError::NoSuchQuery);
         }
+
         self.serve_queries(now);
         Ok(())
     }
 
+    /// Handles a `Response` message: a receipt or an answer for a query of this node, or the acknowledgement of one
+    /// that this node sent.
     pub(super) fn on_response(&mut self, now: Instant, from: A, response: &Response<'_>, sender_is_live: bool) {
         let &Response { sequence, part } = response;
         let payload = match part {
@@ -103,6 +120,7 @@ impl<A: Address> Node<A> {
             Part::Received => None,
             Part::Answer(payload) => Some(payload),
         };
+
         let member = self.members.find(&from).filter(|_| sender_is_live);
         let noted = member.map_or(Noted::Unknown, |slot| self.queries.note(now, sequence, slot, payload.is_some()));
         match noted {
@@ -121,24 +139,27 @@ impl<A: Address> Node<A> {
                 return;
             }
         }
-        // A duplicate is acknowledged again, because the first acknowledgement was lost.
+
+        // A duplicate is acknowledged too, because it suggests that the first acknowledgement was lost.
         let part = Part::Acknowledged { answer: payload.is_some() };
         self.send(from, Message::Response(Response { sequence, part }));
     }
 
-    /// Sends the answers that are due, and closes the queries whose time is over.
+    /// Sends the answers and receipts that are due, and closes the queries whose deadline has passed.
     pub(super) fn serve_queries(&mut self, now: Instant) {
         let local = self.local();
         loop {
             let mut draw = Draw::new(&mut self.rng, self.members.live(), &self.config);
             let Some(due) = self.queries.take_due(local, now, &mut draw) else { return };
+
             match due {
                 Due::Closed { id, received, answered, members } => {
                     self.stop_asking(id.sequence);
                     self.events.push_back(Event::QueryClosed { id, received, answered, members });
                 }
                 Due::Respond { id, answer, again } => {
-                    // Only to a member: a query must not make this node send datagrams to any address.
+                    // Responses go only to live members, so that a query cannot make this node send datagrams to
+                    // arbitrary addresses.
                     if self.members.find(&id.origin).is_some_and(|slot| self.members.row(slot).state.is_live()) {
                         self.counters.responses_repeated += u64::from(again);
                         let response = || Content::Response { sequence: id.sequence, answer: answer.clone() };

@@ -1,4 +1,5 @@
-//! Knowledge of a node that the application can read.
+//! The read-only methods with which an application inspects its node: members, membership changes, counters, round-trip
+//! times and coordinates.
 
 use core::time::Duration;
 
@@ -23,7 +24,7 @@ pub struct Member<'a, A> {
     pub incarnation: u32,
     /// Its metadata.
     pub metadata: &'a [u8],
-    /// Version of the metadata: 0 if the member never stated any. Each change raises it.
+    /// The version of the metadata, which each change raises. It is 0 if the member has never published metadata.
     pub metadata_version: u32,
 }
 
@@ -37,7 +38,8 @@ pub struct Change<'a, A> {
 }
 
 impl<'a, A> Member<'a, A> {
-    /// Returns the number of the member's life. A restart raises it, and so do 256 refutations.
+    /// Returns the number of the member's *life*, which is one run of its process. A restart raises the number, and so
+    /// do 256 refutations.
     #[must_use]
     pub fn life(&self) -> u32 {
         life_of(self.incarnation)
@@ -69,8 +71,9 @@ impl<A: Address> Node<A> {
         self.members.live()
     }
 
-    /// Returns all remembered members, this node included. The order is stable: a member keeps its place as long as it is remembered, and a
-    /// new one takes the place of one that was forgotten, or the last. The order depends only on the inputs.
+    /// Returns all remembered members, this node included. The order is stable: a member keeps its position as long as
+    /// it is remembered. A new member takes the position of a forgotten one, or else comes last. The order depends only
+    /// on the node's inputs.
     pub fn members(&self) -> impl Iterator<Item = Member<'_, A>> {
         self.members.slots().map(|slot| self.member_at(slot))
     }
@@ -81,14 +84,14 @@ impl<A: Address> Node<A> {
         self.members.find(&addr.canonical()).map(|slot| self.member_at(slot))
     }
 
-    /// Returns the number of members about which this node still spreads an update. It is 0 once the news of joins,
-    /// suspicions and departures has been sent often enough.
+    /// Returns the number of members about which this node still gossips an update. It is 0 once all joins, suspicions
+    /// and departures have been sent often enough.
     #[must_use]
     pub fn member_updates_pending(&self) -> usize {
         self.updates.len()
     }
 
-    /// Returns the counts of everything that was dropped, refused, bounded or repaired.
+    /// Returns the counts of everything that was dropped, refused, limited or repaired.
     #[must_use]
     pub fn counters(&self) -> Counters {
         self.counters
@@ -100,14 +103,15 @@ impl<A: Address> Node<A> {
         self.detector.awareness.score()
     }
 
-    /// Returns the smoothed round trip to a member (SRTT of RFC 6298). Returns `None` if none was measured since the member last failed to
-    /// answer, or if the configuration asks for no measurements ([`Config::probe_timeout_min`]).
+    /// Returns the smoothed round-trip time to a member (SRTT of RFC 6298). Returns `None` if none was measured since
+    /// the member last failed to answer, or if the configuration disables measurements ([`Config::probe_timeout_min`]).
     #[must_use]
     pub fn round_trip(&self, addr: &A) -> Option<Duration> {
         self.members.find(&addr.canonical()).and_then(|slot| self.detector.round_trips.smoothed(slot))
     }
 
-    /// Returns the network coordinate of this node. `None` if coordinates are switched off ([`Config::coordinates_max`]).
+    /// Returns the network coordinate of this node, or `None` if coordinates are switched off
+    /// ([`Config::coordinates_max`]).
     #[must_use]
     pub fn coordinate(&self) -> Option<Coordinate> {
         self.coordinates.as_ref().map(Coordinates::own)
@@ -122,8 +126,8 @@ impl<A: Address> Node<A> {
         if addr == self.local() { Some(coordinates.own()) } else { coordinates.of(&addr) }
     }
 
-    /// Returns the digest of the live members and the kept events. Two nodes with the same digest know the same, except with probability
-    /// 2⁻³².
+    /// Returns the digest, a hash of the live members and the kept events. Two nodes with equal digests know the same
+    /// members and events, except with probability 2⁻³².
     #[must_use]
     pub fn digest(&self) -> u32 {
         self.members.digests().all() ^ self.rumors.digests().all()
@@ -141,32 +145,35 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Returns the live members other than this node, each once, in a random order. So the first k are k distinct random members. The cost
-    /// grows with the members taken, not with those known.
+    /// Returns the live members other than this node, each once, in a random order. So the first k results are k
+    /// distinct random members. The cost grows with the number of members taken from the iterator, not with the size of
+    /// the cluster.
     ///
-    /// `random` is the caller's random number: equal numbers give the same order as long as the membership is the same. Reading does not
-    /// disturb the random numbers of the protocol.
+    /// `random` is a random number from the caller. Equal numbers give the same order as long as the membership is the
+    /// same. This method does not advance the protocol's own random number generator.
     pub fn random_members(&self, random: u64) -> impl Iterator<Item = Member<'_, A>> {
         self.members.shuffled_peers(random).map(|slot| self.member_at(slot))
     }
 
-    /// Returns the remembered members with a name, in any state (see [`names`](crate::names)). There is one, unless several members took
-    /// the same name. Without [`Config::name_index`] there are none.
+    /// Returns the remembered members that have this name, in any state (see [`names`](crate::names)). There is at most
+    /// one, unless several members took the same name. Without [`Config::name_index`], the result is empty.
     pub fn members_named<'n>(&'n self, name: &'n str) -> impl Iterator<Item = Member<'n, A>> {
         self.members.named(name).map(|slot| self.member_at(slot))
     }
 
-    /// Returns the number of changes of the membership so far. A change is a new or forgotten member, or a new state, incarnation or
-    /// metadata. This node itself is a member.
+    /// Returns the number of membership changes so far. A change is a new or forgotten member, or a member's new state,
+    /// incarnation or metadata. Changes to this node itself count too.
     #[must_use]
     pub fn version(&self) -> u64 {
         self.members.changes().version()
     }
 
-    /// Returns the members that changed after an earlier [`version`](Self::version), in the order of the changes, each as it is now. A
-    /// member that changed several times may appear several times. The cost grows with the changes.
+    /// Returns the members that changed after an earlier [`version`](Self::version), in the order of the changes, each
+    /// as it is now. A member that changed several times may appear several times. The cost grows with the number of
+    /// changes.
     ///
-    /// Returns `None` if more changed than [`changes_max`](crate::Config::changes_max). Then read all [`members`](Self::members).
+    /// Returns `None` if there were more changes than [`changes_max`](crate::Config::changes_max). In that case, read
+    /// all [`members`](Self::members).
     pub fn changes_since(&self, version: u64) -> Option<impl Iterator<Item = Change<'_, A>>> {
         let changed = self.members.changes().since(version)?;
         Some(changed.map(|addr| Change { addr, member: self.member(&addr) }))

@@ -1,4 +1,9 @@
-//! Received datagrams: first the header about the sender, then the items, then the message.
+//! Processes received datagrams: first the header, which describes the sender, then the piggybacked items, and then the
+//! message itself.
+//!
+//! A *claim* is an incarnation and a state of a member, and an *update* is a claim on the wire. A *life* is one run of
+//! a node, and a *slot* is an index into the member table. A sender that is not a live member is ignored until it sends
+//! a *proof*: a number that shows that it receives datagrams at its address.
 
 use alloc::vec::Vec;
 
@@ -37,6 +42,7 @@ impl<A: Address> Node<A> {
             Ok(parts) => parts,
             Err(error) => return self.refuse(error),
         };
+
         match wire::decode_body::<A>(version, body) {
             Ok(ref mut datagram) => {
                 self.on_decoded(now, from, datagram, false);
@@ -46,7 +52,7 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Counts a refused datagram.
+    /// Counts a refused datagram under its reason, and returns the error.
     pub(super) fn refuse(&mut self, error: DecodeError) -> Result<(), InputError> {
         let counters = &mut self.counters;
         *match error {
@@ -65,8 +71,8 @@ impl<A: Address> Node<A> {
         Err(error.into())
     }
 
-    /// Reads a datagram. `is_other_life` says that its seal is of another life of the sender than the known one. Returns true if it shows
-    /// that the sender receives datagrams at its address.
+    /// Processes a decoded datagram. `is_other_life` says that the datagram was encrypted by another life of the sender
+    /// than the known one. Returns true if the datagram contains a valid proof of the sender's address.
     #[inline]
     pub(super) fn on_decoded(
         &mut self,
@@ -80,9 +86,12 @@ impl<A: Address> Node<A> {
             self.counters.datagrams_ignored += 1;
             return false;
         }
+
         self.is_short = datagram.wants_short;
         self.counters.datagrams_accepted += 1;
         self.counters.datagrams_newer_version += u64::from(datagram.version > wire::VERSION);
+
+        // This is the fast path for the most common datagram, a ping in a quiet cluster.
         if let Message::Ping { seq } = datagram.message
             && !is_other_life
             && slot.is_some_and(|slot| self.is_routine(slot, datagram))
@@ -94,10 +103,11 @@ impl<A: Address> Node<A> {
             }
             return false;
         }
+
         self.on_contents(now, (from, slot), datagram, is_other_life)
     }
 
-    /// Returns true if neither the sender of a datagram nor this node has anything to tell, as in a quiet cluster.
+    /// Returns true if neither the sender nor this node has anything new for the other, as in a quiet cluster.
     #[inline]
     fn is_routine(&self, sender: Slot, datagram: &Datagram<'_, A>) -> bool {
         let Sender { incarnation, digest } = datagram.sender;
@@ -111,6 +121,7 @@ impl<A: Address> Node<A> {
             && !self.is_newborn
     }
 
+    /// Processes a datagram that does not take the fast path of `on_decoded`, and returns the same result.
     #[inline(never)]
     fn on_contents(
         &mut self,
@@ -127,6 +138,7 @@ impl<A: Address> Node<A> {
             self.on_other_address(from, to, proof.is_some());
             return false;
         }
+
         let is_live = slot.is_some_and(|slot| self.members.row(slot).state.is_live());
         let is_heard = proof.is_some() || (!is_other_life && is_live);
         if !is_heard || matches!(message, Message::Join { .. }) {
@@ -134,11 +146,13 @@ impl<A: Address> Node<A> {
             self.answer_stranger(now, from, message, items.next().is_some());
             return false;
         }
+
         self.on_silence_ended(now);
         let leaves = matches!(message, Message::Leave);
         let is_proven = proof.is_some() || self.answers_probe(from, message);
         let metadata = slot.and_then(|slot| self.metadata_of_new_life(slot, sender.incarnation, items));
         let sender_is_live = leaves || self.on_sender(now, (from, slot), (sender.incarnation, metadata), is_proven);
+
         if let Some(slot) = slot.filter(|_| !self.routes.is_empty()) {
             self.on_direct_message(slot, message);
         }
@@ -146,10 +160,13 @@ impl<A: Address> Node<A> {
             self.phase = Phase::Member;
             self.events.push_back(Event::Joined { through: from });
         }
-        // Only the first member that answers can know a former life. Claims by others may be about this one.
+
+        // A claim about this node is taken to be about an earlier life only if it comes with the `Prove` of the first
+        // member that answers. Later claims may be about the present life.
         let meets_first = self.is_newborn && self.phase != Phase::Alone;
         self.is_newborn &= !meets_first;
         let begins = meets_first && matches!(message, Message::Prove { .. });
+
         let learnt = self.learnt();
         self.note_version(from, version);
         let (corrections, extras) = if items.is_empty() {
@@ -160,17 +177,21 @@ impl<A: Address> Node<A> {
         if wants_short && via(message) == Via::Sync && self.learnt() > learnt {
             self.on_short_news();
         }
+
         if let Some(number) = proof {
             self.on_proof(now, from, number, message);
         }
+
         if !(sender_is_live && self.has_extensions() && self.on_extensions(now, from, message, &extras)) {
             self.on_message(now, from, message, &sender, sender_is_live, corrections);
         }
         proof.is_some()
     }
 
-    /// Reads the items of a datagram. `begins` says that a claim about this node is about a former life. Returns the members about which the
-    /// sender is to be corrected, and the extensions.
+    /// Processes the items of a datagram. `begins` says that a claim about this node refers to an earlier life.
+    ///
+    /// Returns the *corrections* and the extension items. The corrections are members that the sender considers live
+    /// but that are dead or have left.
     #[inline(never)]
     pub(super) fn on_items<'a>(
         &mut self,
@@ -185,10 +206,13 @@ impl<A: Address> Node<A> {
         let is_direct = self.is_current && matches!(message, Message::Extension { kind: KIND_ASK, .. });
         let arrival = Arrival { from, via: if is_repair { Via::Sync } else { via(message) }, is_repair, is_direct };
         let mut extras = Extras::default();
-        // Members that are dead or left are in no digest. So an exchange corrects a sender that considers them alive.
+
+        // No digest covers members that are dead or have left. So an anti-entropy exchange corrects a sender that still
+        // considers them live.
         let corrects = matches!(message, Message::SyncWant { .. });
         let mut corrections = Vec::new();
         let mut has_new_events = false;
+
         while let (stamp, Some(item)) = (extras.collect(items), items.next()) {
             match item {
                 Item::Update(update) if begins && update.addr == self.local() => {
@@ -210,20 +234,22 @@ impl<A: Address> Node<A> {
                 }
             }
         }
+
         if has_new_events && !is_repair {
             self.forward(now, Some(from));
         }
         (corrections, extras)
     }
 
-    /// Returns the metadata among the items, if the header is the first sign of the sender's restart. They replace the
-    /// former ones in one step.
+    /// Returns the sender's metadata from among the items, if the header is the first sign that the sender has
+    /// restarted. The new metadata can then replace the old ones in the same step as the new incarnation.
     #[inline]
     fn metadata_of_new_life<'a>(&self, sender: Slot, incarnation: u32, items: &Items<'a, A>) -> Option<Metadata<'a>> {
         let addr = self.members.row(sender).addr;
         if !self.is_new_life(sender, incarnation) {
             return None;
         }
+
         let own = items.clone().find_map(|item| match item {
             Item::Update(update) if update.addr == addr && update.claim.incarnation == incarnation => update.metadata,
             _ => None,
@@ -231,8 +257,11 @@ impl<A: Address> Node<A> {
         own.filter(|metadata| metadata.bytes.len() <= self.config.metadata_max)
     }
 
-    /// A datagram shows that its sender is alive. Returns false if the sender does not count as a member: it was declared dead or left in
-    /// this incarnation and does not know it yet, or the table is full.
+    /// Treats a datagram as a claim that its sender is alive. `is_proven` says that the datagram responds to a message
+    /// of this node.
+    ///
+    /// Returns false if the sender does not count as a member. That is the case if it was declared dead or has left in
+    /// this incarnation, or if the table is full.
     #[inline]
     pub(super) fn on_sender(
         &mut self,
@@ -244,20 +273,25 @@ impl<A: Address> Node<A> {
         let claim = Claim { incarnation, state: MemberState::Alive };
         let source = Source { reported_by: None, accuser: from, is_listed: false };
         let Some(slot) = slot else { return self.admit(now, from, claim, None, source) };
+
         let known = self.members.row(slot).claim();
+        // A member at the highest incarnation cannot refute a claim, so its response counts as a refutation.
         let cannot_refute = is_proven && incarnation == INCARNATION_MAX && known.state != MemberState::Alive;
         if claim.supersedes(known) || cannot_refute {
             self.apply(now, slot, claim, metadata, source);
         } else if known.state == MemberState::Suspect {
             self.on_suspect_heard(slot);
         }
+
         self.members.row(slot).state.is_live()
     }
 
+    /// Handles an update about a member. `is_listed` says that it comes from the member list that a joining node
+    /// receives.
     #[inline]
     pub(super) fn on_update(&mut self, now: Instant, from: A, update: &Update<'_, A>, is_listed: bool) {
         let slot = self.members.find(&update.addr);
-        // Most updates repeat that another member is alive.
+        // Most updates only repeat that another member is alive, so they take a fast path.
         let is_repeated = |slot| slot != self.members.me() && self.members.row(slot).claim() == update.claim;
         if update.claim.state == MemberState::Alive && update.metadata.is_none() && slot.is_some_and(is_repeated) {
             self.counters.updates_stale += 1;
@@ -266,10 +300,11 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Compares an update with what is known of its member.
+    /// Compares an update with what this node knows about the member, and applies, refutes or ignores it.
     fn weigh_update(&mut self, now: Instant, from: A, (update, slot): (&Update<'_, A>, Option<Slot>), is_listed: bool) {
         let Update { addr, claim, accuser, mut metadata } = *update;
         let source = Source { reported_by: Some(from), accuser: accuser.unwrap_or(from), is_listed };
+
         if slot == Some(self.members.me()) {
             self.refute(now, claim, from);
             if let Some(metadata) = metadata {
@@ -277,10 +312,12 @@ impl<A: Address> Node<A> {
             }
             return;
         }
+
         if metadata.is_some_and(|metadata| metadata.bytes.len() > self.config.metadata_max) {
             self.counters.metadata_refused += 1;
             metadata = None;
         }
+
         let Some(slot) = slot else {
             let old = self.former.claim(&addr).is_some_and(|known| !claim.supersedes(known));
             if claim.state == MemberState::Alive && !old {
@@ -291,38 +328,46 @@ impl<A: Address> Node<A> {
                 } else if is_listed && !claim.state.is_live() && !old && now < self.former.inherits_until {
                     self.former.inherit(addr, claim, self.has_extensions());
                 }
-                // An accusation creates no member.
+                // Only a claim that an unknown member is alive adds it to the table.
                 self.counters.updates_stale += 1;
             }
             return;
         };
+
         let known = self.members.row(slot).claim();
         if is_listed && !claim.state.is_live() && known.state.is_live() {
-            // A member that was cut off lists all others as dead, and its goodbyes may be old.
+            // A member list never ends a live member: a sender that was cut off lists all others as dead, and its
+            // records of members that left may be outdated.
             self.counters.updates_stale += 1;
             return;
         }
+
         if claim.incarnation == INCARNATION_MAX && claim.state != MemberState::Alive && known.state.is_live() {
-            // The member could not refute this, so only a suspicion of this node itself counts.
+            // The member cannot refute a claim at the highest incarnation. So only this node's own suspicion counts,
+            // and it probes the member out of turn.
             self.detector.accused = Some(slot);
             self.counters.updates_stale += 1;
             self.confirm_suspicion(slot, source.accuser, Some(from));
             return;
         }
+
         if claim.state == MemberState::Dead && known.state.is_live() && claim.supersedes(known) {
             self.on_reported_death(now, slot, claim.incarnation, from);
             return;
         }
+
         if claim.supersedes(known) {
             self.apply(now, slot, claim, metadata, source);
             return;
         }
+
         if claim.state.is_live() && !known.state.is_live() {
             self.doubt(now, from, addr);
         }
         if claim == known && claim.state == MemberState::Suspect {
             self.confirm_suspicion(slot, source.accuser, Some(from));
         }
+
         let is_of_former_life = self.is_current
             && known.incarnation < INCARNATION_MAX
             && life_of(claim.incarnation) < life_of(known.incarnation);
@@ -332,42 +377,50 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// A member has newer metadata. The claim about its state stays.
+    /// Stores newer metadata of a member, and leaves its incarnation and state unchanged.
     fn renew_metadata(&mut self, slot: Slot, metadata: Metadata<'_>) {
         let (addr, claim) = (self.members.row(slot).addr, self.members.row(slot).claim());
         let changed = metadata.bytes != self.members.metadata(slot).bytes;
         self.members.set(slot, claim, Some(metadata));
         self.counters.updates_applied += 1;
+
         if claim.state == MemberState::Alive {
             self.updates.insert(slot);
         }
+
         if changed {
             self.events.push_back(Event::MetadataChanged { addr });
             self.check_name(slot);
         }
     }
 
-    /// Others know metadata of a former life of this node, or of another node with its address, which win over its own. States its own with
-    /// a higher version.
+    /// Republishes this node's metadata with a higher version if `theirs` would win over them. Other members can hold
+    /// such metadata from an earlier life of this node, or from another node with the same address.
     fn restate_metadata(&mut self, now: Instant, theirs: Metadata<'_>) {
         let me = self.members.me();
         let own = self.members.metadata(me);
+
         let name = |metadata: Metadata<'_>| split_name(metadata.bytes).map(|(name, _)| Vec::from(name));
         let step = if self.is_current && name(theirs) != name(own) { TAKEOVER_STEP } else { 1 };
         let version = if theirs.bytes == own.bytes { theirs.version } else { theirs.version.saturating_add(step) };
+
         if matches!(self.phase, Phase::Leaving(_) | Phase::Left) || theirs <= own || version == own.version {
             return;
         }
+
         if !self.metadata_backoff.allows(now, self.config.probe_interval) {
             self.counters.metadata_deferred += 1;
             return;
         }
+
         let bytes = Vec::from(own.bytes);
         self.members.set(me, self.members.row(me).claim(), Some(Metadata { version, bytes: &bytes }));
         self.counters.metadata_restated += 1;
         self.updates.insert(me);
     }
 
+    /// Acts on the message of a datagram whose items have been processed. May open an anti-entropy exchange if the
+    /// sender's digest of what it knows differs from this node's.
     fn on_message(
         &mut self,
         now: Instant,
@@ -379,13 +432,16 @@ impl<A: Address> Node<A> {
     ) {
         let digest = self.digest();
         let differs = sender.digest != digest;
+
         if sender_is_live && !differs {
             self.on_equal_digest(now);
         }
         if sender_is_live && !self.updates.is_empty() {
             self.on_feedback(from, digest, differs, message);
         }
+
         match *message {
+            // A *repetition* is a `Ping` with which a node resends forwarded events to its successor on the ring.
             Message::Ping { seq } if self.is_current && is_repetition(seq) => {
                 self.enqueue(from, Content::Confirmation { seq });
             }
@@ -395,7 +451,8 @@ impl<A: Address> Node<A> {
             Message::PingReq { seq, target } => self.on_ping_req(now, from, seq, target),
             Message::Nack { seq } => self.on_nack(from, seq),
             Message::Gossip { answer } if !sender_is_live || (answer && differs) => {
-                // The answer has the newest events. If that is not all, the caller sees it and opens an exchange.
+                // The answer carries the newest events. If the digests still differ afterwards, the sender sees that
+                // and opens an exchange itself.
                 self.send(from, Message::Answer);
                 return;
             }
@@ -418,12 +475,13 @@ impl<A: Address> Node<A> {
                 return;
             }
         }
+
         if differs && sender_is_live {
             self.maybe_open_exchange(now, from, sender.digest ^ digest);
         }
     }
 
-    /// Handles a message of anti-entropy.
+    /// Dispatches an anti-entropy message.
     fn on_exchange(
         &mut self,
         now: Instant,
@@ -448,6 +506,7 @@ impl<A: Address> Node<A> {
     }
 }
 
+/// Returns how an event that arrives in this message is reported to the application.
 fn via<A>(message: &Message<'_, A>) -> Via {
     match message {
         Message::Ping { seq } if is_repetition(*seq) => Via::Push,
