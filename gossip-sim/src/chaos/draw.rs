@@ -1,4 +1,4 @@
-//! Random draws of integers and choices.
+//! Seeded random numbers and choices, from which the chaos tests generate their plans and pick nodes during a run.
 
 use core::time::Duration;
 
@@ -6,20 +6,20 @@ use netem::seed::child;
 use rand_core::{Rng as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
-/// A stream of draws. It uses integers only, so it is the same on every machine.
+/// A stream of random numbers. It uses integer arithmetic only, so it is the same on every machine.
 #[derive(Debug, Clone)]
 pub(crate) struct Draw(Xoshiro256PlusPlus);
 
 impl Draw {
-    /// Makes the stream called `label` below `seed`.
+    /// Creates the stream that is derived from `seed` and `label`. Each label has a stream of its own.
     #[must_use]
     pub(crate) fn new(seed: u64, label: &str) -> Self {
         Self(Xoshiro256PlusPlus::seed_from_u64(child(seed, label)))
     }
 
-    /// Draws from 0..`bound`. Returns 0 if that is empty.
+    /// Draws a number from `0..bound`. Returns 0 if `bound` is 0.
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
-        // Lemire's multiplication without the rejection. A bias of 2^-40 does not matter here.
+        // This is Lemire's multiplication without the rejection step. A bias of 2^-40 does not matter here.
         ((u128::from(self.0.next_u64()) * u128::from(bound)) >> 64) as u64
     }
 
@@ -34,7 +34,7 @@ impl Draw {
         Duration::from_millis(self.between(millis(least), millis(most)))
     }
 
-    /// Returns true with a probability of `percent`.
+    /// Returns true with a probability of `percent` per cent.
     pub(crate) fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
@@ -44,9 +44,10 @@ impl Draw {
         of[self.below(of.len() as u64) as usize]
     }
 
-    /// Draws at most `count` of the values, in random order.
+    /// Draws at most `count` of the values, without replacement and in random order.
     pub(crate) fn some<T: Copy>(&mut self, count: usize, of: &[T]) -> Vec<T> {
         let mut of = of.to_vec();
+        // A Fisher-Yates shuffle that stops after the first `count` positions.
         for place in 0..count.min(of.len()) {
             let other = place + self.below((of.len() - place) as u64) as usize;
             of.swap(place, other);
@@ -66,6 +67,7 @@ mod tests {
         let drawn: Vec<u64> = (0..1_000).map(|_| draw.between(3, 6)).collect();
         assert!((3..=6).all(|value| drawn.contains(&value)) && drawn.iter().all(|value| (3..=6).contains(value)));
         assert_eq!(draw.below(0), 0);
+
         let mut some = draw.some(4, &[1, 2, 3, 4, 5]);
         some.sort_unstable();
         some.dedup();

@@ -1,8 +1,10 @@
-//! Draws a plan from a seed: the nodes, their configuration, and the faults.
+//! Generates the plan of a chaos test from a seed: the nodes, their configuration, and the acts. An act is a fault, or
+//! a command of an application.
 //!
-//! Each part has a stream of its own, so that another kind of act does not change the size of the cluster. The ranges
-//! are those for which the checkers make their promises: a period has room for several round trips, a suspicion for a
-//! refutation, and a dead member is remembered for longer than the slowest suspicion lasts.
+//! Each part of the plan has its own stream of random numbers, so that adding a kind of act does not change the size of
+//! the cluster. All values stay within the ranges for which the checkers' properties hold: a protocol period is long
+//! enough for several round trips, a suspicion is long enough for a refutation, and a dead member is remembered for
+//! longer than the slowest suspicion lasts.
 
 use core::time::Duration;
 
@@ -14,17 +16,20 @@ use super::draw::Draw;
 use super::plan::{Act, ActKind, AfterCrash, OVERLOAD_MIN, Plan, span};
 use crate::addresses::NodeId;
 
-/// Returns the plan of a seed.
+/// Returns the plan that a seed determines.
 #[must_use]
 pub fn plan(seed: u64) -> Plan {
     let mut draw = Draw::new(seed, "cluster");
     let nodes = size(&mut draw);
     let protocol = protocol(&mut Draw::new(seed, "protocol"), None);
     let config = protocol.config().expect("all ranges are valid");
+
     let period = config.probe_interval;
+    // The one-way latency is at most a quarter of the probe timeout.
     let most = (config.probe_timeout / 100 * draw.between(1, 25) as u32).max(Duration::from_millis(1));
     let least = draw.time(Duration::from_millis(1), most);
     let sealed = draw.chance(30);
+
     let mut plan = Plan {
         seed,
         span: span(period * draw.between(20, if nodes < 300 { 70 } else { 40 }) as u32),
@@ -39,6 +44,7 @@ pub fn plan(seed: u64) -> Plan {
         protocol,
         acts: Vec::new(),
     };
+
     let mut acts =
         Acts { draw: Draw::new(seed, "acts"), config: &config, arrived: nodes, plan: &plan, acts: Vec::new() };
     acts.faults();
@@ -49,8 +55,8 @@ pub fn plan(seed: u64) -> Plan {
     plan
 }
 
-/// Draws the size. Most clusters are small, because there a fault has the greatest effect and a run is short. One of hundreds of nodes
-/// takes as long as 200 others.
+/// Draws the number of nodes. Most clusters are small, because a fault has the greatest effect in a small cluster, and
+/// its run is short. A run with hundreds of nodes takes as long as 200 other runs.
 fn size(draw: &mut Draw) -> u32 {
     let (least, most) = match draw.below(100) {
         0..70 => (3, 12),
@@ -71,7 +77,8 @@ fn fanout(draw: &mut Draw) -> Fanout {
     }
 }
 
-/// Draws a configuration. If there is an `old` one, the nodes run already, and the preset stays.
+/// Draws a configuration. `old` is the configuration of nodes that are already running. If it is given, the new
+/// configuration is based on it and keeps its preset.
 fn protocol(draw: &mut Draw, old: Option<&Protocol>) -> Protocol {
     let mut protocol = match old {
         Some(old) => old.clone(),
@@ -80,8 +87,10 @@ fn protocol(draw: &mut Draw, old: Option<&Protocol>) -> Protocol {
             ..Protocol::default()
         },
     };
+
     protocol.strategy = Some(draw.pick(&Strategy::ALL));
     protocol.fanout = Some(FanoutLaw(fanout(draw)));
+
     if draw.chance(50) {
         detection(draw, &mut protocol);
     }
@@ -94,9 +103,11 @@ fn protocol(draw: &mut Draw, old: Option<&Protocol>) -> Protocol {
     if draw.chance(40) {
         switches(draw, &mut protocol);
     }
+
     protocol
 }
 
+/// Draws the settings of failure detection, and the retransmit multiplier.
 fn detection(draw: &mut Draw, protocol: &mut Protocol) {
     protocol.indirect_probes = Some(draw.between(0, 4) as u8);
     protocol.probe_pings = Some(draw.between(2, 6) as u8);
@@ -107,14 +118,17 @@ fn detection(draw: &mut Draw, protocol: &mut Protocol) {
     protocol.retransmit_multiplier = Some(draw.between(2, 6) as u8);
 }
 
+/// Draws the intervals, timeouts and lifetimes.
 fn times(draw: &mut Draw, protocol: &mut Protocol) {
     let period = Duration::from_millis(draw.pick(&[400, 700, 1_000, 2_000]));
     let timeout = period / 100 * draw.between(20, 60) as u32;
     let gossip = period / draw.between(2, 10) as u32;
     let suspicion = period * draw.between(3, 6) as u32;
     let lifetime = period * draw.between(30, 120) as u32;
+    // A dead member must be remembered for longer than the slowest suspicion lasts.
     let longest = suspicion.max(period * 3) * u32::from(protocol.suspicion_max_multiplier.unwrap_or(6)) * 2;
     let [period, timeout, gossip, suspicion, lifetime] = [period, timeout, gossip, suspicion, lifetime].map(millis);
+
     protocol.probe_interval = Some(period);
     protocol.probe_timeout = Some(timeout);
     protocol.probe_timeout_min = Some(millis(timeout / 100 * draw.between(20, 100) as u32));
@@ -125,18 +139,19 @@ fn times(draw: &mut Draw, protocol: &mut Protocol) {
     protocol.tombstone_lifetime = Some(millis(longest + period * draw.between(40, 100) as u32));
 }
 
-/// Returns a time in whole milliseconds, which is short to write.
+/// Rounds a duration down to whole milliseconds, which keeps the text of the plan short.
 fn millis(time: Duration) -> Duration {
     span(time).get()
 }
 
+/// Draws limits on the sizes of a node's tables and on its traffic.
 fn bounds(draw: &mut Draw, protocol: &mut Protocol) {
     if draw.chance(30) {
         protocol.events_max = Some(draw.between(4, 40) as u32);
     }
     if draw.chance(20) {
-        // Below this bound, nodes could forget identities too early when datagrams are delayed for longer than a
-        // round.
+        // With a lower limit, nodes could forget the identities of events too early when datagrams are delayed for
+        // longer than a gossip round.
         protocol.event_ids_max = Some(draw.between(1_024, 2_048) as u32);
     }
     if draw.chance(30) {
@@ -157,10 +172,12 @@ fn bounds(draw: &mut Draw, protocol: &mut Protocol) {
     if draw.chance(40) {
         protocol.datagram_max = Some(draw.pick(&[512, 600, 900, 9_000]));
     }
+
     protocol.coordinates_max = Some(draw.pick(&[0, 3, 1_000]));
     protocol.changes_max = Some(draw.pick(&[0, 8, 1_024]));
 }
 
+/// Draws the optional features, and the limit on responses per second.
 fn switches(draw: &mut Draw, protocol: &mut Protocol) {
     protocol.idle_calls = Some(draw.chance(25));
     protocol.synchronous_rounds = Some(draw.chance(20));
@@ -168,12 +185,12 @@ fn switches(draw: &mut Draw, protocol: &mut Protocol) {
     protocol.answers_per_second_max = Some(draw.pick(&[20, 200, 2_000]));
 }
 
-/// The acts of a plan while they are being drawn.
+/// Generates the acts of a plan and collects them.
 struct Acts<'a> {
     draw: Draw,
     config: &'a Config,
     plan: &'a Plan,
-    /// Number of the next new node.
+    /// The number of nodes so far, which is also the id of the next new node.
     arrived: NodeId,
     acts: Vec<Act>,
 }
@@ -183,11 +200,12 @@ impl Acts<'_> {
         self.acts.push(Act { at: span(at), lasts: span(lasts), what });
     }
 
+    /// Draws the start time of an act, within the first seven eighths of the fault phase.
     fn time(&mut self) -> Duration {
         self.draw.time(Duration::ZERO, self.plan.span.get() / 8 * 7)
     }
 
-    /// Draws a duration: short, similar to a suspicion, or long.
+    /// Draws the duration of an act: short, about as long as a suspicion, or long.
     fn duration(&mut self) -> Duration {
         let periods = match self.draw.below(10) {
             0..4 => self.draw.between(1, 4),
@@ -201,11 +219,12 @@ impl Acts<'_> {
         self.draw.below(u64::from(self.arrived)) as NodeId
     }
 
-    /// Draws any node but the first two, so that a cluster remains.
+    /// Draws any node except the first two, so that a cluster remains if the node never returns.
     fn any_but_first_two(&mut self) -> NodeId {
         self.draw.between(2, u64::from(self.arrived - 1)) as NodeId
     }
 
+    /// Draws a sorted group of 1 to `most` different nodes.
     fn group(&mut self, most: usize) -> Vec<NodeId> {
         let count = self.draw.between(1, most.max(1) as u64) as usize;
         let all: Vec<NodeId> = (0..self.arrived).collect();
@@ -214,30 +233,37 @@ impl Acts<'_> {
         group
     }
 
+    /// Adds the arrivals of new nodes and all faults.
     fn faults(&mut self) {
         for _ in 0..self.draw.below(u64::from(self.plan.nodes / 3).max(2)).min(8) {
             self.arrival();
         }
+
         for _ in 0..self.draw.between(2, 12) {
             let (at, lasts, what) = (self.time(), self.duration(), self.fault());
             self.push(at, lasts, what);
         }
+
         if self.draw.chance(15) {
             self.churn();
         }
         if self.arrived > 3 && self.draw.chance(15) {
             self.detours();
         }
+
         if self.draw.chance(10) {
-            // Long enough for each side to declare the other dead.
+            // The partition starts early and lasts until the faults end, which is long enough for each side to declare
+            // the other dead.
             let (at, half) = (self.time() / 8, (self.arrived / 2) as usize);
             let side = self.group(half);
             self.push(at, self.plan.span.get(), ActKind::Partition { side });
         }
+
         if self.draw.chance(8) {
             let (at, lasts, node) = (self.time(), self.duration(), self.any_node());
             self.push(at, lasts, ActKind::Twin { node });
         }
+
         if self.plan.key > 0 && self.draw.chance(50) {
             let (at, key) = (self.time(), self.plan.key + 1);
             self.push(at, self.config.probe_interval * 6, ActKind::Rotate { key });
@@ -248,13 +274,14 @@ impl Acts<'_> {
         }
     }
 
+    /// Adds the arrival of a new node.
     fn arrival(&mut self) {
         let (at, node) = (self.time(), self.arrived);
         self.arrived += 1;
         self.push(at, Duration::ZERO, ActKind::Arrive { node });
     }
 
-    /// Lets nodes come and go at random times.
+    /// Adds crashes and departures at random times, after each of which the node soon returns.
     fn churn(&mut self) {
         for _ in 0..self.draw.between(4, 16) {
             let (at, lasts, node) = (self.time(), self.duration() / 4, self.any_node());
@@ -265,6 +292,7 @@ impl Acts<'_> {
         }
     }
 
+    /// Draws the kind of one fault, with its parameters.
     fn fault(&mut self) -> ActKind {
         match self.draw.below(100) {
             0..14 => {
@@ -308,7 +336,8 @@ impl Acts<'_> {
         }
     }
 
-    /// Draws another configuration. Keeps the old intervals if the new ones are too short for the latency.
+    /// Draws a configuration for a `Reconfigure` act. If its probe timeout is too short for the network's latency, only
+    /// its strategy and fan-out are used, and the other settings stay as they were.
     fn other_protocol(&mut self) -> Protocol {
         let old = &self.plan.protocol;
         let new = protocol(&mut self.draw, Some(old));
@@ -316,14 +345,17 @@ impl Acts<'_> {
         if config.probe_timeout >= self.plan.latency[1].get() * 4 {
             return new;
         }
+
         Protocol { strategy: new.strategy, fanout: new.fanout, ..old.clone() }
     }
 
+    /// Draws a group of any size, up to all nodes, and builds an act for it with `what`.
     fn group_of_many(&mut self, what: impl FnOnce(Vec<NodeId>) -> ActKind) -> ActKind {
         let most = self.arrived as usize;
         what(self.group(most))
     }
 
+    /// Draws a partition, or a cut of the links between two groups.
     fn cut(&mut self) -> ActKind {
         let half = (self.arrived / 2) as usize;
         match self.draw.below(3) {
@@ -337,10 +369,12 @@ impl Acts<'_> {
         }
     }
 
-    /// Cuts a node off from all others but one. Then that one loses it, and another one reaches it.
+    /// Cuts a node off from all other nodes except one helper. Afterwards that helper loses its link too, and only a
+    /// second helper reaches the node.
     fn detours(&mut self) {
         let all: Vec<NodeId> = (0..self.arrived).collect();
         let (mut at, lasts, chosen) = (self.time() / 2, self.duration(), self.draw.some(3, &all));
+
         for helper in &chosen[1..] {
             let from = all.iter().copied().filter(|node| node != &chosen[0] && node != helper).collect();
             self.push(at, lasts, ActKind::Block { from, to: vec![chosen[0]], one_way: false });
@@ -348,6 +382,7 @@ impl Acts<'_> {
         }
     }
 
+    /// Draws a fault that affects the datagrams of the whole network.
     fn network_fault(&mut self) -> ActKind {
         let latency = self.config.probe_timeout;
         match self.draw.below(8) {
@@ -363,6 +398,7 @@ impl Acts<'_> {
         }
     }
 
+    /// Adds the commands of applications, which are drawn from the stream `draw`.
     fn applications(&mut self, draw: &mut Draw) {
         core::mem::swap(&mut self.draw, draw);
         for _ in 0..self.draw.between(2, 12) {
@@ -371,13 +407,15 @@ impl Acts<'_> {
         }
     }
 
-    /// Lets up to four nodes offer more events at the same time than the store holds. A small store makes that cheap.
+    /// Sometimes adds an overload, in which up to four nodes at the same time offer more events than the event store
+    /// holds. It is more likely with a small store, which is cheap to overload.
     fn overload(&mut self, draw: Draw) {
         self.draw = draw;
         let store = self.config.events_max.min(self.config.event_bytes_max / 100) as u32;
         if self.plan.nodes > 16 || !self.draw.chance(if store < 1_000 { 80 } else { 10 }) {
             return;
         }
+
         let at = self.time();
         for node in self.group(4) {
             let lasts = if self.draw.chance(30) { Duration::ZERO } else { self.duration() };
@@ -387,9 +425,11 @@ impl Acts<'_> {
         }
     }
 
+    /// Draws one command of an application: events, a query, new metadata or messages.
     fn application(&mut self) -> ActKind {
         let lifetime = self.config.event_lifetime;
         let node = self.any_node();
+
         match self.draw.below(10) {
             0..6 => ActKind::Events {
                 node,
@@ -437,8 +477,10 @@ mod tests {
         let plans: Vec<Plan> = (0..300).map(plan).collect();
         let names: BTreeSet<&str> = plans.iter().flat_map(|plan| &plan.acts).map(|act| act.what.name()).collect();
         assert_eq!(names.len(), 33, "{names:?}");
+
         let strategies: BTreeSet<_> = plans.iter().map(|plan| plan.protocol.strategy.map(|name| name as u8)).collect();
         assert_eq!(strategies.len(), 4);
+
         assert!(plans.iter().any(|plan| plan.nodes == 3) && plans.iter().any(|plan| plan.nodes > 30));
         assert!(plans.iter().any(|plan| plan.key > 0) && plans.iter().any(|plan| plan.key == 0));
     }

@@ -1,6 +1,7 @@
-//! The plan of a run: its nodes, their configuration, and all faults with their times.
+//! The plan of a chaos test: its nodes, their configuration, and its acts with their times. An act is a fault, or a
+//! command of an application.
 //!
-//! The run depends only on the plan. It has a readable form in TOML, so that a failing plan can be stored, reduced
+//! A run depends only on its plan. The plan has a readable form in TOML, so that a failing plan can be stored, reduced
 //! and edited.
 
 mod kinds;
@@ -17,40 +18,42 @@ use crate::addresses::NodeId;
 #[allow(deprecated)]
 pub use crate::compat::aliases::{Back, What};
 
-/// Number of events from which on an act is reported as overload.
+/// An `Events` act with at least this many events is reported as an overload.
 pub(super) const OVERLOAD_MIN: u32 = 200;
 
-/// A plan.
+/// The complete description of one chaos run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
     /// Seed for all randomness of the run.
     pub seed: u64,
-    /// Time in which faults happen. At its end, all faults that can be undone are undone.
+    /// The length of the fault phase. At its end, all faults that can be undone are undone.
     pub span: Span,
     /// Number of nodes at the beginning.
     pub nodes: u32,
     /// Least and greatest one-way latency. Latencies are uniform between them.
     pub latency: [Span; 2],
-    /// Permanent loss, per mille.
+    /// The packet loss that lasts for the whole run, per mille.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub loss_per_mille: u32,
-    /// Number of the first key, or 0 if the cluster is not sealed.
+    /// The number of the first encryption key, or 0 if the cluster does not encrypt.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub key: u32,
-    /// Errors of the clocks in parts per million, for one node after the other. The list repeats.
+    /// The drift of each node's clock in parts per million, in the order of the nodes. The list repeats if there are
+    /// more nodes than entries.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub drift_ppm: Vec<i32>,
-    /// Lengths of the nodes' first metadata, likewise. If names are configured, the metadata begin with one.
+    /// The length of each node's initial metadata. The list repeats like `drift_ppm`. If `name_index` is configured,
+    /// the metadata begin with the node's name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub metadata: Vec<u8>,
-    /// True if each application joins again after the faults. Otherwise the nodes have to find each other.
+    /// True if every node is told to join again after the faults. Otherwise the nodes have to find each other.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub rejoin: bool,
-    /// True if a restarted process finds its clocks at any time, and so misjudges the age of its snapshot.
+    /// True if the clocks of a restarted process show an arbitrary time, so that it misjudges the age of its snapshot.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub any_clock: bool,
-    /// The configuration.
+    /// The configuration with which all nodes start.
     #[serde(default)]
     pub protocol: Protocol,
     /// Faults, and commands of applications, in any order.
@@ -61,12 +64,12 @@ pub struct Plan {
 /// An act: a fault, or a command of an application.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Act {
-    /// Its time from the beginning of the run.
+    /// The start of the act, measured from the beginning of the run.
     pub at: Span,
-    /// Its duration, if it has one. It ends with the faults at the latest.
+    /// The duration of the act, or 0 if it has none. The act ends with the fault phase at the latest.
     #[serde(default, skip_serializing_if = "is_nothing")]
     pub lasts: Span,
-    /// Its kind.
+    /// The kind of the act, with its parameters.
     #[serde(flatten)]
     pub what: ActKind,
 }
@@ -75,14 +78,14 @@ pub struct Act {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "what", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum ActKind {
-    /// A process crashes and may restart at the end.
+    /// A process crashes, and may restart when the act ends.
     Crash {
         /// The node.
         node: NodeId,
-        /// The restart.
+        /// Whether and how the process restarts.
         back: AfterCrash,
     },
-    /// A node leaves and may join again at the end.
+    /// A node leaves, and may join again when the act ends.
     Leave {
         /// The node.
         node: NodeId,
@@ -91,7 +94,7 @@ pub enum ActKind {
     },
     /// A new node starts and joins.
     Arrive {
-        /// Its number, which is above all others.
+        /// The id of the new node, which is higher than all other ids.
         node: NodeId,
     },
     /// A process is paused. Datagrams wait for it, and its timers are late.
@@ -104,14 +107,15 @@ pub enum ActKind {
         /// The node.
         node: NodeId,
     },
-    /// Somebody who is no member tells a node of events and members that do not exist, and, in a member's name, that another one is dead.
+    /// A node receives forged datagrams. In them, non-members announce events and members that do not exist. One more
+    /// datagram claims, in the name of a real member, that another member is dead.
     Forge {
         /// The node.
         node: NodeId,
-        /// Number of datagrams.
+        /// The number of datagrams from non-members.
         count: u16,
     },
-    /// A process lacks processor time: it pauses for up to `most` each time that it ran.
+    /// A process is starved of processor time: after each time it has run, it pauses for up to `most`.
     Starve {
         /// The node.
         node: NodeId,
@@ -122,9 +126,9 @@ pub enum ActKind {
     Slow {
         /// The node.
         node: NodeId,
-        /// Time for a datagram.
+        /// The time it takes to process one datagram.
         service: Span,
-        /// Number of datagrams that can wait. Others are lost.
+        /// The number of datagrams that can be queued. Further datagrams are lost.
         waiting: u32,
     },
     /// Links between two groups are cut.
@@ -133,7 +137,7 @@ pub enum ActKind {
         from: Vec<NodeId>,
         /// The other group.
         to: Vec<NodeId>,
-        /// True if only the way from the first to the other group is cut.
+        /// True if only the direction from `from` to `to` is cut.
         one_way: bool,
     },
     /// A group is cut off from all other nodes.
@@ -190,19 +194,19 @@ pub enum ActKind {
         /// Greatest length in bytes.
         bytes: u32,
     },
-    /// Nodes get another configuration while they run. They keep it afterwards.
+    /// Running nodes are given another configuration. They keep it after the act ends.
     Reconfigure {
         /// The nodes.
         nodes: Vec<NodeId>,
         /// The whole configuration.
         protocol: Box<Protocol>,
     },
-    /// All nodes replace their key in three steps.
+    /// All nodes replace their key in three steps: they add the new key, encrypt with it, and remove the old key.
     Rotate {
         /// Number of the new key.
         key: u32,
     },
-    /// Another process uses the address of a node.
+    /// A second process, the twin, uses the address of a node.
     Twin {
         /// The node.
         node: NodeId,
@@ -225,7 +229,7 @@ pub enum ActKind {
         /// Priority: 0 low, 1 normal, 2 high, 3 urgent.
         #[serde(default)]
         priority: u8,
-        /// Lifetime. 0: that of the configuration.
+        /// The lifetime of the events, or 0 for the configured `event_lifetime`.
         #[serde(default)]
         lifetime: Span,
     },
@@ -235,7 +239,7 @@ pub enum ActKind {
         node: NodeId,
         /// The deadline.
         deadline: Span,
-        /// True if receipts are wanted.
+        /// True if the query asks members to confirm that they received it.
         receipts: bool,
     },
     /// A node sends messages to another one at equal intervals.
@@ -249,26 +253,27 @@ pub enum ActKind {
     },
 }
 
-/// Restart after a crash.
+/// Whether and how a process restarts after a crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AfterCrash {
-    /// None.
+    /// The process does not restart.
     Never,
-    /// A new process that joins again.
+    /// A new process starts without a snapshot, and is told to join.
     Fresh,
-    /// A new process that gets no command. Its snapshot is lost, and the others have to find it.
+    /// A new process starts without a snapshot, and is not told to join. The other nodes have to find it.
     Alone,
-    /// A process that is restored from a snapshot of the last moment and gets no command.
+    /// The process is restored from a snapshot taken at the moment of the crash, and is not told to join.
     Snapshot,
-    /// The same from an old snapshot: it is taken when the act begins, and the process crashes in the middle of the act.
+    /// Like `Snapshot`, but the snapshot is old: it is taken when the act begins, and the process crashes in the middle
+    /// of the act.
     OldSnapshot,
 }
 
-/// Nodes to which the checkers promise nothing during an act.
+/// The nodes that an act disturbs. While the act lasts, the checkers do not count these nodes as healthy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Disturbed {
-    /// None: all promises hold.
+    /// No node is disturbed, so all properties must hold.
     Nobody,
     /// These nodes.
     Nodes(Vec<NodeId>),
@@ -277,14 +282,15 @@ pub enum Disturbed {
 }
 
 impl Plan {
-    /// Reads a plan and checks it.
+    /// Parses a plan from TOML and checks it.
     ///
     /// # Errors
-    /// The first problem and its place.
+    /// Returns the first problem and where it is.
     pub fn parse(text: &str) -> Result<Self, String> {
         if let Some((line, setting)) = compat::plan::first_removed(text) {
             return Err(format!("line {line}: {}", setting.message()));
         }
+
         let plan: Self = compat::plan::from_str(text).map_err(|error| error.to_string())?;
         plan.check()?;
         Ok(plan)
@@ -293,7 +299,7 @@ impl Plan {
     /// Returns the text that [`parse`](Self::parse) reads.
     ///
     /// # Panics
-    /// Never: every plan has a text.
+    /// Never panics, because every plan can be written as TOML.
     #[must_use]
     pub fn to_text(&self) -> String {
         toml::to_string(self).expect("every value has a form in TOML")
@@ -302,7 +308,7 @@ impl Plan {
     /// Checks whether the plan can be run.
     ///
     /// # Errors
-    /// The first problem.
+    /// Returns a description of the first problem.
     pub fn check(&self) -> Result<(), String> {
         let config = self.protocol.config()?;
         let [least, most] = self.latency.map(Span::get);
@@ -312,6 +318,7 @@ impl Plan {
                     .into(),
             );
         }
+
         let hosts = self.hosts();
         for (place, act) in self.acts.iter().enumerate() {
             let refuse = |why: &str| Err(format!("act {place} ({}): {why}", act.what.name()));
@@ -327,10 +334,11 @@ impl Plan {
                 return refuse("another cluster");
             }
         }
+
         Ok(())
     }
 
-    /// Returns all nodes that ever exist.
+    /// Returns all nodes that ever exist: the initial nodes, and those that arrive later.
     #[must_use]
     pub fn hosts(&self) -> BTreeSet<NodeId> {
         let arrivals = self.acts.iter().filter_map(|act| match act.what {
@@ -340,31 +348,32 @@ impl Plan {
         (0..self.nodes).chain(arrivals).collect()
     }
 
-    /// Returns the end of an act.
+    /// Returns the time at which an act ends, which is at the latest the end of the fault phase.
     #[must_use]
     pub fn end_of(&self, act: &Act) -> Duration {
         (act.at.get() + act.lasts.get()).min(self.span.get())
     }
 
-    /// Returns the error of a node's clock in parts per million.
+    /// Returns the drift of a node's clock in parts per million.
     #[must_use]
     pub fn drift_of(&self, node: NodeId) -> i32 {
         nth(&self.drift_ppm, node).unwrap_or(0)
     }
 
-    /// Returns the length of a node's first metadata.
+    /// Returns the length of a node's initial metadata.
     #[must_use]
     pub fn metadata_of(&self, node: NodeId) -> usize {
         nth(&self.metadata, node).map_or(0, usize::from)
     }
 }
 
-/// Rounds a span to whole milliseconds, as the text of a plan has it.
+/// Converts a duration to a `Span`. Rounds down to whole milliseconds, which is the precision of a plan's text.
 #[must_use]
 pub fn span(time: Duration) -> Span {
     Span::from_millis(u32::try_from(time.as_millis()).unwrap_or(u32::MAX))
 }
 
+/// Returns a node's entry in a list that repeats, or `None` if the list is empty.
 fn nth<T: Copy>(of: &[T], node: NodeId) -> Option<T> {
     of.get((node as usize).checked_rem(of.len())?).copied()
 }
@@ -412,6 +421,7 @@ mod tests {
             act(3, ActKind::Loss { per_mille: 300 }),
             act(4, ActKind::Reconfigure { nodes: vec![3], protocol: Box::default() }),
         ]);
+
         let text = plan.to_text();
         assert_eq!(Plan::parse(&text), Ok(plan), "{text}");
         assert!(text.contains("what = \"crash\"\nnode = 1\nback = \"snapshot\""), "{text}");

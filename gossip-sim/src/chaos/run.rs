@@ -1,4 +1,6 @@
-//! Runs a plan: first the time of faults, then a calm in which everything must recover.
+//! Runs the plan of a chaos test on a simulated cluster, while the checkers watch it. A run has two phases: the fault
+//! phase, in which the plan's acts (faults and commands of applications) happen, and then the *calm*, in which the
+//! cluster must recover.
 //!
 //! In the calm all nodes must agree again. Then events and a query must reach all members, a burst must get around a
 //! broken link, a crash must be detected, and a new node must be able to join. Finally, without news, the cluster must
@@ -29,11 +31,11 @@ use crate::{Cluster, Latency, Network, StartOptions};
 pub struct Outcome {
     /// The first violation, if there was one.
     pub violation: Option<Violation>,
-    /// Counts of the run.
+    /// Statistics of the run.
     pub tally: Tally,
 }
 
-/// Runs a plan. `trace` describes the run.
+/// Runs a plan. If a `trace` is given, the course of the run is written to it.
 ///
 /// # Panics
 /// If an invariant of a node does not hold, or if [`Plan::check`] refuses the plan.
@@ -45,7 +47,7 @@ pub fn run(plan: &Plan, trace: Option<Trace>) -> Outcome {
     run.finish()
 }
 
-/// Observer of a run.
+/// The observer of the cluster, which passes everything that happens to the checkers and to the trace.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     pub(super) suite: Suite<SocketAddr>,
@@ -58,25 +60,30 @@ pub(super) struct Run<'a> {
     pub(super) config: Config,
     pub(super) cluster: Cluster<SocketAddr, Watch>,
     pub(super) tally: Tally,
-    /// True for each act that is in progress.
+    /// For each act of the plan, whether it is in progress.
     pub(super) going_on: Vec<bool>,
-    /// Numbers of the keys. The first one seals.
+    /// The numbers of the encryption keys in use. The first key encrypts outgoing datagrams.
     pub(super) keys: Vec<u32>,
-    /// Snapshots that were taken long before a crash, by act.
+    /// Snapshots that were taken long before a crash, each with its node, by the index of the act.
     pub(super) old_snapshots: BTreeMap<usize, (NodeId, Arc<[u8]>)>,
-    /// Names of the processes that took over the address of another.
+    /// The names of the processes that took over the address of an earlier process, by node.
     pub(super) names: BTreeMap<NodeId, String>,
+    /// The time at which the checkers next inspect the nodes.
     next_tick: Duration,
+    /// The interval at which the checkers inspect the nodes.
     tick: Duration,
 }
 
 impl<'a> Run<'a> {
+    /// Creates the cluster, starts the initial nodes, and has them join through node 0.
     fn new(plan: &'a Plan, trace: Option<Trace>) -> Self {
         let config = plan.protocol.config().expect("a plan that was checked");
-        // A look at hundreds of nodes takes as long as what they do in a period. The health score stays for two periods at least.
+        // Inspecting hundreds of nodes takes as long as simulating them for a protocol period, so large clusters are
+        // inspected less often. No health score is missed, because a score lasts for at least two periods.
         let tick = if plan.nodes < 300 { config.probe_interval / 2 } else { config.probe_interval * 2 };
         let round_trip = plan.latency[1].get() * 2;
         let suite = Suite::all(round_trip, f64::from(plan.loss_per_mille) / 1000.0, acts::damages(plan));
+
         let mut run = Self {
             plan,
             config,
@@ -89,11 +96,13 @@ impl<'a> Run<'a> {
             next_tick: tick,
             tick,
         };
+
         run.cluster.set_network(run.base_network());
         for node in 0..plan.nodes {
             run.start(node);
             run.join(node, &[0]);
         }
+
         run
     }
 
@@ -112,6 +121,7 @@ impl<'a> Run<'a> {
         &mut self.cluster.observer_mut().suite
     }
 
+    /// Adds a line to the trace. `what` is called only if there is a trace.
     pub(super) fn note(&mut self, what: impl FnOnce() -> String) {
         let now = self.now();
         if let Some(trace) = &mut self.cluster.observer_mut().trace {
@@ -123,6 +133,7 @@ impl<'a> Run<'a> {
         self.cluster.observer().suite.violation().is_some()
     }
 
+    /// Runs the fault phase: performs the steps of all acts at their times, and stops at the first violation.
     fn faults(&mut self) {
         for Step { at, act, stage } in acts::steps(self.plan) {
             self.run_to(at);
@@ -134,13 +145,14 @@ impl<'a> Run<'a> {
         self.run_to(self.plan.span.get());
     }
 
-    /// Runs up to a time, with regular ticks of the checkers.
+    /// Advances the cluster to the time `end`, and lets the checkers inspect it at each tick. Stops at a violation.
     fn run_to(&mut self, end: Duration) {
         while self.next_tick <= end && !self.has_failed() {
             self.cluster.run_to(self.next_tick);
             self.look();
             self.next_tick += self.tick;
         }
+
         if !self.has_failed() {
             self.cluster.run_to(end);
         }
@@ -150,48 +162,58 @@ impl<'a> Run<'a> {
         self.run_to(self.now() + span);
     }
 
+    /// Lets the checkers inspect all nodes that are up.
     fn look(&mut self) {
+        // The cluster owns the suite, so the suite is taken out while it borrows the cluster's nodes.
         let mut suite = core::mem::take(&mut self.cluster.observer_mut().suite);
         let cluster = &self.cluster;
         suite.tick(cluster.now(), &|id| cluster.get(id).filter(|_| cluster.is_up(id)));
         self.cluster.observer_mut().suite = suite;
     }
 
+    /// Describes one point on which the nodes do not agree yet, or returns `None` if they all agree.
     fn difference(&self) -> Option<String> {
         let cluster = &self.cluster;
         difference(cluster.observer().suite.world(), &|id| cluster.get(id).filter(|_| cluster.is_up(id)))
     }
 
-    /// Runs until all nodes agree. The checkers decide whether that takes too long.
+    /// Runs until all nodes agree, and returns how long that took. Returns `None` if a checker finds a violation first.
+    /// There is no timeout here, because the checkers decide when agreement is overdue.
     fn settle(&mut self) -> Option<Duration> {
         let begin = self.now();
         self.suite().world_mut(begin).set_calm(true);
+
         // A probe that began under a fault may still fail.
         self.run_for(self.tick);
         let world = self.cluster.observer().suite.world();
         let periods = world.members().filter_map(|id| Some(world.bounds(id)?.period()));
         let period = periods.max().unwrap_or_default();
         self.run_for(period * 2);
+
         while let Some(_difference) = self.difference() {
             if self.has_failed() {
                 return None;
             }
             self.run_for(self.tick);
         }
+
         let now = self.now();
         self.suite().world_mut(now).set_settled();
         Some(now - begin)
     }
 
+    /// Runs the phase after the faults, which tests step by step that the cluster has recovered.
     fn calm(&mut self) {
         if self.has_failed() {
             return;
         }
+
         self.note(|| "all faults are over".to_owned());
         self.find_lost();
         let Some(took) = self.settle() else { return };
         self.note(|| format!("all nodes agree after {took:?}"));
         self.tally.settled_after = took;
+
         let mut draw = Draw::new(self.plan.seed, "calm");
         self.events_and_a_query(&mut draw);
         self.wait_for_checkers();
@@ -201,23 +223,26 @@ impl<'a> Run<'a> {
         self.rest();
     }
 
+    /// Runs until no checker is waiting for an outstanding result.
     fn wait_for_checkers(&mut self) {
         while self.suite().is_waiting() {
             self.run_for(self.tick);
         }
     }
 
-    /// Cuts one link, and lets one end offer three times as many events as the store holds.
+    /// Cuts one link, and lets the node at one end start three times as many events as the event store holds. This is
+    /// done only in some runs, with 3 to 16 members that all have the same configuration.
     fn a_broken_link(&mut self) {
         let members: Vec<NodeId> = self.cluster.observer().suite.world().members().collect();
         let mut draw = Draw::new(self.plan.seed, "broken link");
         let Some(config) = members.first().map(|&node| self.cluster.node(node).config().clone()) else { return };
         let is_uniform = members.iter().all(|&node| *self.cluster.node(node).config() == config);
-        // A small store makes the burst cheap. Without helpers the two ends declare each other dead.
+        // A small store makes the burst cheap. Without indirect probes, the two ends would declare each other dead.
         let is_chosen = draw.chance(if config.events_max < 1_000 { 100 } else { 10 }) && config.indirect_probes > 0;
         if self.has_failed() || !is_chosen || !is_uniform || !(3..=16).contains(&members.len()) {
             return;
         }
+
         let [origin, receiver] = draw.some(2, &members)[..] else { return };
         self.note(|| format!("the link between nodes {origin} and {receiver} breaks in the calm"));
         *self.tally.acts.entry("burst across a broken link").or_default() += 1;
@@ -226,11 +251,13 @@ impl<'a> Run<'a> {
             1 => self.cluster.block_one_way(&[receiver], &[origin]),
             _ => self.cluster.block(&[origin], &[receiver]),
         }
+
         let now = self.now();
         let world = self.suite().world_mut(now);
         world.set_calm(false);
         world.set_broken_link(Some((origin, receiver)));
         [origin, receiver].into_iter().for_each(|node| world.disturb(node));
+
         let mut left = 3 * config.events_max;
         while left > 0 && !self.has_failed() {
             if self.command(origin, &Command::event(b"burst")).is_ok() {
@@ -240,6 +267,7 @@ impl<'a> Run<'a> {
             }
         }
         self.wait_for_checkers();
+
         self.cluster.unblock_all();
         let now = self.now();
         let world = self.suite().world_mut(now);
@@ -248,7 +276,8 @@ impl<'a> Run<'a> {
         self.settle();
     }
 
-    /// Lets nodes join again that never met another one, or all nodes if the plan says so.
+    /// Tells each node that has never met another member to join again. If the plan sets `rejoin`, all nodes join
+    /// again.
     fn find_lost(&mut self) {
         let up: Vec<NodeId> = self.cluster.ids_up().filter(|&node| !self.cluster.has_left(node)).collect();
         for node in up {
@@ -261,42 +290,52 @@ impl<'a> Run<'a> {
         }
     }
 
+    /// Starts three events at each of up to three members, and one query, and gives them time to spread.
     fn events_and_a_query(&mut self, draw: &mut Draw) {
         let members: Vec<NodeId> = self.cluster.observer().suite.world().members().collect();
         if self.has_failed() || members.is_empty() {
             return;
         }
+
         for node in draw.some(3, &members) {
             for _ in 0..3 {
                 let _ = self.command(node, &Command::event(b"calm"));
             }
         }
+
         let node = draw.pick(&members);
         let bound = self.suite().world().bounds(node).map(|bounds| bounds.spreading()).unwrap_or_default();
         let (deadline, options) = ((bound * 2).min(self.config.event_lifetime), QueryOptions::default());
         let options = QueryOptions { receipts: draw.chance(50), ..options };
         let _ = self.command(node, &Command::StartQuery { payload: Bytes::from_static(b"calm?"), deadline, options });
+
         self.run_for(bound * 2 + self.tick * 3);
     }
 
+    /// Crashes one member, and records how long the others take to agree that it is dead.
     fn a_crash(&mut self, draw: &mut Draw) {
         let members: Vec<NodeId> = self.cluster.observer().suite.world().members().collect();
         if self.has_failed() || members.len() < 3 {
             return;
         }
+
         let node = draw.pick(&members);
         self.note(|| format!("node {node} crashes in the calm"));
         self.cluster.crash(node);
+
         if let Some(took) = self.settle() {
             self.note(|| format!("node {node} is known to be dead after {took:?}"));
             self.tally.detected_after = took;
         }
     }
 
+    /// Starts a new node, has it join, and waits until all nodes agree.
     fn an_arrival(&mut self) {
         if self.has_failed() {
             return;
         }
+
+        // The ids directly above the plan's nodes are reserved for twins (processes at another node's address).
         let node = self.plan.hosts().last().map_or(0, |last| last + 1 + acts::TWINS_MAX);
         self.note(|| format!("node {node} starts in the calm"));
         self.start(node);
@@ -305,16 +344,19 @@ impl<'a> Run<'a> {
         self.settle();
     }
 
-    /// Runs until no news is left, and then for the time of the measurement.
+    /// Runs until no news is left, and then for as long as the `idle` checker needs to measure the traffic.
     fn rest(&mut self) {
         let world = self.cluster.observer().suite.world();
         let configs = || world.members().filter_map(|id| world.node(id)?.config.as_ref());
         let period = configs().map(|config| config.probe_interval).max().unwrap_or_default();
         let spreading = world.members().filter_map(|id| Some(world.bounds(id)?.spreading())).max().unwrap_or_default();
-        // An event that has expired at only some members is a difference, for which they open exchanges.
+
+        // If lifetimes differ, an event expires at some members before others. Until it has expired at all of them, the
+        // members keep opening anti-entropy exchanges.
         let lifetimes = || configs().map(|config| config.event_lifetime);
         let expiry = lifetimes().max().filter(|&longest| lifetimes().any(|other| other < longest)).unwrap_or_default();
         self.run_for(spreading + expiry);
+
         let now = self.now();
         self.suite().world_mut(now).set_idle(true);
         self.run_for(period * (PERIODS + 1) + self.tick);
@@ -331,7 +373,8 @@ impl<'a> Run<'a> {
         self.start_as(node, node);
     }
 
-    /// Starts a process with the address of a node.
+    /// Starts the process `id` at the address of the node `address`. If the two differ, the process is a twin of that
+    /// node.
     pub(super) fn start_as(&mut self, id: NodeId, address: NodeId) {
         let metadata = acts::metadata(&self.config, address, self.plan.metadata_of(address));
         let keyring = self.keyring();
@@ -342,6 +385,7 @@ impl<'a> Run<'a> {
             twin_of: (id != address).then_some(address),
             ..StartOptions::default()
         };
+
         self.cluster.start_at(id, &self.config, &options);
         self.cluster.set_answer(id, Some(format!("node {id}").as_bytes()));
     }
@@ -351,13 +395,14 @@ impl<'a> Run<'a> {
         self.cluster.join(node, seeds);
     }
 
-    /// Draws three other members.
+    /// Draws up to three other members for `node` to join through. `label` selects the stream of random numbers.
     pub(super) fn some_seeds(&self, node: NodeId, label: &str) -> Vec<NodeId> {
         let others: Vec<NodeId> =
             self.cluster.observer().suite.world().members().filter(|&other| other != node).collect();
         Draw::new(self.plan.seed, &format!("seeds/{label}/{node}")).some(3, &others)
     }
 
+    /// Returns the keyring for the current key numbers, or `None` if the cluster does not encrypt.
     pub(super) fn keyring(&self) -> Option<Keyring> {
         let key = |&number: &u32| {
             let mut secret = [0; gossip_core::keyring::KEY_LEN];
@@ -373,9 +418,11 @@ impl<'a> Run<'a> {
         let now = self.now();
         let reconfigures = matches!(command, Command::Reconfigure { .. });
         if reconfigures {
-            // The node uses the new configuration already for the datagrams that it sends now.
+            // The checkers must know the new configuration first, because the node already uses it for the datagrams
+            // that it sends while it handles the command.
             self.suite().on_command(now, node, command, &Ok(gossip_core::Outcome::Done));
         }
+
         let outcome = self.cluster.command(node, command.clone());
         self.note(|| format!("node {node} gets {}: {outcome:?}", super::trace::of_command(command)));
         if !reconfigures {

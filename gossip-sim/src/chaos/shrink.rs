@@ -1,19 +1,22 @@
-//! Reduces a failing plan by delta debugging (Zeller, Hildebrandt, IEEE TSE 28, 2002): removes acts and nodes, and
-//! simplifies times and the configuration, until every smaller plan passes.
+//! Reduces the failing plan of a chaos test by delta debugging (Zeller, Hildebrandt, IEEE TSE 28, 2002), for
+//! `gossip-sim shrink`. It removes acts (faults and commands) and nodes, and simplifies times and the configuration,
+//! until every smaller plan passes.
 
 use core::time::Duration;
 
 use super::plan::{Act, ActKind, Plan, span};
 use crate::addresses::NodeId;
 
-/// Reduces a plan while `fails` returns true for a smaller one. Calls it at most `runs` times.
+/// Returns the smallest plan found for which `fails` still returns true. Calls `fails` at most `runs` times.
 pub fn shrink(plan: &Plan, runs: usize, mut fails: impl FnMut(&Plan) -> bool) -> Plan {
     let mut best = plan.clone();
     let mut left = runs;
+    // Returns whether a plan still fails, or `None` once the runs are used up.
     let mut test = |plan: &Plan| {
         left = left.saturating_sub(1);
         (left > 0).then(|| plan.check().is_ok() && fails(plan))
     };
+
     loop {
         let before = best.clone();
         let ended = fewer_acts(&mut best, &mut test).is_none()
@@ -26,7 +29,8 @@ pub fn shrink(plan: &Plan, runs: usize, mut fails: impl FnMut(&Plan) -> bool) ->
     }
 }
 
-/// Removes acts: halves, quarters, and so on down to single ones. Returns `None` when no runs are left.
+/// Removes chunks of acts while the plan still fails: halves, quarters, and so on down to single acts. Returns `None`
+/// when no runs are left.
 fn fewer_acts(best: &mut Plan, test: &mut impl FnMut(&Plan) -> Option<bool>) -> Option<()> {
     let mut size = best.acts.len().div_ceil(2);
     while size > 0 {
@@ -46,7 +50,8 @@ fn fewer_acts(best: &mut Plan, test: &mut impl FnMut(&Plan) -> Option<bool>) -> 
     Some(())
 }
 
-/// Tries all plans that are one step smaller, and goes on from each one that still fails.
+/// Tries the candidates that `smaller` derives from the best plan, and continues from each candidate that still fails.
+/// Returns `None` when no runs are left.
 fn passes(
     best: &mut Plan,
     smaller: fn(&Plan) -> Vec<Plan>,
@@ -61,18 +66,20 @@ fn passes(
         }) else {
             return Some(());
         };
-        // Steps that made the plan pass would most likely do so again, so the search goes on behind them.
+
+        // Reductions that made the plan pass would most likely do so again, so the search resumes after them.
         from = at?;
         *best = candidates[from].clone();
     }
 }
 
+/// Returns one candidate for each node except node 0, with that node removed.
 fn fewer_nodes(plan: &Plan) -> Vec<Plan> {
     let hosts: Vec<NodeId> = plan.hosts().into_iter().rev().collect();
     hosts.into_iter().filter(|&node| node > 0).map(|node| without_node(plan, node)).collect()
 }
 
-/// Returns the plan without a node. The nodes above it get new numbers.
+/// Returns the plan without the node `gone`. Each higher node id is lowered by one.
 fn without_node(plan: &Plan, gone: NodeId) -> Plan {
     let renumber = |node: NodeId| if node > gone { node - 1 } else { node };
     let acts = plan.acts.iter().filter_map(|act| {
@@ -82,6 +89,7 @@ fn without_node(plan: &Plan, gone: NodeId) -> Plan {
     Plan { nodes: plan.nodes - u32::from(gone < plan.nodes), acts: acts.collect(), ..plan.clone() }
 }
 
+/// Returns candidates with a shorter fault phase, or in which one act is shorter or smaller.
 fn shorter(plan: &Plan) -> Vec<Plan> {
     let mut all = Vec::new();
     let half = plan.span.get() / 2;
@@ -91,6 +99,7 @@ fn shorter(plan: &Plan) -> Vec<Plan> {
             all.push(Plan { span: span(end), ..plan.clone() });
         }
     }
+
     for (place, act) in plan.acts.iter().enumerate() {
         let with = |act: Act| {
             let mut acts = plan.acts.clone();
@@ -104,9 +113,11 @@ fn shorter(plan: &Plan) -> Vec<Plan> {
             all.push(with(Act { what, ..act.clone() }));
         }
     }
+
     all
 }
 
+/// Returns smaller variants of an act, with fewer events, messages or nodes.
 fn fewer_of(what: &ActKind) -> Vec<ActKind> {
     match what {
         ActKind::Events { count, .. } | ActKind::Messages { count, .. } if *count > 1 => [1, count / 2, count - 1]
@@ -126,6 +137,7 @@ fn fewer_of(what: &ActKind) -> Vec<ActKind> {
     }
 }
 
+/// Returns candidates in which one setting of the plan or of the protocol is reset to a plain or default value.
 fn simpler(plan: &Plan) -> Vec<Plan> {
     let mut all = vec![
         Plan { loss_per_mille: 0, ..plan.clone() },
@@ -138,6 +150,7 @@ fn simpler(plan: &Plan) -> Vec<Plan> {
     if !plan.acts.iter().any(|act| matches!(act.what, ActKind::Rotate { .. })) {
         all.push(Plan { key: 0, ..plan.clone() });
     }
+
     let table = toml::Table::try_from(&plan.protocol).expect("a protocol is a table");
     for name in table.keys() {
         let mut fewer = table.clone();
@@ -146,6 +159,7 @@ fn simpler(plan: &Plan) -> Vec<Plan> {
             all.push(Plan { protocol, ..plan.clone() });
         }
     }
+
     all.retain(|smaller| smaller != plan);
     all
 }
@@ -159,7 +173,9 @@ mod tests {
     fn only_the_acts_that_matter_stay() {
         // The test treats plans with both a pause and a loss as failing.
         let plan = (0..).map(plan_of).find(|plan| fails(plan) && plan.acts.len() > 8 && plan.nodes > 5).unwrap();
+
         let small = shrink(&plan, 10_000, fails);
+
         assert!(fails(&small) && small.acts.len() == 2, "{}", small.to_text());
         assert_eq!((small.rejoin, small.loss_per_mille, small.key, small.drift_ppm.len()), (false, 0, 0, 0));
         assert_eq!(small.protocol, event_log::protocol::Protocol::default(), "{}", small.to_text());
@@ -176,10 +192,12 @@ mod tests {
     fn without_runs_left_the_best_plan_so_far_is_returned() {
         let plan = plan_of(3);
         let mut calls = 0;
+
         let small = shrink(&plan, 5, |_| {
             calls += 1;
             true
         });
+
         assert!((1..=5).contains(&calls), "{calls} runs");
         assert!(small.acts.len() < plan.acts.len());
     }

@@ -1,4 +1,4 @@
-//! Counts of runs. They prove that faults really happened.
+//! Statistics of chaos runs, which `gossip-sim seeds --report` prints. They show that the faults really happened.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -13,39 +13,42 @@ use crate::{Cause, Cluster};
 pub struct Tally {
     /// Number of runs.
     pub runs: u64,
-    /// Number of acts by name.
+    /// The number of acts (faults and commands of applications), by the name of their kind.
     pub acts: BTreeMap<&'static str, u64>,
-    /// Number of runs with an act of that name.
+    /// The number of runs that had at least one such act, by the name of its kind.
     pub runs_with: BTreeMap<&'static str, u64>,
-    /// Lost datagrams by cause, and those that were refused or duplicated.
+    /// The number of lost datagrams by cause. Refused and duplicated datagrams have an entry each as well.
     pub lost: BTreeMap<String, u64>,
-    /// Counters of all nodes, without the lives that ended in a crash.
+    /// The sums of all nodes' counters, by name. The counts of a process that crashed and was restarted are lost.
     pub counted: BTreeMap<&'static str, u64>,
     /// Datagrams sent.
     pub datagrams: u64,
-    /// Virtual time.
+    /// The simulated time that has passed.
     pub virtual_time: Duration,
     /// Number of nodes.
     pub nodes: u64,
-    /// Time from the end of the faults until all nodes agreed. The longest of many runs.
+    /// The time from the end of the faults until all nodes agreed. For several runs, this is the maximum.
     pub settled_after: Duration,
-    /// Time from the crash in the calm until all nodes agreed again. The longest of many runs.
+    /// The time until all nodes agreed again after the crash that follows the fault phase. For several runs, this is
+    /// the maximum.
     pub detected_after: Duration,
 }
 
 impl Tally {
-    /// Adds the counts of a cluster.
+    /// Records the counts of the cluster at the end of a run.
     pub(super) fn collect(&mut self, cluster: &Cluster<SocketAddr, Watch>) {
         let stats = cluster.stats();
         self.runs = 1;
         self.runs_with = self.acts.keys().map(|&name| (name, 1)).collect();
         self.datagrams = stats.datagrams;
         self.virtual_time = cluster.now();
+
         for cause in CAUSES {
             self.lost.insert(format!("{cause:?}"), stats.dropped_by(cause));
         }
         self.lost.insert("refused by the receiver".into(), stats.refused);
         self.lost.insert("duplicated".into(), stats.duplicated);
+
         for id in cluster.ids() {
             self.nodes += 1;
             for (name, count) in cluster.node(id).counters().iter() {
@@ -61,19 +64,22 @@ impl Tally {
                 *into.entry(key.clone()).or_default() += count;
             }
         }
+
         sum(&mut self.acts, &other.acts);
         sum(&mut self.runs_with, &other.runs_with);
         sum(&mut self.lost, &other.lost);
         sum(&mut self.counted, &other.counted);
+
         self.runs += other.runs;
         self.datagrams += other.datagrams;
         self.virtual_time += other.virtual_time;
         self.nodes += other.nodes;
+
         self.settled_after = self.settled_after.max(other.settled_after);
         self.detected_after = self.detected_after.max(other.detected_after);
     }
 
-    /// Returns a report for people.
+    /// Formats the counts as a human-readable report.
     #[must_use]
     pub fn report(&self) -> String {
         let mut out = format!(
@@ -86,22 +92,27 @@ impl Tally {
             self.settled_after.as_secs_f64(),
             self.detected_after.as_secs_f64()
         );
+
         out.push_str("acts (number of runs with them):\n");
         for (name, count) in &self.acts {
             let _ = writeln!(out, "  {name:<32}{count:>10} ({})", self.runs_with.get(name).copied().unwrap_or(0));
         }
+
         out.push_str("datagrams:\n");
         for (name, count) in self.lost.iter().filter(|(_, count)| **count > 0) {
             let _ = writeln!(out, "  {name:<32}{count:>10}");
         }
+
         out.push_str("counted by the nodes:\n");
         for (name, count) in self.counted.iter().filter(|(_, count)| **count > 0) {
             let _ = writeln!(out, "  {name:<32}{count:>10}");
         }
+
         out
     }
 }
 
+/// All causes for which the simulated network drops a datagram.
 const CAUSES: [Cause; Cause::COUNT] = [
     Cause::Asleep,
     Cause::Partitioned,

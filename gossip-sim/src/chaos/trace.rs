@@ -1,4 +1,4 @@
-//! A trace of a run: one line for each event, fault and datagram.
+//! Writes the trace of a chaos run, which `gossip-sim replay` prints: one line for each event, fault and datagram.
 
 use core::fmt;
 use core::time::Duration;
@@ -11,10 +11,10 @@ use crate::datagram::describe;
 use crate::network::Fate;
 use crate::observe::Handled;
 
-/// Receiver of the lines.
+/// The function that receives each line of the trace.
 type Sink = Box<dyn FnMut(&str)>;
 
-/// Writes a trace of all nodes or of one.
+/// Writes the trace of a time range, for all nodes or for one node.
 pub struct Trace {
     from: Duration,
     to: Duration,
@@ -29,11 +29,12 @@ impl fmt::Debug for Trace {
 }
 
 impl Trace {
-    /// Makes a trace between two times, of `node` or of all nodes.
+    /// Creates a trace of the times `from..=to`. It covers only `node`, or all nodes if that is `None`.
     pub fn new(from: Duration, to: Duration, node: Option<NodeId>, sink: impl FnMut(&str) + 'static) -> Self {
         Self { from, to, node, sink: Box::new(sink) }
     }
 
+    /// Returns true if something that happens at `now` and involves `nodes` belongs in the trace.
     fn wants(&self, now: Duration, nodes: &[Option<NodeId>]) -> bool {
         (self.from..=self.to).contains(&now) && self.node.is_none_or(|node| nodes.contains(&Some(node)))
     }
@@ -87,6 +88,7 @@ impl Trace {
     }
 }
 
+/// Returns the id of the node at an address, or the address itself if it belongs to no node.
 fn name(addr: &SocketAddr) -> String {
     addr.id().map_or_else(|| addr.to_string(), |id| id.to_string())
 }
@@ -104,6 +106,7 @@ pub(super) fn of_command(command: &Command<SocketAddr>) -> String {
     }
 }
 
+/// Describes an event that a node reported to its application.
 fn of_event(event: &Event<SocketAddr>) -> String {
     match event {
         Event::MemberChanged { addr, state, incarnation, reported_by, .. } => {

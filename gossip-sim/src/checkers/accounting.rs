@@ -1,11 +1,12 @@
-//! Each accepted event is delivered or reported missing.
+//! Checks that each event which its origin accepted is delivered or reported missing.
 //!
 //! *Promised*: if an origin accepts an event while a receiver runs, and both keep running, then the receiver delivers
-//! it or counts it in [`Event::EventsMissed`]. That takes at most R ([`bounds`](super::bounds)) after the event has
-//! expired and both are healthy and consider each other live. A receiver never reports more events than it lacks.
+//! the event or counts it in [`Event::EventsMissed`]. This takes at most R, the time bound for a refutation
+//! ([`bounds`](super::bounds)). The time begins once the event has expired, and both nodes are healthy and consider
+//! each other live. A receiver never reports more events than it lacks.
 //!
-//! *Not promised*: a report of events that were accepted around the receiver's start, which the origin knows only
-//! approximately, and anything for an address that two processes used.
+//! *Not promised*: a report of events that were accepted around the receiver's start, because the origin knows that
+//! time only approximately. Nothing is promised for an address that two processes used.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,26 +18,32 @@ use super::world::World;
 use super::{Checker, Nodes, Start, Verdict};
 use crate::addresses::{Addresses, NodeId};
 
-/// The checker.
+/// Checks that each accepted event is delivered or reported missing.
 #[derive(Debug, Default)]
 pub(super) struct Accounting {
+    /// The time at which each node's current process started.
     births: BTreeMap<NodeId, Duration>,
-    /// Time and life of the origin for each accepted event, by origin and sequence number.
+    /// For each accepted event, the time of acceptance and the origin's life (the number of its start), by origin and
+    /// sequence number.
     accepted: BTreeMap<NodeId, BTreeMap<u64, (Duration, u32)>>,
-    /// By receiver and origin, for the present life of the receiver.
+    /// The accounts by receiver and origin. They cover only the receiver's current process.
     accounts: BTreeMap<(NodeId, NodeId), Account>,
-    /// Accounts that may have events which are neither delivered nor reported.
+    /// The pairs of receiver and origin that may still have events which are neither delivered nor reported.
     open: BTreeSet<(NodeId, NodeId)>,
 }
 
+/// The events of one origin that one receiver has delivered or reported missing.
 #[derive(Debug, Default)]
 struct Account {
+    /// The sequence numbers of the delivered events.
     delivered: BTreeSet<u64>,
+    /// The number of events that were reported missing.
     reported: u64,
 }
 
 impl Accounting {
-    /// Returns the events of an origin that a receiver has not delivered.
+    /// Returns the time and the origin's life for each event that the receiver has not delivered. `pair` is the
+    /// receiver and the origin.
     fn lacking(&self, pair: (NodeId, NodeId)) -> impl Iterator<Item = (Duration, u32)> {
         let account = self.accounts.get(&pair);
         let all = self.accepted.get(&pair.1).into_iter().flatten();
@@ -44,8 +51,9 @@ impl Accounting {
             .map(|(_, &at)| at)
     }
 
-    /// Returns the earliest and the latest time that the origin may take for the receiver's start. The error comes from
-    /// the origin's timeline, clocks that drift or stood still, and delayed datagrams.
+    /// Returns the earliest and the latest time at which the origin may believe that the receiver started. The
+    /// uncertainty comes from the origin's timeline of its events, clocks that drift or stood still, and delayed
+    /// datagrams.
     fn birth(&self, world: &World, (receiver, origin): (NodeId, NodeId)) -> [Duration; 2] {
         let birth = self.births.get(&receiver).copied().unwrap_or_default();
         let period = world.bounds(receiver).map(|bounds| bounds.config.probe_interval).unwrap_or_default();
@@ -55,21 +63,27 @@ impl Accounting {
         [birth.saturating_sub(error + held), birth + error + world.suspended(receiver) + world.suspended(origin)]
     }
 
-    /// Returns true if an account is balanced, and an error if that is overdue.
+    /// Returns true if the receiver has delivered or reported all events that it must, and false if it still has time
+    /// or the two nodes are not connected. Returns an error if a delivery or report is overdue.
     fn check(&self, world: &World, pair @ (receiver, origin): (NodeId, NodeId)) -> Result<bool, String> {
         let (Some(host), Some((since, _))) = (world.node(origin), connected_since(world, receiver, origin)) else {
             return Ok(false);
         };
+
         let [_, born] = self.birth(world, pair);
         let owed: Vec<Duration> =
             self.lacking(pair).filter(|&(at, life)| at >= born && life == host.life).map(|(at, _)| at).collect();
         let reported = self.accounts.get(&pair).map_or(0, |account| account.reported);
+        // Reports carry only a count, so they are set against the oldest events. The next event is the first that is
+        // still owed.
         let Some(&accepted) = owed.get(reported as usize).filter(|_| !has_twin(world, pair)) else { return Ok(true) };
+
         let Some(bounds) = world.bounds(origin) else { return Ok(false) };
         let expired = accepted + bounds.config.event_lifetime + world.suspended(origin);
         if world.now() <= since.max(expired) + bounds.refuting() {
             return Ok(false);
         }
+
         Err(format!(
             "node {receiver} lacks {} events of node {origin}, one of them from {accepted:?}, and reported {reported}",
             owed.len()
@@ -77,6 +91,7 @@ impl Accounting {
     }
 }
 
+/// Returns true if either node shares its address with another process.
 fn has_twin(world: &World, (a, b): (NodeId, NodeId)) -> bool {
     let addresses = world.ids().filter_map(|id| Some((id, world.node(id)?.address)));
     addresses.filter(|(id, address)| id != address).any(|(id, address)| [a, b].iter().any(|&x| x == id || x == address))
@@ -117,6 +132,7 @@ impl<A: Addresses> Checker<A> for Accounting {
                 let pair = (node, origin);
                 let [born, _] = self.birth(world, pair);
                 let lacking = self.lacking(pair).filter(|&(at, _)| at >= born).count() as u64;
+
                 let reported = &mut self.accounts.entry(pair).or_default().reported;
                 *reported += count;
                 if *reported > lacking && !has_twin(world, pair) {

@@ -1,15 +1,18 @@
-//! No healthy member counts as dead, left or unknown for longer than the bound.
+//! Checks that no healthy member is considered dead, left or unknown for longer than a time bound.
 //!
-//! *Promised* for each pair (o, m) of healthy members: o considers m live, except for at most R while m considers o
-//! live (then m probes o and learns of the claim), and for at most M otherwise ([`bounds`](super::bounds)). *Not
-//! promised*: that there is never a false accusation. Without loss and faults this is promised as well, see
+//! *Promised* for each pair of healthy members, an observer and a member: the observer considers the member live,
+//! except for a limited time ([`bounds`](super::bounds)). While the member considers the observer live, the limit is R,
+//! the bound for a refutation, because the member then probes the observer and learns of the claim. Otherwise the limit
+//! is M, the bound for two members to meet.
+//!
+//! *Not promised*: that there is never a false accusation. That holds only without loss and faults; see
 //! [`Convergence`](super::Convergence).
 
 use super::world::World;
 use super::{Checker, Nodes, Verdict};
 use crate::addresses::{Addresses, NodeId};
 
-/// The checker.
+/// Checks that healthy members consider each other live.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Accuracy;
 
@@ -28,6 +31,7 @@ impl<A: Addresses> Checker<A> for Accuracy {
     }
 }
 
+/// Fails if both nodes are healthy, and `observer` has considered `member` not live for too long.
 fn check(world: &World, observer: NodeId, member: NodeId) -> Verdict {
     let (Some(a), Some(b)) = (world.healthy_since(observer), world.healthy_since(member)) else { return Ok(()) };
     let (Some(observed), Some(back)) = (world.observed(observer, member), world.observed(member, observer)) else {
@@ -36,11 +40,13 @@ fn check(world: &World, observer: NodeId, member: NodeId) -> Verdict {
     if observed.is_live() {
         return Ok(());
     }
+
     let (Some(ours), Some(theirs)) = (world.bounds(observer), world.bounds(member)) else { return Ok(()) };
     let since = a.max(b).max(observed.live_since);
     let beyond = |since, bound| world.now() > since + bound;
     let refuting = ours.refuting().max(theirs.refuting());
     let meeting = ours.meeting().max(theirs.meeting());
+
     let why = if back.is_live() && beyond(since.max(back.live_since), refuting) {
         format!("although that one considers it live, and R is {refuting:?}")
     } else if beyond(since, meeting) {
@@ -48,6 +54,7 @@ fn check(world: &World, observer: NodeId, member: NodeId) -> Verdict {
     } else {
         return Ok(());
     };
+
     let state = observed.state.map_or_else(|| "unknown".to_owned(), |state| format!("{state:?}"));
     Err(format!(
         "node {observer} considers the healthy node {member} {state} since {:.3} s, {why}",

@@ -1,4 +1,4 @@
-//! Bounds of the promises, computed from the configuration.
+//! The time bounds within which the checkers expect their properties to hold, computed from the configuration.
 //!
 //! ```text
 //!   n   addresses that ever were          T′  probe_interval        T_g  gossip_interval
@@ -14,20 +14,22 @@
 //!   meeting    M = (256 + 128)·P + 4·D
 //! ```
 //!
-//! *Detection*: each member probes each other one within a cycle by itself. At the end of that period it suspects the
-//! failed member, and the suspicion runs out without confirmation. A node that heard nobody for two periods extends
-//! its suspicions, which takes up to four more periods. Dissemination only makes detection faster, so it is left out.
+//! *Detection*: the time until a member knows of a crash or departure. Each member probes every other member within one
+//! cycle. At the end of the period of that probe, it suspects the failed member, and the suspicion times out even
+//! without confirmation. A node that has heard from nobody for two periods extends its suspicions, which takes up to
+//! four more periods. Dissemination only makes detection faster, so it is left out.
 //!
-//! *Spreading*: the time until one member has what another one has. Gossip takes ⌈log2 n⌉ rounds and misses a share.
-//! In each period about two probes reveal different digests, and an anti-entropy exchange follows, but not before
-//! `sync_interval` is over while there is news. A random process has no strict bound; this one held for 10,000 seeds.
+//! *Spreading*: the time until one member has what another member has. Gossip takes ⌈log2 n⌉ rounds and misses some
+//! members. In each period, about two probes reveal that the digests differ, and an anti-entropy exchange follows.
+//! While there is news, however, the exchange waits until `sync_interval` has passed. A random process has no strict
+//! bound, but this bound held for 10,000 seeds.
 //!
-//! *Refuting*: a member that considers another one alive probes it within a cycle. The answer tells it that the other
-//! one considers it dead, and it refutes that.
+//! *Refuting*: a member that considers a peer alive probes that peer within a cycle. From the response, the member
+//! learns that the peer considers it dead, and it refutes that claim.
 //!
-//! *Meeting*: two members consider each other dead. A node calls all former members within 256 periods if there are at
-//! most 80. If there are more, the two have others who meet sooner. Calls may be lost, and afterwards other deaths may
-//! have to be detected again.
+//! *Meeting*: the time until two members meet that consider each other dead. A node contacts all its former members
+//! within 256 periods if there are at most 80. If there are more, other members on the two sides meet sooner. These
+//! datagrams may be lost, and afterwards other deaths may have to be detected again.
 
 use core::time::Duration;
 
@@ -40,7 +42,7 @@ pub struct Bounds<'a> {
     pub config: &'a Config,
     /// Number of addresses that ever existed.
     pub members: usize,
-    /// Highest health score that matters.
+    /// H, the node's highest local health score (Lifeguard) during the time that is being checked.
     pub health: u8,
 }
 
@@ -60,25 +62,25 @@ impl Bounds<'_> {
         with_drift(least * u32::from(self.config.suspicion_max_multiplier))
     }
 
-    /// Returns C, the time in which each member probes each other one.
+    /// Returns C, the time in which each member probes every other member.
     #[must_use]
     pub fn cycle(&self) -> Duration {
         self.period() * (2 * self.peers() + 1)
     }
 
-    /// Returns D, the time until a departure is known.
+    /// Returns D, the time until a crash or departure is known.
     #[must_use]
     pub fn detection(&self) -> Duration {
         self.cycle() + self.period() * 5 + self.suspicion()
     }
 
-    /// Returns E, the time until one member has what another one has.
+    /// Returns E, the time until one member has what another member has.
     #[must_use]
     pub fn spreading(&self) -> Duration {
         self.period() * 10 + with_drift(self.config.sync_interval * 4 + self.config.gossip_interval * 40)
     }
 
-    /// Returns R, the time until a member refuted its death, if it considers the other one alive.
+    /// Returns R, the time until a member has refuted its death at a peer that it considers alive.
     #[must_use]
     pub fn refuting(&self) -> Duration {
         self.cycle() + self.spreading() * 2
@@ -90,9 +92,9 @@ impl Bounds<'_> {
         self.period() * (256 + 128) + self.detection() * 4
     }
 
-    /// Returns the number of datagrams that a node of an idle cluster causes per period: a probe and its answer, and a
-    /// call of a former member every fourth period, or more often if there are many. Under some strategies there are gossip calls
-    /// without news as well.
+    /// Returns the number of datagrams that a node of an idle cluster causes per period. They are a probe and its
+    /// response, and an attempt to contact a former member every fourth period, or more often if there are many. Under
+    /// some strategies, nodes also send gossip calls without news.
     #[must_use]
     pub fn idle_datagrams(&self) -> f64 {
         let calls = match self.config.strategy {
@@ -100,6 +102,7 @@ impl Bounds<'_> {
             Strategy::Push => false,
             _ => self.config.idle_calls,
         };
+
         let rounds = self.config.probe_interval.as_secs_f64() / self.config.gossip_interval.as_secs_f64();
         let fanout = self.config.fanout.calls_max(self.peers() + 1).min(self.peers());
         2.0 + 2.0 / f64::from((48 / (self.peers() + 1)).clamp(1, 4))
@@ -111,6 +114,7 @@ impl Bounds<'_> {
     }
 }
 
+/// Adds 2 % to a duration. This is the factor d in the module's formulas.
 fn with_drift(span: Duration) -> Duration {
     span + span / 50
 }
@@ -128,8 +132,10 @@ mod tests {
         assert_eq!(bounds.cycle(), Duration::from_millis(19 * 1_020));
         assert_eq!(bounds.detection(), Duration::from_millis(24 * 1_020 + 18_360));
         assert_eq!(bounds.spreading(), Duration::from_millis(10_200 + 8_160 + 8_160));
+
         let ill = Bounds { health: 2, ..bounds };
         assert_eq!(ill.period(), Duration::from_millis(3_060));
+
         let thousand = Bounds { members: 100_000, ..bounds };
         assert_eq!(thousand.suspicion(), Duration::from_millis(6 * 5_100), "log10 of 100,000 is 5");
     }
@@ -139,10 +145,12 @@ mod tests {
         let config = Config::lan();
         let bounds = Bounds { config: &config, members: 10, health: 0 };
         assert!((bounds.idle_datagrams() - 2.5).abs() < 0.01);
+
         let (strategy, fanout) = (gossip_core::Strategy::PushPull, gossip_core::Fanout::Fixed(3));
         let calling = Config { idle_calls: true, strategy, fanout, ..Config::lan() };
         let bounds = Bounds { config: &calling, ..bounds };
         assert!((bounds.idle_datagrams() - 32.5).abs() < 0.01, "five rounds of three calls and answers");
+
         let two = Bounds { members: 2, ..bounds };
         assert!((two.idle_datagrams() - 12.5).abs() < 0.01, "nobody calls more than there are");
     }

@@ -1,15 +1,18 @@
-//! Every healthy member learns of each crash and departure within SWIM's bound.
+//! Checks that every healthy member learns of each crash and departure within SWIM's bound.
 //!
-//! *Promised* for each healthy member o and each node m that crashed or left: o considers m live for at most D
-//! ([`bounds`](super::bounds)). The time begins when m is gone, o is healthy, and o heard the last good news of m. A
-//! goodbye spreads faster but may be lost, so it has the same bound. Loss, delay and faults elsewhere do not matter,
-//! because o probes m by itself. *Not promised*: a least time, and anything about nodes that are stopped or cut off.
+//! *Promised* for each healthy observer and each node that crashed or left: the observer considers the node live for at
+//! most D, the time bound for detection ([`bounds`](super::bounds)). The time begins once the node is gone, the
+//! observer is healthy, and the observer has heard the last claim that the node is live. A graceful leave spreads
+//! faster, but its announcement may be lost, so it has the same bound. Loss, delay and faults elsewhere do not matter,
+//! because the observer probes the node itself.
+//!
+//! *Not promised*: a minimum time, and anything about nodes that are paused or cut off.
 
 use super::world::World;
 use super::{Checker, Nodes, Verdict};
 use crate::addresses::{Addresses, NodeId};
 
-/// The checker.
+/// Checks that healthy members detect each crash and departure.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Completeness;
 
@@ -28,19 +31,22 @@ impl<A: Addresses> Checker<A> for Completeness {
     }
 }
 
+/// Fails if the healthy `observer` has considered the departed node `gone` live for too long.
 fn check(world: &World, observer: NodeId, gone: NodeId) -> Verdict {
     let (Some(well), Some(bounds)) = (world.healthy_since(observer), world.bounds(observer)) else { return Ok(()) };
     let (Some(observed), Some(host)) = (world.observed(observer, gone), world.node(gone)) else { return Ok(()) };
-    // While another process has its address, that one answers for it.
+    // While a second process uses the address of the departed node, that process answers the probes.
     let Some(undisturbed) = world.undisturbed_since(gone) else { return Ok(()) };
     if !observed.is_live() || host.life == 0 {
         return Ok(());
     }
+
     let bound = bounds.detection();
     let since = well.max(host.gone_since).max(observed.since).max(undisturbed);
     if world.now() <= since + bound {
         return Ok(());
     }
+
     Err(format!(
         "node {observer} still considers node {gone} {:?}, which is gone since {:.3} s, and D is {bound:?}",
         observed.state,

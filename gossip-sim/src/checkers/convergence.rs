@@ -1,10 +1,12 @@
-//! After all faults, all nodes agree, and the agreement lasts.
+//! Checks that all nodes agree after the faults have ended, and that the agreement lasts.
 //!
-//! *Promised* once there are no faults, arrivals and departures: within M plus the longest lifetime of an event
-//! ([`bounds`](super::bounds)) the live members of each node are exactly the members, with the incarnations and
-//! metadata that these state. The digests are equal, and so are the kept events. As long as the calm lasts, every
-//! member then stays alive for all others. Only under permanent loss may it be suspected. *Not promised*: that two
-//! groups meet that know no address of each other. An application has to tell one.
+//! *Promised* once there are no more faults, arrivals and departures: each node's live members become exactly the real
+//! members, with the incarnations and metadata that those members state themselves. The digests are equal, and so are
+//! the stored events. This takes at most M, the time bound for two members to meet ([`bounds`](super::bounds)), plus
+//! twice the longest lifetime of an event. Until the next fault, every member then stays alive for all others. A member
+//! may be suspected only under permanent loss.
+//!
+//! *Not promised*: that two groups meet which know no address of each other. An application has to join them.
 
 use core::time::Duration;
 
@@ -13,10 +15,10 @@ use super::{Checker, Nodes, Verdict};
 use crate::addresses::{Addresses, NodeId};
 use gossip_core::{MemberState, Node};
 
-/// The checker.
+/// Checks that the nodes reach agreement and keep it.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Convergence {
-    /// True if datagrams are lost permanently.
+    /// True if the network loses datagrams even without faults.
     pub lossy: bool,
 }
 
@@ -38,23 +40,26 @@ impl<A: Addresses> Checker<A> for Convergence {
     }
 }
 
-/// Returns M plus the longest lifetime, over all members.
+/// Returns the time allowed for agreement: the members' longest M, plus twice their longest event lifetime.
 fn bound(world: &World) -> Duration {
     let meeting = world.members().filter_map(|id| Some(world.bounds(id)?.meeting())).max();
     let lifetime = world.members().filter_map(|id| Some(world.bounds(id)?.config.event_lifetime)).max();
     meeting.unwrap_or_default() + lifetime.unwrap_or_default() * 2
 }
 
-/// Returns a difference between the nodes and the true membership, if there is one.
+/// Describes the first difference between a node's view and the true state of the cluster, or returns `None` if all
+/// nodes agree.
 pub fn difference<A: Addresses>(world: &World, nodes: &Nodes<'_, A>) -> Option<String> {
     let members: Vec<(NodeId, &Node<A>)> = world.members().filter_map(|id| Some((id, nodes(id)?))).collect();
     let (first, reference) = *members.first()?;
+
     for &(id, node) in &members {
         for other in node.members().filter(|other| other.state.is_live()) {
             if !other.addr.id().is_some_and(|other| world.is_member(other)) {
                 return Some(format!("node {id} considers {:?} {:?}, which is gone", other.addr, other.state));
             }
         }
+
         for &(about, other) in &members {
             let own = other.member(&other.local()).expect("a node is in its own table");
             let Some(held) = node.member(&own.addr).filter(|held| held.state.is_live()) else {
@@ -73,14 +78,17 @@ pub fn difference<A: Addresses>(world: &World, nodes: &Nodes<'_, A>) -> Option<S
                 ));
             }
         }
+
         if node.digest() != reference.digest() {
             return Some(format!("nodes {first} and {id} have the same members and different events"));
         }
     }
+
     None
 }
 
-/// Returns a member that is not considered alive in a cluster that had agreed.
+/// Checks a cluster that had already agreed. Describes the first member that a node no longer considers alive, or a
+/// wrong count of members. Returns `None` if the agreement holds.
 fn disagreement<A: Addresses>(world: &World, nodes: &Nodes<'_, A>, lossy: bool) -> Option<String> {
     for id in world.members() {
         let Some(node) = nodes(id) else { continue };
@@ -92,6 +100,7 @@ fn disagreement<A: Addresses>(world: &World, nodes: &Nodes<'_, A>, lossy: bool) 
                 return Some(format!("node {id} considers node {about} {held:?}"));
             }
         }
+
         if node.live_members() as usize != world.members().count() {
             return Some(format!("node {id} counts {} members", node.live_members()));
         }

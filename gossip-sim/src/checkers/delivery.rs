@@ -1,11 +1,12 @@
-//! An application receives each event at most once, and no invented ones.
+//! Checks that an application receives each event at most once, and never an event that nobody started.
 //!
-//! *Promised* at all times: in one life of a process each event and query is delivered at most once, with its
-//! original bytes, and never to the life that started it. A life from a snapshot continues the life before it: events
-//! that were delivered before the snapshot are not delivered again. A fresh process receives again what is still
-//! alive, even its own former events. *Not promised*: that an event arrives (see [`Spread`](super::Spread)), and
-//! anything about events that a node forgot because of `event_ids_max`, if datagrams take longer than a gossip
-//! interval.
+//! *Promised* at all times: in one life of a node (from its start to its exit or crash), each event and query is
+//! delivered at most once, with its original bytes, and never to the life that started it. A life that is restored from
+//! a snapshot continues the previous life, so events that were delivered before the snapshot are not delivered again. A
+//! fresh process receives all unexpired events again, even its own former events.
+//!
+//! *Not promised*: that an event arrives (see [`Spread`](super::Spread)). If datagrams take longer than a gossip
+//! interval, nothing is promised about events that a node forgot because of `event_ids_max`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,11 +16,12 @@ use super::world::World;
 use super::{Checker, Start, Verdict, describe};
 use crate::addresses::{Addresses, NodeId};
 
-/// The checker.
+/// Checks that events are delivered unchanged and at most once.
 #[derive(Debug)]
 pub struct Delivery<A> {
+    /// The payload of each event and query that was started.
     started: BTreeMap<EventId<A>, Bytes>,
-    /// Events that each life knows.
+    /// The events that each node has started or received in its current life.
     known: BTreeMap<NodeId, BTreeSet<EventId<A>>>,
 }
 
@@ -30,6 +32,7 @@ impl<A> Default for Delivery<A> {
 }
 
 impl<A: Addresses> Delivery<A> {
+    /// Records a delivery. Fails if nobody started the event, its payload has changed, or the node already has it.
     fn deliver(&mut self, node: NodeId, id: &EventId<A>, payload: &[u8]) -> Verdict {
         match self.started.get(id) {
             None => return Err(format!("node {node} received {}, which nobody started", describe(id))),
@@ -38,6 +41,7 @@ impl<A: Addresses> Delivery<A> {
             }
             Some(_) => {}
         }
+
         if !self.known.entry(node).or_default().insert(*id) {
             return Err(format!("node {node} received {} again", describe(id)));
         }
@@ -61,6 +65,7 @@ impl<A: Addresses> Checker<A> for Delivery<A> {
             return Ok(());
         };
         let Ok(Outcome::Started(id)) = outcome else { return Ok(()) };
+
         self.known.entry(node).or_default().insert(*id);
         match self.started.insert(*id, payload.clone()) {
             None => Ok(()),

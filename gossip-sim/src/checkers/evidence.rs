@@ -1,7 +1,8 @@
-//! A member's own evidence counts more than the word of others.
+//! Checks that a member's own evidence counts more than the claims of other members.
 //!
-//! *Promised*: of two members that are healthy for longer than any suspicion lasts, neither declares the other dead. A third
-//! one that was cut off may accuse a member when it returns. That member hears of it and refutes.
+//! *Promised*: if two members have been healthy for longer than any suspicion lasts, neither declares the other dead. A
+//! third member that was cut off may accuse one of them when it returns, but the accused member hears of that and
+//! refutes it.
 
 use gossip_core::{Event, MemberState};
 
@@ -9,7 +10,7 @@ use super::world::World;
 use super::{Checker, Verdict};
 use crate::addresses::{Addresses, NodeId};
 
-/// The checker.
+/// Checks that members which have long been healthy do not declare each other dead.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Evidence;
 
@@ -23,10 +24,12 @@ impl<A: Addresses> Checker<A> for Evidence {
         let Some(member) = addr.id() else { return Ok(()) };
         let (Some(a), Some(b)) = (world.healthy_since(node), world.healthy_since(member)) else { return Ok(()) };
         let Some(bounds) = world.bounds(node) else { return Ok(()) };
+
         let (since, least) = (a.max(b), bounds.suspicion() + bounds.period() * 3);
         if world.now() <= since + least {
             return Ok(());
         }
+
         let told = reported_by.as_ref().map_or(String::new(), |by| format!(", which {by:?} had reported"));
         Err(format!(
             "node {node} declared node {member} dead{told}, although both are healthy since {:.3} s and no suspicion lasts longer \

@@ -1,8 +1,11 @@
-//! A node remembers the helper through which it reaches a member.
+//! Checks that a node remembers the helper through which it reaches a member. A helper is a member that pings the
+//! target of an indirect probe on the node's behalf.
 //!
-//! *Promised*: if only helpers answered the last probe of a member, the next indirect probe does not fail without a request to
-//! one of them. *Not promised*: anything after the member or a helper was declared dead, and anything for a node that dropped
-//! probes or delays datagrams. Sealed datagrams are not checked.
+//! *Promised*: if the last probe of a member was answered only through helpers, the next indirect probe does not fail
+//! without having asked one of those helpers.
+//!
+//! *Not promised*: anything after the member or a helper was declared dead, and anything for a node that dropped probes
+//! or delays datagrams. Encrypted datagrams are not checked.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +17,7 @@ use super::{Checker, Nodes, Start, Verdict};
 use crate::addresses::{Addresses, NodeId};
 use crate::observe::Handled;
 
-/// The checker.
+/// Checks that an indirect probe asks the helper that last reached its target.
 #[derive(Debug)]
 pub struct Helpers<A> {
     nodes: BTreeMap<NodeId, Probes<A>>,
@@ -23,13 +26,15 @@ pub struct Helpers<A> {
 /// Indirect probes of a node.
 #[derive(Debug)]
 struct Probes<A> {
-    /// Number, target and helpers of the last one.
+    /// The sequence number of the latest indirect probe.
     seq: u32,
+    /// The member that the latest indirect probe was for.
     target: A,
+    /// The helpers that the latest indirect probe has asked.
     asked: Vec<A>,
-    /// Helpers that reached each member.
+    /// For each member, the helpers that have reached it.
     reached: BTreeMap<A, Vec<A>>,
-    /// A violation, unless the counters of the node excuse it at the next tick.
+    /// A pending violation. The next tick reports it, unless the node has stalled or has a rate limit.
     violation: Option<String>,
 }
 
@@ -40,6 +45,7 @@ impl<A> Default for Helpers<A> {
 }
 
 impl<A: Addresses> Probes<A> {
+    /// Forgets which helpers have reached `member`, and which have been asked to probe it.
     fn forget(&mut self, member: A) {
         self.reached.remove(&member);
         if self.target == member {
@@ -48,6 +54,8 @@ impl<A: Addresses> Probes<A> {
     }
 }
 
+/// Decodes the message of a datagram with the cluster tag of `node`. Returns `None` if that fails, as it does for an
+/// encrypted datagram.
 fn message<'a, A: Addresses>(world: &World, node: NodeId, bytes: &'a [u8]) -> Option<Message<'a, A>> {
     Some(wire::decode(bytes, world.node(node)?.config.as_ref()?.cluster).ok()?.message)
 }
@@ -58,7 +66,8 @@ impl<A: Addresses> Checker<A> for Helpers<A> {
     }
 
     fn on_sent(&mut self, world: &World, from: NodeId, to: A, bytes: &[u8]) -> Verdict {
-        // Only cut links need helpers for long, and decoding all datagrams would slow a run down.
+        // Only nodes with a fault are tracked, because only cut links need helpers for long, and decoding all datagrams
+        // would slow the run down.
         if world.undisturbed_since(from).is_some() {
             self.nodes.remove(&from);
         } else if let Some(Message::PingReq { seq, target }) = message(world, from, bytes) {
@@ -77,9 +86,11 @@ impl<A: Addresses> Checker<A> for Helpers<A> {
         let Some(Message::Ack { seq } | Message::Prove { echo: seq, .. }) = message::<A>(world, to, bytes) else {
             return Ok(());
         };
+
         if seq == probes.seq && probes.asked.contains(&from) {
             probes.reached.entry(probes.target).or_default().push(from);
         }
+        // The sender has answered directly, so it needs no helper.
         probes.forget(from);
         Ok(())
     }

@@ -1,9 +1,10 @@
-//! A cluster without news is quiet: there is no livelock.
+//! Checks that a cluster without news is quiet, which shows that there is no livelock.
 //!
-//! *Promised* after the last news ([`World::set_idle`]), over 16 periods or more: all members together send at most
-//! 1.5 times [`Bounds::idle_datagrams`](super::bounds::Bounds::idle_datagrams) and a few more. Pings are repeated
-//! every `probe_timeout` / `probe_pings` until the answer arrives, so they count as often as that fits into a round
-//! trip. Permanent loss causes repetitions and indirect probes: ten more datagrams for each lost one.
+//! *Promised* after the last news ([`World::set_idle`]), measured over 16 protocol periods or more: all members
+//! together send at most 1.5 times [`Bounds::idle_datagrams`](super::bounds::Bounds::idle_datagrams), plus a few
+//! datagrams. A ping is repeated every `probe_timeout` / `probe_pings` until the response arrives, so it counts as many
+//! times as that interval fits into a round trip. Permanent loss causes repetitions and indirect probes, so ten more
+//! datagrams are allowed for each lost datagram.
 
 use core::time::Duration;
 
@@ -11,26 +12,28 @@ use super::world::World;
 use super::{Checker, Nodes, Verdict};
 use crate::addresses::{Addresses, NodeId};
 
-/// The checker.
+/// Checks the traffic of a cluster without news.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Idle {
     /// Permanent probability of loss.
     pub loss: f64,
     /// Longest round trip.
     pub round_trip: Duration,
+    /// The start of the idle time that is being measured.
     since: Option<Duration>,
+    /// The number of datagrams that all nodes have sent in that time.
     sent: u64,
 }
 
 impl Idle {
-    /// Makes the checker for a network.
+    /// Creates the checker for a network with the given permanent loss and longest round trip.
     #[must_use]
     pub fn new(loss: f64, round_trip: Duration) -> Self {
         Self { loss, round_trip, ..Self::default() }
     }
 }
 
-/// Least time of a measurement, in units of the longest protocol period.
+/// The minimum duration of a measurement, in units of the longest protocol period.
 pub const PERIODS: u32 = 16;
 
 impl<A: Addresses> Checker<A> for Idle {
@@ -49,18 +52,21 @@ impl<A: Addresses> Checker<A> for Idle {
     fn on_tick(&mut self, world: &World, _nodes: &Nodes<'_, A>) -> Verdict {
         let Some(since) = world.idle_since().filter(|since| Some(*since) == self.since) else { return Ok(()) };
         let passed = world.now().saturating_sub(since);
+
         let mut most = 0.0;
         for id in world.members() {
             let Some(bounds) = world.bounds(id) else { return Ok(()) };
             if passed < bounds.config.probe_interval * PERIODS {
                 return Ok(());
             }
+
             let spacing = bounds.config.probe_timeout / u32::from(bounds.config.probe_pings);
             let repeated = 2.0 * libm::floor(self.round_trip.as_secs_f64() / spacing.as_secs_f64());
             most += (bounds.idle_datagrams() + repeated) * passed.as_secs_f64()
                 / bounds.config.probe_interval.as_secs_f64();
         }
         most = most * 1.5 * (1.0 + 10.0 * self.loss) + 4.0 * world.members().count() as f64;
+
         if self.sent as f64 > most {
             return Err(format!("{} datagrams in {passed:?} without news, at most {most:.0} expected", self.sent));
         }

@@ -1,10 +1,13 @@
-//! Incarnations never decrease, and only those of restarted members seem to begin another life.
+//! Checks that incarnations never decrease, and that only members which have restarted are reported as restarted.
 //!
-//! *Promised*: the own incarnation of a node never decreases in one life, and a life from a snapshot begins above the
-//! incarnation of the snapshot. The incarnation that a node knows of a member never decreases while it remembers the
-//! member. A member is reported as restarted only if another process was at its address before, or if it was declared
-//! dead while its clock stood still just after its start. *Not promised*: anything about a fresh process, which begins
-//! at 0 and learns from the others, and about forgotten members. Checked at each tick.
+//! *Promised*: a node's own incarnation never decreases while its process runs, and a process that is restored from a
+//! snapshot begins above the incarnation of the snapshot. The incarnation that a node holds for a member never
+//! decreases while the node remembers that member. A member is reported as restarted only if another process had its
+//! address before, or if it was declared dead while its clock stood still just after its start. The member tables are
+//! checked at each tick.
+//!
+//! *Not promised*: anything about a fresh process, which begins at 0 and learns from the others, and anything about
+//! forgotten members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,19 +18,21 @@ use super::world::World;
 use super::{Checker, Nodes, Start, Verdict};
 use crate::addresses::{Addresses, NodeId};
 
-/// The checker.
+/// Checks incarnations and reports of restarts.
 #[derive(Debug, Default)]
 pub struct Incarnations {
     /// Last known incarnations, by observer and member.
     known: Vec<Vec<u32>>,
-    /// Incarnations of nodes that were restored from a snapshot, which they must exceed.
+    /// For each node that has just been restored, the incarnation of its snapshot, which the node must exceed.
     snapshots: BTreeMap<NodeId, u32>,
+    /// The time at which each node's current process started, by node id.
     started: Vec<Duration>,
-    /// Nodes that were suspended, and heard of their death so soon by their clock that it seemed a former process's.
+    /// Nodes that were suspended and then heard of their own death. By their own clock, that was so soon after their
+    /// start that they took the claim to be about a former process.
     misled: BTreeSet<NodeId>,
 }
 
-/// Returns the place of a node in a list, which grows as needed.
+/// Returns the entry of a node in a list, and extends the list if necessary.
 fn place<T: Default>(list: &mut Vec<T>, node: NodeId) -> &mut T {
     if list.len() <= node as usize {
         list.resize_with(node as usize + 1, T::default);
@@ -40,6 +45,7 @@ impl Incarnations {
         place(place(&mut self.known, observer), member)
     }
 
+    /// Records the incarnation that `observer` holds for `member`. Fails if it is lower than before.
     fn see(&mut self, observer: NodeId, member: NodeId, incarnation: u32) -> Verdict {
         let last = core::mem::replace(self.known(observer, member), incarnation);
         if incarnation < last {
@@ -60,6 +66,7 @@ impl<A: Addresses> Checker<A> for Incarnations {
         *place(&mut self.started, node) = world.now();
         let own = *self.known(node, node);
         place(&mut self.known, node).clear();
+
         self.snapshots.remove(&node);
         if start == Start::FromSnapshot {
             self.snapshots.insert(node, own);
@@ -92,7 +99,7 @@ impl<A: Addresses> Checker<A> for Incarnations {
             Event::Refuted { incarnation, claim, .. } => {
                 let (age, suspended) = (world.now() - *place(&mut self.started, node), world.suspended(node));
                 let config = world.node(node).and_then(|host| host.config.as_ref());
-                // One more period covers the drift of its clock.
+                // The additional period allows for the drift of the node's clock.
                 let youth = config.map(|it| it.probe_interval * (u32::from(it.suspicion_multiplier) + 1));
                 if !claim.state.is_live() && !suspended.is_zero() && Some(age.saturating_sub(suspended)) < youth {
                     self.misled.insert(node);
@@ -108,13 +115,14 @@ impl<A: Addresses> Checker<A> for Incarnations {
             let Some(node) = nodes(observer) else { continue };
             for member in node.members() {
                 let Some(id) = member.addr.id() else { continue };
-                // Two processes may share an address. Each observer has its own process in mind.
+                // Two processes may share an address. A node's entry for its own address refers to its own process.
                 let id = if member.addr == node.local() { observer } else { id };
                 self.see(observer, id, member.incarnation)?;
             }
+
             if let Some(former) = self.snapshots.remove(&observer) {
                 let own = *self.known(observer, observer);
-                // A forged claim may have brought it to the highest one.
+                // A forged claim may have raised the incarnation to the maximum, which cannot be exceeded.
                 if own <= former && own < INCARNATION_MAX {
                     return Err(format!("node {observer} restored a snapshot of incarnation {former} and has {own}"));
                 }

@@ -1,4 +1,4 @@
-//! The state of a node is valid, and its events agree with its member table.
+//! Checks that the state of each node is valid, and that the events it has reported agree with its member table.
 //!
 //! At each tick `Node::check_invariants` checks each node and panics if a table exceeds its bound, an index is wrong,
 //! or a suspect has no timer. The state of each member in the table must be the last one that the node reported to
@@ -8,7 +8,7 @@ use super::world::{ObservedState, World};
 use super::{Checker, Nodes, Verdict};
 use crate::addresses::Addresses;
 
-/// The checker.
+/// Checks each node's internal invariants, and compares its member table with its events.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Invariants;
 
@@ -21,6 +21,7 @@ impl<A: Addresses> Checker<A> for Invariants {
         for observer in world.ids() {
             let Some(node) = nodes(observer) else { continue };
             node.check_invariants();
+
             let told = world
                 .ids()
                 .filter(|&about| world.observed(observer, about).is_some_and(ObservedState::is_live))
@@ -30,6 +31,7 @@ impl<A: Addresses> Checker<A> for Invariants {
             if holds != told {
                 return Err(format!("node {observer} has {holds} other live members and reported {told}"));
             }
+
             for member in node.members().filter(|member| member.addr != node.local()) {
                 let Some(about) = member.addr.id() else { continue };
                 let told = world.observed(observer, about).and_then(|observed| observed.state);

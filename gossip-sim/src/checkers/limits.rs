@@ -1,14 +1,16 @@
-//! Datagrams are as short and as few as the configuration says.
-//! *Promised*: none is longer than `datagram_max`. A node with `datagrams_per_second_max` sends no more than that,
-//! with bursts of a quarter of a second. In a period a node sends at most I + F for each datagram or command that it
-//! received:
+//! Checks that datagrams are no longer and no more numerous than the configuration allows.
+//!
+//! *Promised*: no datagram is longer than `datagram_max`. A node with `datagrams_per_second_max` keeps to that rate,
+//! with bursts of a quarter of a second. In one protocol period, a node sends at most I datagrams by itself, plus F
+//! datagrams for each datagram or command that it received. T′ is `probe_interval`, and T_g is `gossip_interval`:
 //! ```text
 //!   I = (T′/T_g + 2)·(max(fanout, 3) + forwards_max + members) + 2·(64 + 8) + 3·(T′/T_g + 2) + 128
 //!   F = max(T′·probe_pings/probe_timeout + 4, (members·(metadata_max + 40) + event_bytes_max) / (datagram_max − 100) + 12)
 //! ```
-//! I counts the calls of rounds, forwarded events (only under `Eager`), polls, the pings of a probe and its helpers,
-//! calls of former members, and the effects of a new configuration. F: a helper pings for a period, and a `Join` is
-//! answered with everything that the node has. [`Invariants`](super::Invariants) checks the tables within a node.
+//! I covers the gossip calls of each round, forwarded events (only under `Eager`), polls, the pings of a probe and its
+//! requests to helpers, attempts to contact former members, and the effects of a new configuration. F covers the two
+//! most expensive inputs: a helper of an indirect probe pings for a whole period, and a `Join` is answered with
+//! everything that the node has. [`Invariants`](super::Invariants) checks the limits of the tables within a node.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -20,21 +22,25 @@ use super::{Checker, Nodes, Start, Verdict};
 use crate::addresses::{Addresses, NodeId};
 use crate::observe::Handled;
 
-/// The checker.
+/// Checks the length and the number of the datagrams that each node sends.
 #[derive(Debug, Default)]
 pub struct Limits {
     accounts: BTreeMap<NodeId, Account>,
 }
 
+/// The traffic of one node.
 #[derive(Debug, Default)]
 struct Account {
-    /// Fill level of the token bucket for `datagrams_per_second_max`, and the time at which it was computed.
+    /// The fill level of the token bucket for `datagrams_per_second_max`, in datagrams.
     owed: f64,
+    /// The time at which `owed` was computed.
     at: Duration,
+    /// The rate limit for which `owed` was computed.
     rate: u32,
-    /// Begin of the count of datagrams.
+    /// The time since which `sent` and `received` have been counted.
     since: Duration,
     sent: u64,
+    /// The number of datagrams and commands that the node has received.
     received: u64,
 }
 
@@ -44,6 +50,7 @@ impl Account {
         if rate != self.rate {
             (self.owed, self.rate) = (0.0, rate);
         }
+
         // The clock may be fast by two percent.
         let paid = (now.saturating_sub(self.at)).as_secs_f64() * f64::from(rate) * 1.02;
         (self.owed, self.at) = ((self.owed - paid).max(0.0) + 1.0, now);
@@ -59,10 +66,12 @@ impl<A: Addresses> Checker<A> for Limits {
     fn on_sent(&mut self, world: &World, from: NodeId, _to: A, bytes: &[u8]) -> Verdict {
         let account = self.accounts.entry(from).or_default();
         account.sent += 1;
+
         let Some(config) = world.node(from).and_then(|host| host.config.as_ref()) else { return Ok(()) };
         if bytes.len() > config.datagram_max {
             return Err(format!("node {from} sent {} bytes, at most {} are allowed", bytes.len(), config.datagram_max));
         }
+
         let rate = config.datagrams_per_second_max;
         let owed = account.owe(world.now(), rate);
         if rate > 0 && owed > f64::from(rate) / 4.0 + 2.0 {
@@ -99,10 +108,12 @@ impl<A: Addresses> Checker<A> for Limits {
             if passed < config.probe_interval {
                 continue;
             }
+
             let periods = passed.as_secs_f64() / config.probe_interval.as_secs_f64();
             let members = world.ids().count();
             let most = (periods + 1.0) * initiated(config, members as u32)
                 + factor(config, members) * (account.received as f64 + 1.0);
+
             let (sent, received) = (account.sent, account.received);
             (account.since, account.sent, account.received) = (world.now(), 0, 0);
             if sent as f64 > most {

@@ -1,9 +1,10 @@
-//! Checkers of the promises that a whole cluster makes, one promise per file. Stories and chaos use the same
-//! checkers.
+//! Checkers for the properties that a whole simulated cluster must have, one property per file. The scenario tests
+//! (`tests/stories`) and the chaos tests use the same checkers.
 //!
-//! A [`Suite`] is an [`Observer`]. It records the history of each host ([`World`]) and calls each [`Checker`]. The
-//! caller reports what cannot be observed: faults, and commands of applications. It also calls [`Suite::tick`]
-//! regularly, so that the checkers can read the nodes. The suite keeps the first violation.
+//! A [`Suite`] is an [`Observer`] of the cluster. It records the history of each host ([`World`]) and calls each
+//! [`Checker`]. The test itself reports what the suite cannot observe: faults, and commands of applications. The test
+//! also calls [`Suite::tick`] regularly, so that the checkers can inspect the nodes. The suite keeps the first
+//! violation.
 
 mod accounting;
 mod accuracy;
@@ -50,23 +51,23 @@ pub use crate::compat::aliases::{Deaths, Detection};
 use crate::network::Fate;
 use crate::observe::{Handled, Lifecycle, Observer};
 
-/// Returns the node of a host that is up.
+/// A function that looks up a node by its id. It returns `None` unless the node's host is up.
 pub type Nodes<'a, A> = dyn Fn(NodeId) -> Option<&'a Node<A>> + 'a;
 
 /// Result of a check: an error describes the violation.
 pub type Verdict = Result<(), String>;
 
-/// A promise. Each method gets the world after the event that it reports.
+/// Checks one property. Each method receives the `World` as it is after the occurrence that the method reports.
 pub trait Checker<A: Addresses> {
     /// Returns the name of the checker for reports.
     fn name(&self) -> &'static str;
 
-    /// A node reported an event to its application.
+    /// Is called when a node has reported an event to its application.
     fn on_event(&mut self, _world: &World, _node: NodeId, _event: &Event<A>) -> Verdict {
         Ok(())
     }
 
-    /// A node got a command.
+    /// Is called when a node has been given a command.
     fn on_command(
         &mut self,
         _world: &World,
@@ -77,51 +78,52 @@ pub trait Checker<A: Addresses> {
         Ok(())
     }
 
-    /// A node sent a datagram.
+    /// Is called when a node has sent a datagram.
     fn on_sent(&mut self, _world: &World, _from: NodeId, _to: A, _bytes: &[u8]) -> Verdict {
         Ok(())
     }
 
-    /// A node accepted or refused a datagram.
+    /// Is called when a node has accepted or refused a datagram.
     fn on_delivered(&mut self, _world: &World, _from: A, _to: NodeId, _bytes: &[u8], _result: &Handled<A>) -> Verdict {
         Ok(())
     }
 
-    /// A process started.
+    /// Is called when a process has started.
     fn on_started(&mut self, _world: &World, _node: NodeId, _start: Start) -> Verdict {
         Ok(())
     }
 
-    /// Some time has passed.
+    /// Is called at regular intervals, with access to the state of the nodes.
     fn on_tick(&mut self, _world: &World, _nodes: &Nodes<'_, A>) -> Verdict {
         Ok(())
     }
 
-    /// Returns true if a promise is neither kept nor overdue yet, so that the run should go on.
+    /// Returns true if an expected result has not happened yet and is not overdue, so that the run should continue.
     fn is_waiting(&self, _world: &World) -> bool {
         false
     }
 }
 
-/// Memory with which a process starts.
+/// The state with which a process starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Start {
-    /// None.
+    /// The process remembers nothing.
     Fresh,
-    /// A snapshot of its last moment.
+    /// The process is restored from a snapshot taken at the moment it stopped.
     FromSnapshot,
-    /// An earlier snapshot. Events that came after it may come again.
+    /// The process is restored from an earlier snapshot. Events that it received after the snapshot may be delivered
+    /// again.
     FromOldSnapshot,
 }
 
-/// A broken promise.
+/// A violation of a property.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     /// Name of the checker.
     pub checker: &'static str,
-    /// Virtual time.
+    /// The virtual time at which the violation was found.
     pub at: Duration,
-    /// Description.
+    /// A description of the violation.
     pub what: String,
 }
 
@@ -131,17 +133,17 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Checkers with their common history.
+/// A set of checkers, with the history of the hosts that they share.
 pub struct Suite<A> {
     world: World,
     checkers: Vec<Box<dyn Checker<A>>>,
     violation: Option<Violation>,
-    /// Processes that will start from a snapshot.
+    /// How each node will start next, as announced with `starts_from`.
     starts: BTreeMap<NodeId, Start>,
 }
 
 impl<A> Default for Suite<A> {
-    /// Makes a suite without checkers.
+    /// Creates a suite without checkers.
     fn default() -> Self {
         Self { world: World::default(), checkers: Vec::new(), violation: None, starts: BTreeMap::new() }
     }
@@ -154,14 +156,14 @@ impl<A> fmt::Debug for Suite<A> {
 }
 
 impl<A: Addresses + 'static> Suite<A> {
-    /// Makes a suite of these checkers.
+    /// Creates a suite of the given checkers.
     #[must_use]
     pub fn of(checkers: Vec<Box<dyn Checker<A>>>) -> Self {
         Self { checkers, ..Self::default() }
     }
 
-    /// Makes a suite of all checkers. `round_trip` is the longest of the network, `loss` its permanent probability of
-    /// loss, and `damaged` is true if faults damage datagrams.
+    /// Creates a suite of all checkers. `round_trip` is the network's longest round trip, `loss` is its permanent
+    /// probability of loss, and `damaged` is true if faults damage datagrams.
     #[must_use]
     pub fn all(round_trip: Duration, loss: f64, damaged: bool) -> Self {
         Self::of(vec![
@@ -201,7 +203,7 @@ impl<A: Addresses + 'static> Suite<A> {
         &self.world
     }
 
-    /// Returns the history, to report what cannot be observed.
+    /// Advances the history to `now` and returns it, so that the caller can report what the suite cannot observe.
     pub fn world_mut(&mut self, now: Duration) -> &mut World {
         self.world.at(now);
         &mut self.world
@@ -221,17 +223,18 @@ impl<A: Addresses + 'static> Suite<A> {
             (Command::Reconfigure { config }, Ok(_)) => self.world.on_config(node, config),
             _ => {}
         }
+
         self.ask(|checker, world| checker.on_command(world, node, command, outcome));
     }
 
-    /// Lets the checkers read the nodes.
+    /// Lets the checkers inspect the nodes.
     pub fn tick(&mut self, now: Duration, nodes: &Nodes<'_, A>) {
         self.world.at(now);
         self.world.on_tick(nodes);
         self.ask(|checker, world| checker.on_tick(world, nodes));
     }
 
-    /// Announces the memory with which the next life of a process begins. Otherwise it counts as fresh.
+    /// Announces the state with which the node's next process starts. Without this call, a start counts as fresh.
     pub fn starts_from(&mut self, node: NodeId, start: Start) {
         self.starts.insert(node, start);
     }
@@ -243,9 +246,11 @@ impl<A: Addresses + 'static> Suite<A> {
             // A restored node joins by itself.
             self.world.on_member(node);
         }
+
         self.ask(|checker, world| checker.on_started(world, node, start));
     }
 
+    /// Calls `question` for each checker, and records the first violation. Does nothing once there is a violation.
     #[inline]
     fn ask(&mut self, mut question: impl FnMut(&mut dyn Checker<A>, &World) -> Verdict) {
         if self.violation.is_some() {
@@ -265,14 +270,16 @@ impl<A: Addresses + 'static> Observer<A> for Suite<A> {
         self.world.at(now);
         self.world.on_event(node, event);
         if matches!(event, Event::Joined { .. }) {
-            // Others may find a node that nobody told to join.
+            // Other members may find a node that was never told to join.
             self.world.on_member(node);
         }
+
         self.ask(|checker, world| checker.on_event(world, node, event));
     }
 
     fn on_input(&mut self, now: Duration, _local: Instant, node: NodeId, input: &Input<'_, A>) {
-        // Answers are commands of the simulated application. The caller reports all other commands.
+        // The cluster's simulated application sends the responses to queries, so they are picked up here. The caller
+        // reports all other commands.
         if let Input::Command(command @ Command::Respond { .. }) = input {
             self.on_command(now, node, command, &Ok(Outcome::Done));
         }
@@ -299,7 +306,7 @@ impl<A: Addresses + 'static> Observer<A> for Suite<A> {
     }
 }
 
-/// Describes an event in reports.
+/// Describes an event for a report, by its sequence number and origin.
 pub(crate) fn describe<A: Addresses>(id: &EventId<A>) -> String {
     match id.origin.id() {
         Some(origin) => format!("event {} of node {origin}", id.sequence),

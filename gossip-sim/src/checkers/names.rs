@@ -1,8 +1,11 @@
-//! A name belongs to the lives of the process that stated it.
+//! Checks that a member's name is attached only to the lives of the process that announced the name. A life is one run
+//! of a node, and lives are numbered.
 //!
-//! *Promised*: after a process with another name has taken an address, no node holds the former name for a life that
-//! the former process did not have. Checked at each tick. *Not promised*: anything in the highest incarnation, which
-//! only forged claims reach, and for an address that two processes used at once.
+//! *Promised*: after a process with another name has taken over an address, no node holds the former name for a life
+//! that the former process did not have. This is checked at each tick.
+//!
+//! *Not promised*: anything in the highest incarnation, which only forged claims reach, and anything for an address
+//! that two processes used at once.
 
 use gossip_core::INCARNATION_MAX;
 
@@ -10,7 +13,7 @@ use super::world::World;
 use super::{Checker, Nodes, Verdict};
 use crate::addresses::Addresses;
 
-/// The checker.
+/// Checks that a former name is not attached to a later process at the same address.
 #[derive(Debug)]
 pub(super) struct Names;
 
@@ -21,9 +24,11 @@ impl<A: Addresses> Checker<A> for Names {
 
     fn on_tick(&mut self, world: &World, nodes: &Nodes<'_, A>) -> Verdict {
         for (host, name, last_life) in world.former_names() {
+            // Nothing is promised for an address that two processes used at once.
             if world.ids().any(|id| id != *host && world.node(id).is_some_and(|twin| twin.address == *host)) {
                 continue;
             }
+
             for observer in world.ids() {
                 let Some(member) = nodes(observer).and_then(|node| node.member(&A::of(*host))) else { continue };
                 if member.name() == Some(name) && member.life() > *last_life && member.incarnation < INCARNATION_MAX {

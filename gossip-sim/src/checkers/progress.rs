@@ -1,7 +1,8 @@
-//! One broken link does not stop the events of a busy origin.
+//! Checks that one broken link does not stop the events of a busy origin.
 //!
-//! *Promised* while a broken link is the only fault, and a third member reaches both of its ends: the other end
-//! delivers each event of the origin within E ([`bounds`](super::bounds)) of its start, however many follow.
+//! *Promised* while a broken link is the only fault, and a third member reaches both of its ends: the node at the other
+//! end delivers each event of the origin, however many events follow it. From the start of the event, this takes at
+//! most E, the time bound for spreading ([`bounds`](super::bounds)).
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -12,10 +13,10 @@ use super::world::World;
 use super::{Checker, Nodes, Verdict};
 use crate::addresses::{Addresses, NodeId};
 
-/// The checker.
+/// Checks that events get around a broken link in time.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// Starts of the events that have not crossed the link, by their numbers.
+    /// The start times of the events that have not reached the other end of the link yet, by sequence number.
     waiting: BTreeMap<u64, Duration>,
 }
 

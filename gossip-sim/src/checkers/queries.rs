@@ -1,10 +1,11 @@
-//! The counts of a query agree with its answers.
+//! Checks that each query is closed, and that its counts agree with the answers that arrived.
 //!
-//! *Promised* to the life that asks: it receives the answer of each member at most once and with its original bytes.
-//! At the deadline, or when the node leaves, the query is closed once. Its counts are those of the answers that
-//! arrived. Receipts are no more than there are other nodes, and without receipts only answers count. If there are no
-//! faults, no loss and no exhausted bounds, all members receive and answer a query. *Not promised*: that answers
-//! arrive under faults, and anything to a life that has ended.
+//! *Promised* to the process that asks: it receives the answer of each member at most once, and with its original
+//! bytes. The query is closed exactly once, at the deadline or when the node leaves. Its counts match the answers that
+//! arrived. There are no more receipts than other nodes, and if no receipts were requested, only answers count as
+//! received. If there are no faults, no loss and no exhausted limits, all members receive and answer a query.
+//!
+//! *Not promised*: that answers arrive under faults, and anything to a process that has stopped.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -15,30 +16,36 @@ use super::world::World;
 use super::{Checker, Nodes, Start, Verdict, describe};
 use crate::addresses::{Addresses, NodeId};
 
-/// The checker.
+/// Checks the answers and the final counts of queries.
 #[derive(Debug)]
 pub struct Queries<A> {
     open: BTreeMap<EventId<A>, Open<A>>,
-    /// Answers by query and member.
+    /// The answers that were sent, by query and by the member's address.
     said: BTreeMap<(EventId<A>, A), Answers>,
     lossy: bool,
 }
 
-/// Two processes at one address may both answer.
+/// The answers sent from one address. There can be several, because two processes at one address may both answer.
 type Answers = Vec<Bytes>;
 
+/// A query that has not been closed yet.
 #[derive(Debug)]
 struct Open<A> {
+    /// The node that started the query.
     node: NodeId,
+    /// The time at which the query was started.
     asked: Duration,
     deadline: Duration,
     receipts: bool,
+    /// The members whose answers have arrived.
     answers: Vec<A>,
+    /// True if all members are expected to answer: the deadline is long enough, the cluster had agreed, and no fault or
+    /// exhausted limit has interfered.
     calm: bool,
 }
 
 impl<A> Queries<A> {
-    /// Makes the checker. `lossy` is true if datagrams are lost permanently.
+    /// Creates the checker. `lossy` is true if the network loses datagrams even without faults.
     #[must_use]
     pub fn new(lossy: bool) -> Self {
         Self { open: BTreeMap::new(), said: BTreeMap::new(), lossy }
@@ -53,6 +60,7 @@ impl<A: Addresses> Queries<A> {
         if open.answers.contains(&from) {
             return Err(format!("node {node} received two answers of {from:?} to {}", describe(id)));
         }
+
         open.answers.push(from);
         match self.said.get(&(*id, from)) {
             Some(said) if said.iter().any(|said| **said == *payload) => Ok(()),
@@ -64,6 +72,7 @@ impl<A: Addresses> Queries<A> {
         let Some(open) = self.open.remove(id).filter(|open| open.node == node) else {
             return Err(format!("node {node} closed {}, which was not open", describe(id)));
         };
+
         let came = open.answers.len();
         let others = world.ids().count().saturating_sub(1);
         let counts = format!("{} closed with {received} received and {answered} answered", describe(id));
@@ -73,10 +82,12 @@ impl<A: Addresses> Queries<A> {
         if received < answered || received as usize > others || (!open.receipts && received != answered) {
             return Err(format!("{counts}, but there are {others} other nodes"));
         }
+
         let members = world.members().count().saturating_sub(1);
         if open.calm && !self.lossy && world.is_member(node) && answered as usize != members {
             return Err(format!("{counts}, but all {members} other members were healthy"));
         }
+
         Ok(())
     }
 }
@@ -108,7 +119,7 @@ impl<A: Addresses> Checker<A> for Queries<A> {
             }
             (Command::Respond { id, payload }, Ok(_)) => {
                 let address = world.node(node).map_or(node, |host| host.address);
-                // Two processes at one address may both answer.
+                // A twin (a second process at a node's address) answers under the address of that node.
                 self.said.entry((*id, A::of(address))).or_default().push(payload.clone());
             }
             _ => {}
@@ -135,6 +146,7 @@ impl<A: Addresses> Checker<A> for Queries<A> {
         if world.calm_since().is_none() || world.ids().any(full) {
             self.open.values_mut().for_each(|open| open.calm = false);
         }
+
         for (id, open) in &self.open {
             // The clock may be slow, and a tick may be late.
             let due = open.asked + open.deadline + open.deadline / 16 + Duration::from_secs(1);

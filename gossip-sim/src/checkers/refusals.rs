@@ -1,9 +1,11 @@
-//! Nodes accept each other's datagrams.
+//! Checks that nodes accept each other's datagrams.
 //!
-//! *Promised*: no datagram of a node is ever `Malformed`. None is refused as foreign, damaged, forged, or of another
-//! version or cluster, unless the network damages datagrams. Without faults none is refused at all. *Not promised*
-//! under faults: that a sealed datagram is accepted while keys are replaced, if it arrives twice, or after its sender
-//! began another life. Never promised: that one is accepted which more than 192 later ones of a burst have overtaken.
+//! *Promised*: no datagram of a node is ever `Malformed`. No datagram is refused as foreign, damaged, forged, or of
+//! another version or cluster, unless the network damages datagrams. Without faults, no datagram is refused at all.
+//!
+//! *Not promised* under faults: that an encrypted datagram is accepted while keys are being replaced, if it arrives
+//! twice, or after its sender has restarted. Even without faults, an encrypted datagram may be refused if more than 192
+//! later datagrams of a burst have overtaken it.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -17,14 +19,14 @@ use super::{Checker, Verdict};
 use crate::addresses::{Addresses, NodeId};
 use crate::observe::Handled;
 
-/// The checker.
+/// Checks that a node refuses a datagram only for a reason that the faults explain.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Refusals {
     /// True if the network damages datagrams.
     pub damaged: bool,
 }
 
-/// Time in which datagrams of the faulty time arrive.
+/// How long after the end of the faults a datagram that was sent during them may still arrive.
 const UNDER_WAY: Duration = Duration::from_secs(30);
 
 impl<A: Addresses> Checker<A> for Refusals {
@@ -34,6 +36,7 @@ impl<A: Addresses> Checker<A> for Refusals {
 
     fn on_delivered(&mut self, world: &World, _from: A, to: NodeId, _bytes: &[u8], result: &Handled<A>) -> Verdict {
         let Err(InputError::Datagram(error)) = result else { return Ok(()) };
+
         let calm = world.calm_since().is_some_and(|since| world.now() > since + UNDER_WAY);
         let allowed = match error {
             DecodeError::Malformed => false,
@@ -48,6 +51,7 @@ impl<A: Addresses> Checker<A> for Refusals {
             | DecodeError::Replayed
             | DecodeError::SendersFull => true,
         };
+
         if allowed && !calm {
             return Ok(());
         }
@@ -55,10 +59,10 @@ impl<A: Addresses> Checker<A> for Refusals {
     }
 }
 
-/// Counters behind the highest one that replay protection always accepts.
+/// How far a datagram's counter may be behind the highest counter, and still be accepted by the replay protection.
 const WINDOW: u64 = 192;
 
-/// [`Refusals`], except for encrypted datagrams from before the replay window.
+/// Wraps [`Refusals`], and additionally lets nodes refuse encrypted datagrams that are older than the replay window.
 #[derive(Debug)]
 pub(super) struct WithinWindow {
     refusals: Refusals,
@@ -86,6 +90,7 @@ impl<A: Addresses> Checker<A> for WithinWindow {
                 Err(_) => {}
             }
         }
+
         self.refusals.on_delivered(world, from, to, bytes, result)
     }
 }

@@ -1,15 +1,19 @@
-//! An event reaches every healthy member.
+//! Checks that an event reaches every healthy member.
 //!
-//! *Promised*: let h be a member that keeps an event in its present life, and r one that lacks it. If both are
-//! healthy and consider each other live, r receives the event within E ([`bounds`](super::bounds)), unless the event
-//! ends before. So members that join late, return or were cut off receive everything that is still alive, except
-//! their own queries. An event is lost if its origin crashes before it told anybody.
+//! *Promised*: suppose that one member, the holder, stores an event in its current process, and another member, the
+//! receiver, lacks it. If both are healthy and consider each other live, the receiver gets the event within E, the time
+//! bound for spreading ([`bounds`](super::bounds)), unless the event expires first. So members that join late, return
+//! or were cut off receive all unexpired events and queries, except their own queries. An event is lost if its origin
+//! crashes before it has sent the event to anybody.
 //!
-//! *Not promised*: anything from or to a node that evicted events in its present life (`events_max`,
-//! `event_bytes_max`). Its digest differs from the others', and it asks ever more rarely for events that it cannot
-//! keep. Nor events that do not fit into a datagram of r, and those that r may have forgotten (`event_ids_max`, a
-//! longer `event_lifetime`, or the memory of its last life). Nor those that r has reported missing because their
-//! origin, with a smaller store or a shorter lifetime than h, no longer held them.
+//! *Not promised*:
+//! - Anything from or to a node whose current process has evicted events (`events_max`, `event_bytes_max`). Its digest
+//!   differs from those of the other nodes, and it asks less and less often for events that it cannot keep.
+//! - Events that do not fit into a datagram of the receiver.
+//! - Events that the receiver may have forgotten (because of `event_ids_max`, a longer `event_lifetime`, or the
+//!   snapshot of its previous process).
+//! - Events that the receiver has reported missing because their origin, with a smaller store or a shorter lifetime
+//!   than the holder, no longer held them.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -20,24 +24,29 @@ use super::world::World;
 use super::{Checker, Nodes, Start, Verdict, describe};
 use crate::addresses::{Addresses, NodeId};
 
-/// The checker.
+/// Checks that events spread to all healthy members in time.
 #[derive(Debug)]
 pub struct Spread<A> {
     events: BTreeMap<EventId<A>, Record>,
-    /// A node may have forgotten events that started before this time.
+    /// For each node, a time up to which it may have forgotten the events that were started.
     horizons: BTreeMap<NodeId, Duration>,
-    /// Numbers of events and identities that the present life of a node evicted.
+    /// For each node, how many events and how many event identities its current process has evicted.
     evicted: BTreeMap<NodeId, (u64, u64)>,
+    /// Each node's `event_lifetime` at the last tick.
     lifetimes: BTreeMap<NodeId, Duration>,
 }
 
+/// An event or query that has not expired yet.
 #[derive(Debug)]
 struct Record {
     started: Duration,
+    /// The event's own lifetime or the query's deadline, or `None` for the configured lifetime.
     lifetime: Option<Duration>,
     query: bool,
+    /// The length of the payload in bytes.
     len: usize,
-    /// Nodes that have it in their present life: since when, and whether they still keep it.
+    /// The nodes that have received the event or reported it missing. Each has the time at which it did so, and whether
+    /// it still stores the event.
     has: BTreeMap<NodeId, (Duration, bool)>,
 }
 
@@ -53,25 +62,29 @@ impl<A> Default for Spread<A> {
 }
 
 impl<A: Addresses> Spread<A> {
+    /// Records that a node no longer counts as a holder of any event.
     fn keeps_nothing(&mut self, node: NodeId) {
         self.events.values_mut().filter_map(|record| record.has.get_mut(&node)).for_each(|(_, keeps)| *keeps = false);
     }
 
+    /// Records that a node may have forgotten the events that were started up to the time `before`.
     fn may_have_forgotten(&mut self, node: NodeId, before: Duration) {
         let horizon = self.horizons.entry(node).or_default();
         *horizon = before.max(*horizon);
     }
 
-    /// Notes what nodes have evicted since the last tick.
+    /// Records which nodes have evicted events or changed their `event_lifetime` since the last tick.
     fn note_evictions(&mut self, world: &World, nodes: &Nodes<'_, A>) {
         for id in world.ids() {
             let Some(node) = nodes(id) else { continue };
+
             let counters = node.counters();
             let evicted = (counters.events_evicted, counters.event_ids_evicted);
             let before = self.evicted.insert(id, evicted).unwrap_or_default();
             if evicted.1 > before.1 {
                 self.may_have_forgotten(id, world.now());
             }
+
             let lifetime = node.config().event_lifetime;
             let former = self.lifetimes.insert(id, lifetime).unwrap_or(lifetime);
             if lifetime != former {
@@ -100,6 +113,7 @@ impl<A: Addresses> Checker<A> for Spread<A> {
             Command::StartQuery { payload, deadline, .. } => (payload.len(), Some(*deadline)),
             _ => return Ok(()),
         };
+
         if let Ok(Outcome::Started(id)) = outcome {
             let query = matches!(command, Command::StartQuery { .. });
             let has = BTreeMap::from([(node, (world.now(), true))]);
@@ -109,25 +123,27 @@ impl<A: Addresses> Checker<A> for Spread<A> {
     }
 
     fn on_started(&mut self, world: &World, node: NodeId, start: Start) -> Verdict {
-        // A snapshot has the identities of events and not their payloads.
+        // A snapshot contains the identities of events, but not their payloads.
         match start {
             Start::Fresh => self.events.values_mut().for_each(|record| {
                 record.has.remove(&node);
             }),
             Start::FromSnapshot | Start::FromOldSnapshot => {
                 self.keeps_nothing(node);
-                // Events as old as a lifetime may be forgotten. They have ended, unless lifetimes differ, or up to a
-                // round later.
+                // The node may have forgotten events that were a lifetime old. Those events have expired elsewhere too,
+                // or do so up to a round later, unless the members' lifetimes differ.
                 let lifetime = self.lifetimes.get(&node).copied().unwrap_or_default();
                 let gone = world.node(node).map_or(world.now(), |host| host.gone_since);
                 self.may_have_forgotten(node, (gone + lifetime / 8).saturating_sub(lifetime));
             }
         }
+
         self.evicted.remove(&node);
         Ok(())
     }
 
     fn on_event(&mut self, world: &World, node: NodeId, event: &Event<A>) -> Verdict {
+        // The report has only a count, so it is set against the first events of the origin that the node lacks.
         if let Event::EventsMissed { origin, count, .. } = *event {
             let lacking = self
                 .events
@@ -137,6 +153,7 @@ impl<A: Addresses> Checker<A> for Spread<A> {
                 record.has.insert(node, (world.now(), false));
             }
         }
+
         if let Event::UserEvent { id, .. } | Event::Query { id, .. } = event
             && let Some(record) = self.events.get_mut(id)
         {
@@ -147,13 +164,16 @@ impl<A: Addresses> Checker<A> for Spread<A> {
 
     fn on_tick(&mut self, world: &World, nodes: &Nodes<'_, A>) -> Verdict {
         self.note_evictions(world, nodes);
+
         let configs = world.members().filter_map(|id| world.node(id)?.config.as_ref());
         let least = configs.map(|config| config.event_lifetime).min().unwrap_or_default();
-        // The event has ended at nodes with a fast clock, so nobody needs it any more.
+        // An event is dropped slightly early, because it has then expired at nodes with a fast clock, and nobody needs
+        // it any more.
         self.events.retain(|_, record| {
             let lifetime = record.lifetime.unwrap_or(least).min(least);
             world.now() < record.started + lifetime - lifetime / 16
         });
+
         for (id, record) in &self.events {
             for lacking in world.members().filter(|id| !record.has.contains_key(id)) {
                 let full = |id: NodeId| self.evicted.get(&id).is_some_and(|&(events, _)| events > 0);
@@ -163,8 +183,9 @@ impl<A: Addresses> Checker<A> for Spread<A> {
                     .node(lacking)
                     .and_then(|host| host.config.as_ref())
                     .is_some_and(|config| record.len <= event_payload_max::<A>(config));
-                // The answers to a query of a former life would reach nobody.
+                // A restarted node does not receive its own former query, because the answers would reach nobody.
                 let own_query = record.query && id.origin.id() == Some(lacking);
+
                 if !forgotten && fits && !own_query {
                     check(world, id, record, lacking, full)?;
                 }
@@ -174,6 +195,8 @@ impl<A: Addresses> Checker<A> for Spread<A> {
     }
 }
 
+/// Fails if the node `lacking` has been connected to a holder of the event for longer than E. Holders for which `full`
+/// returns true have evicted events, and do not count.
 fn check<A: Addresses>(
     world: &World,
     id: &EventId<A>,
@@ -197,7 +220,8 @@ fn check<A: Addresses>(
     Ok(())
 }
 
-/// Returns the time since which two members are healthy and consider each other live, and E.
+/// Returns the time since which two members have been healthy and have considered each other live, and the larger of
+/// their bounds E. Returns `None` if they are not connected in this way.
 pub(super) fn connected_since(world: &World, a: NodeId, b: NodeId) -> Option<(Duration, Duration)> {
     let (there, back) = (world.observed(a, b)?, world.observed(b, a)?);
     let live = there.is_live() && back.is_live();

@@ -1,8 +1,9 @@
-//! History of all hosts: their lives, their faults, and what each node observed of the others.
+//! The true history of all simulated hosts: their lives (runs of a process), their faults, and what each node has
+//! observed of the others.
 //!
-//! Checkers compare the nodes with it. The caller reports faults ([`World::disturb`]). A node is *healthy* while it
-//! is up, is to be a member, and neither it nor the whole network has a fault. Promises concern healthy nodes,
-//! whatever happens to the others.
+//! The checkers compare the nodes with this history. The test reports faults to it ([`World::disturb`]). A node
+//! is *healthy* while it is up, is supposed to be a member, and neither it nor the whole network has a fault. The
+//! checkers' properties apply to healthy nodes, whatever happens to the other nodes.
 
 use core::time::Duration;
 
@@ -21,7 +22,7 @@ pub struct ObservedState {
     pub state: Option<MemberState>,
     /// Time of the last change.
     pub since: Duration,
-    /// Time since which the member counts as live, or as not live.
+    /// The time at which the member last changed between live and not live.
     pub live_since: Duration,
 }
 
@@ -38,23 +39,27 @@ impl ObservedState {
 pub struct HostHistory {
     /// True while its process runs.
     pub up: bool,
-    /// True from the command to join until it left.
+    /// True while the node is supposed to be a member: from the command to join until it leaves or crashes.
     pub member: bool,
-    /// Number of its lives so far.
+    /// The number of times that its process has started.
     pub life: u32,
-    /// Host number of its address: another host's for a twin.
+    /// The id of the host whose address it uses. This is its own id, unless it is a twin, which is a second process at
+    /// another host's address.
     pub address: NodeId,
-    /// Time of its crash or of the end of its goodbye.
+    /// The time at which it crashed or finished leaving.
     pub gone_since: Duration,
     /// Its configuration, once it is known.
     pub config: Option<Config>,
-    /// True if this life ever knew another live member.
+    /// True if the current process has ever known another live member.
     pub met: bool,
     /// Highest health score since the node became healthy, or since the last departure of any node.
     pub health: u8,
+    /// The total time for which its clock has stood still.
     suspended: Duration,
+    /// The number of faults that currently affect it.
     disturbances: u32,
     healthy_since: Duration,
+    /// The state of each other host as this node last reported it, by host id.
     observed: Vec<ObservedState>,
 }
 
@@ -63,14 +68,18 @@ pub struct HostHistory {
 pub struct World {
     now: Duration,
     nodes: Vec<HostHistory>,
-    /// End of all faults, arrivals and departures.
+    /// The time since which there have been no faults, arrivals or departures.
     calm_since: Option<Duration>,
     settled_since: Option<Duration>,
     idle_since: Option<Duration>,
+    /// The number of faults that currently affect the whole network.
     everywhere: u32,
+    /// The sum of the pauses of all processes.
     paused: Duration,
-    /// Hosts that changed their names with a restart: each with a former name and its last life.
+    /// Hosts that changed their names with a restart. Each entry has the host, its former name, and the last life that
+    /// had this name.
     former_names: Vec<(NodeId, String, u32)>,
+    /// The origin and the receiver at the two ends of a broken link, while that link is the only fault.
     broken_link: Option<(NodeId, NodeId)>,
 }
 
@@ -92,7 +101,7 @@ impl World {
         self.nodes.get(id as usize)
     }
 
-    /// Returns whether a host is up and is to be a member.
+    /// Returns whether a host is up and is supposed to be a member.
     #[must_use]
     pub fn is_member(&self, id: NodeId) -> bool {
         self.node(id).is_some_and(|host| host.up && host.member)
@@ -110,13 +119,14 @@ impl World {
         (self.everywhere == 0).then_some(host.healthy_since)
     }
 
-    /// Returns the time since which a host has no fault, whether it is up or not. `None` if it has one.
+    /// Returns the time since which a host has had no fault, whether it is up or not. Returns `None` while it has a
+    /// fault.
     #[must_use]
     pub fn undisturbed_since(&self, id: NodeId) -> Option<Duration> {
         self.node(id).filter(|host| host.disturbances == 0).map(|host| host.healthy_since)
     }
 
-    /// Returns what a node observed of another.
+    /// Returns the state of the node `about` as the node `of` last reported it.
     #[must_use]
     pub fn observed(&self, of: NodeId, about: NodeId) -> Option<&ObservedState> {
         self.node(of)?.observed.get(about as usize)
@@ -129,7 +139,7 @@ impl World {
         Some(Bounds { config: host.config.as_ref()?, members: self.nodes.len(), health: host.health })
     }
 
-    /// Returns the time since which there are no faults, arrivals and departures.
+    /// Returns the time since which there have been no faults, arrivals or departures.
     #[must_use]
     pub fn calm_since(&self) -> Option<Duration> {
         self.calm_since
@@ -141,14 +151,14 @@ impl World {
         self.settled_since
     }
 
-    /// Returns the time since which there is no news either.
+    /// Returns the time since which there has been no news to spread, as the caller reported.
     #[must_use]
     pub fn idle_since(&self) -> Option<Duration> {
         self.idle_since
     }
 
-    /// Reports that all faults, arrivals and departures are over, or that new ones begin. Open deaths are to be
-    /// detected from now on.
+    /// Reports that all faults, arrivals and departures are over (`true`), or that new ones begin (`false`). The time
+    /// allowed for agreement, which includes detecting outstanding deaths, starts now.
     pub fn set_calm(&mut self, calm: bool) {
         self.calm_since = calm.then_some(self.now);
         (self.settled_since, self.idle_since) = (None, None);
@@ -159,7 +169,7 @@ impl World {
         self.settled_since = Some(self.now);
     }
 
-    /// Reports whether there is news to spread.
+    /// Reports that there is no more news to spread (`true`), or that there is news again (`false`).
     pub fn set_idle(&mut self, idle: bool) {
         self.idle_since = idle.then_some(self.now);
     }
@@ -184,7 +194,8 @@ impl World {
         self.paused
     }
 
-    /// Reports that a process has ended in a life, and that the next one at its address has another name.
+    /// Reports that the process called `name` has stopped in the life `life`, and that the next process at its address
+    /// has another name.
     pub(crate) fn retire_name(&mut self, id: NodeId, name: &str, life: u32) {
         self.former_names.push((id, name.to_owned(), life));
     }
@@ -193,7 +204,8 @@ impl World {
         &self.former_names
     }
 
-    /// Reports that the link between an origin and a receiver is the only fault, or that this is over.
+    /// Reports that the link between an origin and a receiver is the only fault. `None` reports that the link works
+    /// again.
     pub(crate) fn set_broken_link(&mut self, link: Option<(NodeId, NodeId)>) {
         self.broken_link = link;
     }
@@ -207,7 +219,7 @@ impl World {
         self.host_mut(id).disturbances += 1;
     }
 
-    /// Reports the end of a fault.
+    /// Reports the end of one fault of a host.
     pub fn relieve(&mut self, id: NodeId) {
         let now = self.now;
         let host = self.host_mut(id);
@@ -222,7 +234,7 @@ impl World {
         self.everywhere += 1;
     }
 
-    /// Reports the end of such a fault.
+    /// Reports the end of a fault of the whole network.
     pub fn relieve_all(&mut self) {
         self.everywhere = self.everywhere.saturating_sub(1);
         if self.everywhere == 0 {
@@ -231,16 +243,19 @@ impl World {
         }
     }
 
+    /// Sets the current time.
     pub(super) fn at(&mut self, now: Duration) {
         self.now = now;
     }
 
-    /// A process starts for the first time or again.
+    /// Records that a process has started, for the first time or again.
     pub(super) fn on_start(&mut self, id: NodeId) {
         let now = self.now;
         let unknown = ObservedState { state: None, since: now, live_since: now };
+        // This call creates the host's history if it is new, so that `count` includes the host.
         self.host_mut(id);
         let count = self.nodes.len();
+
         let host = self.host_mut(id);
         (host.up, host.member, host.met) = (true, false, false);
         host.life += 1;
@@ -249,12 +264,14 @@ impl World {
         host.is_healthy_from(now);
     }
 
-    /// Reports that a process uses the address of another. It never counts as a member or as healthy.
+    /// Reports that the process `id` uses the address of the host `of`. Such a twin never counts as a member or as
+    /// healthy.
     pub fn set_twin(&mut self, id: NodeId, of: NodeId) {
         self.host_mut(id).address = of;
         self.disturb(id);
     }
 
+    /// Records that a node is now supposed to be a member. Has no effect on a twin.
     pub(super) fn on_member(&mut self, id: NodeId) {
         let now = self.now;
         let host = self.host_mut(id);
@@ -268,12 +285,13 @@ impl World {
         self.host_mut(id).config = Some(config.clone());
     }
 
-    /// A process crashed, or its node left while the process goes on.
+    /// Records that a process has crashed (`up` is false), or that its node has left while the process keeps running
+    /// (`up` is true).
     pub(super) fn on_gone(&mut self, id: NodeId, up: bool) {
         let now = self.now;
         let host = self.host_mut(id);
         (host.up, host.member, host.gone_since) = (up, false, now);
-        // This departure is to be detected: only the health scores from now on matter.
+        // The time for detecting this departure starts now, so only the health scores from now on matter.
         self.nodes.iter_mut().for_each(|host| host.health = 0);
     }
 
@@ -286,11 +304,13 @@ impl World {
         }
     }
 
+    /// Records the state that the node `id` has reported for the member at the address `about`.
     fn observe<A: Addresses>(&mut self, id: NodeId, about: &A, state: Option<MemberState>) {
         self.host_mut(id);
         let Some(about) = about.id() else { return };
         // A claim may concern an address without a host.
         self.host_mut(about);
+
         let now = self.now;
         let host = self.host_mut(id);
         let observed = &mut host.observed[about as usize];
@@ -303,6 +323,7 @@ impl World {
         };
     }
 
+    /// Records the current configuration and health score of each node that is up.
     pub(super) fn on_tick<A: Addresses>(&mut self, nodes: &Nodes<'_, A>) {
         for id in self.ids() {
             let Some(node) = nodes(id) else { continue };
@@ -314,6 +335,7 @@ impl World {
         }
     }
 
+    /// Returns the history of a host. Creates the missing histories of all hosts up to `id`.
     fn host_mut(&mut self, id: NodeId) -> &mut HostHistory {
         let now = self.now;
         let unknown = ObservedState { state: None, since: now, live_since: now };
@@ -335,11 +357,13 @@ impl World {
                 observed,
             });
         }
+
         &mut self.nodes[id as usize]
     }
 }
 
 impl HostHistory {
+    /// Restarts the host's healthy time at `now`, and resets its highest health score.
     fn is_healthy_from(&mut self, now: Duration) {
         self.healthy_since = now;
         self.health = 0;

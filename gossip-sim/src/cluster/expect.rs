@@ -1,4 +1,4 @@
-//! Questions of stories to a cluster.
+//! Convenience methods with which scenario tests start events in a simulated cluster, inspect it, and assert on it.
 
 use std::collections::BTreeSet;
 
@@ -8,12 +8,12 @@ use super::Cluster;
 use crate::addresses::{Addresses, NodeId};
 use crate::observe::{Captured, HostJournal, Journal, Observer};
 
-/// A host as stories see it.
+/// A view of one host, for tests.
 #[derive(Debug, Clone, Copy)]
 pub struct Host<'a, A: Addresses> {
     /// Its node.
     pub node: &'a Node<A>,
-    /// Its record.
+    /// The record of what its node has reported.
     pub journal: &'a HostJournal<A>,
 }
 
@@ -24,6 +24,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         if !self.is_full() {
             return false;
         }
+
         let live: BTreeSet<A> = self.live().map(|id| self.node(id).local()).collect();
         self.live().all(|id| {
             let mut members = self.node(id).members().filter(|member| member.state.is_live());
@@ -31,7 +32,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         })
     }
 
-    /// Returns whether every live node has as many live members as there are live nodes. This is quick at any size.
+    /// Returns whether every live node has as many live members as there are live nodes. Unlike `is_complete`, this
+    /// compares only counts, so it is fast at any size.
     #[must_use]
     pub fn is_full(&self) -> bool {
         let count = self.live().count();
@@ -65,40 +67,40 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
 }
 
 impl<A: Addresses> Cluster<A, Journal<A>> {
-    /// Returns the record of a host.
+    /// Returns the record of what a host's node has reported.
     #[must_use]
     pub fn journal(&self, id: NodeId) -> &HostJournal<A> {
         self.observer.of(id)
     }
 
-    /// Returns all datagrams that are sent during `work`, lost ones included.
+    /// Runs `work`, and returns all datagrams that were sent meanwhile, including lost ones.
     pub fn capture(&mut self, work: impl FnOnce(&mut Self)) -> Vec<Captured<A>> {
         let before = self.observer.capture.replace(Vec::new());
         work(self);
         std::mem::replace(&mut self.observer.capture, before).unwrap_or_default()
     }
 
-    /// Clears the record of a host.
+    /// Clears the journal of a host.
     pub fn clear_journal(&mut self, id: NodeId) {
         *self.observer.of_mut(id) = HostJournal::default();
     }
 
-    /// Returns the hosts that are up, those whose node has left included.
+    /// Returns the hosts that are up, including hosts whose node has left.
     pub fn up(&self) -> impl Iterator<Item = (NodeId, Host<'_, A>)> {
         self.ids_up().map(|id| (id, Host { node: self.node(id), journal: self.journal(id) }))
     }
 
-    /// Returns the number of hosts that are up and have an event, its origin included.
+    /// Returns the number of hosts that are up and know the event, including its origin.
     #[must_use]
     pub fn informed(&self, event: EventId<A>) -> usize {
         let has = |&id: &NodeId| Some(id) == event.origin.id() || self.observer.times_delivered(event, id) > 0;
         self.ids_up().filter(has).count()
     }
 
-    /// Checks that every host that is up received an event once, except its origin.
+    /// Asserts that every host that is up has received the event exactly once, and that its origin has not received it.
     ///
     /// # Panics
-    /// If not.
+    /// If a host received the event another number of times.
     pub fn assert_delivered_once(&self, event: EventId<A>) {
         for id in self.ids_up() {
             let times = self.observer.times_delivered(event, id);
@@ -106,7 +108,7 @@ impl<A: Addresses> Cluster<A, Journal<A>> {
         }
     }
 
-    /// Returns all deaths that nodes reported: the observer and the dead member.
+    /// Returns all deaths that nodes have reported, as pairs of the reporting node and the dead member.
     #[must_use]
     pub fn deaths(&self) -> BTreeSet<(NodeId, NodeId)> {
         let deaths = self.observer.deaths();

@@ -1,4 +1,5 @@
-//! Faults of hosts and links.
+//! Injects faults into a simulated cluster: cut links, paused, starved or slow processes, and the fault models of the
+//! `netem` crate, which real nodes use as well.
 
 use std::time::Duration;
 
@@ -13,17 +14,17 @@ use crate::network::{Occasion, unit};
 use crate::observe::{Lifecycle, Observer};
 
 impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
-    /// Cuts all links between two groups, both ways. Datagrams that are on their way arrive.
+    /// Cuts all links between two groups, in both directions. Datagrams that are already in flight still arrive.
     pub fn block(&mut self, ours: &[NodeId], theirs: &[NodeId]) {
         self.blocks.add(ours, theirs, true);
     }
 
-    /// Cuts all links from the senders to the receivers, but not the way back.
+    /// Cuts all links from the senders to the receivers, but not the opposite direction.
     pub fn block_one_way(&mut self, senders: &[NodeId], receivers: &[NodeId]) {
         self.blocks.add(senders, receivers, false);
     }
 
-    /// Cuts all links between `side` and all other hosts that there are now.
+    /// Cuts all links between `side` and all other hosts that exist now.
     pub fn partition(&mut self, side: &[NodeId]) {
         let others: Vec<NodeId> = self.ids().filter(|id| !side.contains(id)).collect();
         self.block(side, &others);
@@ -34,7 +35,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.blocks.clear();
     }
 
-    /// Drops all datagrams from and to a host for a time. Its node runs on.
+    /// Drops all datagrams from and to a host for a time. Its node keeps running.
     pub fn disconnect(&mut self, id: NodeId, span: Duration) {
         let until = self.after(span);
         self.faults(id).disconnected_until = until;
@@ -42,22 +43,23 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.report(id, Lifecycle::Disconnected);
     }
 
-    /// Stops the process of a host for a time. Afterwards it first serves its timers, late, and then reads the datagrams that
-    /// waited, at most [`INBOX_MAX`](crate::INBOX_MAX).
+    /// Pauses the process of a host for a time. Afterwards the process first handles its overdue timers, and then reads
+    /// the datagrams that were queued, at most [`INBOX_MAX`](crate::INBOX_MAX).
     pub fn pause(&mut self, id: NodeId, span: Duration) {
         self.stop(id, span);
         self.report(id, Lifecycle::Paused);
     }
 
-    /// Takes processor time from a host: each time that its process ran, it pauses for a random time between the two. Then it gets
-    /// everything at once that came meanwhile.
+    /// Starves a host of processor time: after each time its process has run, it pauses for a random time between
+    /// `least` and `most`. It then receives at once everything that arrived meanwhile.
     pub fn starve(&mut self, id: NodeId, least: Duration, most: Duration) {
         self.faults(id).starved = Some((least, most));
         self.stop(id, least);
         self.report(id, Lifecycle::Starved);
     }
 
-    /// Lets the process of a host take `span` for each datagram. At most `waiting` datagrams wait for it, others are lost.
+    /// Makes the process of a host take `span` for each datagram. At most `waiting` datagrams are queued for it, and
+    /// further ones are lost.
     pub fn slow_down(&mut self, id: NodeId, span: Duration, waiting: usize) {
         self.faults(id).service = Some((span, waiting));
         self.report(id, Lifecycle::Slowed);
@@ -70,7 +72,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.report(id, Lifecycle::StarvingEnded);
     }
 
-    /// Applies a fault to a host by the fault models that a real agent has. They know peers by their host numbers.
+    /// Applies a fault to a host through the fault models that real nodes use. `fault` is the number that identifies
+    /// the fault. The models identify peers by their host ids.
     pub fn impair(&mut self, id: NodeId, fault: u32, impairment: Impairment) {
         self.begin_fault(id, fault, |netem, now| netem.impair(now, fault, impairment));
     }
@@ -80,23 +83,26 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.begin_fault(id, fault, |netem, now| netem.impair_in_bursts(now, fault, loss, burst));
     }
 
-    /// Applies a fault of a plan, as [`impair`](Self::impair) does.
+    /// Applies a fault from an experiment's plan, as [`impair`](Self::impair) does.
     pub(crate) fn start_fault(&mut self, id: NodeId, fault: u32, model: &netem::Fault<Endpoint>) {
         self.begin_fault(id, fault, |netem, now| netem.start(now, fault, model));
     }
 
-    /// Returns the counts of a host's links of limited bandwidth.
+    /// Returns the counters of a host's bandwidth limits.
     pub(crate) fn bandwidth_counts(&self, id: NodeId) -> netem::BandwidthCounts {
         let netem = self.host(id).faults.as_ref().and_then(|faults| faults.netem.as_ref());
         netem.map(Netem::bandwidth_counts).unwrap_or_default()
     }
 
+    /// Starts a fault by calling `begin` on the host's fault models, which are created on first use, and schedules the
+    /// next end of a fault.
     fn begin_fault(&mut self, id: NodeId, fault: u32, begin: impl FnOnce(&mut Netem, Duration)) {
         let seed = self.host(id).birth.seed.map_or(self.seed, |seed| netem::seed::child(seed, "netem"));
         let now = self.now();
         let netem = self.faults(id).netem.get_or_insert_with(|| Netem::new(seed, Endpoint(id.into())));
         begin(netem, now);
         let end = netem.next_end();
+
         self.report(id, Lifecycle::Impaired { fault });
         self.schedule_fault_end(id, end);
     }
@@ -115,20 +121,24 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
     }
 
+    /// Reports the faults of a host's fault models that have ended, and schedules the next end of a fault.
     pub(super) fn on_fault_end(&mut self, id: NodeId) {
         let now = self.now();
         while let Some(fault) = self.faults(id).netem.as_mut().and_then(|netem| netem.poll_ended(now)) {
             self.report(id, Lifecycle::FaultEnded { fault });
         }
+
         let end = self.faults(id).netem.as_ref().and_then(Netem::next_end);
         self.schedule_fault_end(id, end);
         self.end_faults(id);
     }
 
+    /// Returns the fault state of a host, and creates it if there is none.
     fn faults(&mut self, id: NodeId) -> &mut HostFaults {
         self.host_mut(id).faults.get_or_insert_default()
     }
 
+    /// Keeps the process of a host from running for at least `span`.
     fn stop(&mut self, id: NodeId, span: Duration) {
         let until = self.after(span);
         let faults = self.faults(id);
@@ -136,7 +146,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.push(until, SimEvent::Wake(id));
     }
 
-    /// Pauses a starved process that just ran.
+    /// Is called after a process has run. If the process is starved, pauses it again for a random time.
     pub(super) fn served(&mut self, id: NodeId) {
         if let Some((least, most)) = self.host(id).faults.as_ref().and_then(|faults| faults.starved) {
             let word = Occasion { from: id, to: id, at: self.now, number: 0 }.word(self.starvation_seed);
@@ -144,24 +154,28 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
     }
 
-    /// Keeps a slow process busy with the datagram that it just read.
+    /// Is called after a process has read a datagram. If the process is slowed down, keeps it busy for its processing
+    /// time.
     pub(super) fn read_one(&mut self, id: NodeId) {
         if let Some((span, _)) = self.host(id).faults.as_ref().and_then(|faults| faults.service) {
             self.stop(id, span);
         }
     }
 
-    /// Lets a process run again if its pause is over. The event may be outdated.
+    /// Resumes a process if its pause is over. The wake-up may be outdated, because the pause was extended or the
+    /// process has crashed.
     pub(super) fn on_wake(&mut self, id: NodeId) {
         let now = self.now;
         let host = self.host_mut(id);
         let Some(faults) = host.faults.as_mut().filter(|faults| host.is_up && faults.stopped_until <= now) else {
             return;
         };
+
         let was_stopped = std::mem::take(&mut faults.stopped_until) == now;
         if was_stopped && faults.starved.is_none() && faults.service.is_none() {
             self.report(id, Lifecycle::Resumed);
         }
+
         let late = was_stopped && self.due(id).is_some_and(|due| due <= now);
         if late {
             self.serve_timers(id);
@@ -172,10 +186,11 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         } else if was_stopped {
             self.schedule(id);
         }
+
         self.end_faults(id);
     }
 
-    /// Lets a process read the datagrams that waited. A slow one reads only one. Returns whether there was any.
+    /// Lets a process read the datagrams that were queued. A slow process reads only one. Returns true if it read any.
     fn read_inbox(&mut self, id: NodeId) -> bool {
         let mut read = false;
         loop {
@@ -190,7 +205,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
     }
 
-    /// Frees the faults of a host if none is in force.
+    /// Frees the fault state of a host if no fault is in force any more.
     pub(super) fn end_faults(&mut self, id: NodeId) {
         let now = self.now;
         self.host_mut(id).faults.take_if(|faults| faults.is_over(now));

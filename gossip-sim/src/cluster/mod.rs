@@ -1,7 +1,8 @@
-//! A whole cluster in virtual time, and the vocabulary for stories about it.
+//! Simulates a whole cluster in virtual time. The scenario tests, the chaos tests and simulated experiments all drive
+//! it through the methods of `Cluster`.
 //!
-//! Every host runs a real [`Node`]. Its datagrams pass its own fault models, the network, and the fault models of the receiver,
-//! byte for byte. The run is a function of the seed and of the calls, on every machine.
+//! Every host runs a real [`Node`]. The bytes of each datagram pass through the sender's fault models, the network, and
+//! the receiver's fault models. A run depends only on the seed and the calls, and is the same on every machine.
 //!
 //! # How to drive it
 //! ```
@@ -42,8 +43,9 @@
 //! ```
 //!
 //! # Randomness
-//! Every node has a seed of its own (`node/ID/LIFE` below the master seed), and so have starvation, traffic, and every link and
-//! purpose (see [`network`](crate::network)). One more draw in one place changes no other.
+//! Every life (process) of a node has a seed of its own, derived from the master seed with the label `node/ID/LIFE`.
+//! Starvation, application traffic, and each link and kind of random decision have their own seeds too (see
+//! [`network`](crate::network)). An additional random draw in one place therefore changes no draw elsewhere.
 //!
 //! # Not simulated
 //! Processor time: a node handles an input at once, unless it is [slowed down](Cluster::slow_down).
@@ -83,19 +85,19 @@ const BUFFER: usize = 1 << 16;
 pub struct Stats {
     /// Datagrams that nodes sent.
     pub datagrams: u64,
-    /// Their bytes, without headers of lower layers.
+    /// The total length of the sent datagrams, without the headers of lower layers.
     pub bytes: u64,
-    /// Length of the longest.
+    /// The length of the longest datagram.
     pub largest: usize,
     /// Datagrams that were given to a node.
     pub delivered: u64,
     /// Datagrams that their receiver refused.
     pub refused: u64,
-    /// Copies that the network made.
+    /// Duplicates that the network created.
     pub duplicated: u64,
     /// Datagrams that did not arrive, by [`Cause`].
     pub dropped: [u64; Cause::COUNT],
-    /// Events of the simulator, outdated timers included.
+    /// Events that the simulator processed, including outdated timer events.
     pub steps: u64,
 }
 
@@ -109,30 +111,38 @@ impl Stats {
 
 /// Hosts, a network between them, and virtual time. See the [module](self) for how to drive it.
 pub struct Cluster<A: Addresses = SocketAddr, O = ()> {
+    /// The virtual time in nanoseconds.
     now: u64,
     seed: u64,
     queue: Queue<SimEvent<A, O>>,
+    /// The hosts by id. An entry is `None` if no host with that id was started.
     hosts: Vec<Option<HostState<A>>>,
-    /// Twins by the host that had their address first. True if the next datagram is for the twin.
+    /// The twins, which are second processes at a host's address, by the id of that host. The flag flips with each
+    /// arriving datagram, and the twin gets the datagram when the flag becomes true.
     twins: BTreeMap<NodeId, (NodeId, bool)>,
-    /// Configuration of the last host that was started. Hosts with equal ones share it.
+    /// The configuration of the host that was started last. Hosts with an equal configuration share this allocation.
     last_config: Option<Arc<Config>>,
     network: Network,
     time_per_byte: Duration,
     seeds: Seeds,
     starvation_seed: u64,
+    /// The links that are cut.
     blocks: Blocks,
+    /// The buffer into which nodes write their outgoing datagrams.
     buffer: Box<[u8]>,
+    /// The periodic messages of applications, if there are any.
     traffic: Option<traffic::Running>,
+    /// The requests that applications send at random times, if there are any.
     requests: Option<requests::Running>,
-    /// Number of calls of [`Cluster::set_traffic`].
+    /// The number of calls of [`Cluster::set_traffic`]. It identifies the current traffic, so that queued events of
+    /// earlier traffic are ignored.
     loads: u32,
     stats: Stats,
     observer: O,
 }
 
 impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
-    /// Makes a cluster without hosts, at time zero.
+    /// Creates a cluster without hosts, at time zero.
     #[must_use]
     pub fn new(seed: u64, observer: O) -> Self {
         Self {
@@ -162,7 +172,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         Duration::from_nanos(self.now)
     }
 
-    /// Returns what the clock of a host shows now: the time that its node is given.
+    /// Returns the time on a host's own clock, which is the time that its node is given.
     #[must_use]
     pub fn clock(&self, id: NodeId) -> Instant {
         self.host(id).clock.at(self.now)
@@ -187,12 +197,12 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         (0..).zip(&self.hosts).filter_map(|(id, host)| Some((id, host.as_ref()?)))
     }
 
-    /// Returns all hosts with a node, those that are down included.
+    /// Returns all hosts that have a node, including hosts that are down.
     pub fn ids(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.hosts().filter(|(_, host)| host.node.is_some()).map(|(id, _)| id)
     }
 
-    /// Returns the hosts that are up, those whose node has left included.
+    /// Returns the hosts that are up, including hosts whose node has left.
     pub fn ids_up(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.hosts().filter(|(_, host)| host.is_up).map(|(id, _)| id)
     }
@@ -220,7 +230,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         &self.observer
     }
 
-    /// Returns the observer, to be changed.
+    /// Returns the observer mutably.
     pub fn observer_mut(&mut self) -> &mut O {
         &mut self.observer
     }
@@ -254,7 +264,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         &self.network
     }
 
-    /// Replaces the network. Datagrams that are on their way arrive as before.
+    /// Replaces the network's properties. Datagrams that are already in flight are not affected.
     ///
     /// # Panics
     /// If a probability is not between 0 and 1.
@@ -277,8 +287,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.network.latency = latency;
     }
 
-    /// Lets each byte add a time to the latency of its datagram, so that short datagrams overtake long ones. Datagrams
-    /// do not wait for each other.
+    /// Sets the time that each byte adds to the latency of its datagram, so that short datagrams overtake long ones.
+    /// Datagrams do not queue behind each other.
     pub fn set_time_per_byte(&mut self, time: Duration) {
         self.time_per_byte = time;
     }
@@ -288,7 +298,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.buffer = vec![0; len].into();
     }
 
-    /// Sets the answer of a host's application to every query, or lets it answer none.
+    /// Sets the answer that a host's application gives to every query. With `None`, it does not answer.
     pub fn set_answer(&mut self, id: NodeId, answer: Option<&[u8]>) {
         self.host_mut(id).answer = answer.map(Bytes::copy_from_slice);
     }
@@ -306,7 +316,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     }
 }
 
-/// Converts a span to nanoseconds. Spans beyond 584 years become that long.
+/// Converts a duration to nanoseconds. Saturates at `u64::MAX`, which is about 584 years.
 #[inline]
 pub(crate) fn nanos(span: Duration) -> u64 {
     span.as_secs().saturating_mul(1_000_000_000).saturating_add(span.subsec_nanos().into())

@@ -1,4 +1,5 @@
-//! The application traffic of a plan: requests at random times, and their responses.
+//! Simulates the application traffic of an experiment's plan: each host sends requests to other hosts at random times.
+//! The responses are sent where a node's events are handled, in `wire.rs`.
 
 use event_log::plan::{Requests, Traffic};
 use gossip_core::Command;
@@ -8,15 +9,16 @@ use super::run::SimEvent;
 use crate::addresses::{Addresses, NodeId};
 use crate::observe::Observer;
 
+/// The state of the request traffic while it runs.
 #[derive(Debug)]
 pub(super) struct Running {
     pub(super) traffic: Traffic,
-    /// The coming requests of each host.
+    /// For each host, the source of its future requests.
     requests: Vec<Requests>,
 }
 
 impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
-    /// Lets all present hosts send requests and respond to them, until the end.
+    /// Makes all existing hosts send requests and respond to requests, for the rest of the run.
     pub(crate) fn start_requests(&mut self, traffic: Traffic, seed: u64) {
         let size = self.hosts.len() as NodeId;
         let requests = (0..size).map(|id| traffic.requests(seed, id, size)).collect();
@@ -30,10 +32,11 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
     }
 
+    /// Sends a request that is due, unless its sender is down or has left, and schedules the sender's next request.
     pub(super) fn on_request(&mut self, from: NodeId, to: NodeId) {
         let Some(running) = self.requests.as_ref().filter(|_| self.hosts[from as usize].is_some()) else { return };
         if self.is_up(from) && !self.has_left(from) {
-            // A node refuses a request to a member that is gone.
+            // The error is ignored, because a node refuses a request to a member that is gone.
             let _ = self.command(from, Command::Send { to: A::of(to), payload: running.traffic.request().into() });
         }
         self.schedule_request(from);

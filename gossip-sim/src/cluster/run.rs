@@ -1,4 +1,5 @@
-//! The main loop: takes the next event from the queue and carries it out.
+//! The main loop of the simulated cluster. It takes the next event from the queue, advances virtual time to it, and
+//! carries it out. This file also schedules the timers of the nodes.
 
 use std::time::Duration;
 
@@ -23,7 +24,8 @@ pub(super) enum SimEvent<A: Addresses, O> {
     Wake(NodeId),
     /// A fault of a host's fault models ends.
     FaultEnd(NodeId),
-    /// The application of a host sends a message. Outdated if `load` is not the present one.
+    /// The application of a host sends its periodic message. `load` identifies the call of `set_traffic` that scheduled
+    /// this event, which is ignored after a later call.
     Traffic { id: NodeId, load: u32 },
     /// The application of a host sends a request.
     Request { from: NodeId, to: NodeId },
@@ -32,8 +34,8 @@ pub(super) enum SimEvent<A: Addresses, O> {
 }
 
 impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
-    /// Schedules an action for a virtual time, or for now if that time is over. Actions of the same time happen in the order in
-    /// which they were scheduled.
+    /// Schedules an action for a virtual time, or for now if that time has passed. Actions for the same time run in the
+    /// order in which they were scheduled.
     pub fn at(&mut self, when: Duration, action: impl FnOnce(&mut Self) + 'static) {
         self.push(nanos(when).max(self.now), SimEvent::Action(Box::new(action)));
     }
@@ -43,7 +45,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.run_to(Duration::from_nanos(self.after(span)));
     }
 
-    /// Runs up to a time, with the events of that time.
+    /// Runs up to the time `end`, including the events at exactly that time.
     pub fn run_to(&mut self, end: Duration) {
         let end = nanos(end);
         while let Some((at, event)) = self.queue.pop(end) {
@@ -54,12 +56,14 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.now = self.now.max(end);
     }
 
-    /// Runs until `done`, which is asked every millisecond. Returns how long that took, or `None` if `limit` was not enough.
+    /// Runs until `done` returns true, and checks it every virtual millisecond. Returns how long that took, or `None`
+    /// if it took longer than `limit`.
     pub fn run_until(&mut self, limit: Duration, done: impl Fn(&Self) -> bool) -> Option<Duration> {
         self.run_until_every(Duration::from_millis(1), limit, done)
     }
 
-    /// Runs as [`run_until`](Self::run_until) does, but asks at another interval. For questions that take long.
+    /// Runs as [`run_until`](Self::run_until) does, but checks `done` at the given interval. Use this for conditions
+    /// that are expensive to check.
     pub fn run_until_every(
         &mut self,
         interval: Duration,
@@ -95,19 +99,21 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
     }
 
-    /// Serves a node whose deadline may have come. The event is outdated if the node was served earlier, and too early if the
-    /// deadline moved away.
+    /// Handles a timer event of a node. The event is ignored if another timer event has replaced it. If the node's
+    /// deadline has moved to a later time, the event is scheduled again for that time.
     fn on_timer(&mut self, id: NodeId) {
         let now = self.now;
         let host = self.host_mut(id);
         if host.scheduled != now || !host.is_up {
             return;
         }
+
         host.scheduled = u64::MAX;
         if host.faults.as_ref().is_some_and(|faults| faults.stopped_until > now) {
-            // It is served when it wakes.
+            // The process is paused, and handles its timers when it resumes.
             return;
         }
+
         let due = host.due;
         if due > now {
             self.schedule_at(id, due);
@@ -117,12 +123,13 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
     }
 
+    /// Lets a node handle its due timers, and carries out the effects.
     pub(super) fn serve_timers(&mut self, id: NodeId) {
         let _ = self.handle(id, Input::Timeout);
         self.drain(id);
     }
 
-    /// Returns the deadline of a node in virtual time.
+    /// Returns the next deadline of a node, converted from its own clock to virtual nanoseconds.
     pub(super) fn due(&self, id: NodeId) -> Option<u64> {
         let host = self.host(id);
         host.node.as_ref()?.poll_timeout().map(|due| host.clock.when(due))
@@ -135,6 +142,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.schedule_at(id, due);
     }
 
+    /// Queues a timer event for `due`, unless one is already queued for that time or earlier.
     fn schedule_at(&mut self, id: NodeId, due: u64) {
         let host = self.host_mut(id);
         if due < host.scheduled {
@@ -143,7 +151,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
     }
 
-    /// Returns the virtual time `span` from now.
+    /// Returns the virtual time `span` from now, in nanoseconds.
     pub(super) fn after(&self, span: Duration) -> u64 {
         self.now.saturating_add(nanos(span))
     }

@@ -1,4 +1,5 @@
-//! Starts, restarts and ends nodes, and gives them commands.
+//! Starts, restarts and crashes the nodes of a simulated cluster, and gives them commands. A host outlives its
+//! processes: each start begins a new *life* of its node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,8 @@ use crate::host::{Birth, Clock, HostFaults, HostState, Restart, StartOptions};
 use crate::observe::{Handled, Lifecycle, Observer};
 
 impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
-    /// Makes a cluster of nodes 0..`size` that joined through node 0, and runs it until every node knows every node.
+    /// Creates a cluster of the nodes 0..`size`, which join through node 0, and runs it until every node knows every
+    /// node.
     ///
     /// # Panics
     /// If the configuration is invalid, or the cluster did not converge within five minutes.
@@ -24,7 +26,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         cluster
     }
 
-    /// Makes a cluster of nodes 0..`size` that know each other from birth.
+    /// Creates a cluster of the nodes 0..`size`, which know each other from the start.
     ///
     /// # Panics
     /// If the configuration is invalid.
@@ -35,7 +37,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         cluster
     }
 
-    /// Starts nodes on these hosts. All join through the first one at once.
+    /// Starts nodes on the hosts `ids`. They all join at once through the first of these hosts.
     pub fn start_and_join(&mut self, config: &Config, ids: std::ops::Range<NodeId>) {
         let seed = ids.start;
         for id in ids {
@@ -44,7 +46,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
     }
 
-    /// Starts nodes on these hosts that know each other from birth. They share the memory for that.
+    /// Starts nodes on the hosts `ids`, which know each other from the start. They share the memory of their initial
+    /// member table.
     ///
     /// # Panics
     /// If the configuration is invalid.
@@ -56,7 +59,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
     }
 
-    /// Starts a node on the host behind the last one.
+    /// Starts a node on a new host with the next higher id, and returns that id.
     ///
     /// # Panics
     /// As [`start_at`](Self::start_at).
@@ -77,10 +80,12 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             self.hosts.resize_with(index + 1, || None);
         }
         assert!(self.hosts[index].is_none(), "host {id} was started before: restart it");
+
         if let Some(first) = options.twin_of {
             assert!(self.host(first).address == first, "a twin of a host that has its own address");
             self.twins.insert(first, (id, false));
         }
+
         let birth = Birth {
             config: self.shared_config(config),
             metadata: options.metadata.into(),
@@ -103,16 +108,17 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             answer: None,
             birth: Box::new(birth),
         });
+
         self.give_birth(id, options).unwrap_or_else(|error| panic!("host {id} cannot be started: {error}"));
         self.report(id, Lifecycle::Started);
         self.drain(id);
     }
 
-    /// Restarts the process of a host with its former configuration, metadata and keyring. The faults of the old process are
-    /// over, the fault models of the network stay.
+    /// Restarts the process of a host with its former configuration, metadata and keyring. The faults of the old
+    /// process end, but the host's fault models stay in force, because they belong to the network.
     ///
     /// # Errors
-    /// If the snapshot is invalid. Then the host is down.
+    /// If the snapshot is invalid. The host is then down.
     ///
     /// # Panics
     /// If no node was ever started there.
@@ -123,7 +129,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.start_again(id, &StartOptions { snapshot, ..StartOptions::default() })
     }
 
-    /// Restarts a host with other clocks. The monotonic one shows `uptime`, and by the wall clock a snapshot was `taken_ago`.
+    /// Restarts a host with different clocks. Its monotonic clock shows `uptime`, and according to its wall clock the
+    /// snapshot was taken `taken_ago`.
     pub(crate) fn reboot(
         &mut self,
         id: NodeId,
@@ -138,7 +145,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.start_again(id, &StartOptions { snapshot, ..StartOptions::default() })
     }
 
-    /// Returns the snapshot with which a host restarts, and its age.
+    /// Returns the snapshot with which a host restarts and the snapshot's age, or `None` for a fresh start.
     fn snapshot_for(&self, id: NodeId, how: &Restart) -> Option<(Arc<[u8]>, Duration)> {
         let host = self.host(id);
         match (how, &host.birth.snapshot) {
@@ -146,6 +153,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             (Restart::From { bytes, taken_ago }, _) => Some((bytes.clone(), *taken_ago)),
             (Restart::FromSnapshot, Some((bytes, at))) => Some((bytes.clone(), Duration::from_nanos(self.now - at))),
             (Restart::FromSnapshot, None) => {
+                // No snapshot was stored, so one is taken of the node as it was at the crash.
                 let mut bytes = Vec::new();
                 let died = host.birth.crashed_at;
                 self.node(id).snapshot(host.clock.at(died), &mut bytes);
@@ -168,11 +176,13 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         options: &StartOptions<'_, A>,
     ) -> Result<(), RestoreError> {
         self.crash(id);
+
         let config = self.shared_config(config);
         let birth = &mut self.host_mut(id).birth;
         birth.config = config;
         birth.metadata = options.metadata.into();
         birth.keyring = options.keyring.cloned();
+
         self.start_again(id, options)
     }
 
@@ -188,19 +198,22 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         Ok(())
     }
 
-    /// Makes the node of a host's next life. Only the options that concern this one life are read.
+    /// Creates the node for a host's next life. Reads only the options that concern this one life: `snapshot` and
+    /// `members`.
     fn give_birth(&mut self, id: NodeId, options: &StartOptions<'_, A>) -> Result<(), RestoreError> {
         let (now, master) = (self.now, self.seed);
         let host = self.host_mut(id);
         let now = host.clock.at(now);
         let birth = &mut host.birth;
         birth.lives += 1;
+
         let seed = match birth.seed {
-            // The first life has the seed that an agent has.
+            // The first life has the same seed as a real node with this seed.
             Some(seed) if birth.lives == 1 => netem::seed::child(seed, "core"),
             Some(seed) => netem::seed::child(seed, &format!("core/{}", birth.lives)),
             None => netem::seed::child(master, &format!("node/{id}/{}", birth.lives)),
         };
+
         let setup = Setup {
             seed,
             life: netem::seed::child(seed, "life"),
@@ -214,12 +227,14 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             (None, Some(members)) => Node::with_members(now, config, &setup, members)?,
             (None, None) => Node::new(now, config, &setup)?,
         };
+
         host.node = Some(node);
         (host.scheduled, host.due) = (u64::MAX, u64::MAX);
         (host.is_up, host.has_left) = (true, false);
         Ok(())
     }
 
+    /// Returns a shared copy of `config`. Reuses the previous allocation if the configuration is equal.
     fn shared_config(&mut self, config: &Config) -> Arc<Config> {
         match &self.last_config {
             Some(last) if **last == *config => last.clone(),
@@ -230,7 +245,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// Tells a node to join through others.
     ///
     /// # Panics
-    /// If it is not up, or for more than [`SEEDS_MAX`](gossip_core::SEEDS_MAX) seeds.
+    /// If the node is not up, or if there are more than [`SEEDS_MAX`](gossip_core::SEEDS_MAX) seeds.
     pub fn join(&mut self, id: NodeId, seeds: &[NodeId]) {
         let seeds: Vec<A> = seeds.iter().map(|&seed| A::of(seed)).collect();
         self.report(id, Lifecycle::Joining);
@@ -246,19 +261,22 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.command(id, Command::Leave).expect("a host that is up, and a member");
     }
 
-    /// Ends the process of a host without a goodbye. Datagrams that it has not read are lost. Does nothing if the host is down.
+    /// Kills the process of a host, without a graceful leave. Datagrams that it has not read are lost. Does nothing if
+    /// the host is down.
     pub fn crash(&mut self, id: NodeId) {
         if !self.is_up(id) {
             return;
         }
+
         let now = self.now;
         let host = self.host_mut(id);
         (host.is_up, host.scheduled, host.birth.crashed_at) = (false, u64::MAX, now);
         if let Some(faults) = &mut host.faults {
-            // The fault models belong to the network.
+            // The faults of the process end, but the fault models stay, because they belong to the network.
             **faults = HostFaults { netem: faults.netem.take(), ..HostFaults::default() };
         }
         self.end_faults(id);
+
         self.report(id, Lifecycle::Crashed);
     }
 
@@ -271,7 +289,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.host_mut(id).node = None;
     }
 
-    /// Takes a snapshot of a node. [`Restart::FromSnapshot`] restores it.
+    /// Takes a snapshot of a node and stores it for [`Restart::FromSnapshot`].
     pub fn snapshot(&mut self, id: NodeId) -> Arc<[u8]> {
         let mut bytes = Vec::new();
         self.node(id).snapshot(self.clock(id), &mut bytes);
@@ -288,6 +306,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         if !self.is_up(id) {
             return Err(InputError::Command(CommandError::Left));
         }
+
         if matches!(command, Command::Join { .. }) {
             self.host_mut(id).has_left = false;
         }
@@ -304,13 +323,14 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         if !self.is_up(id) {
             return Err(CommandError::Left);
         }
+
         let now = self.clock(id);
         let result = self.host_mut(id).node.as_mut().ok_or(CommandError::Left)?.request(now, request);
         self.drain(id);
         result
     }
 
-    /// Lets a node that was just started behave like one of wire version 1.
+    /// Makes a node that was just started behave like a node of wire version 1.
     #[doc(hidden)]
     pub fn emulate_version_1(&mut self, id: NodeId) {
         if let Some(node) = &mut self.host_mut(id).node {
@@ -318,7 +338,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
     }
 
-    /// Lets a node that was just started behave like one of release 0.1.2.
+    /// Makes a node that was just started behave like a node of release 0.1.2.
     #[doc(hidden)]
     pub fn emulate_a4a1164(&mut self, id: NodeId) {
         if let Some(node) = &mut self.host_mut(id).node {
@@ -326,14 +346,14 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
     }
 
-    /// Gives a node a datagram that did not pass the network, whatever the faults of its host.
+    /// Hands a datagram directly to a node, bypassing the network and the faults of its host.
     pub fn inject(&mut self, to: NodeId, from: A, bytes: &[u8]) -> Handled<A> {
         let handled = self.handle(to, Input::Datagram { from, bytes });
         self.drain(to);
         handled
     }
 
-    /// Sets the clock of a host forward, and changes its error from now on.
+    /// Advances the clock of a host by `forward`, and sets its drift from now on.
     pub fn set_clock(&mut self, id: NodeId, drift_ppm: i32, forward: Duration) {
         let now = self.now;
         self.host_mut(id).clock.adjust(now, drift_ppm, forward);

@@ -1,4 +1,5 @@
-//! Load by applications: every node sends a message to a random other node at equal intervals.
+//! Generates application traffic in a simulated cluster: every node sends a message to a random other node at equal
+//! intervals.
 
 use std::time::Duration;
 
@@ -19,27 +20,32 @@ pub struct Traffic {
     pub len: usize,
 }
 
+/// The state of the traffic while it runs.
 #[derive(Debug)]
 pub(super) struct Running {
+    /// The interval between two messages of a node, in nanoseconds.
     every: u64,
     payload: Bytes,
     seed: u64,
+    /// The number of hosts that existed when the traffic began.
     hosts: u32,
 }
 
 impl Running {
-    /// Draws the receiver of a host's message at a time. `None` if there is no other host.
+    /// Draws the receiver of the message that the host `id` sends at the time `at`. Returns `None` if there is no other
+    /// host.
     fn target(&self, id: NodeId, at: u64) -> Option<NodeId> {
         let others = self.hosts.checked_sub(1).filter(|&others| others > 0)?;
         let word = mix(mix(self.seed.wrapping_add(at)) ^ u64::from(id));
         let other = ((u128::from(word) * u128::from(others)) >> 64) as u32;
+        // Skips the sender's own id.
         Some(other + u32::from(other >= id))
     }
 }
 
 impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
-    /// Lets the applications of all present hosts send messages. Messages to hosts that the sender does not know are not sent.
-    /// Another call replaces the load, `None` ends it.
+    /// Makes the applications of all existing hosts send messages. A message to a host that the sender does not know is
+    /// not sent. Another call replaces the traffic, and `None` stops it.
     ///
     /// # Panics
     /// If the interval is zero.
@@ -48,12 +54,14 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.traffic = None;
         let Some(Traffic { every, len }) = traffic else { return };
         assert!(!every.is_zero(), "an interval of zero");
+
         let running = Running {
             every: nanos(every),
             payload: vec![7; len].into(),
             seed: netem::seed::child(self.seed, "traffic"),
             hosts: self.hosts.len() as u32,
         };
+
         let load = self.loads;
         for id in 0..running.hosts {
             let phase = mix(running.seed ^ u64::from(id)) % running.every;
@@ -62,6 +70,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.traffic = Some(running);
     }
 
+    /// Sends a host's next message, and schedules the following one. Does nothing if `load` identifies traffic that has
+    /// since been replaced.
     pub(super) fn on_traffic(&mut self, id: NodeId, load: u32) {
         let Some(running) = self.traffic.as_ref().filter(|_| load == self.loads) else { return };
         let next = self.now + running.every;

@@ -1,5 +1,6 @@
-//! The way of a datagram: the node sends it, the sender's faults and the network decide its fate, it travels, the receiver's
-//! faults decide, and the other node gets it.
+//! Carries datagrams between the nodes of a simulated cluster. When a node sends a datagram, the sender's faults and
+//! then the network may drop or delay it. When it arrives, the receiver's faults may drop or delay it too, before the
+//! receiving node reads it.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use crate::network::{Cause, Fate, Occasion};
 use crate::observe::{Handled, Observer};
 
 impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
-    /// Gives a node an input. [`drain`](Self::drain) carries out the effects.
+    /// Gives a node an input. The caller must then call [`drain`](Self::drain) to carry out the effects.
     pub(super) fn handle(&mut self, id: NodeId, input: Input<'_, A>) -> Handled<A> {
         let now = self.now();
         let host = self.hosts[id as usize].as_mut().expect("a host of the cluster");
@@ -24,14 +25,16 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         host.node.as_mut().expect("a host of the cluster").handle(local, input)
     }
 
-    /// Carries out the effects of a node's last input: sends its datagrams, then reports its events to the application, and again
-    /// if the application answers. Schedules the next timer event.
+    /// Carries out the effects of a node's last input: sends its datagrams, and then reports its events to the
+    /// simulated application. Repeats both steps if the application responds. Finally schedules the node's next timer
+    /// event.
     pub(super) fn drain(&mut self, id: NodeId) {
         let now = self.now();
         loop {
             let host = self.hosts[id as usize].as_mut().expect("a host of the cluster");
             let local = host.clock.at(self.now);
             let node = host.node.as_mut().expect("a host of the cluster");
+
             if let Some(Transmit { to, len }) = node.poll_transmit(local, &mut self.buffer) {
                 self.stats.datagrams += 1;
                 self.stats.bytes += len as u64;
@@ -39,6 +42,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
                 self.send(id, to, len);
                 continue;
             }
+
             let mut answered = false;
             while let Some(event) = node.poll_event() {
                 self.observer.on_event(now, id, &event);
@@ -47,7 +51,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
                     (Event::Query { id: query, .. }, Some(answer)) => {
                         let input = Input::Command(Command::Respond { id: *query, payload: answer.clone() });
                         self.observer.on_input(now, local, id, &input);
-                        // An error means that the query was dropped for another one that came with it.
+                        // An error means that the node has already dropped the query, to make room for another query
+                        // that arrived with it.
                         answered |= node.handle(local, input).is_ok();
                     }
                     (Event::Message { from, payload }, _) => {
@@ -60,28 +65,32 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
                     _ => {}
                 }
             }
+
             if !answered {
                 break self.schedule(id);
             }
         }
     }
 
-    /// Sends the datagram in the buffer.
+    /// Sends the datagram in the first `len` bytes of the buffer.
     fn send(&mut self, from: NodeId, to: A, len: usize) {
         let there = |&id: &NodeId| self.hosts.get(id as usize).is_some_and(Option::is_some);
         let host = to.id().filter(there);
         let fate = host.map_or(Fate::Dropped(Cause::Nobody), |host| self.judge(from, host, len));
         self.observer.on_sent(self.now(), from, to, &self.buffer[..len], fate);
+
         let (delay, copy) = match fate {
             Fate::Sent { delay } => (delay, None),
             Fate::Twice { delays: [delay, copy] } => (delay, Some(copy)),
             Fate::Dropped(cause) => return self.stats.dropped[cause as usize] += 1,
         };
+
         let to = host.expect("datagrams to nobody are dropped");
         let sender = self.host(from);
         let (address, occasion) = (sender.address, Occasion { from, to, at: self.now, number: sender.last_sent.1 });
         let len = self.network.damage(&self.seeds, occasion, &mut self.buffer[..len]);
         self.stats.duplicated += u64::from(copy.is_some());
+
         for delay in [Some(delay), copy].into_iter().flatten() {
             let datagram = Datagram { from: address, bytes: self.buffer[..len].into() };
             self.push(self.after(delay), SimEvent::Arrival { to, datagram });
@@ -92,8 +101,10 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     fn judge(&mut self, from: NodeId, to: NodeId, len: usize) -> Fate {
         let now = self.now;
         let host = self.host_mut(from);
+        // Datagrams that a host sends at the same instant are numbered, so that each gets its own random decisions.
         let number = if host.last_sent.0 == now { host.last_sent.1 + 1 } else { 0 };
         host.last_sent = (now, number);
+
         let held = match self.judge_by_faults(from, to, Direction::Out, len) {
             Ok(held) => held,
             Err(cause) => return Fate::Dropped(cause),
@@ -101,6 +112,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         if self.blocks.is_cut(from, to) {
             return Fate::Dropped(Cause::Blocked);
         }
+
         let held = held + self.time_per_byte.saturating_mul(len as u32);
         match self.network.judge(&self.seeds, Occasion { from, to, at: now, number }, len) {
             Fate::Sent { delay } => Fate::Sent { delay: delay + held },
@@ -122,12 +134,13 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         if faults.disconnected_until > now {
             return Err(Cause::Disconnected);
         }
+
         let Some(netem) = &mut faults.netem else { return Ok(Duration::ZERO) };
         match netem.judge(Duration::from_nanos(now), direction, Endpoint(peer.into()), len) {
             netem::Fate::Deliver { delay } => Ok(delay),
             netem::Fate::Drop(cause) => {
                 if cause == netem::Cause::DropNext {
-                    // This may have been the last datagram that the fault drops.
+                    // This may have been the last datagram that the fault drops, so check whether the fault has ended.
                     self.push(now, SimEvent::FaultEnd(id));
                 }
                 Err(cause.into())
@@ -135,16 +148,17 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
     }
 
-    /// A datagram reaches an address.
+    /// Handles a datagram that has crossed the network, and applies the receiver's faults to it.
     pub(super) fn arrive(&mut self, mut to: NodeId, datagram: Datagram) {
         if let Some((twin, next)) = self.twins.get_mut(&to) {
-            // While both are up, they get the datagrams in turn.
+            // A twin is a second process at this address. While both processes are up, they get the datagrams in turn.
             *next = !*next;
             let (twin, next) = (*twin, *next);
             if (next || !self.is_up(to)) && self.is_up(twin) {
                 to = twin;
             }
         }
+
         if !self.is_up(to) {
             return self.lose(to, &datagram, Cause::Nobody);
         }
@@ -155,19 +169,21 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
     }
 
-    /// A datagram reaches a process, which may not read it yet.
+    /// Hands a datagram to a process, or queues it if the process is paused or busy.
     pub(super) fn receive(&mut self, to: NodeId, datagram: Datagram) {
         let now = self.now;
         let host = self.host_mut(to);
         if !host.is_up {
             return self.lose(to, &datagram, Cause::Nobody);
         }
+
         if let Some(faults) = host.faults.as_mut().filter(|faults| faults.stopped_until > now) {
             if faults.inbox.len() >= faults.inbox_max() {
                 return self.lose(to, &datagram, Cause::InboxFull);
             }
             return faults.inbox.push_back(datagram);
         }
+
         self.deliver(to, &datagram);
         self.served(to);
     }
@@ -183,6 +199,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.read_one(to);
     }
 
+    /// Counts a datagram that was dropped at the receiver, and reports it to the observer.
     fn lose(&mut self, to: NodeId, datagram: &Datagram, cause: Cause) {
         self.stats.dropped[cause as usize] += 1;
         self.observer.on_lost(self.now(), A::of(datagram.from), to, &datagram.bytes, cause);

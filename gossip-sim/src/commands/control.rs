@@ -1,4 +1,6 @@
-//! `gossip-sim control` and `updates`: the server of the control plane and its hosts in virtual time.
+//! `gossip-sim control`, `updates` and `batches` simulate the control plane's server and its hosts in virtual time,
+//! under random faults. A *world* is one such simulation, which a seed determines. Each command either searches a range
+//! of seeds for a violated property, or replays one seed.
 
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -39,10 +41,11 @@ impl Counts for Tally {
     }
 }
 
-/// Runs the world of a seed.
+/// A function that runs the simulation of one seed, and optionally writes a trace.
 type World = fn(u64, Option<Trace>) -> Outcome;
 
-/// `again` is the command that replays a seed.
+/// Runs the subcommand with the simulation `run_seed`. `again` is the command that replays a seed, which is printed as
+/// a hint after a failure.
 pub(crate) fn run(task: &Task, again: &'static str, run_seed: World) -> Result<ExitCode, String> {
     match *task {
         Task::Seeds(ref args) => seeds::search(args, again, |seed| {
@@ -60,6 +63,7 @@ fn replay(seed: u64, quiet: bool, run_seed: World) -> ExitCode {
             let _ = writeln!(out, "{line}");
         })
     };
+
     let Outcome { violation, tally } = run_seed(seed, (!quiet).then(trace));
     if let Some(violation) = violation {
         say(&format!("FAILED: {violation}"));

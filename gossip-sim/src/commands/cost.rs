@@ -1,4 +1,5 @@
-//! `gossip-sim cost`: time beside traffic.
+//! `gossip-sim cost` simulates plans of experiments, and prints how long an event takes to reach all nodes next to the
+//! traffic that the nodes send.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -32,14 +33,18 @@ pub(crate) struct Cost {
     threads: Option<usize>,
 }
 
-/// The values of one cluster.
+/// The measurements of one simulated cluster.
 struct Cluster {
+    /// For each event, the time until all nodes knew it.
     all_know_ms: Vec<f64>,
+    /// The traffic before the events.
     idle: Rates,
+    /// The traffic while the events spread.
     busy: Rates,
 }
 
 pub(crate) fn run(arguments: &Cost) -> Result<ExitCode, String> {
+    // All plans are checked first, so that a mistake in a later plan does not show only after a long simulation.
     let mut checked = Vec::new();
     for path in &arguments.plans {
         let plan = plans::load(path)?;
@@ -51,6 +56,7 @@ pub(crate) fn run(arguments: &Cost) -> Result<ExitCode, String> {
         }
         checked.push((plans::threads_for(&plan, &plan.runs(), arguments.threads)?, plan));
     }
+
     let mut rows = vec![output::header(HEADER)];
     for (number, (threads, plan)) in checked.iter().enumerate() {
         output::note(&format!("plan {} of {}: {}", number + 1, checked.len(), plan.plan.name));
@@ -58,21 +64,25 @@ pub(crate) fn run(arguments: &Cost) -> Result<ExitCode, String> {
             |it: Measured| Cluster { all_know_ms: it.all_know_ms(), idle: it.idle.unwrap_or_default(), busy: it.busy };
         let runs =
             measure(plan, *threads, Show::Yes, reduce).map_err(|error| format!("{}: {error}", plan.plan.name))?;
+
         for (first, _) in runs.iter().filter(|(run, _)| run.repetition == 0) {
             let clusters: Vec<&Cluster> = runs.iter().filter(|(run, _)| run.key == first.key).map(|it| &it.1).collect();
             rows.push(row(plan, &first.key, &clusters));
         }
     }
+
     output::print(&if arguments.csv { output::csv(&rows) } else { output::columns(&rows) })?;
     Ok(ExitCode::SUCCESS)
 }
 
+/// Returns the table's row for one size and setting, from the clusters that ran it.
 fn row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&Cluster]) -> Vec<String> {
     let mean = |of: fn(&Cluster) -> f64| Estimate::mean(&clusters.iter().map(|it| of(it)).collect::<Vec<f64>>());
     let time = mean(|it| median(it.all_know_ms.clone()));
     let (low, high) =
         if time.value.is_finite() { time.limits(t_95(clusters.len() - 1)) } else { (time.value, time.value) };
     let slowest = clusters.iter().flat_map(|it| &it.all_know_ms).copied().fold(0.0, f64::max);
+
     let traffic: [fn(&Cluster) -> f64; 5] = [
         |it| it.busy.datagrams,
         |it| it.busy.bytes,
@@ -80,6 +90,7 @@ fn row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&Cluster]) -> Vec<String> 
         |it| it.idle.bytes,
         |it| it.busy.busiest_datagrams,
     ];
+
     let values = [time.value, low.max(0.0), high, slowest].into_iter().chain(traffic.map(|of| mean(of).value));
     let names = [plan.plan.name.clone(), loss(plan, &key.setting).to_string()].into_iter();
     names.chain(values.map(|value| format!("{value:.2}"))).chain([key.size.to_string(), key.setting.clone()]).collect()

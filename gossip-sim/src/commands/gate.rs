@@ -1,4 +1,5 @@
-//! `gossip-sim gate`: fails when spreading, cost or failure detection is worse than before.
+//! `gossip-sim gate` is a regression check. It simulates a plan, and fails if the spreading of events, the traffic or
+//! failure detection is worse than in a stored table of earlier measurements.
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -42,11 +43,15 @@ pub(crate) fn run(arguments: &Gate) -> ExitCode {
     }
 }
 
+/// Measures the plan, and returns a description of each value that is worse than in the stored table. With `--store`,
+/// replaces the table instead and returns an empty list.
 fn check(arguments: &Gate) -> Result<Vec<String>, String> {
     let plan = plans::load(&arguments.plan)?;
     let path = arguments.table.clone().unwrap_or_else(|| table_of(&arguments.plan));
     output::check_not_input(&path, &ExtendedPlan::inputs(&arguments.plan)?, "--table")?;
     let named = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+
+    // The table is checked first, so that a problem with it shows before the simulation runs.
     let stored = if arguments.store {
         if path.metadata().is_ok_and(|file| !file.is_file()) {
             return Err(named(&"this is not a regular file: name another one with --table"));
@@ -66,10 +71,12 @@ fn check(arguments: &Gate) -> Result<Vec<String>, String> {
         }
         Some(stored)
     };
+
     let threads = plans::threads_for(&plan, &plan.runs(), arguments.threads)?;
     let measured = Measurement::of(&plan, SEEDS, threads, Show::Yes).map_err(|error| error.to_string())?;
     let table = measured.table.to_csv();
     let _ = write!(std::io::stdout(), "{table}");
+
     if let Some(stored) = stored {
         let verdict = measured.judge(&stored).map_err(|error| named(&error))?;
         for text in &verdict.chance {
@@ -77,6 +84,7 @@ fn check(arguments: &Gate) -> Result<Vec<String>, String> {
         }
         return Ok(verdict.worse);
     }
+
     if path.exists() && !event_log::file::read(&path).is_ok_and(|bytes| read_table(&bytes).is_ok()) {
         let kept = gossip_node::set_aside(&path).map_err(|error| named(&error))?;
         output::warn(&format!("the old table is unreadable: set aside as {}", kept.display()));

@@ -1,4 +1,5 @@
-//! `gossip-sim inputs`: replays recordings of real nodes.
+//! `gossip-sim inputs` replays recordings of real nodes. It feeds the recorded inputs to a new node, and checks that
+//! this node produces the recorded outputs.
 
 mod members;
 
@@ -44,16 +45,19 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let keys = arguments.keyring.as_deref().map(read_keys).transpose()?.unwrap_or_default();
     let paths = recordings(&arguments.path).map_err(|error| format!("{}: {error}", arguments.path.display()))?;
+
     let mut out = BufWriter::new(io::stdout().lock());
     let mut all_equal = true;
     for path in &paths {
         let replayed = replay(arguments, path, &keys, &mut out);
         all_equal &= matches!(replayed, Ok(end) if end != Some(End::Different));
         if let Err(error) = replayed {
-            // A damaged file does not hide the others.
+            // The error is printed and the loop continues, so that one damaged file does not hide the results of the
+            // others.
             let _ = writeln!(out, "{}: {error}", path.display());
         }
     }
+
     if let Err(error) = out.flush()
         && error.kind() != io::ErrorKind::BrokenPipe
     {
@@ -62,23 +66,29 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     Ok(if all_equal { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Returns `None` for a recording of an earlier release whose outputs cannot be reproduced.
+/// Replays one recording, writes its summary to `out`, and returns how the replay ended. Returns `None` for a recording
+/// of an earlier release whose outputs cannot be reproduced.
 fn replay(arguments: &Arguments, path: &Path, keys: &[Key], out: &mut impl Write) -> Result<Option<End>, String> {
     let bytes = event_log::file::read(path).map_err(|error| error.to_string())?;
     let between = (arguments.from.get(), arguments.to.map_or(Duration::MAX, Span::get));
     let members_at = arguments.members.map(Span::get);
+
     if listing::is_version_1(&bytes) {
         let (name, trace) = (path.display().to_string(), arguments.trace.then_some(between));
         listing::list(&name, &bytes, trace, members_at, out).map_err(|error| error.to_string())?;
         return Ok(None);
     }
+
     let (birth, recording) = Reader::new::<SocketAddr>(&bytes).map_err(|error| error.to_string())?;
+    // The reader adds the label `A4A1164` to recordings of format version 3. It is not in the file, so it is not
+    // printed.
     let stored = birth.labels.iter().filter(|(name, value)| (&**name, &**value) != gossip_core::recording::A4A1164);
     let labels: Vec<String> = stored.map(|(name, value)| format!("{name} {value}")).collect();
     let _ = writeln!(out, "{}: {}, seed {:#018x}", path.display(), labels.join(", "), birth.seed);
     if let Some(time) = members_at {
         members::show(&birth, recording.clone(), keys, time, out).map_err(|error| error.to_string())?;
     }
+
     let is_older = recording.is_older();
     let played = if arguments.trace {
         play_whole(&birth, recording, keys, &mut Trace { out: &mut *out, born: birth.at, between, keys })
@@ -86,6 +96,7 @@ fn replay(arguments: &Arguments, path: &Path, keys: &[Key], out: &mut impl Write
         play_whole(&birth, recording, keys, &mut ())
     };
     let (played, difference) = played.map_err(|error| error.to_string())?;
+
     let end = Some(played.end).filter(|&end| !(is_older && end == End::Different));
     let older = "read whole, but the replay differs: an earlier release recorded it, with another protocol";
     let verdict = match (end, difference) {
@@ -96,6 +107,7 @@ fn replay(arguments: &Arguments, path: &Path, keys: &[Key], out: &mut impl Write
         }
         (Some(end), None) => end.to_string(),
     };
+
     let _ = writeln!(
         out,
         "  {:.3} s: {} inputs, {} of them datagrams; {} datagrams sent, {} events\n  {verdict}",
@@ -108,6 +120,7 @@ fn replay(arguments: &Arguments, path: &Path, keys: &[Key], out: &mut impl Write
     Ok(end)
 }
 
+/// Reads all keys of a keyring file.
 pub(super) fn read_keys(path: &Path) -> Result<Vec<Key>, String> {
     gossip_node::keyring_file::read(path).map(|keyring| keyring.keys().to_vec()).map_err(|error| error.to_string())
 }

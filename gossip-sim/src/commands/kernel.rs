@@ -1,4 +1,6 @@
-//! `gossip-sim kernel`: rounds of rumor spreading on the complete graph.
+//! `gossip-sim kernel` computes how many synchronous rounds a rumor needs to spread if every node can call every other
+//! node. The *kernel* is this round model, and does not run the real protocol. It either samples an exact Markov chain
+//! of the number of informed nodes, or simulates every node.
 
 mod sweep;
 mod table;
@@ -128,6 +130,7 @@ impl Run {
         if self.method == MethodName::Exact && (self.threads.is_some() || self.detail.is_some()) {
             return Err("--threads and --detail are for --method nodes: the exact chain needs neither".to_owned());
         }
+
         let spec = Spec { strategy: self.strategy()?, nodes: self.nodes, loss: self.loss, seed: self.seed };
         let mut out = std::io::stdout().lock();
         for run in 0..self.runs {
@@ -136,11 +139,13 @@ impl Run {
                 MethodName::Nodes => simulate_nodes(&spec, run, &self.options(), &mut progress(&spec, run)),
             };
             let outcome = outcome.map_err(|error| error.to_string())?;
+
             let line = if self.json {
                 self.with_curve(json(&spec, run, &outcome), &outcome)
             } else {
                 self.text(&spec, run, &outcome)
             };
+            // Writing fails if the reader of a pipe has exited, and further runs would then be wasted.
             if writeln!(out, "{line}").is_err() {
                 break;
             }
@@ -158,11 +163,13 @@ impl Run {
         Options { threads: threads.map_or(1, NonZeroUsize::get), detail }
     }
 
-    /// The strategy with its parameters; a parameter that it does not have is refused.
+    /// Returns the chosen strategy with its parameters. Fails if a parameter was given that this strategy does not
+    /// have.
     fn strategy(&self) -> Result<Strategy, String> {
         let only = |given: bool, flag: &str, right: bool, whose: &str| {
             if given && !right { Err(format!("{flag} is a parameter of {whose} alone")) } else { Ok(()) }
         };
+
         let fanned = matches!(self.strategy, Name::Push | Name::Pull | Name::PushPull);
         only(self.fanout.is_some(), "--fanout", fanned, "push, pull and push-pull")?;
         let tail = matches!(self.strategy, Name::HeavyTail);
@@ -172,6 +179,7 @@ impl Run {
         let tree = matches!(self.strategy, Name::SqrtTree);
         only(self.smax.is_some(), "--smax", tree, "sqrt-tree")?;
         only(self.no_repair, "--no-repair", tree, "sqrt-tree")?;
+
         let fanout = self.fanout.unwrap_or(1);
         Ok(match self.strategy {
             Name::Push => Strategy::Push { fanout },
@@ -192,6 +200,7 @@ impl Run {
         })
     }
 
+    /// Formats a run as one human-readable line.
     fn text(&self, spec: &Spec, run: u64, outcome: &Outcome) -> String {
         let (reached, traffic) = (&outcome.reached, &outcome.traffic);
         let time = |time: Option<f64>| time.map_or("never".to_owned(), |time| format!("{time}"));
@@ -212,6 +221,7 @@ impl Run {
             most(traffic.answers_max),
             most(traffic.in_max),
         );
+
         if self.curve {
             let curve: Vec<String> = outcome.curve.iter().map(u64::to_string).collect();
             line.push_str(&format!("; informed {}", curve.join(" ")));
@@ -219,6 +229,7 @@ impl Run {
         line
     }
 
+    /// Serialises the JSON object of a run. With `--curve`, adds the number of informed nodes after each round.
     fn with_curve(&self, mut value: serde_json::Value, outcome: &Outcome) -> String {
         if self.curve {
             value["informed"] = outcome.curve.clone().into();
@@ -227,7 +238,7 @@ impl Run {
     }
 }
 
-/// A run as it is written for other programs.
+/// Returns a run as a JSON object, for other programs.
 fn json(spec: &Spec, run: u64, outcome: &Outcome) -> serde_json::Value {
     let (reached, traffic) = (&outcome.reached, &outcome.traffic);
     serde_json::json!({
@@ -240,7 +251,7 @@ fn json(spec: &Spec, run: u64, outcome: &Outcome) -> serde_json::Value {
     })
 }
 
-/// Tells on standard error how far a long run is.
+/// Returns a callback that prints the progress of each round to standard error, if the run has at least 10⁸ nodes.
 fn progress(spec: &Spec, run: u64) -> impl FnMut(u64, u64) + use<> {
     let nodes = spec.nodes;
     move |round, informed| {
@@ -251,12 +262,13 @@ fn progress(spec: &Spec, run: u64) -> impl FnMut(u64, u64) + use<> {
     }
 }
 
-/// A count as people write it: 1000000, 1_000_000 or 1e6.
+/// Parses a count, written as 1000000, 1_000_000 or 1e6.
 fn count(text: &str) -> Result<u64, String> {
     let plain: String = text.chars().filter(|&c| c != '_').collect();
     if let Ok(count) = plain.parse() {
         return Ok(count);
     }
+
     let wrong = || format!("\"{text}\" is not a whole number such as 1000, 1_000 or 1e3");
     let (digits, exponent) = plain.split_once(['e', 'E']).ok_or_else(wrong)?;
     let exponent: u32 = exponent.parse().map_err(|_| wrong())?;
@@ -269,6 +281,7 @@ fn count(text: &str) -> Result<u64, String> {
         .ok_or_else(|| format!("{text} is too large"))
 }
 
+/// Parses the value of `--cap`, the limit on the fan-out of the strategy `heavy-tail`.
 fn cap(text: &str) -> Result<Cap, String> {
     match text {
         "none" => Ok(Cap::None),
@@ -290,6 +303,7 @@ mod tests {
         for (text, value) in read {
             assert_eq!(count(text), Ok(value));
         }
+
         for text in ["", "1.5", "1e-3", "2.55e1", "x", "1e99", "-1"] {
             assert!(count(text).is_err(), "{text}");
         }

@@ -1,4 +1,6 @@
-//! `gossip-sim ladder`: checks each link between the exact chains and real containers.
+//! `gossip-sim ladder` checks that the mathematical models of rumor spreading describe real nodes. The *ladder* has
+//! three steps, which lead from the exact Markov chains through the simulated library to real containers. Each step
+//! compares two neighbouring levels, and prints a table with a verdict for each row.
 
 mod chain;
 mod containers;
@@ -61,9 +63,9 @@ enum Step {
 
 /// The outcome of a step.
 struct Comparison {
-    /// The compared quantity, and the tolerance.
+    /// A heading that names the compared quantity and the tolerance.
     title: String,
-    /// Names of the columns, without the verdict.
+    /// The names of the columns, separated by commas, without the column of the verdict.
     header: &'static str,
     /// The cells of each row, and whether it is within the tolerance.
     rows: Vec<(Vec<String>, bool)>,
@@ -80,6 +82,7 @@ pub(crate) fn run(arguments: &Ladder) -> ExitCode {
     }
 }
 
+/// Runs the chosen step and prints its table. Returns true if all rows are within the tolerance.
 fn check(arguments: &Ladder) -> Result<bool, String> {
     let batch = Batch { noun: "batches of clusters", threads: super::run::threads(arguments.threads), show: Show::Yes };
     let Comparison { title, header, rows } = match &arguments.step {
@@ -89,12 +92,14 @@ fn check(arguments: &Ladder) -> Result<bool, String> {
             containers::compare(result, *clusters, arguments.seed, arguments.threads)?
         }
     };
+
     let holds = rows.iter().all(|(_, holds)| *holds);
     let mut table = vec![output::header(&format!("{header},verdict"))];
     for (mut cells, holds) in rows {
         cells.push(if holds { "holds" } else { "FAILS" }.to_owned());
         table.push(cells);
     }
+
     output::print(&if arguments.csv {
         output::csv(&table)
     } else {

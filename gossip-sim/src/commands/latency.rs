@@ -1,4 +1,5 @@
-//! `gossip-sim latency`: measures latencies of a real cluster.
+//! `gossip-sim latency` measures the one-way latencies of a real cluster from the recordings of its nodes. It can write
+//! them as a table of quantiles, which a plan uses as the latency of its simulated network.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -37,15 +38,18 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     if let Some(out) = &arguments.out {
         super::output::check_not_input(out, &[&paths, arguments.keyring.as_slice()].concat(), "--out")?;
     }
+
     for path in paths {
         collected.add(&path, &keys)?;
     }
+
     let after = arguments.after_events.map(|span| u64::try_from(span.get().as_nanos()).unwrap_or(u64::MAX));
     let measured = collected.measure(after);
     let summary = summary(&measured, collected.recordings);
     if measured.one_way.is_empty() {
         return Err("no datagram was both sent and received by recorded nodes".to_owned());
     }
+
     print!("{summary}");
     if let Some(path) = &arguments.out {
         std::fs::write(path, table(&measured, &summary, usize::from(arguments.quantiles)))
@@ -54,6 +58,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// The quantiles that the summary shows, with their labels.
 const SHOWN: [(f64, &str); 8] = [
     (0.0, "least"),
     (0.1, "10 %"),
@@ -65,11 +70,13 @@ const SHOWN: [(f64, &str); 8] = [
     (1.0, "greatest"),
 ];
 
+/// Formats the counts of datagrams, and the distributions of the one-way times and of the lateness of timers.
 fn summary(measured: &Measured, recordings: usize) -> String {
     let mut text = format!(
         "{recordings} recordings; {} datagrams between them, {} of them not received, {} of unknown senders\n",
         measured.sent, measured.unmatched, measured.unknown
     );
+
     for (name, sorted) in [("one-way time", &measured.one_way), ("lateness of timers", &measured.timers)] {
         let Some(last) = sorted.len().checked_sub(1) else { continue };
         let mean = sorted.iter().map(|ns| *ns as f64).sum::<f64>() / sorted.len() as f64;
@@ -83,12 +90,14 @@ fn summary(measured: &Measured, recordings: usize) -> String {
     text
 }
 
-/// Returns the table in the form of a plan.
+/// Returns the `[network]` section of a plan in TOML, with `count` quantiles of the latency. The summary precedes it as
+/// a comment.
 fn table(measured: &Measured, summary: &str, count: usize) -> String {
     let mut text = String::new();
     for line in summary.lines() {
         let _ = writeln!(text, "# {line}");
     }
+
     let _ = write!(text, "[network]\nlatency = {{ table = [");
     for (place, ns) in quantiles(&measured.one_way, count).into_iter().enumerate() {
         let comma = if place == 0 { "" } else { ", " };

@@ -1,4 +1,5 @@
-//! One subcommand per file.
+//! The subcommands of the `gossip-sim` program, one per module. The modules `estimate`, `output` and `plans` hold code
+//! that several subcommands share.
 
 #[cfg(feature = "control")]
 pub(crate) mod control;

@@ -1,19 +1,21 @@
-//! Output of the commands that compute tables.
+//! Formats, prints and saves the output of the `gossip-sim` commands that compute tables.
 
 use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-/// Formats rows as CSV. The first one is the header.
+/// Formats rows as CSV. The first row is the header.
 pub(crate) fn csv(rows: &[Vec<String>]) -> String {
     event_log::sheet::write(rows)
 }
 
-/// Formats rows in columns for the terminal. The first one is the header. The first and last columns are text.
+/// Formats rows as aligned columns for the terminal. The first row is the header. The first and last columns hold text
+/// and are aligned left, and the others are aligned right.
 pub(crate) fn columns(rows: &[Vec<String>]) -> String {
     let count = rows.first().map_or(0, Vec::len);
     let widths: Vec<usize> =
         (0..count).map(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0)).collect();
+
     let line = |row: &Vec<String>| {
         let cell = |(column, (text, &width)): (usize, (&String, &usize))| {
             if column == 0 || column + 1 == count { format!("{text:<width$}") } else { format!("{text:>width$}") }
@@ -24,12 +26,12 @@ pub(crate) fn columns(rows: &[Vec<String>]) -> String {
     rows.iter().map(line).collect()
 }
 
-/// Makes a header from its names, separated by commas.
+/// Splits comma-separated column names into a header row.
 pub(crate) fn header(names: &str) -> Vec<String> {
     names.split(',').map(str::to_owned).collect()
 }
 
-/// Writes to standard output. A reader that has gone is no error.
+/// Writes to standard output. A broken pipe is not an error.
 pub(crate) fn print(text: &str) -> Result<(), String> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
@@ -48,7 +50,8 @@ pub(crate) fn note(text: &str) {
     let _ = writeln!(io::stderr(), "{text}");
 }
 
-/// Checks before a long computation that its file can be written. An existing file stays as it is.
+/// Checks that a file can be written, so that a command can fail before its long computation. An existing file is not
+/// changed.
 pub(crate) fn check_writable(path: &Path) -> Result<(), String> {
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let checked = match path.metadata() {
@@ -61,7 +64,8 @@ pub(crate) fn check_writable(path: &Path) -> Result<(), String> {
     checked.map_err(|error| format!("cannot write {}: {error}", path.display()))
 }
 
-/// Refuses a file that is one of the command's inputs, under any name. `flag` chooses another file.
+/// Fails if `path` is the same file as one of the command's inputs, even under another name. The error suggests `flag`,
+/// the option that chooses another output file.
 pub(crate) fn check_not_input(path: &Path, inputs: &[PathBuf], flag: &str) -> Result<(), String> {
     let identity = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));
     if identity(path).is_some_and(|own| inputs.iter().any(|input| identity(input) == Some(own))) {

@@ -1,4 +1,5 @@
-//! Plans for the simulator, from a file or from a result.
+//! Loads the plan of an experiment for the simulator, from a plan file or from the result folder of an earlier run.
+//! Several `gossip-sim` commands share these functions.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use netem::spec::Span;
 
 use super::output;
 
-/// One-way time between two containers or processes of one machine.
+/// The one-way latency between two containers or processes on one machine.
 const ONE_MACHINE: Duration = Duration::from_micros(100);
 
 /// Reads a plan file, checks that the simulator can run it, and prints its warnings.
@@ -20,6 +21,7 @@ pub(crate) fn load(path: &Path) -> Result<ExtendedPlan, String> {
     event_log::compat::plan::warn(path);
     plan.warn_of_formula_names(path);
     plan.check_backend(path, Backend::Sim).map_err(|error| error.to_string())?;
+
     event_log::plan::network::describe_files(path).iter().for_each(|line| output::note(line));
     let networks = plan.plan.settings.iter().filter_map(|setting| setting.network.as_ref()).chain(&plan.plan.network);
     if let Some(warning) = networks.filter_map(Network::warning).next() {
@@ -28,10 +30,12 @@ pub(crate) fn load(path: &Path) -> Result<ExtendedPlan, String> {
     Ok(plan)
 }
 
-/// Returns the plan and seed of a result. Real nodes get the latency of one machine.
+/// Returns the plan of a result folder, with the seed that the result used. If the result is from real nodes, the plan
+/// gets the latency within one machine. Fails if the simulator cannot run the result's nodes.
 pub(crate) fn of_result(folder: &Path) -> Result<ExtendedPlan, String> {
     let log = folder.join(RECORDS);
     let manifest = extended_manifest_of(&log).map_err(|error| error.to_string())?;
+
     let refused = |why: String| Err(format!("{}: {why}", folder.display()));
     let mut plan = manifest.plan();
     if !plan.plan.application.is_empty() {
@@ -44,6 +48,7 @@ pub(crate) fn of_result(folder: &Path) -> Result<ExtendedPlan, String> {
     if let Some(program) = &manifest.node_program {
         return refused(format!("its nodes were {}, and the simulator runs only Hearsay's", program.name));
     }
+
     remove_programs(&mut plan);
     if plan.plan.settings.is_empty() {
         return refused("its nodes ran a program, and the simulator runs only Hearsay's".to_owned());
@@ -51,6 +56,7 @@ pub(crate) fn of_result(folder: &Path) -> Result<ExtendedPlan, String> {
     if is_of_serf(&log) {
         return refused("its nodes were Serf agents, and the simulator runs only Hearsay's".to_owned());
     }
+
     plan.plan.seed = manifest.manifest.seed;
     if manifest.manifest.backend != Backend::Sim {
         set_latency(&mut plan, Span::new(ONE_MACHINE).expect("less than a day"));
@@ -58,7 +64,7 @@ pub(crate) fn of_result(folder: &Path) -> Result<ExtendedPlan, String> {
     Ok(plan)
 }
 
-/// Removes the settings that run a program.
+/// Removes the settings whose nodes are an external program, which the simulator cannot run.
 fn remove_programs(plan: &mut ExtendedPlan) {
     for index in (0..plan.plan.settings.len()).rev() {
         if plan.program(&plan.plan.settings[index].name).is_some() {
@@ -70,11 +76,12 @@ fn remove_programs(plan: &mut ExtendedPlan) {
     }
 }
 
-/// Looks at the first node that started.
+/// Returns true if the first node that started in the log was a Serf agent.
 fn is_of_serf(log: &Path) -> bool {
     use std::io::BufRead as _;
 
     use event_log::record::{Line, RecordBody};
+
     let Ok(file) = event_log::file::open(log) else { return false };
     let version = |line: String| match serde_json::from_str::<Line>(&line).ok()?.record.what {
         RecordBody::NodeStarted { version, .. } => Some(version),
@@ -88,15 +95,16 @@ pub(crate) fn set_latency(plan: &mut ExtendedPlan, latency: Span) {
     plan.plan.network.get_or_insert_default().latency = Latency::Constant(latency);
 }
 
-/// Returns a plan for `clusters` clusters of each size and setting, without idle time. They share no seed with the
-/// plan's own.
+/// Changes a plan to run `clusters` clusters of each size and setting, without idle time. These clusters give the band
+/// of simulated times with which a result is compared, and share no seed with the plan's own clusters.
 pub(crate) fn for_band(mut plan: ExtendedPlan, clusters: u32) -> ExtendedPlan {
     plan.plan.seed = netem::seed::child(plan.plan.seed, "band");
     (plan.extensions.repeat, plan.extensions.idle) = (clusters, Span::default());
     plan
 }
 
-/// Returns the number of threads: those that are `wanted`, or fewer if their runs do not fit into memory together.
+/// Returns the number of threads to use: `wanted` (by default one per processor), or fewer if that many runs do not fit
+/// into memory together.
 pub(crate) fn threads_for(plan: &ExtendedPlan, runs: &[Run], wanted: Option<usize>) -> Result<usize, String> {
     let wanted = super::run::threads(wanted);
     let fit = gossip_sim::run::memory::fit(plan, runs, wanted).map_err(|error| error.to_string())?;

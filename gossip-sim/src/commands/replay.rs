@@ -1,4 +1,4 @@
-//! `gossip-sim replay SEED|PLAN`: runs one plan and prints a trace.
+//! `gossip-sim replay SEED|PLAN` runs one chaos test, given by its seed or by a file with its plan, and prints a trace.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -37,6 +37,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
         say(&text_of(&args.plan)?);
         return Ok(ExitCode::SUCCESS);
     }
+
     let plan = read(&args.plan)?;
     let seconds = |value: f64| Duration::try_from_secs_f64(value).map_err(|error| error.to_string());
     let (from, to) = (seconds(args.from)?, seconds(args.to)?);
@@ -46,6 +47,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
             let _ = writeln!(out, "{line}");
         })
     });
+
     let Outcome { violation, tally } = run_plan(&plan, trace);
     match violation {
         Some(violation) => {
@@ -63,18 +65,20 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
     }
 }
 
-/// Reads a seed or a file with a plan.
+/// Returns the plan that `what` names: a number is a seed, and anything else is the path of a plan file.
 pub(super) fn read(what: &str) -> Result<Plan, String> {
     if let Ok(seed) = what.parse() {
         return Ok(plan_of(seed));
     }
+
     let text = event_log::file::read_text(Path::new(what)).map_err(|error| format!("{what}: {error}"))?;
     let plan = Plan::parse(&text).map_err(|error| format!("{what}: {error}"))?;
     compat::plan::warn(Path::new(what));
     Ok(plan)
 }
 
-/// Returns the text of a checked plan. One with retired settings is returned as written, since `Plan` would drop them.
+/// Checks the plan that `what` names, and returns its text. A file with retired settings is returned as written,
+/// because `Plan` would drop those settings.
 fn text_of(what: &str) -> Result<String, String> {
     match event_log::file::read_text(Path::new(what)) {
         Ok(text) if what.parse::<u64>().is_err() && !compat::plan::retired(&text).is_empty() => {

@@ -1,4 +1,5 @@
-//! `gossip-sim rerun`: repeats a simulated result.
+//! `gossip-sim rerun` runs a simulated experiment again from its result folder, and checks that it produces the same
+//! records.
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -30,7 +31,9 @@ pub(crate) fn run(arguments: &Again) -> Result<ExitCode, String> {
     let log = if arguments.result.is_dir() { arguments.result.join(RECORDS) } else { arguments.result.clone() };
     let manifest = extended_manifest_of(&log).map_err(|error| error.to_string())?;
     let threads = super::plans::threads_for(&manifest.plan(), &manifest.runs(), arguments.threads)?;
+
     let again = rerun(&arguments.result, out, build, threads, Show::Yes).map_err(|error| error.to_string())?;
+
     let mut screen = std::io::stdout().lock();
     for warning in &again.warnings {
         let _ = writeln!(screen, "note: {warning}");
@@ -38,10 +41,12 @@ pub(crate) fn run(arguments: &Again) -> Result<ExitCode, String> {
     if arguments.out.is_some() {
         let _ = writeln!(screen, "result: {}", again.finished.folder.display());
     }
+
     if again.is_same() {
         let _ = writeln!(screen, "the same: {}", again.expected);
         return Ok(ExitCode::SUCCESS);
     }
+
     let is = again.finished.manifest.trace_hash.as_deref().unwrap_or_default();
     let _ = writeln!(screen, "DIFFERENT: {is}, it was {}", again.expected);
     if let Some((line, was, is)) = &again.difference {

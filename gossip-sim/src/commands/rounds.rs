@@ -1,4 +1,6 @@
-//! `gossip-sim rounds`: does the time grow like log N or like log log N?
+//! `gossip-sim rounds` determines for each gossip strategy whether the rounds until all N nodes know a rumor grow like
+//! log N or like log log N. It computes the rounds with Markov chains, and looks at how many rounds each squaring of N
+//! adds.
 
 mod law;
 mod played;
@@ -16,11 +18,12 @@ use self::rows::{ROWS, Row};
 use super::estimate::{Estimate, Z_95};
 use super::output;
 
-/// Powers of ten of the table. Each size is the square of the one before.
+/// The cluster sizes in the table, as powers of ten. Each size is the square of the one before.
 const TABLE: [u32; 4] = [2, 4, 8, 16];
-/// Powers of ten of the curve.
+/// The cluster sizes in the file that `--out` writes, as powers of ten.
 const CURVE: [u32; 10] = [2, 3, 4, 5, 6, 8, 10, 12, 14, 16];
-/// Number of sizes, spread over one decade, whose mean is the value at a power of ten. This smooths whole rounds.
+/// The number of sizes, spread over one decade, whose mean is the value at a power of ten. Averaging smooths the steps
+/// that whole rounds cause.
 const SIZES: u32 = 20;
 /// Size at which the load of the busiest node is counted.
 const LOAD_NODES: u64 = 10_000;
@@ -57,37 +60,44 @@ pub(crate) fn run(arguments: &Rounds) -> Result<ExitCode, String> {
         output::print(&played::table(arguments, batch)?)?;
         return Ok(ExitCode::SUCCESS);
     }
+
     arguments.out.as_deref().map(output::check_writable).transpose()?;
     let powers: &[u32] = if arguments.out.is_some() { &CURVE } else { &TABLE };
     let curves = measure(arguments, powers, batch)?;
     if let Some(path) = &arguments.out {
         output::save(path, &output::csv(&curve_rows(&curves)))?;
     }
+
     let at = |curve: &[(u32, Estimate)], power| curve.iter().find(|point| point.0 == power).expect("a table size").1;
     let load = |row: &Row| row.played(LOAD_NODES, arguments.runs, arguments.seed).map(|played| played.busiest);
     let loads = Batch { noun: "loads", ..batch }.map(&ROWS, |_| 1.0, load)?;
     let rounds = curves.iter().map(|curve| TABLE.map(|power| at(curve, power)));
     let table: Vec<Line> = rounds.zip(loads).map(|(rounds, busiest)| Line { rounds, busiest }).collect();
+
     output::print(&if arguments.csv { output::csv(&csv_rows(&table)) } else { text(&table, arguments) })?;
     Ok(ExitCode::SUCCESS)
 }
 
-/// The values of a row.
+/// The measured values of one row of the table.
 struct Line {
+    /// The mean rounds at each size of `TABLE`.
     rounds: [Estimate; 4],
+    /// The peak load of the busiest node in one round, at `LOAD_NODES` nodes.
     busiest: f64,
 }
 
-/// Returns the rounds of each row at each power of ten.
+/// Returns, for each row of `ROWS`, the mean rounds at each of the `powers` of ten.
 fn measure(arguments: &Rounds, powers: &[u32], batch: Batch<'_>) -> Result<Vec<Vec<(u32, Estimate)>>, String> {
     let points: Vec<(Row, u32)> = ROWS.iter().flat_map(|&row| powers.iter().map(move |&power| (row, power))).collect();
-    // Each pass takes every point once, so that the passes are equally long and the time left is right.
+    // Each pass over the jobs covers every pair of row and power once, so that the passes take equally long and the
+    // estimate of the remaining time is right.
     let jobs: Vec<(Row, u64)> =
         (0..SIZES).flat_map(|step| points.iter().map(move |&(row, power)| (row, size(power, step)))).collect();
     let mean = |(row, nodes): &(Row, u64)| {
         row.computed(*nodes, arguments.runs, arguments.seed)?.ok_or_else(|| format!("{} has no chain", row.name))
     };
     let means = batch.map(&jobs, |_| 1.0, mean)?;
+
     let smoothed = |(place, &(_, power)): (usize, &(Row, u32))| {
         let sizes = means[place..].iter().step_by(points.len());
         (power, Estimate::sum(sizes.map(|&mean| (1.0 / f64::from(SIZES), mean))))
@@ -96,12 +106,14 @@ fn measure(arguments: &Rounds, powers: &[u32], batch: Batch<'_>) -> Result<Vec<V
     Ok(values.chunks(powers.len()).map(<[_]>::to_vec).collect())
 }
 
-/// Returns size number `step` of the decade around 10^`power`.
+/// Returns one of the `SIZES` cluster sizes that are spread logarithmically over the decade around 10^`power`. `step`
+/// is its index.
 fn size(power: u32, step: u32) -> u64 {
     let exponent = f64::from(power) + (f64::from(step) + 0.5) / f64::from(SIZES) - 0.5;
     libm::round(libm::exp10(exponent)) as u64
 }
 
+/// Returns the rows of the CSV file that `--out` writes.
 fn curve_rows(curves: &[Vec<(u32, Estimate)>]) -> Vec<Vec<String>> {
     let mut rows = vec![output::header("strategy,loss,nodes,rounds,low,high")];
     for (row, curve) in ROWS.iter().zip(curves) {
@@ -114,7 +126,8 @@ fn curve_rows(curves: &[Vec<(u32, Estimate)>]) -> Vec<Vec<String>> {
     rows
 }
 
-/// Returns the cells of a row after its name and loss. The last two have at least the given widths.
+/// Returns the cells of a row that follow its name and loss. `law` and `load` are the minimum widths of the last two
+/// cells.
 fn cells(&Line { rounds, busiest }: &Line, digits: usize, [law, load]: [usize; 2]) -> impl Iterator<Item = String> {
     let growth = Growth::of(rounds);
     let values = rounds.map(|estimate| estimate.value).into_iter().chain(growth.additions);
@@ -132,12 +145,14 @@ fn csv_rows(table: &[Line]) -> Vec<Vec<String>> {
     [output::header(header)].into_iter().chain(ROWS.iter().zip(table).map(line)).collect()
 }
 
+/// Formats the table for the terminal, with its legend.
 fn text(table: &[Line], arguments: &Rounds) -> String {
     let header = "calls per node and round,loss,10²,10⁴,10⁸,10¹⁶,A₁,A₂,A₃,A₃/A₂ ≥,A₃−A₂ ≤,grows like       ,busiest";
     let line = |(row, line): (&Row, _)| {
         [row.name.to_owned(), format!("{} %", row.loss * 100.0)].into_iter().chain(cells(line, 1, [17, 7])).collect()
     };
     let rows: Vec<Vec<String>> = [output::header(header)].into_iter().chain(ROWS.iter().zip(table).map(line)).collect();
+
     format!(
         "Rounds until all N nodes know, and the rounds A₁, A₂, A₃ that each squaring of N adds.\n\n{}\n\
          log N: A₃ is at least 8 and A₃/A₂ at least 1.8. log log N or less: A₃−A₂ is at most 0.5. Limits are 95 %.\n\

@@ -1,4 +1,5 @@
-//! `gossip-sim run`: runs a plan in virtual time.
+//! `gossip-sim run` runs the plan of an experiment on simulated clusters in virtual time, and writes a result folder.
+//! It can also resume an unfinished result.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -42,6 +43,7 @@ pub(crate) struct Run {
 pub(crate) fn run(arguments: &Run) -> Result<ExitCode, String> {
     let resumed = arguments.resume.as_deref().map(|folder| extended_manifest_of(&folder.join(RECORDS)));
     let resumed = resumed.transpose().map_err(|error| format!("--resume needs a result folder: {error}"))?;
+
     let (mut plan, source) = match (&arguments.plan, &resumed, &arguments.resume) {
         (Some(path), ..) => (plans::load(path)?, path),
         (None, Some(manifest), Some(folder)) => (manifest.plan(), folder),
@@ -49,17 +51,20 @@ pub(crate) fn run(arguments: &Run) -> Result<ExitCode, String> {
     };
     plan.plan.seed = arguments.seed.unwrap_or(plan.plan.seed);
     plan.extensions.place = arguments.place.unwrap_or(plan.extensions.place);
+
     let mut sweep = Sweep::new(&plan, built(source));
     sweep.show = Show::Yes;
     sweep.part = arguments.part.or(resumed.as_ref().and_then(|manifest| manifest.part));
     sweep.threads = plans::threads_for(&plan, &sweep.runs(), arguments.threads)?;
+
     let finished = if let Some(folder) = &arguments.resume {
         if sweep.build.dirty || resumed.is_some_and(|manifest| manifest.manifest.dirty) {
             output::warn(
                 "a build had local changes, so the commit does not prove that both sittings ran the same code",
             );
         }
-        // The link `latest` may move while this runs.
+        // A symbolic link such as `latest` is resolved now, because it may be pointed elsewhere while this command
+        // runs.
         let folder =
             if folder.is_symlink() { folder.canonicalize().unwrap_or_else(|_| folder.clone()) } else { folder.clone() };
         sweep.resume(&folder).map_err(|error| error.to_string())?
@@ -67,13 +72,15 @@ pub(crate) fn run(arguments: &Run) -> Result<ExitCode, String> {
         let text = event_log::file::read_text(source).map_err(|error| error.to_string())?;
         sweep.start(&arguments.out, &text).map_err(|error| error.to_string())?
     };
+
     summarise(&finished);
     Ok(ExitCode::SUCCESS)
 }
 
+/// Prints the speed of the simulation and the path of the result.
 fn summarise(finished: &Finished) {
     let mut out = std::io::stdout().lock();
-    // The result is written, so an error here does not matter.
+    // The result is already saved, so errors while printing are ignored.
     if let Some(simulation) = finished.manifest.simulation {
         let wall = simulation.wall_ns as f64 / 1e9;
         let _ = writeln!(
@@ -88,11 +95,13 @@ fn summarise(finished: &Finished) {
     let _ = writeln!(out, "result: {}", finished.folder.display());
 }
 
-/// Finds the commit of this program: from the checkout that contains it, or else from that of the plan.
+/// Finds the commit from which this program was built. Uses the checkout that contains the executable, or else the
+/// checkout that contains the plan.
 pub(crate) fn built(plan: &Path) -> Build {
     Build::find(&[&std::env::current_exe().unwrap_or_default(), plan])
 }
 
+/// Returns the number of threads that was asked for, or by default one per processor.
 pub(crate) fn threads(wanted: Option<usize>) -> usize {
     wanted.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, std::num::NonZero::get))
 }

@@ -1,4 +1,5 @@
-//! `gossip-sim seeds A..B`: runs the plans of many seeds.
+//! `gossip-sim seeds A..B` runs the chaos test of each seed in a range, on several threads, and reports the seeds that
+//! violate a property. The simulations of the control plane use the same search.
 
 use std::cell::Cell;
 use std::io::Write as _;
@@ -27,21 +28,21 @@ pub(crate) struct Args {
     report: bool,
 }
 
-/// Reads `A..B`.
+/// Parses a non-empty range of the form `A..B`.
 fn range(text: &str) -> Result<Range<u64>, String> {
     let parsed = text.split_once("..").and_then(|(first, end)| Some(first.parse().ok()?..end.parse().ok()?));
     parsed.filter(|range: &Range<u64>| !range.is_empty()).ok_or_else(|| "seeds are given as 0..200".to_owned())
 }
 
-/// Counts of runs.
+/// Statistics that can be summed over many runs.
 pub(super) trait Counts: Default + Send {
     /// Adds the counts of another run.
     fn add(&mut self, other: &Self);
     /// Returns the number of runs.
     fn runs(&self) -> u64;
-    /// Returns one line.
+    /// Returns a one-line summary.
     fn summary(&self) -> String;
-    /// Returns all counts.
+    /// Returns a report with all counts.
     fn report(&self) -> String;
 }
 
@@ -65,14 +66,17 @@ impl Counts for Tally {
 
 /// State that the threads share.
 struct Shared<C> {
+    /// The next seed to run.
     next: AtomicU64,
     stop: AtomicBool,
+    /// The number of seeds that have finished.
     done: AtomicU64,
     tally: Mutex<C>,
     failed: Mutex<Vec<u64>>,
 }
 
 thread_local! {
+    // The seed that this thread is running, for the panic hook.
     static SEED: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
@@ -83,7 +87,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
     })
 }
 
-/// Runs many seeds. `run` returns the violation and the counts of one, and the command `replay` shows it.
+/// Runs all seeds of the range and prints a summary. `run` runs one seed, and returns its violation, if any, and its
+/// counts. `replay` is the subcommand that replays a seed, which is printed as a hint after a failure.
 #[expect(clippy::disallowed_methods, reason = "progress is shown in real time")]
 pub(super) fn search<C: Counts>(
     args: &Args,
@@ -98,6 +103,7 @@ pub(super) fn search<C: Counts>(
         tally: Mutex::new(C::default()),
         failed: Mutex::new(Vec::new()),
     };
+
     let begin = Instant::now();
     let total = args.seeds.end - args.seeds.start;
     std::thread::scope(|scope| {
@@ -112,6 +118,7 @@ pub(super) fn search<C: Counts>(
             }
         }
     });
+
     let failed = shared.failed.into_inner().map_err(|_| "a thread panicked")?;
     let tally = shared.tally.into_inner().map_err(|_| "a thread panicked")?;
     let seconds = begin.elapsed().as_secs_f64();
@@ -127,22 +134,27 @@ pub(super) fn search<C: Counts>(
     if args.report {
         say(&tally.report());
     }
+
     Ok(if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
+/// Runs seeds on one thread until none is left, or until a failure stops the search.
 fn work<C: Counts>(shared: &Shared<C>, args: &Args, replay: &str, run: &impl Fn(u64) -> (Option<String>, C)) {
     while !shared.stop.load(Ordering::Relaxed) {
         let seed = shared.next.fetch_add(1, Ordering::Relaxed);
         if seed >= args.seeds.end {
             return;
         }
+
         SEED.set(Some(seed));
         let (violation, counts) = run(seed);
         SEED.set(None);
+
         if let Ok(mut tally) = shared.tally.lock() {
             tally.add(&counts);
         }
         shared.done.fetch_add(1, Ordering::Relaxed);
+
         if let Some(violation) = violation {
             say(&format!("seed {seed} FAILED: {violation}\n    gossip-sim {replay} {seed}"));
             if let Ok(mut failed) = shared.failed.lock() {
@@ -153,7 +165,8 @@ fn work<C: Counts>(shared: &Shared<C>, args: &Args, replay: &str, run: &impl Fn(
     }
 }
 
-/// Prints the seed before a panic. A broken invariant panics, and the process may end with it.
+/// Installs a panic hook that prints the current seed first. A broken invariant causes a panic, which may terminate the
+/// process.
 fn name_the_seed_of_a_panic(replay: &'static str) {
     let former = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -170,7 +183,7 @@ fn progress(done: u64, total: u64, elapsed: Duration) {
     let _ = writeln!(std::io::stderr(), "{done} of {total} seeds, {rate:.1} a second, {left:.0} s left");
 }
 
-/// `println` would panic if the reader of a pipe has gone.
+/// Prints a line to standard output and ignores errors. `println!` would panic if the reader of a pipe has exited.
 pub(super) fn say(line: &str) {
     let _ = writeln!(std::io::stdout(), "{line}");
 }

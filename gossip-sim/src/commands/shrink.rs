@@ -1,7 +1,7 @@
-//! `gossip-sim shrink SEED|PLAN`: reduces a failing plan.
+//! `gossip-sim shrink SEED|PLAN` reduces the plan of a failing chaos test to a smaller plan that fails in the same way.
 //!
-//! Each candidate runs in a process of its own, because a broken invariant ends the process, and an endless run has
-//! to be killed.
+//! Each candidate plan runs in a process of its own, because a broken invariant terminates the process, and an endless
+//! run has to be killed.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
@@ -26,7 +26,7 @@ pub(crate) struct Args {
     runs: usize,
 }
 
-/// A longer run counts as endless.
+/// The timeout for running one candidate. A run that takes longer counts as endless, and is killed.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
@@ -34,11 +34,13 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
     let candidate = tempfile::NamedTempFile::new().map_err(|error| error.to_string())?.into_temp_path();
     let failure = fails(&plan, &candidate)?.ok_or("the plan does not fail")?;
     say(&format!("fails: {failure}"));
+
     let mut runs = 0;
     let small = shrink(&plan, args.runs, |smaller| {
         runs += 1;
         fails(smaller, &candidate).is_ok_and(|found| found.as_ref() == Some(&failure))
     });
+
     std::fs::write(&args.out, small.to_text()).map_err(|error| format!("{}: {error}", args.out.display()))?;
     say(&format!(
         "{} of {} acts and {} of {} nodes remain after {runs} runs\n    gossip-sim replay {}",
@@ -51,7 +53,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the checker that a plan violates, if there is one.
+/// Writes a plan to `file`, and runs it in a child process. Returns `None` if the plan passes. Otherwise returns the
+/// name of the violated checker, or a description of a timeout or a broken invariant.
 #[expect(clippy::disallowed_methods, reason = "a run that does not end is killed")]
 fn fails(plan: &Plan, file: &Path) -> Result<Option<String>, String> {
     std::fs::write(file, plan.to_text()).map_err(|error| format!("{}: {error}", file.display()))?;
@@ -63,6 +66,7 @@ fn fails(plan: &Plan, file: &Path) -> Result<Option<String>, String> {
         .stderr(Stdio::null())
         .spawn()
         .map_err(|error| error.to_string())?;
+
     let begin = Instant::now();
     while child.try_wait().map_err(|error| error.to_string())?.is_none() {
         if begin.elapsed() > PATIENCE {
@@ -72,10 +76,12 @@ fn fails(plan: &Plan, file: &Path) -> Result<Option<String>, String> {
         }
         std::thread::sleep(Duration::from_millis(2));
     }
+
     let output = child.wait_with_output().map_err(|error| error.to_string())?;
     if output.status.success() {
         return Ok(None);
     }
+
     let said = String::from_utf8_lossy(&output.stdout);
     let checker = said.strip_prefix("FAILED: ").and_then(|rest| rest.split(' ').next());
     Ok(Some(checker.map_or_else(|| "an invariant".to_owned(), str::to_owned)))

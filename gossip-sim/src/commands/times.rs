@@ -1,4 +1,5 @@
-//! `gossip-sim times`: the times of many simulated clusters, for the band in a report.
+//! `gossip-sim times` simulates many clusters of a plan, and writes how long an event takes to reach each number of
+//! nodes. A report draws these times as a band, to compare a result with the simulation.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -13,9 +14,9 @@ use netem::spec::Span;
 use super::estimate::median;
 use super::{output, plans};
 
-/// Name of the output in a result folder.
+/// The name of the output file in a result folder.
 const SIMULATED: &str = "simulated.csv";
-/// Most rows of a cluster.
+/// The maximum number of output rows for one cluster.
 const ROWS_MAX: usize = 256;
 
 /// Simulates many clusters of a plan, and writes as CSV when 1, 2, ... all nodes know an event.
@@ -50,6 +51,7 @@ pub(crate) fn run(arguments: &Times) -> Result<ExitCode, String> {
         plans::set_latency(&mut plan, latency);
     }
     let plan = plans::for_band(plan, arguments.clusters);
+
     let out = arguments.out.clone().or_else(|| is_result.then(|| arguments.plan.join(SIMULATED)));
     if let Some(out) = &out {
         let source = &arguments.plan;
@@ -58,10 +60,13 @@ pub(crate) fn run(arguments: &Times) -> Result<ExitCode, String> {
         output::check_not_input(out, &inputs, "--out")?;
         output::check_writable(out)?;
     }
+
     let threads = plans::threads_for(&plan, &plan.runs(), arguments.threads)?;
     let mut curves = measure(&plan, threads, Show::Yes, |it| curve(&it)).map_err(|error| error.to_string())?;
+    // The rows are grouped by size and setting, and within each group by cluster.
     let keys = (curves.len() / arguments.clusters as usize) as u32;
     curves.sort_by_key(|(run, _)| (run.index % keys, run.repetition));
+
     let mut rows = vec![output::header("size,setting,cluster,informed,ms")];
     for (run, curve) in curves {
         let (size, cluster) = (run.key.size.to_string(), (run.repetition + 1).to_string());
@@ -69,6 +74,7 @@ pub(crate) fn run(arguments: &Times) -> Result<ExitCode, String> {
             vec![size.clone(), run.key.setting.clone(), cluster.clone(), informed.to_string(), format!("{ms:.3}")]
         }));
     }
+
     match out {
         Some(path) => {
             output::save(&path, &output::csv(&rows))?;
@@ -79,11 +85,12 @@ pub(crate) fn run(arguments: &Times) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns numbers of informed nodes with their median times. The last time is that until all of an event's nodes know,
-/// also for events that had more nodes to reach than others.
+/// Returns pairs of a number of informed nodes and the median time until that many nodes knew an event. The last pair
+/// has the time until all nodes knew, even for events that had more nodes to reach than others.
 fn curve(cluster: &Measured) -> Vec<(usize, f64)> {
     let Some(all) = cluster.events.iter().map(Vec::len).min() else { return Vec::new() };
     let rows = all.min(ROWS_MAX);
+
     let point = |row: usize| {
         let informed = 1 + row * (all - 1) / (rows - 1).max(1);
         let times = if informed == all {

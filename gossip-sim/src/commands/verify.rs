@@ -1,4 +1,4 @@
-//! `gossip-sim verify`: checks a result against its manifest.
+//! `gossip-sim verify` checks that the records of an experiment's result are complete and match its manifest.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -1,4 +1,5 @@
-//! Lists and counts a recording of format version 1. A replay would need the protocol code that made it.
+//! Lists and counts the entries of a node's recording in format version 1, for `gossip-sim inputs`. Such a recording
+//! cannot be replayed, because that would need the protocol code of the release that wrote it.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -24,12 +25,14 @@ pub fn list(
     let Recording { labels, birth, mut entries } = Recording::open(bytes)?;
     let labels: Vec<String> = labels.iter().map(|(name, value)| format!("{name} {value}")).collect();
     let _ = writeln!(out, "{name}: {}, seed {:#018x}", labels.join(", "), birth.seed);
+
     let [mut inputs, mut datagrams, mut sent, mut events] = [0_u64; 4];
     let (mut now, mut end, mut members) = (Duration::ZERO, None, BTreeMap::new());
     while let Some(entry) = entries.next_entry()? {
         if let Entry::Input { at_ns, .. } | Entry::Drained { at_ns } = entry {
             now = Duration::from_nanos(at_ns.saturating_sub(birth.at_ns));
         }
+
         inputs += u64::from(matches!(entry, Entry::Input { .. }));
         events += u64::from(matches!(entry, Entry::Event(_)));
         match &entry {
@@ -39,18 +42,21 @@ pub fn list(
             Entry::End { is_full } => end = Some(*is_full),
             _ => {}
         }
+
         if trace.is_some_and(|(from, to)| (from..=to).contains(&now))
             && let Some(line) = describe(&entry, inputs)
         {
             let _ = writeln!(out, "{:>13.6}  {line}", now.as_secs_f64());
         }
     }
+
     if let Some(at) = members_at {
         let _ = writeln!(out, "{:>13.6}  = members, from the recorded events:", at.min(now).as_secs_f64());
         for line in members.values() {
             let _ = writeln!(out, "{:17}{line}", "");
         }
     }
+
     let end = match end {
         Some(false) => "the agent exited normally".to_owned(),
         Some(true) => "the recording reached its size limit (--record-max)".to_owned(),
@@ -65,6 +71,7 @@ pub fn list(
     Ok(())
 }
 
+/// Returns the trace line of an entry, or `None` if the entry is not shown. `number` is the number of the latest input.
 fn describe(entry: &Entry, number: u64) -> Option<String> {
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     Some(match entry {
@@ -81,7 +88,8 @@ fn describe(entry: &Entry, number: u64) -> Option<String> {
     })
 }
 
-/// Applies an event, which version 1 stores in its `Debug` form, to the members' lines by address.
+/// Updates `members`, which holds one output line per address, from a recorded event. Version 1 stores events in their
+/// `Debug` form.
 fn apply(event: &str, members: &mut BTreeMap<String, String>) {
     let words: Vec<&str> = event.split([' ', ',']).filter(|word| !word.is_empty()).collect();
     match words[..] {

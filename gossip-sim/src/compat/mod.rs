@@ -1,4 +1,5 @@
-//! Recordings and names of release 0.1.0. See `docs/compatibility.md`.
+//! Compatibility with release 0.1.0: reads its recordings, and keeps its public names as deprecated aliases. See
+//! `docs/compatibility.md`.
 
 pub(crate) mod aliases;
 pub mod listing;

@@ -1,4 +1,5 @@
-//! Names and nodes of each kind of act.
+//! Methods of `ActKind`, the kind of a fault or application command in a chaos plan. They name an act for reports, list
+//! the nodes that it concerns or disturbs, and remove or renumber nodes when a failing plan is reduced.
 
 use super::{ActKind, AfterCrash, Disturbed, OVERLOAD_MIN};
 use crate::addresses::NodeId;
@@ -77,7 +78,7 @@ impl ActKind {
         }
     }
 
-    /// Returns the act without one of its nodes, or `None` if nothing remains of it.
+    /// Returns the act without the node `gone`, or `None` if the act is pointless without that node.
     #[must_use]
     pub fn without(&self, gone: NodeId) -> Option<Self> {
         let rest = |nodes: &[NodeId]| -> Vec<NodeId> { nodes.iter().copied().filter(|&node| node != gone).collect() };
@@ -91,6 +92,7 @@ impl ActKind {
             other if other.nodes().contains(&gone) => return None,
             other => other.clone(),
         };
+
         let empty = match &what {
             Self::Block { from, to, .. } => from.is_empty() || to.is_empty(),
             Self::Partition { side: nodes } | Self::Swizzle { nodes } | Self::Reconfigure { nodes, .. } => {
@@ -101,7 +103,7 @@ impl ActKind {
         (!empty).then_some(what)
     }
 
-    /// Returns the act with other node numbers.
+    /// Returns the act with each node id mapped through `number`.
     #[must_use]
     pub fn renumbered(mut self, number: impl Fn(NodeId) -> NodeId) -> Self {
         match &mut self {
@@ -135,7 +137,7 @@ impl ActKind {
         self
     }
 
-    /// Returns the nodes that the act disturbs.
+    /// Returns the nodes that the checkers do not count as healthy while the act lasts.
     #[must_use]
     pub fn disturbs(&self) -> Disturbed {
         match self {

@@ -1,4 +1,5 @@
-//! `gossip-sim inputs --members`: the member list of a recorded node at one time.
+//! `gossip-sim inputs --members` replays the recording of a real node up to a given time, and prints the member list
+//! that the node had then.
 
 use std::io::Write;
 use std::net::SocketAddr;
@@ -19,6 +20,7 @@ pub(super) fn show(
     if recording.is_older() {
         node.emulate_version_1();
     }
+
     let mut buffer = vec![0; birth.config.datagram_max];
     let mut reached = Duration::ZERO;
     while let Some(frame @ (Frame::Entry(Entry::Input(at, _) | Entry::Output(at, _)) | Frame::Request(at, _))) =
@@ -28,6 +30,7 @@ pub(super) fn show(
         if reached > time {
             break;
         }
+
         if let Frame::Request(_, request) = frame {
             let _ = node.request(at, request);
         } else if let Frame::Entry(Entry::Input(_, input)) = frame {
@@ -37,6 +40,7 @@ pub(super) fn show(
             while node.poll_transmit(at, &mut buffer).is_some() {}
         }
     }
+
     let _ = writeln!(
         out,
         "{:>13.6}  = members: {} live, {} remembered; health score {}",

@@ -1,4 +1,5 @@
-//! `gossip-sim kernel sweep`: every run of the strategies by size, one JSON object per line, for `gossip-analysis laws`.
+//! `gossip-sim kernel sweep` runs the round model of rumor spreading for all strategies at many sizes. It prints each
+//! run as one line of JSON, which `gossip-analysis laws` reads.
 
 use std::io::Write;
 
@@ -26,7 +27,8 @@ pub(crate) struct Sweep {
     nodes_max: u64,
 }
 
-/// What loss does to those of which an end without it is predicted, beside what the table has.
+/// Returns pairs of a strategy and a probability of loss, in addition to the rows of `kernel table`. They show what
+/// loss does to strategies whose time to finish is predicted without loss.
 fn losses() -> Vec<(Strategy, f64)> {
     let push_pull = Strategy::PushPull { fanout: 1 };
     let tail = Strategy::HeavyTail(HeavyTail::new(2.5));
@@ -36,7 +38,7 @@ fn losses() -> Vec<(Strategy, f64)> {
 impl Sweep {
     pub(crate) fn run(&self, out: &mut impl Write) -> Result<(), String> {
         for (strategy, loss) in table::rows().into_iter().chain(losses()) {
-            // Every decade from a hundred to the largest.
+            // The sizes are all powers of ten from 10² to 10¹⁸.
             for nodes in (2..=18).map(|exponent| 10_u64.pow(exponent)) {
                 let spec = Spec { strategy, nodes, loss, seed: self.seed };
                 let outcomes = self.outcomes(&spec);
@@ -49,7 +51,8 @@ impl Sweep {
         out.flush().map_err(|error| error.to_string())
     }
 
-    /// By the exact chain; where there is none, node by node, and fewer the larger they are.
+    /// Returns the outcomes of the runs, from the exact Markov chain if the strategy has one. Otherwise simulates every
+    /// node, with fewer runs for larger clusters and none above `--nodes-max`.
     fn outcomes(&self, spec: &Spec) -> Vec<Outcome> {
         let chain: Result<Vec<Outcome>, KernelError> = (0..self.runs).map(|run| simulate_chain(spec, run)).collect();
         chain.unwrap_or_else(|_| {

@@ -1,4 +1,5 @@
-//! `gossip-sim kernel table`: the strategies by size, as Markdown.
+//! `gossip-sim kernel table` runs the round model of rumor spreading for all strategies. It prints two Markdown tables:
+//! the rounds by cluster size, and the traffic at one size.
 
 use std::io::Write;
 
@@ -24,10 +25,11 @@ pub(crate) struct Table {
     nodes_max: u64,
 }
 
+/// The cluster sizes that form the columns of the table of rounds.
 const SIZES: [u64; 8] =
     [100, 1_000, 10_000, 100_000, 1_000_000, 10_000_000, 1_000_000_000_000, 1_000_000_000_000_000_000];
 
-/// Strategies and losses, as rows.
+/// Returns the rows of the tables, each a strategy and a probability of loss.
 pub(super) fn rows() -> Vec<(Strategy, f64)> {
     let tree = |repair| Strategy::SqrtTree { split_max: None, repair };
     vec![
@@ -59,11 +61,13 @@ impl Table {
         self.rounds(out).and_then(|()| self.traffic(out)).map_err(|error| error.to_string())
     }
 
+    /// Writes the table of rounds by strategy and size.
     fn rounds(&self, out: &mut impl Write) -> std::io::Result<()> {
         writeln!(out, "Rounds to all ± standard error (to 99 %), seed {}.\n", self.seed)?;
         let sizes: Vec<String> = SIZES.iter().map(|&size| format!("10^{}", size.ilog10())).collect();
         writeln!(out, "| strategy | runs | {} |", sizes.join(" | "))?;
         writeln!(out, "|---|---|{}", "---|".repeat(sizes.len()))?;
+
         for (strategy, loss) in rows() {
             let mut cells = Vec::new();
             let mut most = 0;
@@ -74,12 +78,14 @@ impl Table {
                 cells.push(cell(&outcomes));
                 let _ = writeln!(std::io::stderr(), "{strategy}, p = {loss}, N = {nodes}: done");
             }
+
             writeln!(out, "| {} | {most} | {} |", title(strategy, loss), cells.join(" | "))?;
         }
         Ok(())
     }
 
-    /// By the exact chain; where there is none, node by node, and fewer the larger they are.
+    /// Returns the outcomes of the runs, from the exact Markov chain if the strategy has one. Otherwise simulates every
+    /// node, with fewer runs for larger clusters and none above `--nodes-max`.
     fn outcomes(&self, spec: &Spec) -> Vec<Outcome> {
         let chain: Result<Vec<Outcome>, KernelError> = (0..self.runs).map(|run| simulate_chain(spec, run)).collect();
         chain.unwrap_or_else(|_| {
@@ -89,10 +95,12 @@ impl Table {
         })
     }
 
+    /// Simulates one run node by node.
     fn play(&self, spec: &Spec, run: u64, detail: Detail) -> Result<Outcome, KernelError> {
         simulate_nodes(spec, run, &Options { threads: self.threads, detail }, &mut |_, _| {})
     }
 
+    /// Writes the table of traffic and peak loads by strategy.
     fn traffic(&self, out: &mut impl Write) -> std::io::Result<()> {
         let runs = 5;
         writeln!(
@@ -101,10 +109,12 @@ impl Table {
         )?;
         writeln!(out, "number of calls, answers and arrivals of one node in one round of any run.\n")?;
         writeln!(out, "| strategy | copies | datagrams | calls | answers | arrivals |\n|---|---|---|---|---|---|")?;
+
         for (strategy, loss) in rows() {
             let spec = Spec { strategy, nodes: TRAFFIC_NODES, loss, seed: self.seed };
             let outcomes: Vec<Outcome> =
                 (0..runs).filter_map(|run| self.play(&spec, run, Detail::Loads).ok()).collect();
+
             let per_node = |count: fn(&Outcome) -> u128| {
                 let sum: u128 = outcomes.iter().map(count).sum();
                 sum as f64 / outcomes.len() as f64 / spec.nodes as f64
@@ -112,6 +122,7 @@ impl Table {
             let most = |count: fn(&Outcome) -> Option<u64>| {
                 outcomes.iter().filter_map(count).max().map_or("-".to_owned(), |most| most.to_string())
             };
+
             writeln!(
                 out,
                 "| {} | {:.2} | {:.2} | {} | {} | {} |",
@@ -131,6 +142,8 @@ fn title(strategy: Strategy, loss: f64) -> String {
     if loss == 0.0 { strategy.to_string() } else { format!("{strategy}, p={loss}") }
 }
 
+/// Formats the mean rounds until all nodes know, their standard error, and in brackets the mean rounds until 99 % know.
+/// The cell is empty if no run reached all nodes.
 fn cell(outcomes: &[Outcome]) -> String {
     let times = |time: fn(&Outcome) -> Option<f64>| -> Vec<f64> { outcomes.iter().filter_map(time).collect() };
     let (all, most) = (times(|o| o.reached.all), times(|o| o.reached.ninety_nine));
@@ -138,6 +151,7 @@ fn cell(outcomes: &[Outcome]) -> String {
     if all.is_empty() {
         return String::new();
     }
+
     let center = mean(&all);
     let variance = all.iter().map(|time| (time - center).powi(2)).sum::<f64>() / (all.len() as f64 - 1.0).max(1.0);
     let missed = outcomes.len() - all.len();

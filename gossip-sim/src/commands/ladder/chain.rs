@@ -1,4 +1,6 @@
-//! Step 1: real code in synchronous rounds against the exact chain.
+//! Step 1 of `gossip-sim ladder`, which checks the models against real nodes. It runs the library's real code in
+//! simulated clusters with synchronous rounds, and compares the rounds until all nodes know an event with those of the
+//! exact Markov chain.
 
 use gossip_core::{Fanout, Strategy};
 use gossip_sim::jobs::Batch;
@@ -8,24 +10,27 @@ use super::Comparison;
 use super::spread::{Case, mean_rounds};
 use crate::commands::estimate::{Estimate, Z_99};
 
-/// The 99 % interval of the difference must lie within so many rounds.
+/// The tolerance in rounds. The 99 % interval of the difference between code and chain must lie within ± this value.
 const TOLERANCE: f64 = 0.15;
-/// Standard error of the real code's mean, in rounds. It sets the number of clusters. Equal means then fail in about
-/// one row of 300.
+/// The target for the standard error of the real code's mean, in rounds. It determines the number of simulated
+/// clusters. With this error, equal means fail the check in about one row of 300.
 const ERROR: f64 = 0.025;
-/// Runs of the chain.
+/// The number of runs of the chain for each row.
 const CHAIN_RUNS: u64 = 30_000;
 
-/// Least number of clusters. Where the chain hardly varies, the code must still have the chance to.
+/// The minimum number of simulated clusters. Even where the chain hardly varies, the code needs enough runs to show
+/// whether it does.
 const CLUSTERS_MIN: u32 = 200;
 
-/// The value of `--strategy`, the name in the table, the code's settings, and the chain.
+/// For each strategy: its value for `--strategy`, its name in the table, the library's settings, and the matching
+/// strategy of the chain.
 const STRATEGIES: [(&str, &str, (Strategy, Fanout), kernel::Strategy); 3] = [
     ("push", "push 1", (Strategy::Push, Fanout::Fixed(1)), kernel::Strategy::Push { fanout: 1 }),
     ("push-pull", "push-pull 1", (Strategy::PushPull, Fanout::Fixed(1)), kernel::Strategy::PushPull { fanout: 1 }),
     ("growing", "push-pull growing", (Strategy::PushPull, Fanout::Growing), kernel::Strategy::PushPullGrow),
 ];
 
+/// Compares code and chain for each strategy, size and loss. `only` restricts the comparison to one strategy.
 pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'_>) -> Result<Comparison, String> {
     let sizes: &[u32] = if quick { &[64] } else { &[64, 1_000] };
     let mut rows = Vec::new();
@@ -35,7 +40,9 @@ pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'
             rows.push((name, strategy, Spec { strategy: model, nodes: nodes.into(), loss, seed }));
         }
     }
+
     let chains = Batch { noun: "chains", ..batch }.map(&rows, |row| row.2.nodes as f64, |row| chain(&row.2))?;
+
     let case = |(&(_, (strategy, fanout), spec), chain): (&(&str, (Strategy, Fanout), Spec), &Estimate)| {
         let clusters = CLUSTERS_MIN.max((chain.variance * CHAIN_RUNS as f64 / (ERROR * ERROR)).ceil() as u32);
         let nodes = spec.nodes as u32;
@@ -43,6 +50,7 @@ pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'
     };
     let cases: Vec<Case> = rows.iter().zip(&chains).map(case).collect();
     let real = mean_rounds(&cases, seed, batch)?;
+
     let row = |place: usize| {
         let (Case { nodes, loss, clusters, .. }, difference) = (cases[place], real[place].minus(chains[place]));
         let (low, high) = difference.limits(Z_99);
@@ -58,6 +66,7 @@ pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'
     })
 }
 
+/// Estimates the chain's mean number of rounds until all nodes know.
 fn chain(spec: &Spec) -> Result<Estimate, String> {
     let rounds = |run| {
         let outcome = simulate_chain(spec, run).map_err(|error| error.to_string())?;

@@ -1,4 +1,5 @@
-//! Step 3: real clusters against simulated ones.
+//! Step 3 of `gossip-sim ladder`, which checks the models against real nodes. It reads the result of an experiment with
+//! real clusters, simulates the same plan, and compares the times until all nodes know an event.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,11 +15,12 @@ use super::Comparison;
 use crate::commands::estimate::{Estimate, median, t_95};
 use crate::commands::plans;
 
-/// Real and simulated times may differ by this share.
+/// The fraction by which real and simulated times may differ.
 const TOLERANCE: f64 = 0.1;
-/// Least number of real clusters for an interval.
+/// The minimum number of real clusters for a confidence interval.
 const REAL_MIN: usize = 3;
 
+/// Compares the real clusters in the folder `result` with `clusters` simulated clusters of each size and setting.
 pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<usize>) -> Result<Comparison, String> {
     let mut plan = plans::of_result(result)?;
     let mut log = Log { limit_ms: plan.plan.events.limit.get().as_secs_f64() * 1e3, ..Log::default() };
@@ -26,6 +28,7 @@ pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<u
     if backend == Backend::Sim {
         return Err(format!("{} is a simulated result: name one of real nodes", result.display()));
     }
+
     let keys: Vec<RunKey> = plan.runs().into_iter().filter(|run| run.repetition == 0).map(|run| run.key).collect();
     let real = |key: &RunKey| log.clusters.iter().filter(|it| it.0 == *key).map(|it| it.1).collect::<Vec<f64>>();
     if let Some(key) = keys.iter().find(|key| real(key).len() < REAL_MIN) {
@@ -36,12 +39,14 @@ pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<u
             key.size, key.setting
         ));
     }
+
     plan.plan.seed = seed;
     let plan = plans::for_band(plan, clusters);
     let threads = plans::threads_for(&plan, &plan.runs(), threads)?;
     let simulated =
         measure(&plan, threads, Show::Yes, |it| median(it.all_know_ms())).map_err(|error| error.to_string())?;
     let simulated = |key: &RunKey| simulated.iter().filter(|it| it.0.key == *key).map(|it| it.1).collect::<Vec<f64>>();
+
     Ok(Comparison {
         title: format!(
             "Time until all know on {backend}: geometric mean of the clusters' medians, and the 95 % interval of the \
@@ -53,39 +58,51 @@ pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<u
     })
 }
 
+/// Returns the cells for one size and setting, and whether the ratio of the geometric means is within the tolerance.
 fn row(key: &RunKey, real: &[f64], simulated: &[f64]) -> (Vec<String>, bool) {
     let logarithm = |times: &[f64]| Estimate::mean(&times.iter().map(|&ms| libm::log(ms)).collect::<Vec<f64>>());
     let (ours, theirs) = (logarithm(real), logarithm(simulated));
     let difference = ours.minus(theirs);
     // The smaller sample's degrees of freedom give a slightly wide interval.
     let (low, high) = difference.limits(t_95(real.len().min(simulated.len()) - 1));
+
     let times = [ours.value, theirs.value].map(|value| format!("{:.1}", libm::exp(value)));
     let ratios = [difference.value, low, high].map(|value| format!("{:.3}", libm::exp(value)));
     let names = [key.setting.clone(), key.size.to_string(), real.len().to_string()];
     (names.into_iter().chain(times).chain(ratios).collect(), (libm::exp(difference.value) - 1.0).abs() <= TOLERANCE)
 }
 
-/// Finds the median time until all know in each complete run of a log.
+/// Reads the log of a result, and finds for each complete run the median time until all nodes knew an event.
 #[derive(Default)]
 struct Log {
+    /// The plan's time limit for an event. An event that took longer counts as infinitely slow.
     limit_ms: f64,
+    /// The size and setting of each complete run, with its median time in milliseconds.
     clusters: Vec<(RunKey, f64)>,
+    /// For each node, the offset that converts its timestamps to the master's clock.
     offsets_ns: BTreeMap<String, i64>,
     /// Time at which each node was added, on the master's clock.
     added: BTreeMap<String, i128>,
+    /// The size and setting of the run that is being read.
     key: Option<RunKey>,
+    /// The events of the run that is being read.
     events: BTreeMap<EventKey, Spread>,
 }
 
+/// The spreading of one event. Times are nanoseconds on the master's clock.
 #[derive(Default)]
 struct Spread {
     start: Option<i128>,
     /// Time of each receipt, and the time at which its node was added.
     receipts: Vec<(i128, i128)>,
+    /// True if the event reached all the nodes that were expected to receive it.
     is_complete: bool,
 }
 
 impl Spread {
+    /// Returns the time until the last receipt, without nodes that were added after the event started. The time is
+    /// infinite if the event is incomplete or took longer than `limit_ms`. Returns `None` if the log has no start of
+    /// the event.
     fn all_know_ms(&self, limit_ms: f64) -> Option<f64> {
         let start = self.start?;
         let last = self.receipts.iter().filter(|(_, added)| *added <= start).map(|(at, _)| at - start).max();

@@ -1,7 +1,8 @@
-//! Step 2: real code at random phases against the growth equation.
+//! Step 2 of `gossip-sim ladder`, which checks the models against real nodes. It runs the library's real code in
+//! simulated clusters whose gossip rounds have random phases, and compares the spreading with a growth equation.
 //!
-//! While few know, their number grows like e^(x·t), with t in rounds. So a tenfold cluster takes ln 10 / x rounds more
-//! until half of it knows.
+//! While few nodes know an event, their number grows like e^(x·t), with t in rounds. A cluster that is ten times as
+//! large therefore takes ln 10 / x more rounds until half of its nodes know the event.
 
 use gossip_core::{Config, Fanout, Strategy};
 use gossip_sim::jobs::Batch;
@@ -10,9 +11,10 @@ use super::Comparison;
 use super::spread::{Case, LATENCY, mean_rounds};
 use crate::commands::estimate::{Estimate, Z_95};
 
-/// The measured growth may differ from the equation's by this share.
+/// The fraction by which the measured growth may differ from that of the equation.
 const TOLERANCE: f64 = 0.1;
 
+/// Measures a small and a large cluster size, and compares the rounds that each factor of ten adds with the equation.
 pub(super) fn compare(quick: bool, seed: u64, batch: Batch<'_>) -> Result<Comparison, String> {
     let (small, large, losses): (u32, u32, &[f64]) =
         if quick { (100, 1_000, &[0.0]) } else { (100, 4_000, &[0.0, 0.2]) };
@@ -27,6 +29,7 @@ pub(super) fn compare(quick: bool, seed: u64, batch: Batch<'_>) -> Result<Compar
     };
     let cases: Vec<Case> = losses.iter().flat_map(|&loss| [case(small, 2_000, loss), case(large, 300, loss)]).collect();
     let means = mean_rounds(&cases, seed, batch)?;
+
     let decades = libm::log10(f64::from(large) / f64::from(small));
     let row = |(&loss, [few, many]): (&f64, &[Estimate; 2])| {
         let code = Estimate::sum([(1.0 / decades, many.minus(*few))]);
@@ -37,6 +40,7 @@ pub(super) fn compare(quick: bool, seed: u64, batch: Batch<'_>) -> Result<Compar
         let cells = ["push-pull 1".to_owned(), loss.to_string()].into_iter().chain(values).collect();
         (cells, (ratio - 1.0).abs() <= TOLERANCE)
     };
+
     Ok(Comparison {
         title: format!(
             "Rounds that a tenfold cluster adds until half know, from {small} to {large} nodes, with the 95 % interval \
@@ -48,11 +52,13 @@ pub(super) fn compare(quick: bool, seed: u64, batch: Batch<'_>) -> Result<Compar
     })
 }
 
-/// Solves the growth equation of push-pull for x. `latency` is one way, in rounds, and below a half.
+/// Solves the growth equation of push-pull for the rate x. `calls` is the fan-out. `latency` is the one-way latency in
+/// rounds, and must be below one half.
 ///
-/// Informed nodes are of two kinds. One that was pushed to makes its next call at a random phase. One that pulled has
-/// just called, and waits a whole round. Both are asked at a constant rate. The matrix has the discounted numbers of
-/// nodes of each kind that a node of each kind informs, and x is the discount at which its spectral radius is 1.
+/// There are two kinds of informed nodes. A node that was informed by a push makes its next call at a random phase. A
+/// node that was informed by a pull has just called, and waits a whole round. Both kinds receive calls at a constant
+/// rate. The matrix holds the discounted numbers of nodes of each kind that a node of each kind informs, and x is the
+/// discount rate at which its spectral radius is 1.
 fn growth_rate(calls: f64, loss: f64, latency: f64) -> f64 {
     let (pushes, pulls) = (calls * (1.0 - loss), calls * (1.0 - loss) * (1.0 - loss));
     let radius = |x: f64| {
@@ -60,6 +66,8 @@ fn growth_rate(calls: f64, loss: f64, latency: f64) -> f64 {
         let [[a, b], [c, d]] = [[pushes * steady, pulls * steady], [pushes * periodic, pulls * steady]];
         (a + d) / 2.0 + ((a - d) * (a - d) / 4.0 + b * c).sqrt()
     };
+
+    // The radius falls as x grows, so bisection finds x.
     let (mut low, mut high) = (0.0, 2.0 * calls);
     for _ in 0..60 {
         let middle = (low + high) / 2.0;

@@ -1,4 +1,5 @@
-//! One event in a fresh cluster of real nodes that do nothing but gossip.
+//! Measures how many rounds one event needs to spread in a fresh simulated cluster, whose nodes run the real library
+//! without anti-entropy. Steps 1 and 2 of `gossip-sim ladder` compare these rounds with mathematical models.
 
 use std::time::Duration;
 
@@ -8,27 +9,28 @@ use gossip_sim::{Cluster, Latency, Network, NodeId, Observer};
 
 use crate::commands::estimate::Estimate;
 
-/// The round of the preset `lab`.
+/// The gossip interval of the preset `lab`.
 const ROUND: Duration = Config::lab().gossip_interval;
 /// One-way time of a datagram.
 pub(super) const LATENCY: Duration = Duration::from_millis(1);
-/// Lets a question, which is short, arrive before an event that was sent at the same time. So no node answers with news
-/// of the running round, as in the chain.
+/// The latency per byte. It lets a pull request, which is short, arrive before an event that was sent at the same time.
+/// As in the Markov chain, no node then responds with an event that it learnt in the current round.
 const TIME_PER_BYTE: Duration = Duration::from_nanos(100);
 /// Rounds after which an event counts as stuck.
 const ROUNDS_MAX: u32 = 200;
-/// Number of jobs among which the clusters of a case are shared.
+/// The number of parallel jobs over which the clusters of a case are distributed.
 const JOBS: u32 = 50;
 
-/// A kind of cluster, and the number of them.
+/// The parameters of a cluster, and how many such clusters to simulate.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Case {
     pub(super) strategy: Strategy,
     pub(super) fanout: Fanout,
+    /// True if the gossip rounds of all nodes begin together.
     pub(super) synchronous: bool,
     pub(super) nodes: u32,
     pub(super) loss: f64,
-    /// Number of nodes, with the origin, that must know the event.
+    /// The number of nodes, including the origin, that must know the event.
     pub(super) informed: u32,
     pub(super) clusters: u32,
 }
@@ -45,7 +47,8 @@ impl Observer<u16> for Receipts {
 }
 
 impl Case {
-    /// Returns the rounds that the event takes in cluster number `number`: whole ones if they are synchronous.
+    /// Simulates the cluster with the given `number`, and returns how many rounds the event takes. With synchronous
+    /// rounds, the result is rounded up to whole rounds.
     fn rounds(&self, seed: u64, number: u32) -> Result<f64, String> {
         let Self { strategy, fanout, synchronous, nodes, loss, .. } = *self;
         let seed = netem::seed::child(seed, &format!("ladder/{strategy:?}/{synchronous}/{nodes}/{loss}/{number}"));
@@ -56,18 +59,22 @@ impl Case {
             sync_interval: Duration::ZERO,
             ..Config::lab()
         };
+
         let mut cluster = Cluster::with_members(seed, &config, nodes, Receipts(Vec::new()));
         cluster.set_network(Network { loss, ..Network::with_latency(Latency::Constant(LATENCY)) });
         cluster.set_time_per_byte(TIME_PER_BYTE);
-        // Between two synchronous rounds.
+
+        // The event starts midway between two synchronous rounds.
         let start = ROUND / 2;
         cluster.run_to(start);
         cluster.command(0, Command::event(b"news")).map_err(|error| error.to_string())?;
+
         let others = self.informed as usize - 1;
         let is_done = |cluster: &Cluster<u16, Receipts>| cluster.observer().0.len() >= others;
         cluster
             .run_until_every(ROUND / 4, ROUND * ROUNDS_MAX, is_done)
             .ok_or_else(|| format!("{self:?}: the event is stuck after {ROUNDS_MAX} rounds in cluster {number}"))?;
+
         let rounds = (cluster.observer().0[others - 1] - start).div_duration_f64(ROUND);
         Ok(if synchronous { rounds.ceil() } else { rounds })
     }
@@ -80,6 +87,8 @@ pub(super) fn mean_rounds(cases: &[Case], seed: u64, batch: Batch<'_>) -> Result
     let samples: Vec<Vec<f64>> = batch.map(&jobs, cost, |&(case, job)| {
         (job..case.clusters).step_by(JOBS as usize).map(|number| case.rounds(seed, number)).collect()
     })?;
+
+    // The jobs cycle through the cases, so the samples of one case are `cases.len()` apart.
     let of = |place: usize| samples[place..].iter().step_by(cases.len()).flatten().copied().collect::<Vec<f64>>();
     Ok((0..cases.len()).map(|place| Estimate::mean(&of(place))).collect())
 }

@@ -1,20 +1,25 @@
-//! The rule that tells log N from log log N by what squaring the number of nodes adds.
+//! The rule by which `gossip-sim rounds` distinguishes growth like log N from growth like log log N.
+//!
+//! The number of nodes is squared three times, and the *additions* A₁, A₂ and A₃ are the rounds that each squaring
+//! adds. Under log N each addition is twice the previous one, and under log log N the additions stay the same.
 
 use std::fmt;
 
 use crate::commands::estimate::{Estimate, Z_95};
 
-/// Least last addition of a logarithmic law, in rounds.
+/// The minimum of A₃ for a logarithmic law, in rounds.
 const LOG_ADDITION_MIN: f64 = 8.0;
-/// Least ratio of the last two additions of a logarithmic law. The exact one is 2.
+/// The minimum of A₃/A₂ for a logarithmic law. An exactly logarithmic law has a ratio of 2.
 const LOG_RATIO_MIN: f64 = 1.8;
-/// Most by which the last addition of a doubly logarithmic law exceeds the one before, in rounds.
+/// The maximum of A₃ − A₂ for a doubly logarithmic law, in rounds.
 const LOG_LOG_EXCESS_MAX: f64 = 0.5;
 
+/// The verdict on how the rounds grow with the number of nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Law {
     Log,
     LogLogOrLess,
+    /// Neither of the other two laws is established.
     Between,
 }
 
@@ -28,7 +33,7 @@ impl fmt::Display for Law {
     }
 }
 
-/// The additions of three squarings, and the two limits that the rule uses.
+/// The rounds that each of three squarings adds, and the two confidence limits that the rule uses.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Growth {
     pub(super) additions: [f64; 3],
@@ -39,14 +44,17 @@ pub(super) struct Growth {
 }
 
 impl Growth {
-    /// Takes independent estimates of the rounds at N, N², N⁴ and N⁸.
+    /// Computes the growth from independent estimates of the rounds at N, N², N⁴ and N⁸ nodes.
     pub(super) fn of([first, second, third, last]: [Estimate; 4]) -> Self {
         let additions = [second.value - first.value, third.value - second.value, last.value - third.value];
         let ratio = additions[2] / additions[1];
-        // The delta method. Both additions contain `third`, so the errors come from the rounds.
+
+        // The variance of the ratio comes from the delta method. Both additions contain `third` and so are not
+        // independent, which is why the errors are propagated from the rounds themselves.
         let slopes = [(1.0, last), (-1.0 - ratio, third), (ratio, second)];
         let variance = Estimate::sum(slopes).variance / (additions[1] * additions[1]);
         let excess = Estimate::sum([(1.0, last), (-2.0, third), (1.0, second)]);
+
         Self {
             additions,
             ratio_low: Estimate { value: ratio, variance }.limits(Z_95).0,
@@ -90,7 +98,7 @@ mod tests {
         assert_eq!(law(f64::log2, 1.0), Law::Between);
     }
 
-    /// The blind spot that the findings state.
+    /// This is a known blind spot of the rule, which the command's output mentions.
     #[test]
     fn a_small_logarithmic_term_is_not_seen() {
         assert_eq!(law(|log| 0.02 * log + log.log2(), 0.02), Law::LogLogOrLess);

@@ -1,4 +1,6 @@
-//! `gossip-sim rounds --node-by-node`: the strategies with chosen partners, at sizes at which every call can be played.
+//! `gossip-sim rounds --node-by-node` simulates every single call of the strategies whose nodes do not pick their
+//! partners uniformly at random. It prints the rounds next to those that the main table's method computes. Only sizes
+//! up to 10⁶ nodes are simulated.
 
 use gossip_sim::jobs::Batch;
 
@@ -7,15 +9,16 @@ use super::rows::{CHOSEN, Row};
 use crate::commands::estimate::Z_95;
 use crate::commands::output;
 
-/// The sizes, each with the divisor of its number of runs.
+/// The cluster sizes, each with the number by which `--runs` is divided at that size.
 const SIZES: [(u64, u64); 3] = [(100, 1), (10_000, 1), (1_000_000, 10)];
 
-/// Returns the table as text.
+/// Runs the simulations, and returns the table as text or CSV.
 pub(super) fn table(arguments: &Rounds, batch: Batch<'_>) -> Result<String, String> {
     let jobs: Vec<(Row, u64, u64)> = CHOSEN
         .iter()
         .flat_map(|&row| SIZES.map(|(nodes, fewer)| (row, nodes, (arguments.runs / fewer).max(2))))
         .collect();
+
     let line = |&(row, nodes, runs): &(Row, u64, u64)| {
         let played = row.played(nodes, runs, arguments.seed)?;
         let computed = row.computed(nodes, arguments.runs * 10, arguments.seed)?;
@@ -26,8 +29,10 @@ pub(super) fn table(arguments: &Rounds, batch: Batch<'_>) -> Result<String, Stri
         let width = if arguments.csv { 0 } else { "busiest".len() };
         Ok::<_, String>(names.into_iter().chain(rounds).chain([format!("{:width$.0}", played.busiest)]).collect())
     };
+
     let mut rows = vec![output::header("strategy,loss,nodes,runs,rounds,low,high,computed,busiest")];
     rows.extend(batch.map(&jobs, |&(_, nodes, runs)| (nodes * runs) as f64, line)?);
+
     if arguments.csv {
         return Ok(output::csv(&rows));
     }

@@ -1,4 +1,5 @@
-//! The strategies of the tables, and single runs of them.
+//! The rows in the tables of `gossip-sim rounds`: each is a gossip strategy with a probability of loss. A row's rounds
+//! are either *computed* without simulating single nodes, or *played*, which simulates every call of every node.
 
 use gossip_sim::kernel::skewed::Skewed;
 use gossip_sim::kernel::tree::tree_rounds;
@@ -8,7 +9,7 @@ use gossip_sim::kernel::{
 
 use crate::commands::estimate::{Estimate, median};
 
-/// A line of a table.
+/// A row of a table: a strategy and a probability of loss.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Row {
     pub(super) name: &'static str,
@@ -16,12 +17,16 @@ pub(super) struct Row {
     pub(super) loss: f64,
 }
 
+/// The way in which nodes choose their partners.
 #[derive(Debug, Clone, Copy)]
 enum Model {
     /// Uniformly random partners. The strategy may depend on the number of nodes.
     Uniform(fn(u64) -> Strategy),
+    /// Random partners from a skewed distribution, so that some nodes are called far more often than others.
     Skewed,
+    /// Direct addressing along a tree, in which a range of m nodes is split into √m parts.
     Tree,
+    /// Direct addressing with the clusters of Haeupler and Malkhi.
     Clusters,
 }
 
@@ -48,9 +53,10 @@ pub(super) const ROWS: [Row; 11] = [
     TREE,
 ];
 
-/// The rows whose nodes choose their partners.
+/// The rows whose nodes do not pick their partners uniformly at random.
 pub(super) const CHOSEN: [Row; 4] = [SKEWED, Row { loss: 0.2, ..SKEWED }, TREE, CLUSTERS];
 
+/// Returns push-pull with a fan-out of ⌈ln N + 1⌉.
 fn logarithmic(nodes: u64) -> Strategy {
     Strategy::PushPull { fanout: libm::ceil(libm::log(nodes as f64) + 1.0) as u32 }
 }
@@ -64,7 +70,7 @@ pub(super) struct Played {
 }
 
 impl Row {
-    /// Returns the mean rounds without playing the nodes. `None` if the strategy has no such method.
+    /// Returns the mean rounds without simulating single nodes, or `None` if the strategy has no such method.
     pub(super) fn computed(&self, nodes: u64, runs: u64, seed: u64) -> Result<Option<Estimate>, String> {
         let (loss, seed) = (self.loss, self.seed(nodes, seed));
         let outcomes = match self.model {
@@ -78,7 +84,7 @@ impl Row {
         Ok(Some(self.summary(nodes, outcomes)?.rounds))
     }
 
-    /// Plays every call of every node.
+    /// Simulates every call of every node in `runs` runs, and summarises them.
     pub(super) fn played(&self, nodes: u64, runs: u64, seed: u64) -> Result<Played, String> {
         let (loss, seed) = (self.loss, self.seed(nodes, seed));
         let options = Options { threads: 1, detail: Detail::Loads };
@@ -92,16 +98,19 @@ impl Row {
         self.summary(nodes, (0..runs).map(outcome).collect())
     }
 
-    /// With a common seed, the runs at different sizes would be correlated, and the limits wrong.
+    /// Derives a seed for this row and size. With a common seed, the runs at different sizes would be correlated, and
+    /// the confidence limits would be wrong.
     fn seed(&self, nodes: u64, seed: u64) -> u64 {
         netem::seed::child(seed, &format!("rounds/{}/{nodes}/{}", self.name, self.loss))
     }
 
+    /// Summarises the outcomes of runs. Fails if a run did not reach all nodes.
     fn summary(&self, nodes: u64, outcomes: Result<Vec<Outcome>, KernelError>) -> Result<Played, String> {
         let outcomes = outcomes.map_err(|error| error.to_string())?;
         let rounds: Option<Vec<f64>> = outcomes.iter().map(|outcome| outcome.reached.all).collect();
         let rounds =
             rounds.ok_or_else(|| format!("{}: {nodes} nodes need more than {ROUNDS_MAX} rounds", self.name))?;
+
         let load = |outcome: &Outcome| outcome.traffic.out_max.max(outcome.traffic.in_max.unwrap_or(0)) as f64;
         let busiest = median(outcomes.iter().map(load).collect());
         Ok(Played { rounds: Estimate::mean(&rounds), busiest })
