@@ -1,8 +1,10 @@
-//! Messages between the master and a node over their TCP connection: one JSON object per line.
+//! Defines the messages between the master (the program `gossip-master`, which runs an experiment) and a node of the
+//! experiment. They travel over a TCP connection, as one JSON object per line. The master sends *orders*, and the node
+//! sends *reports*.
 //!
-//! The node connects and sends [`Report::Hello`]. Then both sides prove that they know the [token](crate::token) of
-//! the run, and the node carries out orders. It sends nothing else by itself: its
-//! records wait until the master collects them, so that the measurement does not disturb the cluster. The node
+//! The node connects and sends [`Report::Hello`]. Then both sides prove that they know the [token](crate::token) of the
+//! run, and the node carries out orders. The node sends nothing else unasked: it keeps its records (its entries for the
+//! experiment's log) until the master collects them, so that the measurement does not disturb the cluster. The node
 //! deletes a record only when the master has acknowledged it, so a lost connection loses no records.
 
 pub mod datagram;
@@ -19,28 +21,28 @@ use crate::Version;
 use crate::record::Record;
 use crate::token::{Challenge, Proof};
 
-/// Longest line that either side accepts, bytes. A longer one ends the connection.
+/// The maximum length of a line that either side accepts, in bytes. A longer line closes the connection.
 pub const LINE_MAX: usize = 1 << 20;
 
 /// A message from the master to a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "order", rename_all = "snake_case")]
 pub enum Order {
-    /// Asks for [`Report::Proof`]. Answer to [`Report::Hello`].
+    /// Asks for [`Report::Proof`]. This is the response to [`Report::Hello`].
     Challenge {
         /// The master's challenge.
         challenge: Challenge,
     },
-    /// Proves that the master knows the token. Answer to [`Report::Proof`].
+    /// Proves that the master knows the token. This is the response to [`Report::Proof`].
     Proof {
-        /// The proof.
+        /// A hash of the token and both challenges.
         proof: Proof,
     },
     /// Accepts the node.
     Welcome,
-    /// Refuses the node, which then ends.
+    /// Refuses the node, which then exits.
     Reject {
-        /// Reason.
+        /// The reason for the refusal.
         reason: String,
     },
     /// Orders the node to join the cluster through these gossip addresses.
@@ -50,26 +52,26 @@ pub enum Order {
     },
     /// Orders the node to start an event now. It records [`crate::record::RecordBody::EventStarted`].
     StartEvent {
-        /// Index of the event within the run.
+        /// The index of the event within the run.
         index: u32,
-        /// Length of the payload, bytes.
+        /// The length of the payload, in bytes.
         payload_bytes: u32,
     },
     /// Starts a fault. The node records [`crate::record::RecordBody::FaultApplied`].
     Impair {
-        /// Index of the fault within the setting.
+        /// The index of the fault within its setting (a named set of faults in the experiment's plan).
         fault: u32,
         /// The fault.
         impairment: Impairment,
     },
-    /// Ends all faults of the socket shim.
+    /// Ends all faults of the socket shim, the layer in the node that drops and delays datagrams.
     Heal,
-    /// Orders the node to say goodbye and end.
+    /// Orders the node to leave the cluster gracefully and exit.
     Leave,
-    /// Asks for all records that are neither acknowledged nor sent on this connection already, and then
+    /// Asks for all records that have been neither acknowledged nor already sent on this connection, followed by
     /// [`Report::Collected`]. The node may delete records with numbers below `acknowledged`.
     Collect {
-        /// Number of the first record that the master does not have.
+        /// The sequence number of the first record that the master does not have.
         acknowledged: u64,
     },
     /// Asks for the number of live members that the node sees, or for the list of them.
@@ -79,20 +81,21 @@ pub enum Order {
     },
     /// Asks for the node's clock. The answer is [`Report::Clock`].
     ReadClock {
-        /// The master's clock when it sent the question, nanoseconds. The answer repeats it.
+        /// The master's clock when it sent this order, in nanoseconds. The response repeats the value.
         sent_ns: u64,
     },
-    /// Holds the clock of the protocol: from now on it stands still for this time, and is then behind by it. The
-    /// times of the records stay real. A node that is also stopped for this time (SIGSTOP) is like a suspended machine.
+    /// Stops the clock that the gossip protocol reads for `duration`. Afterwards that clock stays behind by the same
+    /// amount. The timestamps of records are not affected. A node whose process is also stopped for this time (SIGSTOP)
+    /// behaves like a suspended machine.
     HoldClock {
-        /// Duration.
+        /// The time for which the clock stands still.
         duration: Span,
     },
-    /// Orders the node to end without a goodbye, because the experiment is over.
+    /// Orders the node to exit without announcing a leave, because the experiment is over.
     Stop,
 }
 
-/// A fault that the node's socket shim carries out.
+/// A fault that the node injects itself, in the layer around its socket (the socket shim).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Impairment {
@@ -108,7 +111,7 @@ pub enum Impairment {
     Block {
         /// Nodes on the other side of the partition.
         peers: Vec<SocketAddr>,
-        /// Duration.
+        /// The duration of the partition.
         duration: Span,
     },
 }
@@ -117,26 +120,26 @@ pub enum Impairment {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "report", rename_all = "snake_case")]
 pub enum Report {
-    /// First line of a connection.
+    /// Introduces the node. This is the first line of a connection.
     Hello {
         /// Schema version of the node.
         schema: Version,
         /// The node's name.
         name: String,
-        /// Its gossip address.
+        /// The node's gossip address.
         addr: SocketAddr,
-        /// Its process id, as the node sees it.
+        /// The node's process id, as the node sees it.
         pid: u32,
-        /// Identity of the running kernel. Equal to the master's if both read the same clock.
+        /// The identity of the running kernel. If it equals the master's, both sides read the same clock.
         boot_id: String,
-        /// Number that distinguishes the lives of a restarted node.
+        /// A number that distinguishes the lives of a restarted node. A life lasts from one start to the exit or crash.
         life: u64,
     },
-    /// Proves that the node knows the token. Answer to [`Order::Challenge`].
+    /// Proves that the node knows the token. This is the response to [`Order::Challenge`].
     Proof {
         /// The node's challenge to the master.
         challenge: Challenge,
-        /// The proof.
+        /// A hash of the token and both challenges.
         proof: Proof,
     },
     /// One record.
@@ -144,9 +147,9 @@ pub enum Report {
         /// The record.
         record: Record,
     },
-    /// All records so far were sent.
+    /// Confirms that all records so far have been sent.
     Collected {
-        /// Number of the next record.
+        /// The sequence number that the node's next record will have.
         next: u64,
     },
     /// Answer to [`Order::View`].
@@ -158,9 +161,9 @@ pub enum Report {
     },
     /// Answer to [`Order::ReadClock`].
     Clock {
-        /// The value from the question.
+        /// The `sent_ns` of the order.
         sent_ns: u64,
-        /// The node's clock when it read the question, nanoseconds.
+        /// The node's clock when it read the order, in nanoseconds.
         clock_ns: u64,
     },
     /// The node could not carry out an order.

@@ -1,4 +1,4 @@
-//! Opens files that a user names.
+//! Opens and reads files that a user names, such as plans and logs. Only regular files are accepted.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -11,11 +11,12 @@ use rustix::fs::OFlags;
 /// could have no end.
 ///
 /// # Errors
-/// Those of the system, and one that names the kind of the file.
+/// Returns the operating system's error, or an error that says what the path is if it is not a regular file.
 pub fn open(path: &Path) -> io::Result<File> {
     // Without this flag, opening a named pipe waits for a writer.
     let flags = OFlags::NONBLOCK.bits().cast_signed();
     let file = File::options().read(true).custom_flags(flags).open(path)?;
+
     let kind = file.metadata()?.file_type();
     match kind.is_file() {
         true => Ok(file),
@@ -37,13 +38,13 @@ pub fn read(path: &Path) -> io::Result<Vec<u8>> {
 /// Reads a regular file as text. See [`open`].
 ///
 /// # Errors
-/// See [`open`], and one if the file is not UTF-8.
+/// See [`open`]. Also fails if the file is not UTF-8.
 pub fn read_to_string(path: &Path) -> io::Result<String> {
     io::read_to_string(open(path)?)
 }
 
-/// Reads a regular file that a person wrote, in UTF-8 or UTF-16. Its line ends stay, because a stored result compares
-/// the texts of its plan with those of the file.
+/// Reads a regular file that a person wrote, in UTF-8 or UTF-16. Line endings are kept as they are, because the copy of
+/// a plan in a stored result is compared with the text of the original file.
 #[doc(hidden)]
 pub fn read_text(path: &Path) -> io::Result<String> {
     Ok(base::text::decode_keeping_line_ends(&read(path)?)?)
@@ -57,10 +58,13 @@ mod tests {
     fn only_regular_files_are_read_and_nothing_blocks() {
         let folder = tempfile::tempdir().unwrap();
         let [file, pipe] = ["file", "pipe"].map(|name| folder.path().join(name));
+
         std::fs::write(&file, "text").unwrap();
         assert_eq!(read_to_string(&file).unwrap(), "text");
+
         std::fs::write(&file, b"\xff\xfea\0\r\0\n\0").unwrap();
         assert_eq!(read_text(&file).unwrap(), "a\r\n");
+
         assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
         for (path, part) in [(folder.path(), "folder"), (&pipe, "pipe"), (Path::new("/dev/zero"), "device")] {
             assert!(read(path).unwrap_err().to_string().contains(part), "{}", path.display());

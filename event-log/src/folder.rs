@@ -1,4 +1,5 @@
-//! The folder of a result: its name, a copy of the plan, and the link to the newest result.
+//! Creates the folder that holds the result of an experiment, and defines the names of the files in it. A new folder
+//! gets a copy of the plan, and the link `latest` beside it points to the newest result.
 
 use std::fs;
 use std::io;
@@ -16,35 +17,42 @@ pub struct StoreError {
     pub source: io::Error,
 }
 
-/// Creates the folder of a result in `out` and points `latest` to it.
+/// Creates the result folder `name` in `out`, writes the plan into it, and points the link `latest` to it. Returns the
+/// path of the folder.
 ///
 /// # Errors
-/// [`StoreError`], also if the folder exists already.
+/// Returns a [`StoreError`] if anything cannot be written, or if the folder already exists.
 pub fn create(out: &Path, name: &str, plan_text: &str) -> Result<PathBuf, StoreError> {
     let fail = |path: &Path| {
         let path = path.to_owned();
         move |source| StoreError { path, source }
     };
+
     fs::create_dir_all(out).map_err(fail(out))?;
     let folder = out.join(name);
     fs::create_dir(&folder).map_err(fail(&folder))?;
+
     let plan = folder.join(PLAN);
     fs::write(&plan, plan_text).map_err(fail(&plan))?;
+
     point_latest(out, name).map_err(fail(&out.join("latest")))?;
     Ok(folder)
 }
 
-/// Points the link `latest` to `name`. A new link is renamed over the old one, so that a reader always finds one.
+/// Points the link `latest` to `name`. A new link is renamed over the old one, so that `latest` is never missing.
 fn point_latest(out: &Path, name: &str) -> io::Result<()> {
     if out.join("latest").symlink_metadata().is_ok_and(|entry| !entry.is_symlink()) {
         return Err(io::Error::other("`latest` exists and is not a link: move it, or choose another folder"));
     }
-    // The name is unique, unlike a process number on a file system that machines share.
+
+    // The temporary link is named after the result, because a process id is not unique on a file system that several
+    // machines share.
     let fresh = out.join(format!(".latest-{name}"));
     match fs::remove_file(&fresh) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
+
     std::os::unix::fs::symlink(name, &fresh)?;
     fs::rename(&fresh, out.join("latest"))
 }

@@ -1,10 +1,11 @@
-//! Reads lines of bounded length from a byte stream, for the control connection (feature `tokio`).
+//! Reads lines of bounded length from a byte stream. The master of an experiment and its nodes use this for the control
+//! connection between them. The module needs the feature `tokio`.
 
 use crate::control::LINE_MAX;
 use thiserror::Error;
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 
-/// Reason why there is no further line.
+/// The reason why the next line cannot be read.
 #[derive(Debug, Error)]
 pub enum LineError {
     /// The stream failed.
@@ -13,7 +14,7 @@ pub enum LineError {
     /// The line is longer than allowed.
     #[error("a line is longer than {0} bytes")]
     TooLong(usize),
-    /// The stream ended within a line.
+    /// The stream ended in the middle of a line, after this many bytes of the line.
     #[error("the connection ended within a line, after {0} bytes of it")]
     CutOff(usize),
 }
@@ -27,12 +28,12 @@ pub struct LineReader<R> {
 }
 
 impl<R: AsyncRead + Unpin> LineReader<R> {
-    /// Makes a reader of `input`.
+    /// Creates a reader of `input`.
     pub fn new(input: R) -> Self {
         Self { input: BufReader::with_capacity(16 * 1024, input), line: Vec::new(), length_max: LINE_MAX }
     }
 
-    /// Sets the longest allowed line. An unknown peer gets a lower limit than an accepted node.
+    /// Sets the maximum length of a line. Callers give an unknown peer a lower limit than an accepted node.
     pub fn set_length_max(&mut self, bytes: usize) {
         self.length_max = bytes;
     }
@@ -43,16 +44,19 @@ impl<R: AsyncRead + Unpin> LineReader<R> {
     /// [`LineError`]. The reader cannot be used afterwards.
     pub async fn next(&mut self) -> Result<Option<&[u8]>, LineError> {
         self.line.clear();
+
         loop {
             let available = self.input.fill_buf().await?;
             if available.is_empty() {
                 return if self.line.is_empty() { Ok(None) } else { Err(LineError::CutOff(self.line.len())) };
             }
+
             let newline = available.iter().position(|&byte| byte == b'\n');
             let part = newline.unwrap_or(available.len());
             if self.line.len() + part > self.length_max {
                 return Err(LineError::TooLong(self.length_max));
             }
+
             self.line.extend_from_slice(&available[..part]);
             self.input.consume(part + usize::from(newline.is_some()));
             if newline.is_some() {
@@ -66,9 +70,11 @@ impl<R: AsyncRead + Unpin> LineReader<R> {
 mod tests {
     use super::*;
 
+    /// Reads all lines of `bytes`. Returns them, and the error that ended the reading, if any.
     async fn all(bytes: &[u8], length_max: usize) -> (Vec<String>, Option<LineError>) {
         let mut reader = LineReader::new(bytes);
         reader.set_length_max(length_max);
+
         let mut lines = Vec::new();
         loop {
             match reader.next().await {

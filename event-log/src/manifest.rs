@@ -1,4 +1,6 @@
-//! The first line of every log: the circumstances under which the records were made.
+//! Defines the manifest, which is the first line of every experiment's log. It states the circumstances under which the
+//! records were made: the plan, the seed, the build and the machine. The *master* is the program that runs an
+//! experiment on real nodes.
 
 use std::path::Path;
 
@@ -19,9 +21,9 @@ pub struct Manifest {
     pub plan: Plan,
     /// SHA-256 of the plan in canonical JSON, hexadecimal.
     pub plan_sha256: String,
-    /// The master seed: the plan's, or the one from the command line.
+    /// The seed from which all randomness is derived. It comes from the plan or from the command line.
     pub seed: u64,
-    /// Place where the nodes ran.
+    /// The backend on which the nodes ran: containers, network namespaces, local processes or the simulator.
     pub backend: Backend,
     /// Version of the programs.
     pub version: String,
@@ -29,13 +31,13 @@ pub struct Manifest {
     pub commit: String,
     /// True if the checkout differed from the commit.
     pub dirty: bool,
-    /// The machine.
+    /// The machine that the master ran on.
     pub machine: Machine,
-    /// Largest error between the stamps of two nodes, nanoseconds. 0 if all nodes read one clock.
+    /// The largest error between the timestamps of two nodes, in nanoseconds. It is 0 if all nodes read the same clock.
     pub clock_error_ns: u64,
-    /// Start, as RFC 3339 in UTC.
+    /// The start of the experiment, as RFC 3339 in UTC.
     pub started: String,
-    /// Start on the master's monotonic clock, nanoseconds. It is the zero of the result's time axis.
+    /// The start on the master's monotonic clock, in nanoseconds. It is the zero of the result's time axis.
     pub started_ns: u64,
     /// SHA-256 of the records, hexadecimal, as `tail -n +2 records.jsonl | sha256sum` prints it. It depends only on
     /// plan, seed and version, because the manifest is not included. Only simulated results have one: no two runs
@@ -51,19 +53,19 @@ pub struct Manifest {
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct ExtendedManifest {
-    /// The keys of all versions.
+    /// The keys that every version of the schema has.
     #[serde(flatten)]
     pub manifest: Manifest,
-    /// The rest of the plan. Logs before schema 1.4 have the defaults.
+    /// The keys of the plan that `Plan` has no field for. Logs from before schema 1.4 get the defaults.
     pub extensions: Extensions,
-    /// Set if the log has only some of the plan's runs.
+    /// The share of the plan's runs that this log contains, if it does not contain all of them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub part: Option<Part>,
-    /// Description of the nodes if another engine started them, such as `awaited containers on 3 machines`.
-    /// [`Manifest::backend`] is then only the closest kind.
+    /// A description of the nodes if the master only waited for them (`--await-nodes`) and another tool started them,
+    /// such as `awaited containers on 3 machines`. [`Manifest::backend`] is then only the most similar backend.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub awaited: Option<String>,
-    /// Set if the nodes' program (`--node-binary`) was not Hearsay's.
+    /// The program that the nodes ran (`--node-binary`), if it was not Hearsay's own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_program: Option<NodeProgram>,
 }
@@ -82,7 +84,7 @@ impl NodeProgram {
     /// Describes the program at `path`.
     ///
     /// # Errors
-    /// If it cannot be read.
+    /// Fails if the file cannot be read.
     pub fn of(path: &Path) -> std::io::Result<Self> {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         Ok(Self { name, sha256: crate::trace::hexadecimal(&Sha256::digest(std::fs::read(path)?)) })
@@ -90,7 +92,7 @@ impl NodeProgram {
 }
 
 impl ExtendedManifest {
-    /// Combines the parts of a first line.
+    /// Combines the components of a log's first line.
     #[must_use]
     pub fn new(manifest: Manifest, extensions: Extensions, part: Option<Part>) -> Self {
         Self { manifest, extensions, part, awaited: None, node_program: None }
@@ -102,7 +104,7 @@ impl ExtendedManifest {
         ExtendedPlan::new(self.manifest.plan.clone(), self.extensions.clone())
     }
 
-    /// Returns the runs that belong into this log.
+    /// Returns the runs that belong in this log: all runs of the plan, or only those of `part`.
     #[must_use]
     pub fn runs(&self) -> Vec<Run> {
         let mut runs = self.plan().runs();
@@ -124,7 +126,7 @@ pub struct Simulation {
     pub records: u64,
     /// Simulated time of all runs together, nanoseconds.
     pub virtual_ns: u64,
-    /// Number of steps of all runs: datagrams that arrived, timers, orders.
+    /// The number of simulation steps in all runs. A step is the arrival of a datagram, a timer or an order to a node.
     pub steps: u64,
     /// Wall time, nanoseconds.
     pub wall_ns: u64,

@@ -1,9 +1,11 @@
-//! Plans: descriptions of experiments.
+//! Defines plans, the descriptions of experiments that `gossip-master` runs on real nodes and `gossip-sim` simulates.
 //!
-//! A plan is a TOML file. Unknown keys are refused and every value is checked. An error names the file, the line,
-//! the value, and what would be valid. This module has the types. `parse` reads a file and words its errors;
-//! `check` has the rules that involve several values. [`schedule`] and [`origins`] draw from the seed which nodes
-//! suffer a fault and which ones start events. [`ExtendedPlan`] is a plan with the keys that [`Plan`] has no field for.
+//! A plan is a TOML file. Unknown keys are refused and every value is checked. An error names the file, the line, the
+//! value, and what would be valid.
+//!
+//! This module has the types. `parse` reads a file and phrases its errors, and `check` has the rules that involve
+//! several values. [`schedule`] and [`origins`] draw from the seed which nodes suffer a fault and which nodes start
+//! events. [`ExtendedPlan`] adds the keys that [`Plan`] has no field for.
 
 #[macro_use]
 mod check;
@@ -42,16 +44,16 @@ pub const SIM_SIZE_MAX: u32 = 1_000_000;
 /// Largest number of events in one run.
 pub const EVENTS_MAX: u32 = 100_000;
 
-/// An experiment. Every size under every setting is one run.
+/// An experiment. Each combination of a cluster size and a setting (a named set of faults) is one run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
     /// Name of the plan: letters, digits, `-` and `_`.
     pub name: String,
-    /// The question that it answers, for the head of the report.
+    /// The question that the experiment answers. It appears at the top of the report.
     #[serde(default)]
     pub question: String,
-    /// Master seed of all randomness.
+    /// The seed from which all randomness is derived.
     #[serde(default = "default_seed")]
     pub seed: u64,
     /// The cluster.
@@ -62,14 +64,14 @@ pub struct Plan {
     /// Configuration of the protocol.
     #[serde(default)]
     pub protocol: Protocol,
-    /// The events.
+    /// The events that the nodes broadcast in each run.
     #[serde(default)]
     pub events: Events,
-    /// Program and arguments that every node starts beside its agent, in the folder of the plan. It uses the agent's
-    /// API, whose socket the variable `HEARSAY_API` names.
+    /// A program and its arguments, which every node starts beside its agent, in the folder of the plan. The program
+    /// uses the agent's API, and finds the API's socket in the environment variable `HEARSAY_API`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub application: Vec<String>,
-    /// Recordings beside the log.
+    /// The recordings to make in addition to the log.
     #[serde(default, skip_serializing_if = "Recording::is_default")]
     pub record: Recording,
     /// Sets of faults. Each is run at every size. An empty list means one setting without faults.
@@ -77,14 +79,15 @@ pub struct Plan {
     pub settings: Vec<Setting>,
 }
 
-/// Recordings beside the log. The simulator ignores them, because it can repeat a run.
+/// The recordings that real nodes make in addition to the log. The simulator ignores these keys, because it can repeat
+/// a run exactly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Recording {
-    /// Record all inputs and outputs of each node in `inputs/<node>.<life>.rec` of the result, for `gossip-sim
-    /// inputs`.
+    /// Whether to record all inputs and outputs of each node, for `gossip-sim inputs`. They are stored in
+    /// `inputs/<node>.<life>.rec` in the result folder.
     pub inputs: bool,
-    /// Longest recording of one life of a node, MiB.
+    /// The maximum size of the recording of one life of a node (from one start to its exit), in MiB.
     pub inputs_max_mib: u32,
 }
 
@@ -121,11 +124,11 @@ pub enum Start {
     /// Each node joins through up to three earlier ones.
     #[default]
     Joined,
-    /// All nodes start first, and then all others join the first one at the same moment. This is the greatest load
-    /// on joining.
+    /// All nodes start first, and then they all join through the first node at the same moment. This puts the greatest
+    /// load on the join protocol.
     Burst,
-    /// All nodes know each other from the start. For simulated clusters that would take too long to join, or whose
-    /// joining does not matter.
+    /// All nodes know each other from the start. This is meant for simulated clusters that would take too long to join,
+    /// or whose joining does not matter.
     Preloaded,
 }
 
@@ -135,7 +138,8 @@ impl Start {
     }
 }
 
-/// The workload: events, each started at a node that the seed chooses. By default each waits for the one before.
+/// The workload of a run: events, each of which starts at a node that is drawn from the seed. By default each event
+/// waits until the previous one has finished.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Events {
@@ -143,8 +147,8 @@ pub struct Events {
     pub count: u32,
     /// Length of each payload, bytes.
     pub payload_bytes: u32,
-    /// Time after an event's start without traffic on the control connections, so that they do not disturb the
-    /// spread.
+    /// The time after an event's start during which the master sends nothing on its control connections to the nodes,
+    /// so that this traffic does not disturb the spread.
     pub quiet: Span,
     /// Time limit for an event to reach the last living node.
     pub limit: Span,
@@ -170,12 +174,12 @@ impl Default for Events {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Setting {
-    /// Its name in plots and tables.
+    /// The name of the setting in plots and tables.
     pub name: String,
     /// The faults. Empty for a run without faults.
     #[serde(default, rename = "fault")]
     pub faults: Vec<Fault>,
-    /// The network under this setting. Replaces the plan's.
+    /// The network under this setting. It replaces the plan's network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<Network>,
 }
@@ -200,7 +204,7 @@ pub struct Fault {
     /// The chosen nodes and all others cannot reach each other for a while.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition: Option<Partition>,
-    /// The node says goodbye and ends.
+    /// The node leaves gracefully and exits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leave: Option<Leave>,
     /// The node is killed.
@@ -212,8 +216,8 @@ pub struct Fault {
     /// The nodes that suffer the fault.
     #[serde(default)]
     pub nodes: Nodes,
-    /// Start of the fault, measured from the start of the run's first event. Loss and delay last until the end of
-    /// the run.
+    /// The start of the fault, measured from the start of the run's first event. Loss and delay last until the end of
+    /// the run, unless an `ExtendedPlan` gives them a duration.
     #[serde(default)]
     pub at: Span,
 }
@@ -225,8 +229,8 @@ pub enum Nodes {
     /// All nodes.
     #[default]
     All,
-    /// This many nodes, drawn from the seed. Excludes nodes with another sleep, leave, crash or partition in the
-    /// setting.
+    /// This many nodes, drawn from the seed. For a sleep, leave, crash or partition, the draw excludes the nodes that
+    /// have another of these faults in the same setting.
     Random(u32),
     /// The nodes with these names.
     Named(Vec<String>),
@@ -236,11 +240,11 @@ pub enum Nodes {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Partition {
-    /// Duration.
+    /// The duration of the partition.
     pub duration: Span,
 }
 
-/// A goodbye. It has no parameters: `leave = {}`.
+/// A graceful leave. It has no parameters: `leave = {}`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "{}: a leave has no parameters")]
 pub struct Leave {}
@@ -265,17 +269,17 @@ pub struct Churn {
     /// New nodes per second, on average.
     #[serde(default)]
     pub joins: f64,
-    /// Goodbyes per second, on average.
+    /// Graceful leaves per second, on average.
     #[serde(default)]
     pub leaves: f64,
     /// Crashes per second, on average.
     #[serde(default)]
     pub crashes: f64,
-    /// Duration.
+    /// The duration of the churn.
     pub duration: Span,
 }
 
-/// The action of a fault, after the check that there is exactly one.
+/// The effect of a fault. A valid `Fault` has exactly one.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Action {
     /// See [`Fault::loss`].
@@ -300,7 +304,7 @@ impl Fault {
     /// Returns the action of the fault.
     ///
     /// # Errors
-    /// The given kinds, if there is not exactly one.
+    /// Returns a message if the fault has no action, or several. In the second case the message names them.
     pub fn action(&self) -> Result<Action, String> {
         let given: Vec<(&str, Action)> = [
             self.loss.map(|x| ("loss", Action::Loss(x))),
@@ -315,6 +319,7 @@ impl Fault {
         .into_iter()
         .flatten()
         .collect();
+
         match given.as_slice() {
             [(_, action)] => Ok(*action),
             [] => Err("a fault needs one of loss, delay, drop_next, sleep, partition, leave, crash, churn".to_owned()),
@@ -350,25 +355,29 @@ impl fmt::Display for Fault {
                 let kinds =
                     kinds.iter().filter(|(rate, _)| *rate > 0.0).map(|(rate, kind)| format!(" {rate} {kind}/s"));
                 f.write_str(&kinds.collect::<Vec<_>>().join(","))?;
+                // A churn has no fixed nodes, so the description of the nodes below is skipped.
                 return if self.at.get().is_zero() { Ok(()) } else { write!(f, " after {}", self.at) };
             }
             Err(reason) => return f.write_str(&reason),
         }
+
         match &self.nodes {
             Nodes::All => f.write_str(" at all nodes")?,
             Nodes::Random(1) => f.write_str(" of 1 node")?,
             Nodes::Random(count) => write!(f, " of {count} nodes")?,
             Nodes::Named(names) => write!(f, " of {}", names.join(", "))?,
         }
+
         if self.at.get().is_zero() { Ok(()) } else { write!(f, " after {}", self.at) }
     }
 }
 
+/// Rounds to six decimal places, so that floating-point noise does not appear in printed values.
 fn round(value: f64) -> f64 {
     (value * 1e6).round() / 1e6
 }
 
-/// One run of a plan.
+/// Identifies a run within a plan by its cluster size and its setting.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RunKey {
     /// Number of nodes.
@@ -377,7 +386,7 @@ pub struct RunKey {
     pub setting: String,
 }
 
-/// Place where the nodes of a run are.
+/// The environment in which the nodes of a run execute.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Backend {
@@ -408,6 +417,7 @@ impl Plan {
     pub fn runs(&self) -> Vec<RunKey> {
         let mut sizes = self.cluster.sizes.clone();
         sizes.sort_unstable();
+
         let key = |size, setting: &Setting| RunKey { size, setting: setting.name.clone() };
         sizes.iter().flat_map(|&size| self.settings.iter().map(move |setting| key(size, setting))).collect()
     }
@@ -418,7 +428,7 @@ impl Plan {
         self.settings.iter().find(|setting| setting.name == name)
     }
 
-    /// Returns the network under a setting: its own, else the plan's, else the default.
+    /// Returns the network under a setting: the setting's own, otherwise the plan's, otherwise the default.
     #[must_use]
     pub fn network(&self, setting: &Setting) -> Network {
         self.network_of(setting).into_owned()

@@ -1,4 +1,5 @@
-//! Reads a log, including one whose writer was killed.
+//! Reads the log of an experiment: a file of JSON Lines with the manifest (the plan and the circumstances) in its first
+//! line and one record in every other line. A log whose writer was killed in the middle of a line can still be read.
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
@@ -11,8 +12,8 @@ use crate::plan::{Extensions, Part};
 use crate::record::Line;
 use crate::{SCHEMA, Version, compat, file};
 
-/// Longest line that is read, bytes. It is far longer than any record or manifest. A file with a longer line is not
-/// a log, and the limit avoids reading it into memory.
+/// The maximum length of a line, in bytes. It is far more than any record or manifest needs. A file with a longer line
+/// is not a log, and the limit keeps such a file from being read into memory.
 pub const LINE_LENGTH_MAX: usize = 128 << 20;
 
 /// A log in memory.
@@ -65,6 +66,7 @@ pub enum ReadError {
     },
 }
 
+/// The schema version of a manifest, which can be parsed even if the other fields have changed.
 #[derive(Deserialize)]
 struct SchemaOnly {
     schema: Version,
@@ -84,7 +86,8 @@ struct AnyKind {
 /// Reads the log at `path`.
 ///
 /// # Errors
-/// [`ReadError`]. An incomplete last line is no error: see [`Log::truncated`].
+/// Returns a [`ReadError`] if the log cannot be read or is invalid. An incomplete last line is not an error: see
+/// [`Log::truncated`].
 pub fn read(path: &Path) -> Result<Log, ReadError> {
     let file = path.display().to_string();
     let open = file::open(path).map_err(|source| ReadError::Io { file: file.clone(), source })?;
@@ -113,7 +116,7 @@ impl Visit for Vec<Line> {
     }
 }
 
-/// A log without its lines.
+/// The information about a log that remains after its records have been passed to a visitor.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Summary {
     /// The first line.
@@ -150,6 +153,7 @@ pub fn extended_manifest_of(path: &Path) -> Result<ExtendedManifest, ReadError> 
 /// # Errors
 /// [`ReadError`].
 pub fn extended_manifest_from(file: &str, input: impl BufRead) -> Result<ExtendedManifest, ReadError> {
+    /// The keys of the first line that `Manifest` has no field for.
     #[derive(Deserialize)]
     struct Rest {
         #[serde(default)]
@@ -158,8 +162,10 @@ pub fn extended_manifest_from(file: &str, input: impl BufRead) -> Result<Extende
         awaited: Option<String>,
         node_program: Option<crate::manifest::NodeProgram>,
     }
+
     let mut lines = Lines { file, input, buffer: Vec::new() };
     let manifest = lines.first()?;
+    // The buffer still holds the first line, which is parsed a second time for the remaining keys.
     let Rest { extensions, part, awaited, node_program } = serde_json::from_slice(&lines.buffer).map_err(|error| {
         ReadError::Line { file: file.to_owned(), line: 1, message: format!("not a log's manifest: {error}") }
     })?;
@@ -183,13 +189,16 @@ pub fn visit(path: &Path, visitor: &mut impl Visit) -> Result<Summary, ReadError
 pub fn visit_from(file: &str, input: impl BufRead, visitor: &mut impl Visit) -> Result<Summary, ReadError> {
     let mut lines = Lines { file, input, buffer: Vec::new() };
     let mut summary = Summary { manifest: lines.first()?, truncated: false, unknown: 0 };
+
     for number in 2.. {
         if !lines.next(number)? {
             summary.truncated = !lines.buffer.is_empty();
             break;
         }
+
         match serde_json::from_slice(&lines.buffer) {
             Ok(line) => visitor.line(line),
+            // A newer minor version may have added kinds of records, which are counted and skipped.
             Err(_) if summary.manifest.schema.minor > SCHEMA.minor && is_some_record(&lines.buffer) => {
                 summary.unknown += 1;
             }
@@ -198,6 +207,7 @@ pub fn visit_from(file: &str, input: impl BufRead, visitor: &mut impl Visit) -> 
             }
         }
     }
+
     Ok(summary)
 }
 
@@ -209,6 +219,7 @@ struct Lines<'a, R> {
 }
 
 impl<R: BufRead> Lines<'_, R> {
+    /// Reads the first line and parses it as the manifest.
     fn first(&mut self) -> Result<Manifest, ReadError> {
         if !self.next(1)? {
             return Err(ReadError::Empty { file: self.file.to_owned() });
@@ -216,12 +227,13 @@ impl<R: BufRead> Lines<'_, R> {
         manifest(self.file, &self.buffer)
     }
 
-    /// Reads line `line` into the buffer. Returns false if it has no newline, which is allowed only for the last
-    /// line.
+    /// Reads the next line into the buffer. `line` is its number, for errors. Returns false at the end of the file,
+    /// where the buffer is empty or holds a last line without a newline.
     fn next(&mut self, line: usize) -> Result<bool, ReadError> {
         self.buffer.clear();
         let length = self.input.by_ref().take(LINE_LENGTH_MAX as u64).read_until(b'\n', &mut self.buffer);
         length.map_err(|source| ReadError::Io { file: self.file.to_owned(), source })?;
+
         let complete = self.buffer.last() == Some(&b'\n');
         if !complete && self.buffer.len() == LINE_LENGTH_MAX {
             let message = format!("a line of more than {LINE_LENGTH_MAX} bytes: this is not a log");
@@ -231,20 +243,25 @@ impl<R: BufRead> Lines<'_, R> {
     }
 }
 
-/// Parses the first line. Checks its version first, since another major version may have changed the rest.
+/// Parses the first line. Its version is checked first, because another major version may have changed the other
+/// fields.
 fn manifest(file: &str, line: &[u8]) -> Result<Manifest, ReadError> {
     let fail = |error: serde_json::Error| ReadError::Line {
         file: file.to_owned(),
         line: 1,
         message: format!("not a log's manifest: {error}"),
     };
+
     let found = serde_json::from_slice::<SchemaOnly>(line).map_err(fail)?.schema;
     if found.major != SCHEMA.major {
         return Err(ReadError::Version { file: file.to_owned(), found });
     }
+
+    // The manifest may be in the format of release 0.1.0, with settings that have since been retired.
     serde_json::from_slice(line).or_else(|error| compat::manifest::parse(line).unwrap_or(Err(error))).map_err(fail)
 }
 
+/// Returns true if a line has the fields that all records share, whatever its kind.
 fn is_some_record(line: &[u8]) -> bool {
     serde_json::from_slice::<AnyKind>(line).is_ok()
 }

@@ -1,17 +1,21 @@
-//! Records: one thing that happened at one node at one time.
+//! Defines the records in the log of an experiment. A record states one thing that happened at one node at one time.
+//!
+//! Nodes make most records, and the *master*, the program that runs the experiment, collects them and adds its own.
+//! The *fault shim* is the layer around a node's socket that injects faults. The *reflector* injects them in the
+//! network instead. A *life* of a node lasts from one start to its exit or crash.
 //!
 //! # Time
-//! `at_ns` is the reading of `CLOCK_BOOTTIME`, in nanoseconds, on the machine of the node that made the record.
-//! The master stamps nothing that a node did. All containers and processes of one machine share this clock, so
-//! their stamps can be compared without a correction. For a node on another machine the master estimates the offset
+//! `at_ns` is the reading of `CLOCK_BOOTTIME`, in nanoseconds, on the machine of the node that made the record. The
+//! master never timestamps something that a node did. All containers and processes of one machine share this clock, so
+//! their timestamps can be compared without a correction. For a node on another machine the master estimates the offset
 //! over the control connection and records it as [`RecordBody::ClockOffset`]. The time on the master's clock is then
-//! `at_ns + offset_ns`, within `error_ns`. In a simulated result all stamps are virtual time, which is exact even
+//! `at_ns + offset_ns`, within `error_ns`. In a simulated result all timestamps are virtual time, which is exact even
 //! if the nodes' own clocks drift. The runs do not overlap.
 //!
 //! # Order
-//! Lines are in the order in which the master received them. `run` is the run of a line. `node` and `number`
-//! together are unique within a life of the node. A node sends its records again after a lost connection, and the
-//! writer drops the repeats.
+//! Lines are in the order in which the master received them. The field `run` says to which run a line belongs. `node`
+//! and `number` together are unique within a life of the node. A node sends its records again after a lost connection,
+//! and the writer drops the duplicates.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -26,7 +30,8 @@ pub use crate::compat::What;
 /// One line of a log after the first: a record, its run and its node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Line {
-    /// Index of the run within the plan, from 0. A run is one size under one setting.
+    /// The index of the run within the plan, from 0. A run measures one cluster size under one setting (a named set of
+    /// faults).
     pub run: u32,
     /// Name of the node, or [`MASTER`].
     pub node: String,
@@ -35,20 +40,20 @@ pub struct Line {
     pub record: Record,
 }
 
-/// Name that the master's own records have in place of a node's.
+/// The value of `node` in the master's own records.
 pub const MASTER: &str = "master";
 
-/// Name that the reflector's own records have in place of a node's. Its records about the faults of one node have the
-/// name `network/NODE`.
+/// The value of `node` in the reflector's own records. Its records about the faults of one node use the name
+/// `network/NODE` instead.
 pub const NETWORK: &str = "network";
 
-/// Returns the node that the reflector's records with this name are about.
+/// Returns `NODE` for a name of the form `network/NODE`, and `None` for any other name.
 #[must_use]
 pub fn network_victim(name: &str) -> Option<&str> {
     name.strip_prefix(NETWORK)?.strip_prefix('/')
 }
 
-/// Least index of a fault that an application ordered. The plan's faults have lower ones.
+/// The lowest index of a fault that an application requested. The faults of the plan have lower indices.
 pub const APPLICATION_FAULTS: u32 = 1 << 31;
 
 /// Something that happened.
@@ -71,7 +76,7 @@ pub struct Record {
 pub struct EventKey(pub String);
 
 impl EventKey {
-    /// Makes the key of event `sequence` of the node at `origin`.
+    /// Creates the key of event `sequence` of the node at `origin`.
     #[must_use]
     pub fn new(origin: SocketAddr, sequence: u64) -> Self {
         Self(format!("{origin}#{sequence}"))
@@ -82,9 +87,9 @@ impl EventKey {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Via {
-    /// A call of the sender in a gossip round.
+    /// A gossip message that the sender sent in one of its rounds.
     Push,
-    /// The answer to a call of the receiver.
+    /// The response to a gossip message of the receiver.
     Pull,
     /// A probe, its answer, or another message of failure detection.
     Probe,
@@ -104,7 +109,7 @@ pub enum MemberState {
     Suspect,
     /// The member was declared faulty (SWIM's Confirm).
     Dead,
-    /// The member said goodbye.
+    /// The member left gracefully.
     Left,
     /// The member is no longer remembered.
     Forgotten,
@@ -115,7 +120,7 @@ pub enum MemberState {
 #[serde(tag = "what", rename_all = "snake_case")]
 pub enum RecordBody {
     // ---- records of the master ----
-    /// A run begins, with this number of nodes. Every node sees every node.
+    /// A run begins. At this point every node sees every other node.
     RunStarted {
         /// Size and setting.
         key: RunKey,
@@ -138,7 +143,7 @@ pub enum RecordBody {
         fault: u32,
         /// The fault in words.
         text: String,
-        /// Name of the node that shall suffer it.
+        /// The name of the node that the fault is to affect.
         target: String,
     },
     /// A node was added to the cluster.
@@ -159,7 +164,8 @@ pub enum RecordBody {
         name: String,
         /// Value to add to the node's `at_ns` to get the master's clock, nanoseconds.
         offset_ns: i64,
-        /// Bound of the error: half the shortest round trip. 0 if both read the same clock.
+        /// The bound of the error, which is half the shortest round trip. It is 0 if node and master read the same
+        /// clock.
         error_ns: u64,
     },
     /// All living nodes that the master waited for have received the event, or the time limit passed.
@@ -169,14 +175,14 @@ pub enum RecordBody {
         event: EventKey,
         /// Number of nodes that the master waited for, including the origin.
         expected: u32,
-        /// Number of these that received the event.
+        /// The number of expected nodes that received the event.
         informed: u32,
-        /// Names of those that did not (the first 32).
+        /// The names of the first 32 expected nodes that did not receive the event.
         missing: Vec<String>,
     },
-    /// A run has ended. All its available records are before this one.
+    /// A run has ended. All records of the run that could be collected precede this one.
     RunEnded {
-        /// True if it is complete, false if it was broken off.
+        /// True if the run is complete, false if it was aborted.
         complete: bool,
     },
     /// A warning for readers of the result.
@@ -195,9 +201,10 @@ pub enum RecordBody {
         /// Size of the socket's receive buffer that the kernel granted, bytes.
         receive_buffer_bytes: u64,
     },
-    /// A node's process ends regularly.
+    /// A node's process is exiting normally.
     NodeStopped,
-    /// The application at this node started an event. `at_ns` is T0.
+    /// The application at this node started an event. `at_ns` is the time from which the event's spread is measured
+    /// (T0).
     EventStarted {
         /// The event.
         event: EventKey,
@@ -237,12 +244,12 @@ pub enum RecordBody {
         /// True at the beginning, false at the end.
         active: bool,
     },
-    /// The application at this node noted something.
+    /// The application at this node added a note to the log.
     Noted {
         /// Its text.
         text: String,
     },
-    /// Cumulative counts since the node started, measured between the fault shim and the kernel.
+    /// Cumulative counts of the node's traffic since it started, measured between the fault shim and the kernel.
     Traffic {
         /// Datagrams given to the kernel.
         datagrams_sent: u64,
@@ -271,8 +278,8 @@ pub enum RecordBody {
 }
 
 impl RecordBody {
-    /// Returns true if the node at `addr` can have made this record: it is not of a kind that only the master makes,
-    /// and does not speak for another node.
+    /// Returns true if the node at `addr` can have made this record. Returns false for the kinds that only the master
+    /// makes, and for a record that claims to come from another address.
     #[must_use]
     pub fn can_be_of(&self, addr: SocketAddr) -> bool {
         match self {
@@ -312,9 +319,9 @@ pub struct FaultCounts {
     pub loss_expected: f64,
     /// Datagrams that were lost.
     pub loss_dropped: u64,
-    /// Datagrams dropped by "drop the next n".
+    /// Datagrams dropped by the fault `drop_next`.
     pub next_dropped: u64,
-    /// Datagrams dropped while asleep.
+    /// Datagrams dropped by the fault `sleep`.
     pub sleep_dropped: u64,
     /// Datagrams dropped because of a partition.
     pub partition_dropped: u64,
@@ -331,7 +338,8 @@ pub struct FaultCounts {
 }
 
 impl From<&netem::Counts> for FaultCounts {
-    /// Copies the counts of the fault models. Queues and timers belong to the driver and are not included.
+    /// Copies the counts of the fault models. `queue_dropped` and `delay_late_sum_ns` stay zero, because the delay
+    /// queue and its timers belong to the code that drives the models.
     fn from(counts: &netem::Counts) -> Self {
         Self {
             judged_out: counts.judged_out,
@@ -350,8 +358,8 @@ impl From<&netem::Counts> for FaultCounts {
     }
 }
 
-/// Turns an event of the core into a record. `None` for events that no report uses. The agent and the simulator
-/// share this function.
+/// Converts an event of `gossip-core` into a record. Returns `None` for events that no report uses. The agent and the
+/// simulator share this function.
 #[must_use]
 pub fn of_event(event: &gossip_core::Event<SocketAddr>) -> Option<RecordBody> {
     use gossip_core::Event;

@@ -1,4 +1,6 @@
-//! Tables as spreadsheets save them: any usual encoding, line ending, separator and decimal mark.
+//! Reads and writes tables in the text formats that spreadsheets save. The reader accepts any usual encoding, line
+//! ending, separator and decimal mark, because users supply such files, for example with the measured latencies for a
+//! plan.
 
 /// A table without its empty rows, its comments and its empty outer columns.
 #[derive(Debug, Clone)]
@@ -11,13 +13,13 @@ pub struct Sheet {
 /// A row of a table.
 #[derive(Debug, Clone)]
 pub struct Row {
-    /// Its line in the file, from 1.
+    /// The row's line number in the file, from 1.
     pub line: usize,
-    /// Its cells, without the spaces around them.
+    /// The row's cells, without the spaces around them.
     pub cells: Vec<String>,
 }
 
-/// Decodes UTF-8 or UTF-16, or else Latin-1, and ends every line with `\n`.
+/// Decodes UTF-8 or UTF-16, or else Latin-1, and converts all line endings to `\n`.
 ///
 /// # Errors
 /// If the bytes are not text.
@@ -58,26 +60,33 @@ impl Sheet {
     /// Splits decoded text into cells. A line that begins with `#` is a comment.
     #[must_use]
     pub fn parse(text: &str) -> Self {
-        // Excel reads and writes a first line `sep=;`. Skipped lines stay as empty ones, for the line numbers.
+        // Excel reads and writes a first line such as `sep=;`. Skipped lines are replaced by empty ones, so that the
+        // line numbers stay correct.
         let is_skipped = |line: &str| line.trim_start().starts_with('#') || line.starts_with("sep=");
         let lines: Vec<&str> = text.lines().map(|line| if is_skipped(line) { "" } else { line }).collect();
         let separator = separator(&lines);
-        // The rows of a Markdown table begin with a bar, and the text around it does not.
+
+        // Remove the leading bar from the rows of a Markdown table, so that their first cell lines up with the text
+        // around the table.
         let lines: Vec<&str> = lines.iter().map(|line| line.strip_prefix("| ").unwrap_or(line)).collect();
         let text = lines.join("\n");
+
         let mut builder = csv::ReaderBuilder::new();
         let reader = builder.delimiter(separator).has_headers(false).flexible(true).from_reader(text.as_bytes());
         let mut rows: Vec<Row> = Vec::new();
         for record in reader.into_records().map_while(Result::ok) {
-            // A position is in front of the empty lines that the reader skips.
+            // The position of a record lies before any empty lines that the reader skipped, so add those lines.
             let (line, start) = record.position().map_or((1, 0), |at| (at.line() as usize, at.byte() as usize));
             let line = line + text.bytes().skip(start).take_while(|&byte| byte == b'\n').count();
+
             let cells: Vec<String> = record.iter().map(|cell| cell.trim().to_owned()).collect();
-            // The rule below the header of a Markdown table counts as empty.
+            // Skip empty rows, and the line of dashes below the header of a Markdown table.
             if !cells.iter().all(|cell| cell.chars().all(|letter| matches!(letter, '-' | ':'))) {
                 rows.push(Row { line, cells });
             }
         }
+
+        // Give all rows the same width, without the columns on either side that are empty in every row.
         let is_filled = |cell: &String| !cell.is_empty();
         let first = rows.iter().filter_map(|row| row.cells.iter().position(is_filled)).min().unwrap_or(0);
         let last = rows.iter().filter_map(|row| row.cells.iter().rposition(is_filled)).max().unwrap_or(0);
@@ -85,6 +94,7 @@ impl Sheet {
             row.cells.resize(last + 1, String::new());
             row.cells.drain(..first);
         }
+
         Self { rows, separator }
     }
 
@@ -94,8 +104,9 @@ impl Sheet {
     }
 }
 
-/// Returns the separator of the first line that has several, or else of the first that has one. A title with a comma
-/// does not decide, and neither do decimal commas.
+/// Detects the column separator. It is taken from the first line in which a separator occurs at least twice outside
+/// quotes, so that a title with one comma does not decide. Failing that, a single occurrence is enough. The comma is
+/// tried last, because it may be a decimal mark.
 fn separator(lines: &[&str]) -> u8 {
     let count = |line: &str, separator: u8| {
         line.split('"').step_by(2).flat_map(str::bytes).filter(|&byte| byte == separator).count()
@@ -114,11 +125,14 @@ pub struct Notation {
 }
 
 impl Notation {
-    /// Finds the decimal mark from the numbers that can be read in only one way. `1,234` is not among them.
+    /// Infers the decimal mark of a file from those of its numbers that are unambiguous. A number such as `1,234` is
+    /// ambiguous. If all numbers are, a lone point is taken as the decimal mark, and so is a lone comma unless commas
+    /// also separate the columns (`has_comma_separator`).
     pub fn of<'a>(numbers: impl IntoIterator<Item = &'a str>, has_comma_separator: bool) -> Self {
         let numbers: Vec<&str> = numbers.into_iter().collect();
         let shows = |mark| numbers.iter().any(|number| decimal_mark(number) == Some(mark));
         let has = |mark| numbers.iter().any(|number| number.contains(mark));
+
         let mark = match (shows('.'), shows(',')) {
             (true, false) => Some('.'),
             (false, true) => Some(','),
@@ -132,7 +146,7 @@ impl Notation {
     /// Reads a finite number that is not negative.
     ///
     /// # Errors
-    /// The reason why `text` is none.
+    /// Returns a message if `text` is not such a number, or if its decimal mark is ambiguous.
     pub fn read(self, text: &str) -> Result<f64, String> {
         let wrong = || format!("{text:?} is not a finite number of 0 or more");
         let plain = match decimal_mark(text).or(self.mark) {
@@ -148,14 +162,15 @@ impl Notation {
             }
             None => text.to_owned(),
         };
+
         plain.parse().ok().filter(|number: &f64| number.is_finite() && *number >= 0.0).ok_or_else(wrong)
     }
 }
 
-/// Separators of thousands.
+/// The characters that can separate groups of thousands.
 const GROUP_MARKS: [char; 7] = [',', '.', '\'', '’', ' ', '\u{a0}', '\u{202f}'];
 
-/// Returns true for a whole number with separators of thousands.
+/// Returns true if `text` can be read as a whole number with thousands separators, such as `1,234`.
 fn is_grouped(text: &str) -> bool {
     let groups: Vec<&str> = text.split(GROUP_MARKS).collect();
     let is_group = |(place, group): (usize, &&str)| {
@@ -163,10 +178,11 @@ fn is_grouped(text: &str) -> bool {
             if place == 0 { (1..=3).contains(&group.len()) && !group.starts_with('0') } else { group.len() == 3 };
         fits && group.bytes().all(|byte| byte.is_ascii_digit())
     };
+
     groups.len() > 1 && groups.iter().enumerate().all(is_group)
 }
 
-/// Returns the decimal mark of a number that can be read in only one way.
+/// Returns the decimal mark of a number, or `None` if it has no mark or an ambiguous one.
 fn decimal_mark(text: &str) -> Option<char> {
     let last = text.chars().rfind(|letter| matches!(letter, '.' | ','))?;
     let has_other = text.contains(|letter| letter != last && GROUP_MARKS.contains(&letter));
@@ -194,6 +210,7 @@ mod tests {
         ] {
             assert_eq!(rows(bytes), [(lines[0], "a/µ/c".to_owned()), (lines[1], "1/2,5/".to_owned())], "{bytes:?}");
         }
+
         assert!(decode(b"PK\x03\x04\0\0").is_err_and(|error| error.contains("as CSV")));
     }
 
@@ -202,15 +219,18 @@ mod tests {
         let read = |text, others: &[&'static str], commas| {
             Notation::of(others.iter().copied().chain([text]), commas).read(text).ok()
         };
+
         assert_eq!(read("1,235", &["0,9"], true), Some(1.235));
         assert_eq!(read("1,235", &["0.9"], true), Some(1_235.0));
         assert_eq!(read("1.235", &["0,9"], false), Some(1_235.0));
         assert_eq!(read("1.235", &["7"], false), Some(1.235));
         assert_eq!(read("1,235", &["7"], false), Some(1.235));
         assert_eq!(read("1,235", &["7"], true), None);
+
         for text in ["1.235,8", "1,235.8", "1 235,8", "1'235.8", "1.2358E3", "1,2358e+03"] {
             assert_eq!(read(text, &[], true), Some(1_235.8), "{text}");
         }
+
         for text in ["NaN", "inf", "-1", "", "1,2,3", "1e999", "#VALUE!"] {
             assert_eq!(read(text, &[], false), None, "{text}");
         }

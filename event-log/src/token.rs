@@ -1,14 +1,15 @@
-//! Proof that a master and a node belong to the same run.
+//! Lets the master of an experiment (the program that runs it) and a node prove to each other that they belong to the
+//! same run.
 //!
-//! The master makes a random token and gives it to its nodes in the environment variable [`VARIABLE`]. Other users
-//! cannot read the environment of a process, but they can read its command line. The token itself is never sent.
-//! Each side sends a random number, and the other answers with a hash of the token and both numbers.
+//! The master generates a random token and passes it to its nodes in the environment variable [`VARIABLE`], because
+//! other users can read the command line of a process but not its environment. The token itself is never sent. Each
+//! side sends a random number, and the other answers with a hash of the token and both numbers.
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use rustix::rand::{GetRandomFlags, getrandom};
 use sha2::{Digest, Sha256};
 
-/// Environment variable of a node that has the token.
+/// The environment variable in which a node receives the token.
 pub const VARIABLE: &str = "HEARSAY_TOKEN";
 
 /// A random number that the other side has to answer.
@@ -21,7 +22,8 @@ pub type Proof = [u8; 32];
 #[derive(Clone, PartialEq, Eq)]
 pub struct Token(String);
 
-/// The side that proves that it knows the token. The proof of one side is useless to the other.
+/// The side that proves that it knows the token. The side is part of the hash, so one side cannot reuse the other's
+/// proof.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
     /// The master.
@@ -31,13 +33,13 @@ pub enum Side {
 }
 
 impl Token {
-    /// Makes a new token.
+    /// Generates a new random token.
     #[must_use]
     pub fn random() -> Self {
         Self(challenge().iter().map(|byte| format!("{byte:02x}")).collect())
     }
 
-    /// Makes a token from a secret that the user shares between the master and its nodes.
+    /// Creates a token from a secret that the user shares between the master and its nodes.
     #[must_use]
     pub fn new(secret: String) -> Self {
         Self(secret)
@@ -49,7 +51,7 @@ impl Token {
         std::env::var_os(VARIABLE).map(|token| Self(token.to_string_lossy().into_owned()))
     }
 
-    /// Returns the value of the environment variable.
+    /// Returns the secret text, which is the value to put into the environment variable.
     #[must_use]
     pub fn secret(&self) -> &str {
         &self.0
@@ -58,8 +60,8 @@ impl Token {
     /// Returns the proof of `side`, given the challenges of the node and of the master.
     #[must_use]
     pub fn prove(&self, side: Side, node: &Challenge, master: &Challenge) -> Proof {
-        // Released nodes compute this hash, so it cannot become an HMAC. Everything after the token has a fixed length,
-        // so a longer message with a valid hash is no proof.
+        // Nodes of earlier releases compute this hash, so it cannot be changed to an HMAC. A length extension attack
+        // does not apply, because everything after the token has a fixed length.
         let hash = Sha256::new().chain_update(&self.0).chain_update([side as u8]);
         hash.chain_update(node).chain_update(master).finalize().into()
     }
@@ -76,7 +78,7 @@ impl std::fmt::Debug for Token {
     }
 }
 
-/// Returns a random number of the operating system.
+/// Returns a new challenge from the operating system's random number generator.
 ///
 /// # Panics
 /// If the kernel has no random numbers. Linux has had them since version 3.17.
@@ -104,6 +106,7 @@ mod tests {
         let (token, a, b) = (Token::random(), challenge(), challenge());
         let proof = token.prove(Side::Node, &a, &b);
         assert_eq!(proof, token.clone().prove(Side::Node, &a, &b));
+
         for other in [
             token.prove(Side::Master, &a, &b),
             token.prove(Side::Node, &b, &a),
@@ -112,6 +115,7 @@ mod tests {
         ] {
             assert_ne!(proof, other);
         }
+
         assert!(!format!("{token:?}").contains(token.secret()));
     }
 }

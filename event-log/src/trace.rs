@@ -1,9 +1,10 @@
-//! Computes the hash of a log's records, and assembles a log from runs that were simulated separately.
+//! Computes the hash of the records in an experiment's log, and assembles a log from runs that were produced
+//! separately. The simulator and the merge of results use it.
 //!
 //! # The hash
-//! SHA-256 of the bytes of `records.jsonl` from its second line on, hexadecimal. `tail -n +2 records.jsonl |
-//! sha256sum` computes the same. The first line, the manifest, is not included, because it differs between
-//! executions (date, machine, duration).
+//! The hash is the SHA-256 of the bytes of `records.jsonl` from its second line on, in hexadecimal. `tail -n +2
+//! records.jsonl | sha256sum` computes the same value. The first line, the manifest, is not included, because it
+//! differs between executions (date, machine, duration).
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
@@ -16,8 +17,8 @@ use crate::manifest::{ExtendedManifest, Manifest};
 use crate::read::LINE_LENGTH_MAX;
 use crate::record::Line;
 
-/// Space at the end of the first line for values that are known only at the end: the hash and the cost of the
-/// simulation.
+/// The number of spaces that are reserved at the end of the first line, for the values that are known only when the log
+/// is complete: the hash and the cost of the simulation.
 const ROOM: usize = 512;
 
 /// Writes one record.
@@ -29,10 +30,12 @@ pub fn write_line(out: &mut impl Write, line: &Line) -> io::Result<()> {
     out.write_all(b"\n")
 }
 
-/// A log that is being assembled. If it is never finished, it is a valid log, like that of a killed master.
+/// A log that is being assembled. Even if it is never finished, the file is a valid log, like that of an interrupted
+/// experiment.
 #[derive(Debug)]
 pub struct Assembly {
     out: BufWriter<File>,
+    /// The length of the first line in bytes, including the reserved space and the newline.
     head: usize,
     hash: Sha256,
     records: u64,
@@ -47,7 +50,7 @@ impl Assembly {
         Self::with_head(path, serde_json::to_vec(manifest)?)
     }
 
-    /// Same as [`Self::create`], with the whole first line.
+    /// Same as [`Self::create`], for a manifest with the extended keys.
     ///
     /// # Errors
     /// If the file exists already or cannot be written.
@@ -55,16 +58,18 @@ impl Assembly {
         Self::with_head(path, serde_json::to_vec(manifest)?)
     }
 
+    /// Creates the file and writes `head`, the serialised manifest, followed by the reserved space.
     fn with_head(path: &Path, mut head: Vec<u8>) -> io::Result<Self> {
         head.resize(head.len() + ROOM, b' ');
         head.push(b'\n');
+
         let mut out = BufWriter::new(File::create_new(path)?);
         out.write_all(&head)?;
         out.flush()?;
         Ok(Self { out, head: head.len(), hash: Sha256::new(), records: 0 })
     }
 
-    /// Adds the records of a run.
+    /// Appends records, which `lines` supplies as serialised lines, and adds them to the hash.
     ///
     /// # Errors
     /// If they cannot be read or the log cannot be written.
@@ -77,6 +82,7 @@ impl Assembly {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) => return Err(error),
             };
+
             self.hash.update(part);
             self.records += part.iter().filter(|byte| **byte == b'\n').count() as u64;
             self.out.write_all(part)?;
@@ -95,7 +101,7 @@ impl Assembly {
         hexadecimal(&self.hash.clone().finalize())
     }
 
-    /// Replaces the manifest by the final one.
+    /// Replaces the manifest with its final version.
     ///
     /// # Errors
     /// If it does not fit into the reserved space, or cannot be written.
@@ -103,7 +109,7 @@ impl Assembly {
         self.replace_head(serde_json::to_vec(manifest)?)
     }
 
-    /// Same as [`Self::finish`], with the whole first line.
+    /// Same as [`Self::finish`], for a manifest with the extended keys.
     ///
     /// # Errors
     /// If it does not fit into the reserved space, or cannot be written.
@@ -111,10 +117,12 @@ impl Assembly {
         self.replace_head(serde_json::to_vec(manifest)?)
     }
 
+    /// Overwrites the first line in place. `head` is padded with spaces, so that the records do not move.
     fn replace_head(mut self, mut head: Vec<u8>) -> io::Result<()> {
         if head.len() >= self.head {
             return Err(io::Error::other("the final manifest does not fit into the reserved space"));
         }
+
         head.resize(self.head - 1, b' ');
         self.out.seek(SeekFrom::Start(0))?;
         self.out.write_all(&head)?;
@@ -125,7 +133,7 @@ impl Assembly {
 /// Returns the hash and the number of the records in the log at `path`.
 ///
 /// # Errors
-/// If it cannot be read, or its first line has no end.
+/// Fails if the log cannot be read, or if its first line does not end with a newline.
 pub fn hash_of(path: &Path) -> io::Result<(String, u64)> {
     let mut input = BufReader::with_capacity(1 << 18, file::open(path)?);
     let mut first = Vec::new();
@@ -133,12 +141,14 @@ pub fn hash_of(path: &Path) -> io::Result<(String, u64)> {
     if first.last() != Some(&b'\n') {
         return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "a log begins with its manifest, a line of its own"));
     }
+
     let (mut hash, mut records) = (Sha256::new(), 0);
     loop {
         let part = input.fill_buf()?;
         if part.is_empty() {
             return Ok((hexadecimal(&hash.finalize()), records));
         }
+
         hash.update(part);
         records += part.iter().filter(|byte| **byte == b'\n').count() as u64;
         let len = part.len();
@@ -164,6 +174,7 @@ mod tests {
         describe("p-sim-x".to_owned(), &plan, Backend::Sim, build, std::time::SystemTime::UNIX_EPOCH)
     }
 
+    /// Returns three serialised records of the run with the given index.
     fn run(run: u32) -> Vec<u8> {
         let mut bytes = Vec::new();
         for number in 0..3 {
@@ -181,18 +192,22 @@ mod tests {
         for index in 0..2 {
             log.append(&run(index)[..]).expect("written");
         }
+
         let unfinished = crate::read::read(&path).expect("a log at any time");
         assert_eq!((unfinished.lines.len(), &unfinished.manifest.trace_hash), (6, &None));
+
         let simulation =
             Simulation { records: 6, virtual_ns: u64::MAX, steps: u64::MAX, wall_ns: u64::MAX, threads: u32::MAX };
         let whole = Manifest { trace_hash: Some(log.hash()), simulation: Some(simulation), ..manifest() };
         log.finish(&whole).expect("written");
+
         let finished = crate::read::read(&path).expect("a log");
         assert_eq!(finished.lines, unfinished.lines);
         assert_eq!(
             finished.manifest,
             Manifest { started_ns: finished.manifest.started_ns, ..finished.manifest.clone() }
         );
+
         let (hash, records) = hash_of(&path).expect("a log");
         assert_eq!((Some(hash), records), (finished.manifest.trace_hash, 6));
     }
@@ -205,7 +220,8 @@ mod tests {
             std::fs::write(&path, text).expect("written");
             hash_of(&path)
         };
-        // SHA-256 of "abc", FIPS 180-2, appendix B.1.
+
+        // This is the SHA-256 of "abc", from FIPS 180-2, appendix B.1.
         let published = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
         assert_eq!(hash("{\"any\": \"manifest\"}   \nabc").expect("a log"), (published.to_owned(), 0));
         assert_eq!(hash("other\nabc").expect("a log").0, published);

@@ -1,4 +1,6 @@
-//! Writes a log line by line.
+//! Writes the log of an experiment line by line: first the manifest, then the records. A node sends records again after
+//! a lost connection, so the writer drops duplicates. Record numbers start from 0 in each *life* of a node, which lasts
+//! from one start to its exit or crash.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -12,8 +14,9 @@ use crate::record::Line;
 #[derive(Debug)]
 pub struct Writer<W: Write = BufWriter<File>> {
     out: W,
-    /// Least number of the next record of each node.
+    /// For each node, the lowest record number that is not a duplicate.
     next: BTreeMap<String, u64>,
+    /// The number of records written.
     lines: u64,
 }
 
@@ -26,7 +29,7 @@ impl Writer {
         Self::new(BufWriter::new(File::create_new(path)?), manifest)
     }
 
-    /// Same as [`Self::create`], with the whole first line.
+    /// Same as [`Self::create`], for a manifest with the extended keys.
     ///
     /// # Errors
     /// If the file exists already or cannot be written.
@@ -37,7 +40,8 @@ impl Writer {
         Ok(writer)
     }
 
-    /// Continues a log that ends with a complete line. All nodes begin a new life.
+    /// Opens an existing log to append to it. The log must end with a complete line. Every node is assumed to begin a
+    /// new life.
     ///
     /// # Errors
     /// If the file cannot be opened.
@@ -58,8 +62,8 @@ impl<W: Write> Writer<W> {
         Ok(writer)
     }
 
-    /// Writes one record. Returns false, and writes nothing, if it was written before (same node, same life, same
-    /// number).
+    /// Writes one record and returns true. Returns false and writes nothing if the record is a duplicate, which means
+    /// that the node has already had this or a higher number in its current life.
     ///
     /// # Errors
     /// If the file cannot be written.
@@ -68,6 +72,7 @@ impl<W: Write> Writer<W> {
         if line.record.number < *next {
             return Ok(false);
         }
+
         *next = line.record.number.saturating_add(1);
         self.put(line)?;
         self.lines += 1;
@@ -79,7 +84,7 @@ impl<W: Write> Writer<W> {
         self.next.remove(node);
     }
 
-    /// Returns the least number that the next record of `node` can have.
+    /// Returns the lowest number that the next record of `node` can have.
     #[must_use]
     pub fn next(&self, node: &str) -> u64 {
         self.next.get(node).copied().unwrap_or(0)
@@ -91,7 +96,7 @@ impl<W: Write> Writer<W> {
         self.lines
     }
 
-    /// Passes everything to the operating system, so that it survives the end of this process.
+    /// Passes all buffered lines to the operating system, so that they survive if this process is killed.
     ///
     /// # Errors
     /// If the file cannot be written.
@@ -99,6 +104,7 @@ impl<W: Write> Writer<W> {
         self.out.flush()
     }
 
+    /// Writes a value as one line of JSON.
     fn put(&mut self, value: &impl serde::Serialize) -> io::Result<()> {
         serde_json::to_writer(&mut self.out, value)?;
         self.out.write_all(b"\n")

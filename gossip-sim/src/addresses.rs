@@ -1,21 +1,21 @@
-//! Addresses of hosts.
+//! Converts between the numbers of simulated hosts and the network addresses that their nodes use.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
 use gossip_core::Address;
 
-/// Number of a host. A restarted host keeps it.
+/// The number of a simulated host. It stays the same when the host restarts.
 pub type NodeId = u32;
 
-/// Most hosts of a cluster.
+/// The maximum number of hosts in a cluster, which is the number of addresses in 10.0.0.0/8.
 pub const HOSTS_MAX: u32 = 1 << 24;
 
-/// Addresses that stand for hosts.
+/// An address type that can be converted to and from the number of a simulated host.
 pub trait Addresses: Address {
     /// Returns the address of a host.
     fn of(id: NodeId) -> Self;
 
-    /// Returns the host at an address, if it can be a host's.
+    /// Returns the number of the host at this address, or `None` if no host can have the address.
     fn id(self) -> Option<NodeId>;
 }
 
@@ -48,6 +48,7 @@ impl Addresses for u16 {
     }
 }
 
+/// The IPv4 address of host 0, which is 10.0.0.0.
 const FIRST: u32 = 0x0a00_0000;
 const PORT: u16 = 7400;
 
@@ -60,10 +61,12 @@ mod tests {
         for id in [0, 1, 255, 65_535, HOSTS_MAX - 1] {
             assert_eq!(SocketAddr::of(id).id(), Some(id));
         }
+
         assert_eq!(SocketAddr::of(258), "10.0.1.2:7400".parse().unwrap());
         for other in ["10.0.0.1:7401", "9.255.255.255:7400", "11.0.0.0:7400", "[::1]:7400"] {
             assert_eq!(other.parse::<SocketAddr>().unwrap().id(), None, "{other}");
         }
+
         assert_eq!(u16::of(7).id(), Some(7));
     }
 }

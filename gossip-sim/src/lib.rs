@@ -1,6 +1,8 @@
-//! Clusters of [`gossip_core`] nodes in virtual time: for stories, random faults and experiments.
+//! Simulates clusters of [`gossip_core`] nodes in virtual time, for scenario tests, chaos tests with random faults, and
+//! experiments.
 //!
-//! There is no clock, no global generator and no order of hashes. Every run is a function of its plan and seed.
+//! The simulation never depends on the real clock, on a global random number generator, or on the iteration order of a
+//! hash table. Every run is a function of its plan and its seed.
 
 #![forbid(unsafe_code)]
 

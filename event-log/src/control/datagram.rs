@@ -1,4 +1,6 @@
-//! Orders that the network sends to a node's gossip port. Only a node with `--obey network` carries them out.
+//! Encodes and decodes the orders to sleep, leave or crash that reach a node as a datagram on its gossip port. The
+//! master of an experiment uses them for faults that the plan places in the network. Only a node that was started with
+//! `--obey network` carries them out.
 //!
 //! | bytes | content, numbers in big-endian order |
 //! |---|---|
@@ -10,8 +12,8 @@
 //! | 8 | duration of a sleep, nanoseconds |
 //! | 32 | HMAC-SHA-256 over all bytes before, with the run's token as its key |
 //!
-//! An order is valid for one life of one node, and only if its sequence number is higher than all before. So a
-//! captured one cannot be used again.
+//! An order is valid for one life of one node (the time from one start to the exit or crash), and only if its sequence
+//! number is higher than that of every earlier order. A captured order therefore cannot be replayed.
 
 use std::time::Duration;
 
@@ -27,18 +29,18 @@ const MAGIC: &[u8; 8] = b"hs-order";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DatagramOrder {
-    /// The life of the node that shall obey.
+    /// The number of the node's life for which the order is valid.
     pub life: u64,
-    /// Number that is higher than that of every earlier order.
+    /// A sequence number, which must be higher than that of every earlier order.
     pub sequence: u64,
-    /// Index of the fault within the setting.
+    /// The index of the fault within its setting (a named set of faults in the plan).
     pub fault: u32,
     /// The fault.
     pub outage: Outage,
 }
 
 impl DatagramOrder {
-    /// Makes an order.
+    /// Creates an order.
     #[must_use]
     pub fn new(life: u64, sequence: u64, fault: u32, outage: Outage) -> Self {
         Self { life, sequence, fault, outage }
@@ -52,18 +54,23 @@ impl DatagramOrder {
             Outage::Leave => (1, Duration::ZERO),
             Outage::Crash => (2, Duration::ZERO),
         };
+
+        // The fields are packed into two 128-bit words, in the order of the table in the module comment.
         let address = (u128::from(self.life) << 64 | u128::from(self.sequence)).to_be_bytes();
         let action = (u128::from(self.fault) << 96 | u128::from(kind) << 64 | duration.as_nanos()).to_be_bytes();
+
         let message = [&MAGIC[..], &address, &action].concat();
         [&message[..], &token.authenticate(&message).finalize().into_bytes()].concat()
     }
 
-    /// Returns the order in a datagram, if it is one and its sender knows the token.
+    /// Decodes the order in a datagram. Returns `None` if the datagram is not a valid order, or was not authenticated
+    /// with `token`.
     #[must_use]
     pub fn decode(datagram: &[u8], token: &Token) -> Option<Self> {
         let (address, rest) = datagram.strip_prefix(MAGIC)?.split_first_chunk()?;
         let (action, tag) = rest.split_first_chunk()?;
         token.authenticate(&datagram[..datagram.len() - tag.len()]).verify_slice(tag).ok()?;
+
         let (address, action) = (u128::from_be_bytes(*address), u128::from_be_bytes(*action));
         let outage = match (action >> 64) as u32 {
             0 => Outage::Sleep(Span::new(Duration::from_nanos(action as u64)).ok()?),
@@ -71,6 +78,7 @@ impl DatagramOrder {
             2 => Outage::Crash,
             _ => return None,
         };
+
         Some(Self::new((address >> 64) as u64, address as u64, (action >> 96) as u32, outage))
     }
 }
@@ -88,6 +96,7 @@ mod tests {
             assert_eq!(DatagramOrder::decode(&datagram, &token), Some(order));
             assert_eq!(DatagramOrder::decode(&datagram, &Token::random()), None);
             assert_eq!(DatagramOrder::decode(&[&datagram[..], &[0]].concat(), &token), None);
+
             for index in 0..datagram.len() {
                 let mut changed = datagram.clone();
                 changed[index] ^= 1;

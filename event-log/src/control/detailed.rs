@@ -1,5 +1,7 @@
-//! The orders of schema 1.5. They have lists, so [`ExtendedOrder`], which is `Copy`, cannot have them. A master sends
-//! them only to a node whose Hello is extended and has this schema.
+//! Defines the orders (messages from the master of an experiment to a node) that schema 1.5 added.
+//!
+//! They contain lists, so they cannot be variants of [`ExtendedOrder`], which is `Copy`. A master sends them only to a
+//! node whose `Hello` has the flag `extended` and states at least this schema version.
 
 use std::net::SocketAddr;
 
@@ -11,7 +13,7 @@ use super::extended::{Any, ExtendedOrder};
 use super::{Impairment, Order};
 use crate::plan::{Topology, Traffic};
 
-/// First minor version of the schema with these orders.
+/// The first minor version of the schema that has these orders.
 pub const SINCE_MINOR: u32 = 5;
 
 /// An order that [`Order`] has no variant for.
@@ -21,25 +23,26 @@ pub const SINCE_MINOR: u32 = 5;
 pub enum DetailedOrder {
     /// Starts a fault, as [`Order::Impair`] does.
     StartFault {
-        /// Index of the fault within the setting.
+        /// The index of the fault within its setting (a named set of faults in the plan).
         fault: u32,
         /// The fault.
         model: Fault<SocketAddr>,
     },
-    /// Starts the requests and responses of an application, for the rest of the node's life.
+    /// Starts simulated application traffic (requests and responses), which continues until the node exits.
     StartTraffic {
         /// The traffic.
         traffic: Traffic,
-        /// Seed of the requests.
+        /// The random seed for the times and receivers of the requests.
         seed: u64,
         /// Addresses of all nodes, by index.
         nodes: Vec<SocketAddr>,
     },
-    /// Tells the node of a program its cluster. It takes the place of [`Order::Join`].
+    /// Describes the cluster to a node that runs a Maelstrom program instead of Hearsay. For such a node it replaces
+    /// [`Order::Join`].
     Init {
         /// Addresses of all nodes, by index.
         nodes: Vec<SocketAddr>,
-        /// Their neighbours.
+        /// The graph that says which nodes are neighbours.
         topology: Topology,
     },
     /// An order of schema 1.4.
@@ -47,7 +50,8 @@ pub enum DetailedOrder {
     Extended(ExtendedOrder),
 }
 
-/// Returns the order of the oldest schema that starts this fault.
+/// Returns an order that starts the fault `model`, whose index is `fault`. It uses the oldest schema that can express
+/// the fault, so that older nodes understand it.
 #[must_use]
 pub fn order_for(fault: u32, model: &Fault<SocketAddr>) -> Any<Order, DetailedOrder> {
     let impairment = match (model.effect, model.peers.clone(), model.duration) {
@@ -61,5 +65,6 @@ pub fn order_for(fault: u32, model: &Fault<SocketAddr>) -> Any<Order, DetailedOr
         }
         _ => return Any::Extended(DetailedOrder::StartFault { fault, model: model.clone() }),
     };
+
     Any::Basic(Order::Impair { fault, impairment })
 }

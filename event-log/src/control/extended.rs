@@ -1,5 +1,8 @@
-//! Messages that [`Order`] and [`Report`], exhaustive public types, have no variant for. They travel on the same
-//! connection. A master sends these orders only to a node whose Hello is an [`ExtendedHello`].
+//! Defines the messages between the master of an experiment and a node that schema 1.4 added.
+//!
+//! [`Order`] and [`Report`] are exhaustive public enums, so a new variant would break their users. The messages of this
+//! module travel on the same connection. A master sends these orders only to a node whose `Hello` is an
+//! [`ExtendedHello`].
 
 use netem::Burst;
 use netem::spec::{Loss, Span};
@@ -8,14 +11,15 @@ use serde::{Deserialize, Serialize};
 
 use super::{Order, Report};
 
-/// A [`Report::Hello`] that says whether the node understands [`ExtendedOrder`]. Earlier masters ignore that.
+/// A [`Report::Hello`] with a flag that says whether the node understands [`ExtendedOrder`]. Older masters ignore the
+/// flag.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ExtendedHello {
     /// The Hello.
     #[serde(flatten)]
     pub hello: Report,
-    /// True if the node understands the orders.
+    /// True if the node understands the orders of this module.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub extended: bool,
 }
@@ -28,14 +32,14 @@ impl ExtendedHello {
     }
 }
 
-/// A further message from the master to a node.
+/// A message from the master to a node that `Order` has no variant for.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "order", rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum ExtendedOrder {
     /// Starts a loss in bursts, as [`Order::Impair`] starts other faults.
     LoseInBursts {
-        /// Index of the fault within the setting.
+        /// The index of the fault within its setting (a named set of faults in the plan).
         fault: u32,
         /// Share and direction of the lost datagrams.
         loss: Loss,
@@ -46,7 +50,7 @@ pub enum ExtendedOrder {
     Backlog,
 }
 
-/// A further message from a node to the master.
+/// A message from a node to the master that `Report` has no variant for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "report", rename_all = "snake_case")]
 #[non_exhaustive]
@@ -56,8 +60,8 @@ pub enum ExtendedReport {
         /// Number of membership updates that the node still spreads.
         updates: u64,
     },
-    /// The application asks for an outage of its node. The master orders it like a fault of the plan, so it has the
-    /// node's last records and expects its end.
+    /// The application beside the node asks for an outage of that node. The master then orders the outage like a fault
+    /// of the plan, so that it has the node's last records and expects the node's exit.
     Request {
         /// The outage.
         outage: Outage,
@@ -77,12 +81,12 @@ pub enum Outage {
     Crash,
 }
 
-/// A message of either set.
+/// Either a basic message (`B`) or an extended message (`E`).
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(untagged)]
 #[non_exhaustive]
 pub enum Any<B, E> {
-    /// A message of all schemas.
+    /// A message that exists in every version of the schema.
     Basic(B),
     /// A message of schema 1.4 or later.
     Extended(E),
@@ -95,10 +99,10 @@ pub type AnyOrder = Any<Order, ExtendedOrder>;
 pub type AnyReport = Any<Report, ExtendedReport>;
 
 impl<B: DeserializeOwned, E: DeserializeOwned> Any<B, E> {
-    /// Parses one line.
+    /// Parses one line, first as a basic message and then as an extended one.
     ///
     /// # Errors
-    /// The reason why it is not a basic message.
+    /// If both attempts fail, returns the error of the attempt to parse a basic message.
     pub fn parse(line: &[u8]) -> serde_json::Result<Self> {
         serde_json::from_slice(line)
             .map(Self::Basic)
@@ -120,6 +124,7 @@ mod tests {
             assert_eq!(serde_json::to_string(&report).unwrap(), line);
             assert_eq!(AnyReport::parse(line.as_bytes()).unwrap(), report);
         }
+
         assert_eq!(AnyOrder::parse(br#"{"order":"backlog"}"#).unwrap(), Any::Extended(ExtendedOrder::Backlog));
         assert!(AnyOrder::parse(br#"{"order":"dance"}"#).unwrap_err().to_string().contains("dance"));
     }

@@ -1,4 +1,7 @@
-//! Rules of plans that involve several values.
+//! Checks the rules of an experiment plan that its types cannot express, mostly those that involve several values.
+//!
+//! Each violation carries the path of the offending value, which `parse` turns into a line number. A *setting* is a
+//! named set of faults, and a *backend* is the environment in which the nodes run.
 
 use std::collections::BTreeSet;
 
@@ -42,6 +45,7 @@ impl From<usize> for Step {
     }
 }
 
+// Builds the path of a value from keys and indices, as in `path!["setting", 0, "name"]`.
 macro_rules! path {
     ($($step:expr),+) => { vec![$(Step::from($step)),+] };
 }
@@ -56,42 +60,52 @@ pub(super) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
     if !is_name(&plan.name) {
         return fail(path!["name"], format!("name = {:?} must be 1 to 40 letters, digits, '-' or '_'", plan.name));
     }
+
     cluster(plan)?;
     events(plan)?;
     if let Some(network) = &plan.network {
         network.check().or_else(|(key, message)| fail(path!["network", key], format!("network: {message}")))?;
     }
+
     if plan.record.inputs_max_mib == 0 {
         return fail(path!["record", "inputs_max_mib"], "inputs_max_mib = 0 leaves no room for a recording");
     }
+
     if plan.settings.is_empty() {
         return fail(path!["setting"], "an empty list of settings runs nothing: leave it out");
     }
+
     let mut names = BTreeSet::new();
     for (index, setting) in plan.settings.iter().enumerate() {
         let name = &setting.name;
+        // A sweep lengthens the names of the settings that it generates, so the limit applies to the name in the file.
         let own = extensions.settings.get(index);
         let written = own.and_then(|own| own.point.as_ref()).map_or(name, |point| &point.series);
         if !(1..=40).contains(&written.chars().count()) || name.chars().any(char::is_control) {
             let message = format!("name = {name:?}: a setting's name has 1 to 40 printable characters");
             return fail(path!["setting", index, "name"], message);
         }
+
         if !names.insert(name) {
             let message = format!("name = {name:?} appears twice: settings need distinct names");
             return fail(path!["setting", index, "name"], message);
         }
+
         let mut sizes = own.and_then(|own| own.sizes.clone()).unwrap_or_else(|| plan.cluster.sizes.clone());
         sizes.sort_unstable();
-        // Only a share makes the rules depend on more than the smallest size.
+        // It is enough to check the faults at the smallest size, unless a fault affects a share of the nodes. The
+        // number of its nodes then depends on the size.
         let has_share = own.is_some_and(|own| own.options.iter().any(|options| options.share.is_some()));
         sizes.truncate(if has_share { sizes.len() } else { 1 });
         sizes.into_iter().try_for_each(|size| faults(extended, index, setting, size))?;
+
         if let Some(network) = &setting.network {
             network.check().or_else(|(key, message)| {
                 fail(path!["setting", index, "network", key], format!("setting {name:?}: network: {message}"))
             })?;
         }
     }
+
     Ok(())
 }
 
@@ -105,9 +119,12 @@ pub(super) fn check_backend(plan: &Plan, extensions: &Extensions, backend: Backe
         };
         return fail(path!["application"], format!("application: {reason}: choose --backend local or netns"));
     }
+
     if backend == Backend::Sim {
         return Ok(());
     }
+
+    // The remaining checks refuse the features that only the simulator has.
     for (index, &size) in plan.cluster.sizes.iter().enumerate() {
         if size > SIZE_MAX {
             let message =
@@ -115,10 +132,12 @@ pub(super) fn check_backend(plan: &Plan, extensions: &Extensions, backend: Backe
             return fail(path!["cluster", "sizes", index], message);
         }
     }
+
     if plan.cluster.start == Start::Preloaded {
         let message = format!("start = \"preloaded\" is possible only in the simulator: the nodes of {backend} join");
         return fail(path!["cluster", "start"], message);
     }
+
     let network = format!(
         "network: only the simulator can choose it, the nodes of {backend} use the real network; a fault such as \
          delay = {{ mean = \"20ms\" }} at all nodes works on every backend"
@@ -126,6 +145,7 @@ pub(super) fn check_backend(plan: &Plan, extensions: &Extensions, backend: Backe
     if plan.network.is_some() {
         return fail(path!["network"], network);
     }
+
     for (index, setting) in plan.settings.iter().enumerate() {
         if setting.network.is_some() {
             return fail(path!["setting", index, "network"], network);
@@ -136,19 +156,23 @@ pub(super) fn check_backend(plan: &Plan, extensions: &Extensions, backend: Backe
                 Ok(Action::Crash(Crash { snapshot: true, .. })) => "crash",
                 _ => continue,
             };
+
             let message =
                 format!("setting {:?}: {fault}: {backend} cannot do this, only the simulator can", setting.name);
             return fail(path!["setting", index, "fault", number, key], message);
         }
     }
+
     Ok(())
 }
 
+/// Checks the section `[cluster]`.
 fn cluster(plan: &Plan) -> Result<(), Fail> {
     let cluster = &plan.cluster;
     if cluster.sizes.is_empty() {
         return fail(path!["cluster", "sizes"], "sizes = [] names no cluster: give at least one number of nodes");
     }
+
     let mut distinct = BTreeSet::new();
     for (index, &size) in cluster.sizes.iter().enumerate() {
         let place = path!["cluster", "sizes", index];
@@ -161,6 +185,7 @@ fn cluster(plan: &Plan) -> Result<(), Fail> {
             return fail(place, format!("sizes: {size} appears twice"));
         }
     }
+
     if cluster.convergence_limit.get().is_zero() {
         let message = "convergence_limit = 0s gives up before the cluster can form";
         return fail(path!["cluster", "convergence_limit"], message);
@@ -168,6 +193,7 @@ fn cluster(plan: &Plan) -> Result<(), Fail> {
     Ok(())
 }
 
+/// Checks the section `[events]`, and then `[protocol]`, which limits the size of an event's payload.
 fn events(plan: &Plan) -> Result<(), Fail> {
     let events = &plan.events;
     if !(1..=EVENTS_MAX).contains(&events.count) {
@@ -184,18 +210,22 @@ fn events(plan: &Plan) -> Result<(), Fail> {
     if events.every.is_some_and(|every| every.get().is_zero()) {
         return fail(path!["events", "every"], "every = 0s starts all events at once");
     }
+
     protocol(plan, &plan.protocol, plan.cluster.sizes.iter().copied().max().unwrap_or(0), &["protocol".into()])
         .map(drop)
 }
 
-/// Checks the protocol in `section` for clusters of up to `largest` nodes, and returns its configuration.
+/// Checks `protocol` for clusters of up to `largest` nodes, and returns its configuration. `section` is the path of the
+/// protocol's table in the file.
 pub(super) fn protocol(plan: &Plan, protocol: &Protocol, largest: u32, section: &[Step]) -> Result<Config, Fail> {
     let (events, place) = (&plan.events, |key: &str| [section, &[key.into()]].concat());
     let config = protocol.config().or_else(|message| {
-        // The message begins with the name of the value. If it is not in the file, the path leads to its section.
+        // The message begins with the offending key. If the file does not contain that key, the error points to the
+        // section instead.
         let key = message.split([' ', ':']).next().unwrap_or_default().to_owned();
         fail(place(&key), format!("protocol: {message}"))
     })?;
+
     if config.members_max < largest as usize {
         let message = format!(
             "protocol: members_max = {} is less than the {largest} nodes of the largest cluster: raise it in [protocol]",
@@ -203,15 +233,18 @@ pub(super) fn protocol(plan: &Plan, protocol: &Protocol, largest: u32, section: 
         );
         return fail(place("members_max"), message);
     }
+
     let payload_max = gossip_core::event_payload_max::<std::net::SocketAddr>(&config);
     if events.payload_bytes as usize > payload_max {
         let message =
             format!("payload_bytes = {} is more than one datagram carries ({payload_max})", events.payload_bytes);
         return fail(path!["events", "payload_bytes"], message);
     }
+
     Ok(config)
 }
 
+/// Checks the faults of the setting at `index` for a cluster of `size` nodes.
 fn faults(extended: &ExtendedPlan, index: usize, setting: &Setting, size: u32) -> Result<(), Fail> {
     let (drawn, mut gone) = (extended.to_draw(setting, size), Gone::default());
     for (number, (written, fault)) in setting.faults.iter().zip(&drawn.faults).enumerate() {
@@ -220,23 +253,28 @@ fn faults(extended: &ExtendedPlan, index: usize, setting: &Setting, size: u32) -
         let refuse = |(key, message)| {
             fail(place(key), format!("setting {:?}: {}: {message}", setting.name, options.describe(written)))
         };
+
         options::check_fault(written, options, size).or_else(refuse)?;
         let action =
             fault.action().or_else(|message| fail(place(""), format!("setting {:?}: {message}", setting.name)))?;
         strikes(fault, options, action, size, &mut gone).or_else(refuse)?;
     }
+
     Ok(())
 }
 
 /// The nodes that the faults of a setting make unreachable, for a while or permanently.
 #[derive(Default)]
 struct Gone<'a> {
+    /// The number of nodes that are drawn at random for such faults.
     random: u32,
+    /// The nodes that the plan names for such faults, with the times at which they are unreachable.
     named: Outages<'a>,
 }
 
-/// Checks one fault. `gone` has the nodes of this fault and of the earlier ones of the setting. An error is a key
-/// of the fault and a message.
+/// Checks the nodes and the parameters of one fault, for a cluster of `smallest` nodes. `gone` holds the nodes that
+/// earlier faults of the setting make unreachable, and this function adds those of `fault`. An error consists of the
+/// offending key of the fault and a message.
 fn strikes<'a>(
     fault: &'a Fault,
     options: &FaultOptions,
@@ -245,8 +283,10 @@ fn strikes<'a>(
     gone: &mut Gone<'a>,
 ) -> Result<(), (&'static str, String)> {
     let outage = outages::length(&action);
+    // A fault that makes nodes unreachable is exclusive: a node can have only one such fault at a time.
     let exclusive = outage.is_some();
     let nodes = |message: String| Err(("nodes", message));
+
     match &fault.nodes {
         Nodes::Random(0) => return nodes("nodes = { random = 0 } affects no node".into()),
         Nodes::Random(count) if exclusive => gone.random = gone.random.saturating_add(*count),
@@ -269,15 +309,18 @@ fn strikes<'a>(
         }
         Nodes::Random(_) | Nodes::All => {}
     }
+
     if matches!(action, Action::Churn(_)) && fault.nodes != Nodes::All {
         return nodes("the nodes are drawn each time: remove the key nodes".into());
     }
+
     let count = gone.random.saturating_add(u32::try_from(gone.named.nodes().len()).unwrap_or(u32::MAX));
     if exclusive && count.saturating_add(2) > smallest {
         return nodes(format!(
             "together with the earlier faults this affects {count} of the smallest cluster's {smallest} nodes: two must stay"
         ));
     }
+
     match action {
         Action::Delay(delay) if delay.distribution == Distribution::Fixed && !delay.jitter.get().is_zero() => {
             Err(("delay", "jitter needs distribution = \"uniform\" or \"normal\"".into()))
@@ -312,16 +355,20 @@ fn check_churn(churn: &Churn) -> Result<(), String> {
             return Err(format!("{name} = {rate} is not a rate per second (0 to 10000)"));
         }
     }
+
     if churn.joins + churn.leaves + churn.crashes == 0.0 || churn.duration.get().is_zero() {
         return Err("this does nothing: give joins, leaves or crashes per second, and a duration".to_owned());
     }
     Ok(())
 }
 
+/// Checks that a list of node names is not empty, has no duplicates, and names only nodes that exist in a cluster of
+/// `smallest` nodes.
 pub(super) fn named(names: &[String], smallest: u32) -> Result<(), String> {
     if names.is_empty() {
         return Err("nodes = { named = [] } affects no node".into());
     }
+
     let mut distinct = BTreeSet::new();
     for name in names {
         if node_index(name).is_none_or(|index| index >= smallest) {
@@ -332,9 +379,11 @@ pub(super) fn named(names: &[String], smallest: u32) -> Result<(), String> {
             return Err(format!("{name:?} is named twice"));
         }
     }
+
     Ok(())
 }
 
+/// Returns true if `name` is valid as the name of a plan.
 fn is_name(name: &str) -> bool {
     (1..=40).contains(&name.len()) && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_')
 }

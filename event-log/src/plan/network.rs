@@ -1,5 +1,6 @@
-//! The network between simulated nodes. It applies to all nodes at all times, while faults affect chosen nodes.
-//! Real backends use the real network.
+//! Defines the section `[network]` of an experiment plan, which describes the network between simulated nodes. It
+//! applies to all nodes at all times, whereas faults affect chosen nodes. Nodes outside the simulator use the real
+//! network. The submodules read files of measured latencies.
 
 mod labels;
 mod list;
@@ -25,13 +26,14 @@ use self::options::Options;
 pub use self::source::describe_files;
 use super::{Plan, Setting};
 
-/// Number of quantiles that a longer file of measurements is reduced to.
+/// The maximum number of quantiles that are kept from a file of measurements. A longer list is reduced to this many.
 pub const QUANTILES_MAX: usize = 1001;
 
 /// Largest number of regions.
 pub const REGIONS_MAX: usize = 1000;
 
-/// Largest number of pairs of regions in all networks of a plan. They must fit into the first line of its log.
+/// The maximum number of pairs of regions in all networks of a plan together. Their latencies must fit into the first
+/// line of the experiment's log.
 const PAIRS_MAX: usize = 8 * REGIONS_MAX * REGIONS_MAX;
 
 /// The network between any two nodes.
@@ -73,11 +75,13 @@ pub enum Latency {
     Lognormal(Lognormal),
     /// Quantiles at equal distances from the least to the greatest time, with linear interpolation.
     Table(Vec<Span>),
-    /// A file beside the plan: a list of measured times, a matrix, or pairs of sites. It becomes a table or regions
-    /// when the plan is loaded, so that the result has everything that is needed to repeat the run. The keys `unit`,
-    /// `round_trip`, `within`, `column`, `sites` and `gaps` may stand beside `file`.
+    /// A file beside the plan, with a list of measured times, a matrix, or pairs of sites. When the plan is loaded,
+    /// this variant is replaced by `Table` or `Regions`, so that the result contains everything that is needed to
+    /// repeat the run. The keys `unit`, `round_trip`, `within`, `column`, `sites` and `gaps` may be given beside
+    /// `file`.
     File(String),
-    /// Depends on the regions of the two nodes. n001 is in the first region, n002 in the second, and so on in turn.
+    /// The latency depends on the regions of the two nodes. Nodes are assigned to the regions in turn: n001 is in the
+    /// first region, n002 in the second, and so on.
     Regions(Regions),
 }
 
@@ -107,7 +111,7 @@ pub struct Lognormal {
     pub floor: Span,
     /// Median of the time above the floor.
     pub median: Span,
-    /// Width of the distribution. With 0.5 the 99th percentile is 3.2 medians.
+    /// The width of the distribution. With 0.5, the 99th percentile is 3.2 times the median.
     pub sigma: f64,
 }
 
@@ -120,7 +124,8 @@ pub struct Regions {
     pub between: Vec<Vec<Latency>>,
 }
 
-/// The keys of [`Latency`] as a table: one distribution, and the options of a file.
+/// The keys of a [`Latency`] that is written as a table. The first six are the distributions, of which exactly one must
+/// be given. The others are options of `file`.
 const KEYS: [&str; 12] = [
     "constant",
     "uniform",
@@ -136,6 +141,7 @@ const KEYS: [&str; 12] = [
     "gaps",
 ];
 
+/// Deserialises a latency that is written as a table, such as `{ file = "times.csv", unit = "ms" }`.
 fn from_table<'de, M: MapAccess<'de>>(mut map: M) -> Result<Latency, M::Error> {
     let (mut found, mut options) = (Vec::new(), Options::default());
     while let Some(key) = map.next_key::<String>()? {
@@ -155,6 +161,7 @@ fn from_table<'de, M: MapAccess<'de>>(mut map: M) -> Result<Latency, M::Error> {
             other => return Err(Error::unknown_variant(other, &KEYS)),
         }
     }
+
     match <[Latency; 1]>::try_from(found) {
         Ok([Latency::File(name)]) => Ok(Latency::File(options.attach(name))),
         Ok([latency]) if options == Options::default() => Ok(latency),
@@ -165,6 +172,7 @@ fn from_table<'de, M: MapAccess<'de>>(mut map: M) -> Result<Latency, M::Error> {
 
 impl<'de> Deserialize<'de> for Latency {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        /// A visitor that accepts either a string with a time or a table.
         struct Either;
         impl<'de> Visitor<'de> for Either {
             type Value = Latency;
@@ -178,12 +186,13 @@ impl<'de> Deserialize<'de> for Latency {
                 from_table(map)
             }
         }
+
         deserializer.deserialize_any(Either)
     }
 }
 
 impl Plan {
-    /// Same as [`network`](Self::network) without a copy, which has 40 MB for 1,000 sites.
+    /// Same as [`network`](Self::network), but avoids copying the network, which takes 40 MB for 1,000 sites.
     #[doc(hidden)]
     #[must_use]
     pub fn network_of<'a>(&'a self, setting: &'a Setting) -> Cow<'a, Network> {
@@ -192,7 +201,7 @@ impl Plan {
 }
 
 impl Network {
-    /// Returns a warning if measured latencies are too short to be true: their file probably lacks its unit.
+    /// Returns a warning if measured latencies are implausibly short, which suggests that their file lacks a unit.
     #[must_use]
     pub fn warning(&self) -> Option<String> {
         let median = self.latency.least_measured_median().filter(|median| median.get() < Duration::from_micros(1))?;
@@ -202,7 +211,7 @@ impl Network {
         ))
     }
 
-    /// Checks the values. An error is a key and a message.
+    /// Checks the values. An error consists of the offending key and a message.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         self.latency.check(true).map_err(|message| ("latency", message))?;
         if self.drift_ppm > 100_000 {
@@ -214,7 +223,8 @@ impl Network {
         Ok(())
     }
 
-    /// Adds its pairs of regions to those of a plan's other networks, and refuses too many.
+    /// Adds this network's number of pairs of regions to `pairs`, the running total for the plan. Fails if the total
+    /// exceeds `PAIRS_MAX`.
     pub(super) fn count_pairs(&self, pairs: &mut usize) -> Result<(), String> {
         *pairs += if let Latency::Regions(Regions { between }) = &self.latency { between.len().pow(2) } else { 0 };
         if *pairs > PAIRS_MAX {
@@ -233,6 +243,7 @@ impl Network {
 }
 
 impl Latency {
+    /// Returns the smallest median among the tables of measured times in this latency, or `None` if it has no table.
     fn least_measured_median(&self) -> Option<Span> {
         match self {
             Self::Table(quantiles) => quantiles.get(quantiles.len() / 2).copied(),
@@ -241,6 +252,8 @@ impl Latency {
         }
     }
 
+    /// Checks the parameters of the distribution. `outermost` is false for a latency between two regions, which must
+    /// not have regions itself.
     fn check(&self, outermost: bool) -> Result<(), String> {
         match self {
             Self::Uniform(Uniform { min, max }) if min > max => {
@@ -267,12 +280,12 @@ impl Latency {
         }
     }
 
-    /// Returns the names of the files that are not read yet.
+    /// Returns the names of the files that have not been read yet.
     pub(super) fn files(&self) -> Vec<&str> {
         self.sources().into_iter().map(|text| Options::detach(text).0).collect()
     }
 
-    /// Returns the same with their options.
+    /// Returns the text of each `Latency::File` in this latency: the file name with its options attached.
     fn sources(&self) -> Vec<&str> {
         match self {
             Self::File(text) => vec![text],
@@ -281,6 +294,7 @@ impl Latency {
         }
     }
 
+    /// Replaces each `Latency::File` with the latencies read from that file in `folder`.
     fn resolve(&mut self, folder: &Path) -> Result<(), String> {
         match self {
             Self::File(name) => *self = source::read(folder, name)?.latency,
@@ -374,6 +388,7 @@ mod tests {
         ] {
             let read = network(text).unwrap_or_else(|error| panic!("{text}: {error}"));
             assert_eq!(read.to_string(), words);
+
             let json = serde_json::to_string(&read).expect("plain data");
             assert_eq!(serde_json::from_str::<Network>(&json).expect("what was written"), read, "{json}");
         }
@@ -410,15 +425,18 @@ mod tests {
             let mut latency = Latency::File("times".to_owned());
             latency.resolve(folder.path()).map(|()| latency)
         };
+
         write("# one a line\n3ms\n85us # quick\n\n2000000\n");
         let times = ["85us", "2ms", "3ms"].map(|time| time.parse().expect("a time"));
         assert_eq!(read(), Ok(Latency::Table(times.to_vec())));
+
         let many: Vec<String> = (0..=5_000_u32).rev().map(|ns| ns.to_string()).collect();
         write(&many.join("\n"));
         let Ok(Latency::Table(quantiles)) = read() else { panic!("the file is good") };
         assert_eq!(quantiles.len(), QUANTILES_MAX);
         let nanos = |quantile: usize| quantiles[quantile].get().as_nanos();
         assert_eq!((nanos(0), nanos(500), nanos(1_000)), (0, 2_500, 5_000));
+
         write("1ms\nsoon\n");
         assert!(read().is_err_and(|error| error.contains("times:2:") && error.contains("soon")));
         write("1ms\n");

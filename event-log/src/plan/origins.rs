@@ -1,4 +1,5 @@
-//! Chooses the node and the time at which an event starts.
+//! Chooses the *origin* of each event of an experiment, which is the node that starts it, and the time at which it
+//! starts. Real and simulated runs share these functions, and all choices are derived from the seed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,7 +9,8 @@ use rand_core::Rng as _;
 
 use super::schedule::{Strike, below, is_exclusive, stream};
 
-/// Chooses the origin of event `index` among `eligible` (sorted names). `None` if the list is empty.
+/// Chooses the origin of event `index` among `eligible`, a sorted list of node names. Returns `None` if the list is
+/// empty.
 ///
 /// Each event has its own random stream, so the choice depends only on the seed, the event and the eligible nodes.
 #[must_use]
@@ -20,7 +22,8 @@ pub fn choose<'a>(seed: u64, key: &RunKey, index: u32, eligible: &[&'a str]) -> 
     Some(eligible[below(&mut rng, eligible.len())])
 }
 
-/// Returns the warning about an event without an origin. `chosen` is the origin that the plan names.
+/// Returns the warning for an event that could not start because it had no origin. `chosen` is the origin that the plan
+/// names, if any.
 #[doc(hidden)]
 #[must_use]
 pub fn not_started(index: u32, chosen: Option<&str>) -> String {
@@ -28,7 +31,7 @@ pub fn not_started(index: u32, chosen: Option<&str>) -> String {
     format!("event {index} was not started: {reason}")
 }
 
-/// Returns a random part of `stretch` for event `index`.
+/// Returns a uniformly random offset within an interval of length `stretch`, for event `index`.
 #[must_use]
 pub fn phase(seed: u64, key: &RunKey, index: u32, stretch: Duration) -> Duration {
     let mut rng = stream(seed, key, &format!("phase/{index}"));
@@ -36,17 +39,18 @@ pub fn phase(seed: u64, key: &RunKey, index: u32, stretch: Duration) -> Duration
     Duration::from_nanos(u64::try_from(nanos).expect("a part of a time that a plan can hold"))
 }
 
-/// Returns the start of event `index` after the beginning of the run, for plans in which events do not wait for
-/// each other.
+/// Returns the start time of event `index`, measured from the beginning of the run. This is for plans that start one
+/// event in each interval of length `every`, without waiting for earlier events.
 #[must_use]
 pub fn start(seed: u64, key: &RunKey, index: u32, every: Duration) -> Duration {
     every * index + phase(seed, key, index, every)
 }
 
-/// Returns the nodes that sleep, leave, crash or are cut off between `since` and `until` of the run.
+/// Returns the nodes for which a sleep, a leave, a crash or a partition begins between the times `since` and `until` of
+/// the run, both included.
 ///
-/// These nodes start no events then. If the origin vanished before it sent the event, the run would say nothing
-/// about the spread.
+/// Callers do not choose these nodes as origins. If an origin vanished before it had sent its event, the run would say
+/// nothing about the spread.
 #[must_use]
 pub fn struck_between(strikes: &[Strike], since: Duration, until: Duration) -> BTreeSet<&str> {
     strikes
@@ -87,9 +91,12 @@ mod tests {
         let every = Duration::from_millis(100);
         let parts: Vec<Duration> = (0..1_000).map(|index| start(1, &key(), index, every) - every * index).collect();
         assert!(parts.iter().all(|&part| part < every));
-        // Mean of 1,000 uniform draws: 50 ms; four standard deviations are 3.7 ms.
-        let mean = parts.iter().sum::<Duration>().as_secs_f64(); // of 1,000, so in milliseconds
+
+        // The mean of 1,000 uniform draws is 50 ms, and four standard deviations are 3.7 ms.
+        // The sum of 1,000 values in seconds equals their mean in milliseconds.
+        let mean = parts.iter().sum::<Duration>().as_secs_f64();
         assert!((mean - 50.0).abs() < 3.7, "{mean}");
+
         assert_eq!(start(1, &key(), 7, every), start(1, &key(), 7, every));
         assert_ne!(phase(1, &key(), 7, every), phase(2, &key(), 7, every));
     }
@@ -107,6 +114,7 @@ mod tests {
             probability: netem::spec::Probability::new(0.5).expect("in range"),
             direction: netem::spec::Direction::Out,
         });
+
         let strikes = [
             strike(99, Action::Crash(Crash::default()), "n001"),
             strike(100, Action::Crash(Crash::default()), "n002"),
@@ -114,6 +122,7 @@ mod tests {
             strike(201, Action::Leave, "n004"),
             strike(150, loss, "n005"),
         ];
+
         let struck = struck_between(&strikes, Duration::from_millis(100), Duration::from_millis(200));
         assert_eq!(struck, BTreeSet::from(["n002", "n003"]));
     }

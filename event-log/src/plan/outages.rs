@@ -1,4 +1,5 @@
-//! The times at which named nodes are unreachable. A node can have several outages, one after the other.
+//! Tracks the *outages* of the nodes that a plan names: the periods in which a sleep, a partition, a crash or a leave
+//! makes a node unreachable. A node can have several outages, but they must not overlap.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,7 +8,8 @@ use netem::spec::Span;
 
 use super::Action;
 
-/// Returns for how long a fault makes its nodes unreachable. `None` if it does not.
+/// Returns how long a fault makes its nodes unreachable, which is `Duration::MAX` if they never return. Returns `None`
+/// for a fault that causes no outage.
 pub(super) fn length(action: &Action) -> Option<Duration> {
     match action {
         Action::Sleep(sleep) => Some(sleep.duration.get()),
@@ -18,12 +20,12 @@ pub(super) fn length(action: &Action) -> Option<Duration> {
     }
 }
 
-/// For each node, the ends of its outages by their beginnings.
+/// The outages of each node, by node name. The inner map leads from the start of an outage to its end.
 #[derive(Debug, Default)]
 pub(super) struct Outages<'a>(BTreeMap<&'a str, BTreeMap<Duration, Duration>>);
 
 impl<'a> Outages<'a> {
-    /// Adds an outage. Returns false if it overlaps or touches another one of the node.
+    /// Adds an outage of the node `name`. Returns false if it overlaps or touches another outage of that node.
     pub(super) fn add(&mut self, name: &'a str, at: Duration, length: Duration) -> bool {
         let (own, end) = (self.0.entry(name).or_default(), at.saturating_add(length));
         let is_free = own.range(..=end).next_back().is_none_or(|(_, until)| *until < at);

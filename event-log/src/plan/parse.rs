@@ -1,5 +1,5 @@
-//! Reads a plan file and turns it into a checked [`Plan`]. An error names the line and uses the terms of the file,
-//! not those of this program's types.
+//! Reads the TOML file of an experiment plan and turns it into a checked [`Plan`] or `ExtendedPlan`. An error names the
+//! line and uses the terms of the file, not those of this program's types.
 
 use std::io::Write as _;
 use std::ops::Range;
@@ -14,7 +14,7 @@ use super::{Backend, ExtendedPlan, Extensions, Network, Plan, Topology, extended
 use crate::compat;
 use crate::manifest::NodeProgram;
 
-/// Reason why a plan cannot be used. The text names the place.
+/// The reason why a plan cannot be used. The message names the file and, where possible, the line.
 #[derive(Debug, Error)]
 pub enum PlanError {
     /// The file cannot be read.
@@ -57,7 +57,7 @@ impl Plan {
     /// Checks that `backend` can run everything in this plan, which was read from `path`.
     ///
     /// # Errors
-    /// The first thing that it cannot do, with its line.
+    /// Returns the first part of the plan that the backend cannot run, with its line.
     pub fn check_backend(&self, path: &Path, backend: Backend) -> Result<(), PlanError> {
         check_backend(self, &Extensions::default(), backend).map_err(|fail| located(path, fail))
     }
@@ -80,16 +80,18 @@ impl ExtendedPlan {
         parse(file, text, Keys::Extended)
     }
 
-    /// Returns the files that [`load`](Self::load) reads: the plan, and those that it names.
+    /// Returns the paths of the files that [`load`](Self::load) reads: the plan itself, and the files that it names.
     #[doc(hidden)]
     pub fn inputs(path: &Path) -> Result<Vec<PathBuf>, String> {
         let text = read_text(path).map_err(|error| error.to_string())?;
         let Self { plan, extensions } =
             Self::unchecked(&text).map_err(|error| format!("{}: {error}", path.display()))?;
+
         let programs = program_files(&extensions, &path.with_file_name("")).into_iter();
         let topologies = extensions.settings.iter().filter_map(|own| own.topology.as_ref()).chain(&extensions.topology);
         let edges = topologies.filter_map(|it| if let Topology::File(it) = it { Some(it.file.as_str()) } else { None });
         let networks = plan.settings.iter().filter_map(|setting| setting.network.as_ref()).chain(&plan.network);
+
         let named = networks
             .flat_map(|network| network.latency.files())
             .chain(edges)
@@ -98,13 +100,15 @@ impl ExtendedPlan {
         Ok(named.chain([path.to_owned()]).collect())
     }
 
-    /// Reads the keys of a plan, retired ones too, without checking their values or reading the files that they name.
+    /// Parses a plan without checking its values or reading the files that it names. Retired settings (keys of release
+    /// 0.1.0) are accepted and ignored.
     #[doc(hidden)]
     pub fn unchecked(text: &str) -> Result<Self, toml::de::Error> {
         let mut document = DeTable::parse(text)?;
         let mut taken = extended::keys::take(document.get_mut())?;
         let sweep = taken.sweep.take();
         let mut extended = taken.join(compat::plan::from_document(document)?);
+
         sweep.map(|it| extended::sweep::expand(&mut extended, it)).transpose().map_err(serde::de::Error::custom)?;
         Ok(extended)
     }
@@ -112,7 +116,7 @@ impl ExtendedPlan {
     /// Checks that `backend` can run everything in this plan, which was read from `path`.
     ///
     /// # Errors
-    /// The first thing that it cannot do, with its line.
+    /// Returns the first part of the plan that the backend cannot run, with its line.
     pub fn check_backend(&self, path: &Path, backend: Backend) -> Result<(), PlanError> {
         self.obstacle(backend).map_err(|fail| located(path, self.before_sweep(fail)))
     }
@@ -120,7 +124,7 @@ impl ExtendedPlan {
     /// Checks that at least one backend can run this plan, which was read from `path`.
     ///
     /// # Errors
-    /// The obstacle on real nodes with its line, and that in the simulator.
+    /// The error says why real nodes cannot run the plan, with the line, and why the simulator cannot run it either.
     #[doc(hidden)]
     pub fn check_any_backend(&self, path: &Path) -> Result<(), PlanError> {
         let Err(in_simulator) = self.obstacle(Backend::Sim) else { return Ok(()) };
@@ -136,6 +140,7 @@ impl ExtendedPlan {
         Err(located(path, self.before_sweep(fail)))
     }
 
+    /// Checks the plan against `backend`, and returns the first reason why that backend cannot run it.
     fn obstacle(&self, backend: Backend) -> Result<(), Fail> {
         check_backend(&self.plan, &self.extensions, backend)?;
         extended::rules::check_backend(self, backend)?;
@@ -162,14 +167,15 @@ impl ExtendedPlan {
             let warning = self.before_sweep(Fail { path: path!["setting", index, "name"], message });
             let line = locate(&text, &warning.path);
 
-            // A sweep makes many settings of one, and a single warning serves them all.
+            // A sweep expands one setting of the file into many, and one warning is enough for all of them.
             if last_line.replace(line) != Some(line) {
                 let _ = writeln!(std::io::stderr(), "warning: {}:{line}: {}", path.display(), warning.message);
             }
         }
     }
 
-    /// Changes the index of a setting in a path to that of the setting in the file.
+    /// Rewrites the path of an error so that it refers to the setting in the file. The indices differ if `[sweep]` has
+    /// expanded each setting into several.
     fn before_sweep(&self, mut fail: Fail) -> Fail {
         if let [Step::Key(key), Step::Index(index), ..] = &mut fail.path[..]
             && key == "setting"
@@ -183,6 +189,7 @@ impl ExtendedPlan {
     }
 }
 
+/// Reads a plan file as text. If it cannot be decoded, the error names the offending line.
 fn read_text(path: &Path) -> Result<String, PlanError> {
     let file = path.display().to_string();
     let bytes = crate::file::read(path).map_err(|source| PlanError::Io { file: file.clone(), source })?;
@@ -190,24 +197,29 @@ fn read_text(path: &Path) -> Result<String, PlanError> {
     base::text::decode_keeping_line_ends(&bytes).map_err(|error| invalid(error.line))
 }
 
-/// The keys that a plan may have.
+/// The set of keys that a plan may have.
 #[derive(Clone, Copy, PartialEq)]
 enum Keys {
+    /// Only the keys of `Plan`.
     Basic,
+    /// The keys of `Plan` and of `Extensions`.
     Extended,
 }
 
+/// Parses a plan, reads the files that it names, checks it, and expands its sweep.
 fn parse(file: &str, text: &str, keys: Keys) -> Result<ExtendedPlan, PlanError> {
     let invalid = |line, message| PlanError::Invalid { file: file.to_owned(), line, message };
     if let Some((line, setting)) = compat::plan::first_removed(text) {
         return Err(invalid(line, setting.message()));
     }
+
     let unreadable = |error: toml::de::Error| {
         let line = error.span().map_or(1, |span| line_of(text.as_bytes(), span.start));
         let written = error.span().map_or("", |_| without_comment(text.lines().nth(line - 1).unwrap_or("")));
         let further = if keys == Keys::Extended { extended::keys::further(error.message()) } else { "" };
         invalid(line, worded(written, error.message()) + further)
     };
+
     let mut document = DeTable::parse(text).map_err(unreadable)?;
     let mut taken = match keys {
         Keys::Basic => extended::keys::Taken::default(),
@@ -216,15 +228,20 @@ fn parse(file: &str, text: &str, keys: Keys) -> Result<ExtendedPlan, PlanError> 
     let plan = compat::plan::from_document(document).map_err(unreadable)?;
     let sweep = taken.sweep.take();
     let mut extended = taken.join(plan);
+
     let folder = Path::new(file).parent().unwrap_or(Path::new(""));
     let refused = |fail: Fail| invalid(locate(text, &fail.path), fail.message);
     resolve(&mut extended.plan, folder).map_err(refused)?;
     resolve_topologies(&mut extended.extensions, folder).map_err(refused)?;
+
     let hashed = program_files(&extended.extensions, folder).into_iter().filter_map(|name| {
-        // A program that cannot be read may still run.
+        // A file that cannot be read gets no hash. That is no error, because the program may still be executable.
         Some((name.to_owned(), NodeProgram::of(&folder.join(name)).ok()?.sha256))
     });
     extended.extensions.program_files = hashed.collect();
+
+    // The plan is checked before the sweep is expanded, so that errors point to the settings in the file. It is checked
+    // again afterwards, and those errors point to the sweep.
     check_all(&extended).map_err(refused)?;
     if let Some(sweep) = sweep {
         let path: Vec<Step> = ["sweep"].into_iter().chain(sweep.keys().map(String::as_str)).map(Step::from).collect();
@@ -232,6 +249,7 @@ fn parse(file: &str, text: &str, keys: Keys) -> Result<ExtendedPlan, PlanError> 
             .and_then(|()| check_all(&extended).map_err(|fail| fail.message))
             .map_err(|message| refused(Fail { path, message: format!("sweep: {message}") }))?;
     }
+
     Ok(extended)
 }
 
@@ -242,12 +260,14 @@ fn check_all(extended: &ExtendedPlan) -> Result<(), Fail> {
     extended::options::check_nodes(extended)
 }
 
-/// Returns the words of all programs that name a file.
+/// Returns the words in the command lines of all programs (nodes that run instead of Hearsay) that name a file in
+/// `folder`.
 fn program_files<'a>(extensions: &'a Extensions, folder: &Path) -> Vec<&'a str> {
     let programs = extensions.settings.iter().filter_map(|own| own.program.as_ref()).chain(&extensions.program);
     programs.flatten().map(String::as_str).filter(|word| folder.join(word).is_file()).collect()
 }
 
+/// Reads the files of edges that the topologies of the plan and of its settings name.
 fn resolve_topologies(extensions: &mut Extensions, folder: &Path) -> Result<(), Fail> {
     let own = extensions.settings.iter_mut().enumerate();
     let own = own.map(|(index, own)| (path!["setting", index, "topology"], &mut own.topology));
@@ -258,12 +278,13 @@ fn resolve_topologies(extensions: &mut Extensions, folder: &Path) -> Result<(), 
     Ok(())
 }
 
+/// Converts a violated rule into an error with a line number. It reads the plan at `path` again to find the line.
 fn located(path: &Path, fail: Fail) -> PlanError {
     let text = crate::file::read_text(path).unwrap_or_default();
     PlanError::Invalid { file: path.display().to_string(), line: locate(&text, &fail.path), message: fail.message }
 }
 
-/// Reads the files that the plan refers to.
+/// Reads the latency files that the networks of the plan and of its settings name.
 fn resolve(plan: &mut Plan, folder: &Path) -> Result<(), Fail> {
     let key = |key: &str| Step::Key(key.to_owned());
     let mut pairs = 0;
@@ -273,6 +294,7 @@ fn resolve(plan: &mut Plan, folder: &Path) -> Result<(), Fail> {
             Fail { path, message: format!("network: latency: {message}") }
         })
     };
+
     if let Some(network) = &mut plan.network {
         here(network, Vec::new())?;
     }
@@ -281,6 +303,7 @@ fn resolve(plan: &mut Plan, folder: &Path) -> Result<(), Fail> {
             here(network, vec![key("setting"), Step::Index(index)])?;
         }
     }
+
     Ok(())
 }
 
@@ -289,7 +312,7 @@ fn line_of(text: &[u8], offset: usize) -> usize {
     text[..offset.min(text.len())].iter().filter(|&&byte| byte == b'\n').count() + 1
 }
 
-/// Removes the comment of a line. A `#` in quotes begins none.
+/// Removes the comment from a line of TOML, and trims the rest. A `#` within quotes does not begin a comment.
 fn without_comment(line: &str) -> &str {
     let mut quote = None;
     let comment = line.char_indices().find(|&(_, c)| {
@@ -300,16 +323,18 @@ fn without_comment(line: &str) -> &str {
         }
         c == '#' && quote.is_none()
     });
+
     line[..comment.map_or(line.len(), |(start, _)| start)].trim()
 }
 
-/// Returns the line of the value at `path`. If the value is not in the file, returns the line of the last step
-/// towards it, usually its section, or line 1.
+/// Returns the line of the value at `path`. If the value is not in the file, returns the line of its closest ancestor
+/// that is, usually its section, or else line 1.
 fn locate(text: &str, path: &[Step]) -> usize {
     let Ok(document) = DeTable::parse(text) else { return 1 };
     let line = |span: Range<usize>| line_of(text.as_bytes(), span.start);
     let Some((Step::Key(key), rest)) = path.split_first() else { return 1 };
     let Some((key, mut value)) = document.get_ref().get_key_value(key.as_str()) else { return 1 };
+
     let mut found = line(key.span());
     for step in rest {
         let next = match (step, value.get_ref()) {
@@ -324,10 +349,12 @@ fn locate(text: &str, path: &[Step]) -> usize {
         let Some((at, next)) = next else { break };
         (found, value) = (at, next);
     }
+
     found
 }
 
-/// Words the parser's message for authors of plans, after the contents of the line.
+/// Rephrases an error message of the TOML parser for the authors of plans. `written` is the content of the offending
+/// line, which most messages quote first.
 fn worded(written: &str, message: &str) -> String {
     if message == "missing field `cluster`" {
         return "the section [cluster] is missing; it says how many nodes there are: sizes = [8, 16]".to_owned();
@@ -341,14 +368,16 @@ fn worded(written: &str, message: &str) -> String {
     if written.starts_with("program") && message.starts_with("invalid type") {
         return format!("{written}: expected a list of texts such as [\"python3\", \"node.py\"]");
     }
+
     let message = match message.strip_prefix("missing field ") {
         Some(key) => format!("the key {key} is missing"),
-        // Only the nodes of a fault can be a word or a table.
+        // This message comes from a malformed enum, and only the `nodes` of a fault can be either a word or a table.
         None if message.starts_with("wanted ") => {
             "expected \"all\", { random = 4 } or { named = [\"n001\", \"n002\"] }".to_owned()
         }
         None => PLAIN.iter().fold(message.to_owned(), |text, (theirs, ours)| text.replace(theirs, ours)),
     };
+
     if written.is_empty() { message } else { format!("{written}: {message}") }
 }
 
@@ -379,6 +408,7 @@ mod tests {
         let key = |name: &str| Step::Key(name.to_owned());
         let fault = |setting, fault| vec![key("setting"), Step::Index(setting), key("fault"), Step::Index(fault)];
         let of = |setting, number, name: &str| [fault(setting, number), vec![key(name)]].concat();
+
         for (path, line) in [
             (vec![key("name")], 1),
             (vec![key("cluster")], 3),

@@ -1,5 +1,6 @@
-//! Draws from the seed which nodes suffer which fault, and when. All backends use this code before a run, so a plan
-//! and a seed always choose the same nodes.
+//! Draws from the seed of an experiment which nodes suffer which fault of a setting (a named set of faults), and when.
+//! Real and simulated runs both use this code, so a plan and a seed always choose the same nodes. The module also has
+//! the random helpers that the other draws of a plan use.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,23 +13,23 @@ use thiserror::Error;
 use super::outages::{self, Outages};
 use super::{Action, Churn, Fault, Nodes, RunKey, Setting};
 
-/// One fault with its nodes.
+/// One occurrence of a fault, with its time and the nodes that it affects.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Strike {
     /// Index of the fault within the setting, from 0.
     pub fault: u32,
-    /// The fault in words.
+    /// A description of the fault, for reports.
     pub text: String,
     /// Time after the start of the run's first event.
     pub at: Duration,
     /// The action.
     pub action: Action,
-    /// Names of the nodes that suffer it, sorted.
+    /// The names of the affected nodes, sorted.
     pub victims: Vec<String>,
 }
 
-/// Reason why a setting cannot be scheduled. The check of a plan file finds all of these earlier, but a plan may be
-/// made by other means.
+/// The reason why a setting cannot be scheduled. The checks of a plan file catch all these cases earlier, but a plan
+/// may also be built in code.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ScheduleError {
     /// The fault has no action, or several.
@@ -49,7 +50,7 @@ pub enum ScheduleError {
         /// Number of nodes without another fault.
         free: usize,
     },
-    /// A named node is not in the cluster, or has two faults that remove it.
+    /// A named node is not in the cluster, or has two overlapping faults that make it unreachable.
     #[error("setting {setting:?}, {text}: {name} {reason}")]
     Victim {
         /// The setting.
@@ -73,7 +74,7 @@ pub fn draw(seed: u64, key: &RunKey, setting: &Setting, names: &[String]) -> Res
     draw_sparing(seed, key, setting, names, None)
 }
 
-/// Same as [`draw`], but random outages do not strike `spared`.
+/// Same as [`draw`], but never draws the node `spared` for a fault that makes nodes unreachable.
 pub(super) fn draw_sparing(
     seed: u64,
     key: &RunKey,
@@ -84,6 +85,7 @@ pub(super) fn draw_sparing(
     let known: BTreeSet<&String> = names.iter().collect();
     let mut taken = named_exclusively(setting, &known)?;
     taken.extend(spared.map(str::to_owned));
+
     let mut strikes = Vec::with_capacity(setting.faults.len());
     for (fault, index) in setting.faults.iter().zip(0u32..) {
         let action = action_of(fault, setting)?;
@@ -103,10 +105,12 @@ pub(super) fn draw_sparing(
                         free: free.len(),
                     });
                 }
+
                 let mut rng = stream(seed, key, &format!("victims/{index}"));
                 sample(&mut rng, free.len(), count).into_iter().map(|i| free[i].clone()).collect()
             }
         };
+
         let mut victims: Vec<String> = victims;
         victims.sort_unstable();
         if is_exclusive(&action) {
@@ -114,11 +118,12 @@ pub(super) fn draw_sparing(
         }
         strikes.push(Strike { fault: index, text: fault.to_string(), at: fault.at.get(), action, victims });
     }
+
     strikes.sort_by_key(|strike| strike.at);
     Ok(strikes)
 }
 
-/// One change of a churn: a node joins, leaves or crashes.
+/// One membership change during a churn: a node joins, leaves or crashes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Arrival {
     /// Time after the start of the churn.
@@ -132,7 +137,7 @@ pub struct Arrival {
 pub enum Turn {
     /// A new node joins.
     Join,
-    /// A node says goodbye.
+    /// A node leaves gracefully.
     Leave,
     /// A node crashes.
     Crash,
@@ -149,10 +154,12 @@ pub fn arrivals(seed: u64, key: &RunKey, index: u32, churn: &Churn) -> Vec<Arriv
         if rate <= 0.0 {
             continue;
         }
+
         let mut rng = stream(seed, key, &format!("churn/{index}/{name}"));
         let mut seconds = 0.0;
         loop {
-            // A logarithm in plain Rust gives the same times on every machine.
+            // The gaps of a Poisson process are exponentially distributed. `libm` is used because its logarithm,
+            // written in Rust, gives the same times on every machine.
             seconds -= libm::log(unit(&mut rng)) / rate;
             if seconds >= churn.duration.get().as_secs_f64() {
                 break;
@@ -160,11 +167,12 @@ pub fn arrivals(seed: u64, key: &RunKey, index: u32, churn: &Churn) -> Vec<Arriv
             arrivals.push(Arrival { at: Duration::from_nanos((seconds * 1e9) as u64), turn });
         }
     }
+
     arrivals.sort_by_key(|arrival| arrival.at);
     arrivals
 }
 
-/// Draws a number 0 < u ≤ 1: a multiple of 2⁻⁵³, exact on every machine.
+/// Draws a number u with 0 < u ≤ 1. It is a multiple of 2⁻⁵³, and therefore exact on every machine.
 pub(super) fn unit(rng: &mut impl Rng) -> f64 {
     ((rng.next_u64() >> 11) + 1) as f64 / (1_u64 << 53) as f64
 }
@@ -181,14 +189,15 @@ pub fn stream(seed: u64, key: &RunKey, purpose: &str) -> Xoshiro256PlusPlus {
     Xoshiro256PlusPlus::seed_from_u64(child(seed, &format!("run/{}/{}/{purpose}", key.size, key.setting)))
 }
 
-/// Draws `count` distinct numbers below `bound`. All sets are equally likely (the first `count` steps of Fisher and
-/// Yates).
+/// Draws `count` distinct numbers below `bound`. All sets are equally likely, because the function performs the first
+/// `count` steps of a Fisher-Yates shuffle.
 ///
 /// # Panics
 /// If `count` is above `bound`.
 #[must_use]
 pub fn sample(rng: &mut impl Rng, bound: usize, count: usize) -> Vec<usize> {
     assert!(count <= bound, "{count} distinct numbers below {bound} were asked for");
+
     let mut all: Vec<usize> = (0..bound).collect();
     for i in 0..count {
         let j = i + below(rng, bound - i);
@@ -198,8 +207,8 @@ pub fn sample(rng: &mut impl Rng, bound: usize, count: usize) -> Vec<usize> {
     all
 }
 
-/// Draws a number below `bound`. All are equally likely up to 2⁻³² (Lemire's multiplication without the rejection
-/// step, whose effect is not measurable for clusters).
+/// Draws a number below `bound`, uniformly up to an error of 2⁻³². This is Lemire's multiplication method without the
+/// rejection step, whose effect is not measurable at the sizes of clusters.
 ///
 /// # Panics
 /// If `bound` is 0 or does not fit into 32 bits.
@@ -207,6 +216,7 @@ pub fn sample(rng: &mut impl Rng, bound: usize, count: usize) -> Vec<usize> {
 pub fn below(rng: &mut impl Rng, bound: usize) -> usize {
     let bound = u32::try_from(bound).expect("a cluster has fewer than 2^32 nodes");
     assert!(bound > 0, "there is no number below 0");
+
     let product = u128::from(rng.next_u64()) * u128::from(bound);
     usize::try_from(product >> 64).expect("the product's upper half is below the bound")
 }
@@ -215,7 +225,7 @@ fn action_of(fault: &Fault, setting: &Setting) -> Result<Action, ScheduleError> 
     fault.action().map_err(|reason| ScheduleError::Fault { setting: setting.name.clone(), reason })
 }
 
-/// Largest number of seeds of a new node.
+/// The maximum number of seed nodes, the existing members through which a new node joins.
 pub const SEEDS_MAX: usize = 3;
 
 /// Returns the random seed of the node called `name`.
@@ -224,19 +234,22 @@ pub fn node_seed(seed: u64, name: &str) -> u64 {
     child(seed, &format!("node/{name}"))
 }
 
-/// Draws the seeds of the node called `name`: the indices of up to [`SEEDS_MAX`] of `members` earlier nodes.
+/// Draws the seed nodes through which the node called `name` joins. Returns the indices of up to [`SEEDS_MAX`] of the
+/// `members` nodes that started before it.
 #[must_use]
 pub fn seeds(seed: u64, name: &str, members: usize) -> Vec<usize> {
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(child(seed, &format!("seeds/{name}")));
     sample(&mut rng, members, members.min(SEEDS_MAX))
 }
 
-/// Returns the nodes that the plan names for a sleep, leave, crash or partition. Random draws exclude them.
+/// Returns the nodes that the plan names for a sleep, leave, crash or partition, which random draws for such faults
+/// exclude. Fails if a named node is not in `known`, or has two such faults at once.
 fn named_exclusively(setting: &Setting, known: &BTreeSet<&String>) -> Result<BTreeSet<String>, ScheduleError> {
     let mut taken = Outages::default();
     for fault in &setting.faults {
         let Nodes::Named(names) = &fault.nodes else { continue };
         let length = outages::length(&action_of(fault, setting)?);
+
         for name in names {
             let wrong = |reason| ScheduleError::Victim {
                 setting: setting.name.clone(),
@@ -252,6 +265,7 @@ fn named_exclusively(setting: &Setting, known: &BTreeSet<&String>) -> Result<BTr
             }
         }
     }
+
     Ok(taken.nodes().map(str::to_owned).collect())
 }
 
@@ -294,6 +308,7 @@ mod tests {
                 ..Fault::default()
             },
         ];
+
         for seed in 0..200 {
             let strikes = draw(seed, &key(), &setting(faults.clone()), &names(10)).expect("10 nodes suffice for 8");
             let all: Vec<&String> = strikes.iter().flat_map(|strike| &strike.victims).collect();
@@ -322,6 +337,7 @@ mod tests {
             nodes: Nodes::Random(4),
             ..Fault::default()
         };
+
         let two = draw(7, &key(), &setting(vec![sleep(Nodes::Random(3)), loss]), &names(10)).expect("valid");
         assert_eq!(one[0], two[0]);
         assert_eq!(two[1].victims.len(), 4);
@@ -336,7 +352,9 @@ mod tests {
                 hits[names(10).iter().position(|name| name == victim).expect("a victim is a node")] += 1;
             }
         }
-        // 400 expected, standard deviation 18: six of them on either side.
+
+        // Each node is expected 400 times, with a standard deviation of 18. The range allows six standard deviations on
+        // either side.
         assert!(hits.iter().all(|hit| (292..=508).contains(hit)), "{hits:?}");
     }
 
@@ -355,14 +373,18 @@ mod tests {
         let of = |turn: Turn| -> Vec<f64> {
             all.iter().filter(|arrival| arrival.turn == turn).map(|arrival| arrival.at.as_secs_f64()).collect()
         };
+
         let joins = of(Turn::Join);
-        // 2,000 and 500 expected, standard deviations 45 and 22: four of them on either side.
+        // 2,000 joins and 500 leaves are expected, with standard deviations of 45 and 22. The limits allow four
+        // standard deviations on either side.
         assert!(joins.len().abs_diff(2_000) < 180 && of(Turn::Leave).len().abs_diff(500) < 90, "{}", joins.len());
+
         // The gaps of a Poisson process are exponential, so their standard deviation equals their mean.
         let gaps: Vec<f64> = joins.windows(2).map(|pair| pair[1] - pair[0]).collect();
         let mean = gaps.iter().sum::<f64>() / gaps.len() as f64;
         let deviation = (gaps.iter().map(|gap| (gap - mean).powi(2)).sum::<f64>() / gaps.len() as f64).sqrt();
         assert!((deviation / mean - 1.0).abs() < 0.1, "{mean} {deviation}");
+
         assert!(all.is_sorted_by_key(|arrival| arrival.at));
         let fewer = arrivals(3, &key(), 0, &Churn { leaves: 0.0, ..churn });
         assert_eq!(fewer.iter().map(|arrival| arrival.at.as_secs_f64()).collect::<Vec<_>>(), joins);
@@ -375,8 +397,10 @@ mod tests {
             unknown.map_err(|error| error.to_string()),
             Err("setting \"s\", crash of n011: n011 is not in the cluster".to_owned())
         );
+
         let twice = vec![crash(Nodes::Named(vec!["n001".to_owned()])), sleep(Nodes::Named(vec!["n001".to_owned()]))];
         assert!(matches!(draw(1, &key(), &setting(twice), &names(10)), Err(ScheduleError::Victim { .. })));
+
         let many = draw(1, &key(), &setting(vec![crash(Nodes::Random(11))]), &names(10));
         assert!(matches!(many, Err(ScheduleError::TooFew { free: 10, .. })));
     }

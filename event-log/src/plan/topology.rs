@@ -1,4 +1,5 @@
-//! The neighbours that a plan proposes to the nodes of a program.
+//! Defines the topology of an experiment: the graph of neighbours that is proposed to nodes which run a Maelstrom
+//! program instead of Hearsay. The graph is either a built-in shape, or is read from a file of edges.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{ExtendedPlan, node_name};
 
-/// Most edges in a file. They must fit into one order to a node.
+/// The maximum number of edges in a file. All edges must fit into one control message from the master to a node.
 const EDGES_MAX: usize = 50_000;
 
 /// An undirected graph on the nodes of a cluster of any size.
@@ -17,12 +18,12 @@ const EDGES_MAX: usize = 50_000;
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Topology {
-    /// Each node has all others.
+    /// Every node is a neighbour of every other node.
     #[default]
     Total,
-    /// Rows of ⌈√N⌉ nodes. Each node has those above, below and beside it.
+    /// The nodes form rows of ⌈√N⌉. The neighbours of a node are the nodes above, below and beside it.
     Grid,
-    /// Each node has the one before and the one after it.
+    /// The neighbours of a node are the previous node and the next node.
     Line,
     /// A binary tree with the first node at its root.
     Tree,
@@ -38,17 +39,19 @@ pub enum Topology {
 pub struct EdgeFile {
     /// Name of the file, beside the plan.
     pub file: String,
-    /// Its edges between indices of nodes, once the plan is loaded.
+    /// The edges as pairs of node indices. They are filled in when the plan is loaded.
     #[serde(default)]
     pub edges: Vec<(u32, u32)>,
 }
 
 impl EdgeFile {
+    /// Returns the number of nodes that the edges imply, which is the highest index plus one.
     fn nodes(&self) -> u32 {
         self.edges.iter().map(|(a, b)| a.max(b) + 1).max().unwrap_or(0)
     }
 
-    /// Returns the file's name with its counts, by which a reader can notice a heading that was read as an edge.
+    /// Returns the file's name with its numbers of nodes and edges, so that the user can notice if a heading was
+    /// misread as an edge.
     fn summary(&self) -> String {
         let edges = if self.edges.len() == 1 { "edge" } else { "edges" };
         format!("{}: {} nodes and {} {edges}", self.file, self.nodes(), self.edges.len())
@@ -56,7 +59,7 @@ impl EdgeFile {
 }
 
 impl ExtendedPlan {
-    /// Returns a line for each file of edges that the settings use.
+    /// Returns a one-line summary of each file of edges that the settings use.
     #[doc(hidden)]
     #[must_use]
     pub fn describe_edge_files(&self) -> BTreeSet<String> {
@@ -72,6 +75,7 @@ impl ExtendedPlan {
 impl<'de> Deserialize<'de> for Topology {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         const EXPECTED: &str = "\"total\", \"grid\", \"line\", \"tree\" or { file = \"edges.csv\" }";
+        /// A visitor that accepts either a string (a shape or a file name) or a table.
         struct Either;
         impl<'de> Visitor<'de> for Either {
             type Value = Topology;
@@ -94,6 +98,7 @@ impl<'de> Deserialize<'de> for Topology {
                 EdgeFile::deserialize(serde::de::value::MapAccessDeserializer::new(map)).map(Topology::File)
             }
         }
+
         deserializer.deserialize_any(Either)
     }
 }
@@ -111,7 +116,8 @@ impl fmt::Display for Topology {
 }
 
 impl Topology {
-    /// Returns the sorted neighbours of each node of a cluster of `size`. A file's edges to further nodes are omitted.
+    /// Returns the sorted neighbours of each node in a cluster of `size`. Edges of a file that lead to nodes outside
+    /// the cluster are omitted.
     #[must_use]
     pub fn neighbours(&self, size: u32) -> Vec<Vec<u32>> {
         let side = size.saturating_sub(1).isqrt() + 1;
@@ -125,6 +131,7 @@ impl Topology {
             Self::Tree => (1..size).map(|node| ((node - 1) / 2, node)).collect(),
             Self::File(file) => file.edges.iter().copied().filter(|(a, b)| a.max(b) < &size).collect(),
         };
+
         let mut neighbours = vec![Vec::new(); size as usize];
         for (a, b) in edges {
             neighbours[a as usize].push(b);
@@ -134,30 +141,34 @@ impl Topology {
         neighbours
     }
 
-    /// Reads the file, if this is one.
+    /// Reads the edges from the file in `folder`. Does nothing for a built-in shape.
     pub(super) fn resolve(&mut self, folder: &Path) -> Result<(), String> {
         let Self::File(file) = self else { return Ok(()) };
         let path = folder.join(&file.file);
         let bytes = crate::file::read(&path).map_err(|error| error.to_string());
         let text = bytes.and_then(|bytes| crate::sheet::decode(&bytes));
         let text = text.map_err(|error| format!("{}: {error}", path.display()))?;
+
         file.edges = parse(&text).map_err(|(line, error)| format!("{}:{line}: {error}", path.display()))?;
         Ok(())
     }
 
-    /// Checks that a file fits clusters of these sizes, and connects all their nodes.
+    /// Checks that the largest of `sizes` has room for all nodes of a file, and that the graph is connected at every
+    /// size. The built-in shapes need no check.
     pub(super) fn check(&self, sizes: &[u32]) -> Result<(), String> {
         let Self::File(edges @ EdgeFile { file, .. }) = self else { return Ok(()) };
         let nodes = edges.nodes();
         if sizes.iter().all(|size| *size < nodes) {
             return Err(format!("{file} has {nodes} nodes, and no cluster is as large: add {nodes} to the sizes"));
         }
+
         for &size in sizes {
             let neighbours = self.neighbours(size);
             let (mut reached, mut open) = (BTreeSet::from([0]), vec![0]);
             while let Some(node) = open.pop() {
                 open.extend(neighbours[node as usize].iter().filter(|other| reached.insert(**other)));
             }
+
             if let Some(apart) = (0..size).find(|node| !reached.contains(node)) {
                 let (apart, first) = (node_name(apart), node_name(0));
                 return Err(format!(
@@ -166,30 +177,36 @@ impl Topology {
                 ));
             }
         }
+
         Ok(())
     }
 }
 
-/// Reads one edge from each line. Nodes count from 0 if there is a node 0, otherwise from 1. An error has its line.
+/// Parses a file with one edge per line, and returns the edges with node indices from 0. The file's nodes count from 0
+/// if it has a node 0, and otherwise from 1. An error consists of a line number and a message.
 fn parse(text: &str) -> Result<Vec<(u32, u32)>, (usize, String)> {
     let number = |cell: &str| cell.strip_prefix(['n', 'N']).unwrap_or(cell).parse::<u16>().ok().map(u32::from);
     let mut edges = BTreeSet::new();
+    // Excel may write a line such as `sep=;` to declare the separator.
     let lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim_start_matches('"').starts_with("sep="));
     let mut is_first = true;
+
     for (line_number, line) in lines {
-        // A spreadsheet's errors look like comments.
+        // A spreadsheet's error values begin with `#`, but must be reported instead of being skipped as comments.
         let is_error = ["#N/A", "#REF!", "#VALUE!", "#NAME?"].iter().any(|error| line.starts_with(error));
         let line = if is_error { line } else { line.split('#').next().unwrap_or_default() };
         let cells: Vec<&str> =
             line.split(|c: char| c.is_whitespace() || ",;|\"".contains(c)).filter(|cell| !cell.is_empty()).collect();
         let Some(first) = cells.first() else { continue };
+
         let is_heading = std::mem::take(&mut is_first) && cells.iter().all(|cell| number(cell).is_none());
         if is_heading && line.trim_start().starts_with([',', ';']) {
             return Err((line_number, "the first column is an index: save the edges without it".to_owned()));
         } else if is_heading {
             continue;
         }
-        // NetworkX writes the attributes of an edge behind it, as in `0 1 {'weight': 2}`.
+
+        // NetworkX writes the attributes of an edge after its nodes, as in `0 1 {'weight': 2}`.
         let has_more = cells.get(2).is_some_and(|cell| !cell.starts_with('{'));
         let Some((a, b)) = number(first).zip(cells.get(1).and_then(|cell| number(cell))).filter(|_| !has_more) else {
             let start: String = line.trim().chars().take(40).collect();
@@ -198,11 +215,13 @@ fn parse(text: &str) -> Result<Vec<(u32, u32)>, (usize, String)> {
         if a == b {
             return Err((line_number, format!("this edge leads from {first} to itself: remove it")));
         }
+
         edges.insert((a.min(b), a.max(b)));
         if edges.len() > EDGES_MAX {
             return Err((line_number, format!("there are more than {EDGES_MAX} edges")));
         }
     }
+
     let Some(first) = edges.first().map(|(lowest, _)| (*lowest).min(1)) else {
         return Err((1, "there is no edge: expected two nodes on each line, as in 0,1".to_owned()));
     };
@@ -235,6 +254,7 @@ mod tests {
         ] {
             assert_eq!(parse(text), Ok(vec![(0, 1), (1, 2)]), "{text}");
         }
+
         for (text, line, part) in [
             ("", 1, "no edge"),
             ("0 1\n2\n", 2, "is not an edge"),

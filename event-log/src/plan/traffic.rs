@@ -1,4 +1,5 @@
-//! Requests and responses between the applications of the nodes, on which news can travel.
+//! Defines the section `[traffic]` of an experiment plan, which generates requests and responses between the nodes as
+//! an application would. Hearsay piggybacks news (events and membership updates) on these messages.
 
 use std::fmt;
 use std::time::Duration;
@@ -11,17 +12,20 @@ use serde::{Deserialize, Serialize};
 
 use super::schedule::{below, unit};
 
-/// Most requests per node and second.
+/// The maximum number of requests per node and second.
 const RATE_MAX: f64 = 1_000.0;
 
-/// A skewed request goes to the node of rank ⌊N·U^SKEW⌋, with U uniform.
+/// The exponent for skewed partners: a request goes to the node with index ⌊N·U^SKEW⌋, where N is the cluster size and
+/// U is uniform between 0 and 1.
 const SKEW: f64 = 5.0;
 
-/// First byte of a request and of a response.
+/// The byte that fills a request. The first byte of a message distinguishes a request from a response.
 const REQUEST: u8 = 1;
+/// The byte that fills a response.
 const RESPONSE: u8 = 2;
 
-/// Each node sends requests as a Poisson process, and responds to those of others at once.
+/// The application traffic of a plan. Each node sends requests as a Poisson process, and responds to the requests of
+/// other nodes at once.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -54,7 +58,8 @@ pub enum Partners {
     /// All other nodes are equally likely.
     #[default]
     Uniform,
-    /// The node of rank ⌊N·U⁵⌋, with U uniform. The first node gets a share of N^−0.2.
+    /// A request goes to the node with index ⌊N·U⁵⌋, where N is the cluster size and U is uniform between 0 and 1. The
+    /// first node gets a share of N^−0.2.
     Skewed,
 }
 
@@ -68,14 +73,15 @@ impl fmt::Display for Traffic {
 }
 
 impl Traffic {
-    /// Returns the configuration that a node gets when the traffic begins, if it is exclusive. Rounds and probes slow
-    /// down to one a day, and anti-entropy is off. Every message carries the events until `event_lifetime`.
+    /// Returns the configuration to which a node switches when exclusive traffic begins, or `None` if the traffic is
+    /// not exclusive. Gossip rounds and probes slow down to one a day, and anti-entropy is off. Every message carries
+    /// the events until they reach `event_lifetime`.
     #[must_use]
     pub fn config(&self, config: &Config) -> Option<Config> {
         const DAY: Duration = Duration::from_secs(86_400);
         self.exclusive.then(|| Config {
             strategy: Strategy::Push,
-            // With this fan-out an event is sent for some rounds, and not a number of times.
+            // With this fan-out an event is sent for a number of rounds, rather than a limited number of times.
             fanout: Fanout::Growing,
             gossip_interval: DAY,
             probe_interval: DAY,
@@ -103,15 +109,17 @@ impl Traffic {
         Requests { traffic: *self, own, size, rng }
     }
 
-    /// Checks the values. An error is a key and a message.
+    /// Checks the values. An error consists of the offending key and a message.
     pub(super) fn check(&self, config: &Config) -> Result<(), (&'static str, String)> {
         let rate = self.rate;
+        // A rate of 0 switches the traffic off, which is not allowed if news can travel only on the traffic.
         if !(0.001..=RATE_MAX).contains(&rate) && (rate != 0.0 || self.exclusive) {
             return Err((
                 "rate",
                 format!("rate = {rate} is not a number of requests per second (0.001 to {RATE_MAX})"),
             ));
         }
+
         let most = gossip_core::event_payload_max::<std::net::SocketAddr>(config);
         for (key, bytes) in [("request_bytes", self.request_bytes), ("response_bytes", self.response_bytes)] {
             if !(1..=most).contains(&bytes.into()) {
@@ -122,7 +130,8 @@ impl Traffic {
     }
 }
 
-/// The requests of one node: each is the time since the one before, and the index of its receiver.
+/// An iterator over the requests of one node. Each item is the time since the previous request, and the index of the
+/// receiver.
 #[derive(Debug, Clone)]
 pub struct Requests {
     traffic: Traffic,
@@ -136,6 +145,8 @@ impl Iterator for Requests {
 
     fn next(&mut self) -> Option<(Duration, u32)> {
         let gap = Duration::try_from_secs_f64(libm::log(unit(&mut self.rng)).abs() / self.traffic.rate).ok()?;
+
+        // Draw again until the partner is another node. A node that is alone sends no requests.
         while self.size > 1 {
             let partner = match self.traffic.partners {
                 Partners::Uniform => below(&mut self.rng, self.size as usize) as u32,
@@ -158,8 +169,10 @@ mod tests {
         for (partners, share) in [("uniform", 1.0 / 31.0), ("skewed", 0.503)] {
             let traffic: Traffic = toml::from_str(&format!("rate = 5\npartners = {partners:?}")).unwrap();
             let requests: Vec<(Duration, u32)> = traffic.requests(1, 31, 32).take(20_000).collect();
+
             let seconds = requests.iter().map(|(gap, _)| gap.as_secs_f64()).sum::<f64>();
             assert!((seconds / 4_000.0 - 1.0).abs() < 0.03, "{seconds}");
+
             assert!(requests.iter().all(|(_, partner)| *partner < 31));
             let first = requests.iter().filter(|(_, partner)| *partner == 0).count() as f64 / 20_000.0;
             assert!((first / share - 1.0).abs() < 0.12, "{partners}: {first}");

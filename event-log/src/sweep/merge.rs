@@ -1,4 +1,5 @@
-//! Joins the results of a sweep's parts.
+//! Merges the results of an experiment that was run in parts (`--part`) into one result, for `gossip-analysis merge`.
+//! A *sweep* is the set of all runs of a plan, and the *master* is the program that ran a part on real nodes.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read, Seek as _, SeekFrom};
@@ -18,7 +19,8 @@ use crate::read::ReadError;
 use crate::record::{Line, MASTER, Record, RecordBody};
 use crate::trace::{Assembly, write_line};
 
-/// Least time between two runs of different parts in the merged log, nanoseconds. The nodes of a run stop within it.
+/// The minimum time between two runs of different parts in the merged log, in nanoseconds. It leaves the nodes of a run
+/// enough time to stop.
 const GAP_NS: u64 = 60_000_000_000;
 
 /// Reason why parts cannot be merged.
@@ -36,30 +38,34 @@ pub enum MergeError {
     Parts(Vec<String>),
 }
 
-/// Joins the result folders of all parts of a sweep, in any order, and returns a new result folder in `out`.
+/// Merges the result folders of all parts of a sweep, given in any order, into a new result folder in `out`. Returns
+/// the path of that folder.
 ///
-/// Simulated parts give the very records of a run without parts. Real parts have unrelated clocks, so all stamps of a
-/// run move forward by one amount until no two runs overlap. Recorded inputs stay with their parts. No log is ever in
-/// memory.
+/// Simulated parts yield exactly the same records as a simulation that was not split. Parts from real nodes have
+/// unrelated clocks, so all timestamps of a run are moved forward by the same amount until no two runs overlap.
+/// Recorded inputs stay in the folders of the parts. No log is ever loaded into memory as a whole.
 ///
 /// # Errors
 /// [`MergeError`]. Nothing is written unless the parts are complete.
 pub fn merge(parts: &[PathBuf], out: &Path) -> Result<PathBuf, MergeError> {
     let sources = parts::read(parts)?;
     let mut manifest = whole_manifest(&sources);
+
     let plan_text = file::read_text(&sources[0].log.with_file_name(PLAN)).unwrap_or_default();
     let folder = create_folder(out, &mut manifest, &plan_text, SystemTime::now())?;
+
     let path = folder.join(RECORDS);
     write(&sources, manifest, &path).map_err(|source| StoreError { path, source })?;
     Ok(folder)
 }
 
-/// Returns the manifest of the first part, with the values that hold for all.
+/// Returns the manifest of the first part, adjusted so that it holds for all parts together.
 fn whole_manifest(sources: &[Source]) -> ExtendedManifest {
     let mut whole = sources[0].manifest.clone();
     whole.part = None;
     let manifest = &mut whole.manifest;
     (manifest.trace_hash, manifest.simulation) = (None, None);
+
     for part in sources.iter().map(|source| &source.manifest.manifest) {
         manifest.dirty |= part.dirty;
         manifest.clock_error_ns = manifest.clock_error_ns.max(part.clock_error_ns);
@@ -67,12 +73,15 @@ fn whole_manifest(sources: &[Source]) -> ExtendedManifest {
     whole
 }
 
+/// Writes the merged log to `path`, with the runs in the order of the plan.
 fn write(sources: &[Source], mut manifest: ExtendedManifest, path: &Path) -> io::Result<()> {
     let mut log = Assembly::create_extended(path, &manifest)?;
     let is_simulated = manifest.manifest.backend == Backend::Sim;
     let mut timeline =
         Timeline { machine: &sources[0].manifest.manifest.machine, end_ns: None, shift_ns: 0, number: 0 };
+
     for run in manifest.runs() {
+        // The runs are dealt to the parts in turn, and `sources` is sorted by part.
         let source = &sources[run.index as usize % sources.len()];
         if is_simulated {
             source.runs[&run.index].bytes.iter().try_for_each(|bytes| log.append(open(&source.log, bytes)?))?;
@@ -80,6 +89,7 @@ fn write(sources: &[Source], mut manifest: ExtendedManifest, path: &Path) -> io:
             timeline.append(&mut log, source, run.index)?;
         }
     }
+
     if is_simulated {
         let mut sum = Simulation { records: log.records(), virtual_ns: 0, steps: 0, wall_ns: 0, threads: 0 };
         for part in sources.iter().filter_map(|source| source.manifest.manifest.simulation) {
@@ -90,34 +100,42 @@ fn write(sources: &[Source], mut manifest: ExtendedManifest, path: &Path) -> io:
         }
         (manifest.manifest.trace_hash, manifest.manifest.simulation) = (Some(log.hash()), Some(sum));
     }
+
     log.finish_extended(&manifest)
 }
 
+/// Opens a log for reading only the given range of bytes.
 fn open(log: &Path, bytes: &Range<u64>) -> io::Result<io::Take<File>> {
     let mut file = file::open(log)?;
     file.seek(SeekFrom::Start(bytes.start))?;
     Ok(file.take(bytes.end - bytes.start))
 }
 
-/// Puts real runs on one time axis, and numbers the master's records anew.
+/// Puts the runs of real nodes on one time axis, and renumbers the master's records.
 struct Timeline<'a> {
     /// The machine that the merged manifest names.
     machine: &'a Machine,
-    /// Last stamp of the master so far.
+    /// The master's latest timestamp so far, on the merged time axis.
     end_ns: Option<u64>,
+    /// The amount that is added to the timestamps of the current run.
     shift_ns: u64,
+    /// The number of the master's next record.
     number: u64,
 }
 
 impl Timeline<'_> {
+    /// Appends one run of `source` to the merged log, with shifted timestamps. A run from another kind of machine gets
+    /// a warning.
     fn append(&mut self, log: &mut Assembly, source: &Source, run: u32) -> io::Result<()> {
         let lines = &source.runs[&run];
         let (first, last) = lines.stamps.expect("the master ended the run");
-        // The runs of a single part are in order already.
+
+        // If the sweep has only one part, its runs are already in order and need no shift.
         if let Some(end_ns) = self.end_ns.filter(|_| source.part().count() > 1) {
             self.shift_ns = end_ns.saturating_add(GAP_NS).saturating_sub(first);
         }
         self.end_ns = Some(last.saturating_add(self.shift_ns));
+
         let mut buffer = Vec::new();
         let Machine { cpu, cores, .. } = &source.manifest.manifest.machine;
         if (cpu, cores) != (&self.machine.cpu, &self.machine.cores) {
@@ -126,6 +144,7 @@ impl Timeline<'_> {
             let record = Record { number: 0, at_ns: first, what: RecordBody::Warning { text } };
             self.put(&mut buffer, Line { run, node: MASTER.to_owned(), record })?;
         }
+
         for bytes in &lines.bytes {
             for line in BufReader::new(open(&source.log, bytes)?).lines() {
                 let line = serde_json::from_str(&line?);
@@ -139,6 +158,7 @@ impl Timeline<'_> {
         log.append(&buffer[..])
     }
 
+    /// Shifts the timestamp of a line, renumbers it if it is the master's, and writes it to `buffer`.
     fn put(&mut self, buffer: &mut Vec<u8>, mut line: Line) -> io::Result<()> {
         line.record.at_ns = line.record.at_ns.saturating_add(self.shift_ns);
         if line.node == MASTER {

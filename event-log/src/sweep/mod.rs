@@ -1,4 +1,6 @@
-//! Sweeps: a plan's runs, made in parts or in several sittings.
+//! Supports experiments whose runs are split into parts, or are interrupted and resumed. All runs of a plan together
+//! are called a *sweep*. This module creates result folders, checks whether two results belong to the same sweep, and
+//! merges parts.
 
 mod merge;
 mod parts;
@@ -14,11 +16,11 @@ use crate::circumstances::stamp;
 use crate::folder::{self, StoreError};
 use crate::manifest::ExtendedManifest;
 
-/// Creates a result folder in `out` for `manifest`, and writes its name into the manifest. The name is new even if
-/// other processes or machines start the same plan in the same second.
+/// Creates a result folder in `out` for `manifest`, and stores the folder's name in the manifest. The name is unique
+/// even if other processes or machines start the same plan in the same second.
 ///
 /// # Errors
-/// [`StoreError`].
+/// Returns a [`StoreError`] if the folder or its contents cannot be written.
 pub fn create_folder(
     out: &Path,
     manifest: &mut ExtendedManifest,
@@ -27,6 +29,7 @@ pub fn create_folder(
 ) -> Result<PathBuf, StoreError> {
     let part = manifest.part.map(|part| format!("-part-{}-of-{}", part.number(), part.count())).unwrap_or_default();
     let base = format!("{}-{}-{}{part}", manifest.manifest.plan.name, manifest.manifest.backend, stamp(started));
+
     let mut number = 1;
     loop {
         let name = if number == 1 { base.clone() } else { format!("{base}-{number}") };
@@ -35,6 +38,7 @@ pub fn create_folder(
                 manifest.manifest.name = name;
                 return Ok(folder);
             }
+            // Another result already has this name, so try the next number.
             Err(error) if error.source.kind() == io::ErrorKind::AlreadyExists && error.path.ends_with(&name) => {}
             Err(error) => return Err(error),
         }
@@ -42,8 +46,8 @@ pub fn create_folder(
     }
 }
 
-/// Names what keeps the runs of two results from forming one, as in `seed 5 instead of 1`: the values of `found`, then
-/// those of `wanted`. Parts are not compared.
+/// Lists the differences that prevent the runs of two results from being combined. Each text gives the value of `found`
+/// and then that of `wanted`, as in `seed 5 instead of 1`. The field `part` is not compared.
 #[must_use]
 pub fn differences(found: &ExtendedManifest, wanted: &ExtendedManifest) -> Vec<String> {
     let facts = |it: &ExtendedManifest| {
@@ -53,27 +57,36 @@ pub fn differences(found: &ExtendedManifest, wanted: &ExtendedManifest) -> Vec<S
         let program = program.unwrap_or_else(|| "hearsay-node".to_owned());
         [it.seed.to_string(), backend, it.version.clone(), it.commit.clone(), program]
     };
+
     let plan = |it: &ExtendedManifest| {
         let mut plan = it.plan();
+        // The effective seed is compared separately, and the command line may have overridden the plan's.
         plan.plan.seed = 0;
         serde_json::to_value(plan).expect("a plan is plain data, which JSON can hold")
     };
+
     let mut keys = Vec::new();
     differing_keys("", &plan(found), &plan(wanted), &mut keys);
     let plans = (!keys.is_empty()).then(|| format!("another plan ({})", keys[..keys.len().min(3)].join(", ")));
+
     let pairs = ["seed", "backend", "version", "commit", "node program"]
         .into_iter()
         .zip(facts(found).into_iter().zip(facts(wanted)));
     let others = pairs.filter(|(_, (found, wanted))| found != wanted);
+
     plans
         .into_iter()
         .chain(others.map(|(name, (found, wanted))| format!("{name} {found} instead of {wanted}")))
         .collect()
 }
 
+/// Compares two JSON values recursively, and adds a description of each differing key to `keys`. `path` is the dotted
+/// path of the values.
 fn differing_keys(path: &str, found: &Value, wanted: &Value, keys: &mut Vec<String>) {
     let is_short = |value: &Value| value.to_string().len() <= 40;
+    // The path begins with `.plan.` or `.extensions.`, which is not part of the key in the plan file.
     let key = path.splitn(3, '.').nth(2).unwrap_or(path);
+
     match (found, wanted) {
         _ if found == wanted => {}
         (Value::Object(ours), Value::Object(theirs)) => {

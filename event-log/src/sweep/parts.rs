@@ -1,4 +1,5 @@
-//! Reads the parts of a sweep, and checks that together they have every run once.
+//! Reads the results that are to be merged, and checks that together they contain every run of their plan exactly once.
+//! Each result is one *part* of a *sweep*, which is the set of all runs of a plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead as _, BufReader, Read as _};
@@ -20,21 +21,25 @@ use crate::{file, trace};
 pub(super) struct Source {
     /// The path that the caller gave.
     pub(super) name: PathBuf,
+    /// The path of the part's log.
     pub(super) log: PathBuf,
     pub(super) manifest: ExtendedManifest,
+    /// The location of each run's lines in the log, by the index of the run.
     pub(super) runs: BTreeMap<u32, Lines>,
 }
 
-/// The lines of one run in a log.
+/// The location and the state of one run in a log.
 #[derive(Debug, Default)]
 pub(super) struct Lines {
+    /// The byte ranges of the log that hold the run's lines.
     pub(super) bytes: Vec<Range<u64>>,
-    /// The least and the greatest stamp of the master.
+    /// The earliest and the latest timestamp among the run's records from the master, which ran the experiment.
     pub(super) stamps: Option<(u64, u64)>,
+    /// True if the run's latest attempt ended with a record that marks it as complete.
     is_complete: bool,
 }
 
-/// The fields of a record that locate it.
+/// The fields of a record that are needed to index a log.
 #[derive(Deserialize)]
 struct Outline {
     run: u32,
@@ -45,13 +50,15 @@ struct Outline {
     complete: bool,
 }
 
-/// Returns the parts in their order.
+/// Reads and indexes the parts at `paths`, and returns them sorted by part number. Fails with a list of all problems
+/// unless they form one complete sweep.
 pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<Source>, MergeError> {
     let (mut sources, mut seen, mut problems) = (Vec::<Source>::new(), BTreeSet::new(), Vec::new());
+
     for path in paths {
         let log = if path.is_dir() { path.join(RECORDS) } else { path.clone() };
         let manifest = extended_manifest_of(&log)?;
-        // A pattern such as `results/*` also finds a part through the link `latest`.
+        // A shell pattern such as `results/*` finds one part a second time, through the link `latest`.
         if !seen.insert(log.canonicalize().unwrap_or_else(|_| log.clone())) {
             continue;
         }
@@ -60,21 +67,25 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<Source>, MergeError> {
             None => problems.push(format!("{} is a whole result, not a part: leave it out", path.display())),
         }
     }
+
     sources.sort_by_key(Source::part);
     problems.extend(drop_foreign(&mut sources));
     problems.extend(gaps(&sources));
+
     for source in &mut sources {
         let io = |source_error| ReadError::Io { file: source.name.display().to_string(), source: source_error };
         source.runs = index(&source.log, io)?;
         problems.extend(source.unfinished().map_err(io)?);
     }
+
     if sources.is_empty() && problems.is_empty() {
         problems.push("there are none: name the result folders of all parts".to_owned());
     }
     if problems.is_empty() { Ok(sources) } else { Err(MergeError::Parts(problems)) }
 }
 
-/// Removes and names the parts of other sweeps than the one that most belong to.
+/// Keeps the parts of the sweep to which most of `sources` belong. Removes all other parts, and returns a message for
+/// each.
 fn drop_foreign(sources: &mut Vec<Source>) -> Vec<String> {
     let mut sweeps: Vec<Vec<Source>> = Vec::new();
     for source in sources.drain(..) {
@@ -83,9 +94,11 @@ fn drop_foreign(sources: &mut Vec<Source>) -> Vec<String> {
             None => sweeps.push(vec![source]),
         }
     }
+
     sweeps.sort_by_key(|sweep| std::cmp::Reverse(sweep.len()));
     let mut sweeps = sweeps.into_iter();
     *sources = sweeps.next().unwrap_or_default();
+
     let foreign = |other: Source| {
         let why = other.differences(&sources[0]).join("; ");
         format!("{} belongs to another sweep than {}: it has {why}", other.name.display(), sources[0].name.display())
@@ -93,16 +106,18 @@ fn drop_foreign(sources: &mut Vec<Source>) -> Vec<String> {
     sweeps.flatten().map(foreign).collect()
 }
 
-/// Names the parts that are missing or repeated.
+/// Returns messages about the parts that are missing or given twice. `sources` must be sorted by part.
 fn gaps(sources: &[Source]) -> Vec<String> {
     let Some(count) = sources.first().map(|source| source.part().count()) else { return Vec::new() };
     let twice = sources.windows(2).filter(|pair| pair[0].part() == pair[1].part()).map(|pair| {
         let [one, other] = [&pair[0], &pair[1]].map(|source| source.name.display());
         format!("part {} is there twice, as {one} and {other}: leave one out", pair[0].part())
     });
+
+    // Pair each part number with the next, with 0 and `count + 1` as the outer bounds.
     let numbers = || sources.iter().map(|source| u64::from(source.part().number()));
     let holes = [0].into_iter().chain(numbers()).zip(numbers().chain([u64::from(count) + 1]));
-    // The form of `sbatch --array`.
+    // The missing numbers are written as `sbatch --array` takes them, such as `3,5-7`.
     let missing: Vec<String> = holes
         .filter(|(before, after)| before + 1 < *after)
         .map(
@@ -113,39 +128,47 @@ fn gaps(sources: &[Source]) -> Vec<String> {
         .collect();
     let missing = (!missing.is_empty())
         .then(|| format!("missing parts: {} of {count}; run each with --part N/{count}", missing.join(",")));
+
     twice.chain(missing).collect()
 }
 
-/// Finds the lines of each run.
+/// Scans a log for the byte ranges and the state of each run. `io` converts an I/O error.
 fn index(log: &Path, io: impl Fn(io::Error) -> ReadError) -> Result<BTreeMap<u32, Lines>, ReadError> {
     let mut input = BufReader::with_capacity(1 << 18, file::open(log).map_err(&io)?);
     let (mut runs, mut buffer) = (BTreeMap::<u32, Lines>::new(), Vec::new());
+    // Skip the first line, which is the manifest.
     let mut start = input.skip_until(b'\n').map_err(&io)? as u64;
+
     for line in 2.. {
         buffer.clear();
         let len = input.by_ref().take(LINE_LENGTH_MAX as u64).read_until(b'\n', &mut buffer).map_err(&io)?;
         if buffer.last() != Some(&b'\n') {
             break;
         }
+
         let outline: Outline = serde_json::from_slice(&buffer).map_err(|error| ReadError::Line {
             file: log.display().to_string(),
             line,
             message: error.to_string(),
         })?;
+
         let (run, end) = (runs.entry(outline.run).or_default(), start + len as u64);
         match run.bytes.last_mut() {
             Some(bytes) if bytes.end == start => bytes.end = end,
             _ => run.bytes.push(start..end),
         }
         start = end;
+
         if outline.node == MASTER {
             let (first, last) = run.stamps.unwrap_or((u64::MAX, 0));
             run.stamps = Some((first.min(outline.at_ns), last.max(outline.at_ns)));
+            // `run_started` has no field `complete`, so a new attempt resets the flag.
             if matches!(outline.what.as_str(), "run_started" | "run_ended") {
                 run.is_complete = outline.complete;
             }
         }
     }
+
     Ok(runs)
 }
 
@@ -154,6 +177,7 @@ impl Source {
         self.manifest.part.expect("whole results are set aside")
     }
 
+    /// Lists the differences that show that two parts belong to different sweeps.
     fn differences(&self, other: &Self) -> Vec<String> {
         let mut found = differences(&self.manifest, &other.manifest);
         let (ours, theirs) = (self.part().count(), other.part().count());
@@ -161,7 +185,8 @@ impl Source {
         found
     }
 
-    /// Says why the part is not finished or not whole.
+    /// Returns a message if the part has incomplete runs, or if its records do not match their hash. Returns `None` if
+    /// it can be merged.
     fn unfinished(&self) -> io::Result<Option<String>> {
         let (manifest, name) = (&self.manifest.manifest, self.name.display());
         let wanted = self.manifest.runs();
@@ -170,6 +195,7 @@ impl Source {
             let runs = format!("{done} of its {} runs are complete", wanted.len());
             return Ok(Some(format!("part {} is unfinished, {runs}: continue it with --resume {name}", self.part())));
         }
+
         Ok(match &manifest.trace_hash {
             Some(hash) if *hash != trace::hash_of(&self.log)?.0 => {
                 Some(format!("the records of {name} do not have their hash: copy or run part {} again", self.part()))

@@ -1,4 +1,8 @@
-//! Carries out the acts of a plan and undoes them.
+//! Carries out the acts of a chaos plan on the simulated cluster, and undoes them when they end.
+//!
+//! An *act* is a fault or a command of an application. Throughout this file, `number` is the index of an act in the
+//! plan. Each fault is also reported to the checkers (`suite`), which verify the protocol's properties and need to know
+//! which nodes are healthy.
 
 use core::time::Duration;
 use std::net::SocketAddr;
@@ -19,19 +23,21 @@ use crate::checkers::Start;
 
 use crate::{Latency, Network, Restart};
 
-/// Most processes that use another node's address. Their numbers are above those of all nodes.
+/// The number of host numbers that are reserved for twins, directly above those of the plan's nodes. A twin is a second
+/// process that uses the address of a node.
 pub(super) const TWINS_MAX: NodeId = 64;
 
-/// Number of the first address that is no node's.
+/// The first host number of the made-up senders and members in forged datagrams.
 const STRANGERS: NodeId = 500;
 
-/// Readings of a wrong clock: from nothing to 56 years.
+/// The values from which the wrong clock readings of a restarted node are drawn, in seconds: from zero to 56 years.
 const ANY_SECONDS: [u64; 5] = [0, 1, 60, 3_600, 56 * 365 * 86_400];
 
-/// A step of an act at a time.
+/// One stage of an act, with the time at which it is due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Step {
     pub(super) at: Duration,
+    /// The index of the act in the plan.
     pub(super) act: usize,
     pub(super) stage: Stage,
 }
@@ -40,11 +46,12 @@ pub(super) struct Step {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
     Begin,
+    /// An intermediate step, numbered from 0. The parts are spread evenly over the act's duration.
     Part(u32),
     End,
 }
 
-/// Returns the steps of all acts in order.
+/// Returns the steps of all acts, sorted by time.
 pub(super) fn steps(plan: &Plan) -> Vec<Step> {
     let mut steps = Vec::new();
     for (number, act) in plan.acts.iter().enumerate() {
@@ -57,11 +64,12 @@ pub(super) fn steps(plan: &Plan) -> Vec<Step> {
         }
         steps.push(Step { at: end, act: number, stage: Stage::End });
     }
+
     steps.sort_by_key(|step| (step.at, step.act, step.stage));
     steps
 }
 
-/// Returns the number of parts between the beginning and the end of an act.
+/// Returns the number of intermediate steps between the beginning and the end of an act.
 fn parts(what: &ActKind) -> u32 {
     match what {
         ActKind::Swizzle { nodes } => 2 * nodes.len() as u32,
@@ -71,12 +79,13 @@ fn parts(what: &ActKind) -> u32 {
     }
 }
 
-/// Returns whether a plan ever damages datagrams.
+/// Returns true if any act of the plan corrupts or truncates datagrams.
 pub(super) fn damages(plan: &Plan) -> bool {
     plan.acts.iter().any(|act| matches!(act.what, ActKind::Corrupt { .. } | ActKind::Truncate { .. }))
 }
 
-/// Returns metadata of a length. They begin with a name if names are configured.
+/// Returns `len` bytes of test metadata for a node. If the configuration enables the name index and `len` is not 0, the
+/// node's name is put in front of them.
 pub(super) fn metadata(config: &Config, node: NodeId, len: usize) -> Vec<u8> {
     let rest: Vec<u8> = (0..len).map(|at| (at as u8).wrapping_mul(31).wrapping_add(node as u8)).collect();
     match with_name(&format!("node-{node}"), &rest) {
@@ -86,6 +95,7 @@ pub(super) fn metadata(config: &Config, node: NodeId, len: usize) -> Vec<u8> {
 }
 
 impl Run<'_> {
+    /// Carries out one stage of an act. If the act was skipped at its beginning, its later stages do nothing.
     pub(super) fn perform(&mut self, number: usize, stage: Stage) {
         let plan = self.plan;
         let act = &plan.acts[number];
@@ -103,6 +113,7 @@ impl Run<'_> {
         }
     }
 
+    /// Reports to the checkers that the nodes which an act affects now have a fault.
     fn disturb(&mut self, what: &ActKind) {
         let now = self.now();
         let world = self.suite().world_mut(now);
@@ -113,6 +124,7 @@ impl Run<'_> {
         }
     }
 
+    /// Reports to the checkers that the fault of an act has ended. This reverses `disturb`.
     fn relieve(&mut self, what: &ActKind) {
         let now = self.now();
         let world = self.suite().world_mut(now);
@@ -123,12 +135,14 @@ impl Run<'_> {
         }
     }
 
+    /// Returns true if a node is running and has not left the cluster.
     fn is_live(&self, node: NodeId) -> bool {
         self.cluster.is_up(node) && !self.cluster.has_left(node)
     }
 
+    /// Begins an act if it is possible, and records it as being in progress.
     fn begin(&mut self, number: usize, act: &Act) {
-        // An act without its node is skipped.
+        // An act is skipped if its node is not in the required state, for example because it has crashed.
         let possible = match &act.what {
             ActKind::Crash { node, .. }
             | ActKind::Pause { node }
@@ -149,13 +163,16 @@ impl Run<'_> {
         if !possible {
             return;
         }
+
         self.note(|| format!("act {number}: {:?}", act.what));
         self.going_on[number] = true;
         *self.tally.acts.entry(act.what.name()).or_default() += 1;
+
         self.disturb(&act.what);
         self.start_of(number, act);
     }
 
+    /// Gives a node test metadata of `len` bytes. A process that took over an address under a new name keeps that name.
     fn set_metadata(&mut self, node: NodeId, len: usize) {
         let mut metadata = metadata(&self.config, node, len);
         if let Some(name) = self.names.get(&node) {
@@ -164,10 +181,12 @@ impl Run<'_> {
         let _ = self.command(node, &Command::SetMetadata { metadata: metadata.into() });
     }
 
+    /// Applies the initial effect of an act.
     fn start_of(&mut self, number: usize, act: &Act) {
         let left = self.plan.end_of(act) - act.at.get();
         match &act.what {
             ActKind::Crash { node, back: AfterCrash::OldSnapshot } => {
+                // Only the snapshot is taken now. The node crashes halfway through the act, in `do_part`.
                 let mut bytes = Vec::new();
                 self.cluster.node(*node).snapshot(self.cluster.clock(*node), &mut bytes);
                 self.old_snapshots.insert(number, (*node, bytes.into()));
@@ -206,6 +225,8 @@ impl Run<'_> {
                 }
             }
             ActKind::Rotate { key } => {
+                // A rotation has three steps: add the new key here, encrypt with it in `do_part`, and remove the old
+                // keys in `end`.
                 let mut keys = self.keys.clone();
                 keys.push(*key);
                 self.set_keys(keys);
@@ -218,17 +239,22 @@ impl Run<'_> {
                 let payload = Bytes::from_static(b"how are you?");
                 let _ = self.command(*node, &Command::StartQuery { payload, deadline, options });
             }
+            // These acts take effect only in their parts.
             ActKind::Swizzle { .. } | ActKind::Events { .. } | ActKind::Messages { .. } => {}
         }
     }
 
+    /// Suspends a node's machine for `span`: it sends and receives nothing, and its clock stands still.
     fn suspend(&mut self, node: NodeId, span: Duration) {
         let now = self.now();
         self.suite().world_mut(now).suspend(node, span);
+
         self.cluster.disconnect(node, span);
+        // With a drift of -999,999 ppm the clock practically stops. `end` restores the drift.
         self.cluster.set_clock(node, -999_999, Duration::ZERO);
     }
 
+    /// Carries out one intermediate step of an act.
     fn do_part(&mut self, number: usize, act: &Act, part: u32) {
         match &act.what {
             ActKind::Swizzle { .. } => self.apply_blocks(),
@@ -260,6 +286,7 @@ impl Run<'_> {
         }
     }
 
+    /// Undoes an act, or takes its final step. The act is no longer among the active ones at this point.
     fn end(&mut self, number: usize, act: &Act) {
         match &act.what {
             ActKind::Crash { node, back } if !self.cluster.is_up(*node) => self.bring_back(number, act, *node, *back),
@@ -289,13 +316,15 @@ impl Run<'_> {
         }
     }
 
-    /// Sends a node datagrams of strangers, each with a new member and an event of that member.
+    /// Sends a node `count` forged datagrams from addresses outside the cluster. Each announces a member that does not
+    /// exist, and an event of that member. Finally the node gets a forged report of a death.
     fn forge(&mut self, to: NodeId, count: u16) {
         for stranger in 0..NodeId::from(count) {
             let [from, about] = [2 * stranger, 2 * stranger + 1].map(|number| SocketAddr::of(STRANGERS + number));
             let claim = Claim { incarnation: 0, state: MemberState::Alive };
             let attributes = RumorAttributes::default();
             let rumor = Rumor { origin: about, sequence: 1, age_ms: 0, hops: 1, attributes, payload: b"forged" };
+
             let mut buffer = [0; 256];
             let sender = Sender { incarnation: 0, digest: 0 };
             let mut encoder = Encoder::new(&mut buffer, self.config.cluster, sender, &Message::<SocketAddr>::Answer)
@@ -305,26 +334,32 @@ impl Run<'_> {
                 assert!(encoder.push(&item));
             }
             let len = encoder.finish();
+
             let _ = self.cluster.inject(to, from, &buffer[..len]);
         }
+
         self.forge_death(to);
     }
 
-    /// Tells a node, in the name of a member, that another member is dead in the highest incarnation, which that one cannot refute.
+    /// Sends a node a forged datagram from one member, which claims that another member is dead. The claim has the
+    /// highest incarnation, so the victim cannot refute it with a higher one.
     fn forge_death(&mut self, to: NodeId) {
         let others = self.cluster.ids_up().filter(|&id| id != to && id < STRANGERS).take(2);
         let [speaker, victim] = others.collect::<Vec<_>>()[..] else { return };
         let claim = Claim { incarnation: INCARNATION_MAX, state: MemberState::Dead };
         let update = Update { addr: SocketAddr::of(victim), claim, accuser: None, metadata: None };
+
         let mut buffer = [0; 64];
         let sender = Sender { incarnation: 0, digest: 0 };
         let mut encoder = Encoder::new(&mut buffer, self.config.cluster, sender, &Message::<SocketAddr>::Answer)
             .expect("it is short");
         assert!(encoder.push(&Item::Update(update)));
         let len = encoder.finish();
+
         let _ = self.cluster.inject(to, SocketAddr::of(speaker), &buffer[..len]);
     }
 
+    /// Restarts a crashed node in the way that `back` describes.
     fn bring_back(&mut self, number: usize, act: &Act, node: NodeId, back: AfterCrash) {
         let how = match back {
             AfterCrash::Never => return,
@@ -339,9 +374,11 @@ impl Run<'_> {
                 Restart::From { bytes, taken_ago: self.now() - act.at.get() }
             }
         };
+
         if matches!(how, Restart::Fresh) {
             self.maybe_reuse_address(number, node);
         }
+
         let restarted = if self.plan.any_clock {
             let mut draw = Draw::new(self.plan.seed, &format!("clock/{number}"));
             let [uptime, taken_ago] = [(); 2].map(|()| Duration::from_secs(draw.pick(&ANY_SECONDS)));
@@ -351,53 +388,65 @@ impl Run<'_> {
             self.cluster.restart(node, &how)
         };
         restarted.expect("a snapshot of its own");
-        // Snapshots of its former lives are worthless.
+
+        // Discard the snapshots that other acts took of this node, because they belong to its former lives.
         self.old_snapshots.retain(|_, (of, _)| *of != node);
+
+        // The keys may have been rotated while the node was down.
         if !self.keys.is_empty() {
             let keyring = self.keyring();
             let _ = self.command(node, &Command::SetKeyring { keyring: keyring.clone() });
         }
+
         if back == AfterCrash::Fresh {
             let seeds = self.some_seeds(node, "restart");
             self.join(node, &seeds);
         }
     }
 
-    /// Lets the next process of a host have another name, as when a new pod gets the address of an old one.
+    /// With a probability of 50 %, gives the next process of a host another name, as when a new pod gets the address of
+    /// an old one.
     fn maybe_reuse_address(&mut self, number: usize, node: NodeId) {
         let mut draw = Draw::new(self.plan.seed, &format!("reuse/{number}"));
         if !draw.chance(50) {
             return;
         }
-        // Of equal versions the greater bytes win, so both orders matter.
+
+        // If two versions of metadata are equal, the greater bytes win. The new name must therefore sometimes sort
+        // before the old name, and sometimes after it.
         let name = format!("{}-{number}", draw.pick(&["db", "web", "worker"]));
+
         let (now, ended) = (self.now(), self.cluster.node(node));
         let own = ended.member(&ended.local()).expect("a node is in its own table");
         let (former, life) = (own.name().map(str::to_owned), own.life());
         if let Some(former) = former {
             self.suite().world_mut(now).retire_name(node, &former, life);
         }
+
         self.cluster.set_birth_metadata(node, &with_name(&name, &[]).expect("a short name"));
         self.names.insert(node, name);
         *self.tally.acts.entry("reuse an address").or_default() += 1;
     }
 
-    /// Returns the number of the process that uses another node's address in an act.
+    /// Returns the host number of the twin that the act with index `number` starts.
     fn twin_of(&self, number: usize) -> NodeId {
         let twins = self.plan.acts[..number].iter().filter(|act| matches!(act.what, ActKind::Twin { .. })).count();
         let last = self.plan.hosts().last().copied().unwrap_or(0);
         last + 1 + (twins as NodeId).min(TWINS_MAX - 1)
     }
 
+    /// Starts a second process at the address of `node`, and lets it join the cluster.
     fn start_twin(&mut self, number: usize, node: NodeId) {
         let twin = self.twin_of(number);
         let now = self.now();
         self.suite().world_mut(now).set_twin(twin, node);
+
         self.start_as(twin, node);
         let seeds = self.some_seeds(node, "twin");
         self.join(twin, &seeds);
     }
 
+    /// Installs these keys on all running nodes. The first key is used for encryption.
     fn set_keys(&mut self, keys: Vec<u32>) {
         self.keys = keys;
         let keyring: Option<Keyring> = self.keyring();
@@ -412,8 +461,10 @@ impl Run<'_> {
         self.plan.acts.iter().enumerate().filter(|&(number, _)| self.going_on[number])
     }
 
+    /// Recomputes the cut links from all active acts, so that the end of one act does not undo another.
     fn apply_blocks(&mut self) {
         let now = self.now();
+        // Each cut has one side, the other side (`None` for all other nodes), and whether it is one-way.
         let mut cuts: Vec<(Vec<NodeId>, Option<Vec<NodeId>>, bool)> = Vec::new();
         for (_, act) in self.active() {
             match &act.what {
@@ -425,6 +476,7 @@ impl Run<'_> {
                 _ => {}
             }
         }
+
         self.cluster.unblock_all();
         for (from, to, one_way) in cuts {
             match to {
@@ -435,6 +487,7 @@ impl Run<'_> {
         }
     }
 
+    /// Recomputes the conditions of the whole network, such as loss and delay, from all active acts.
     fn apply_weather(&mut self) {
         let mut network = self.base_network();
         for (_, act) in self.active() {
@@ -443,10 +496,12 @@ impl Run<'_> {
         self.cluster.set_network(network);
     }
 
+    /// Recomputes from all active acts whether a node is starved of processor time or slow to handle datagrams.
     fn apply_scarcity(&mut self, node: NodeId) {
         if !self.cluster.is_up(node) {
             return;
         }
+
         let acts: Vec<ActKind> = self.active().map(|(_, act)| act.what.clone()).collect();
         self.cluster.stop_starving(node);
         for what in acts {
@@ -462,6 +517,7 @@ impl Run<'_> {
         }
     }
 
+    /// Recomputes the loss and the delay of one node's datagrams from all active acts.
     fn apply_impairments(&mut self, node: NodeId) {
         let acts: Vec<(usize, ActKind)> = self.active().map(|(number, act)| (number, act.what.clone())).collect();
         self.cluster.heal(node);
@@ -474,18 +530,21 @@ impl Run<'_> {
         }
     }
 
+    /// Adds loss, and a uniform delay between zero and `delay`, to the datagrams that a node sends.
     fn impair(&mut self, node: NodeId, number: usize, per_mille: u32, delay: Span) {
+        // Each act uses two fault indices, one for the loss and one for the delay.
         let fault = 2 * number as u32;
         let probability = Probability::new(f64::from(per_mille.min(1000)) / 1000.0).expect("at most one");
         self.cluster.impair(node, fault, Impairment::Loss(Loss { probability, direction: Direction::Out }));
+
         let half = span(delay.get() / 2);
         let delay = Delay { mean: half, jitter: half, distribution: Distribution::Uniform, direction: Direction::Out };
         self.cluster.impair(node, fault + 1, Impairment::Delay(delay));
     }
 }
 
-/// Returns the nodes of a swizzle that are cut off now. In the first half of its time they are cut off one after the
-/// other, and in the second half they are reconnected in the same order.
+/// Returns the nodes of a `Swizzle` act that are cut off at the time `now`. In the first half of the act the nodes are
+/// cut off one after the other, and in the second half they are reconnected in the same order.
 fn swizzled(plan: &Plan, act: &Act, nodes: &[NodeId], now: Duration) -> impl Iterator<Item = NodeId> {
     let (begin, end) = (act.at.get(), plan.end_of(act));
     let parts = 2 * nodes.len() as u32;
@@ -494,9 +553,11 @@ fn swizzled(plan: &Plan, act: &Act, nodes: &[NodeId], now: Duration) -> impl Ite
     nodes[healed..cut].iter().copied()
 }
 
+/// Adds the effect of one act to the conditions of the network. Probabilities combine as those of independent events.
 fn overcast(network: &mut Network, what: &ActKind) {
     let share = |per_mille: u32| f64::from(per_mille.min(1000)) / 1000.0;
     let both = |a: f64, b: f64| 1.0 - (1.0 - a) * (1.0 - b);
+
     match what {
         ActKind::Loss { per_mille } => network.loss = both(network.loss, share(*per_mille)),
         ActKind::Delay { most: more } => {

@@ -1,4 +1,8 @@
-//! Faults with an end, with repetitions, on single links, or at a share of the nodes.
+//! Defines the options that let a fault of an experiment plan end, repeat, affect single links, or affect a share of
+//! the nodes.
+//!
+//! The module also turns the faults of a setting (a named set of faults) into *strikes*. A strike is one occurrence of
+//! a fault, with its time and its nodes, which are called its *victims*.
 
 use std::time::Duration;
 
@@ -10,27 +14,30 @@ use super::{ExtendedPlan, Place, Run};
 use crate::plan::schedule::{self, ScheduleError, Strike};
 use crate::plan::{Action, Fault, Nodes, Setting, node_index, round};
 
-/// The keys of a fault that neither [`Fault`] nor [`FaultExtensions`](super::FaultExtensions), which is `Copy`, has.
+/// The keys of a fault that fit into neither [`Fault`] nor [`FaultExtensions`](super::FaultExtensions), which has to
+/// remain `Copy`.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct FaultOptions {
-    /// The action `bandwidth`. [`Fault::action`] fails for such a fault.
+    /// The action `bandwidth`, which limits the rate of a node's link. [`Fault::action`] fails for such a fault.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bandwidth: Option<Bandwidth>,
-    /// Time after which a loss, a delay or a bandwidth ends.
+    /// The time after which a loss, a delay or a bandwidth limit ends.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub duration: Option<Span>,
     /// The only direction that a partition cuts, seen from the fault's nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub direction: Option<Direction>,
-    /// The fault affects only the links between its nodes and these. A partition then makes no node unreachable.
+    /// If set, the fault affects only the links between its nodes and these peers. A partition then makes no node
+    /// unreachable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peers: Option<Nodes>,
-    /// `nodes = { share }`. [`Fault::nodes`] has the number that this makes of the smallest cluster.
+    /// The fraction in `nodes = { share }`. [`Fault::nodes`] holds the resulting number of nodes for the smallest
+    /// cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub share: Option<f64>,
-    /// Repetitions at the same nodes.
+    /// The repetitions of the fault, which all affect the same nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub repeat: Option<Repeat>,
 }
@@ -40,13 +47,14 @@ pub struct FaultOptions {
 #[serde(deny_unknown_fields, expecting = "{ every = \"10s\", count = 3 }")]
 #[non_exhaustive]
 pub struct Repeat {
-    /// Time from one beginning to the next.
+    /// The time from the start of one occurrence to the start of the next.
     pub every: Span,
-    /// Number of beginnings, including the first.
+    /// The number of occurrences, including the first.
     pub count: u32,
 }
 
-/// Stands for the actions that [`Action`] cannot express. Like them, it makes no node unreachable.
+/// A delay of zero, which stands in for the actions that [`Action`] cannot express: a bandwidth limit and a partition
+/// of single links. Like those actions, it makes no node unreachable.
 const PLACEHOLDER: Delay = Delay {
     mean: Span::from_millis(0),
     jitter: Span::from_millis(0),
@@ -55,13 +63,14 @@ const PLACEHOLDER: Delay = Delay {
 };
 
 impl FaultOptions {
-    /// Returns the times at which a fault begins whose first beginning is `at`.
+    /// Returns the start times of all occurrences of a fault that first starts at `at`.
     pub fn beginnings(&self, at: Duration) -> impl DoubleEndedIterator<Item = Duration> + use<> {
         let (every, count) = self.repeat.map_or((Duration::ZERO, 1), |repeat| (repeat.every.get(), repeat.count));
         (0..count).map(move |number| at + every * number)
     }
 
-    /// Returns the number of nodes that the share makes of `size`: the nearest, but at least one.
+    /// Returns the share as a number of nodes in a cluster of `size`, rounded to the nearest but at least one. Returns
+    /// `None` if the fault has no share.
     pub(super) fn share_of(&self, size: u32) -> Option<u32> {
         self.share.map(|share| ((share * f64::from(size)).round() as u32).max(1))
     }
@@ -71,17 +80,21 @@ impl FaultOptions {
         if *self == Self::default() {
             return fault.to_string();
         }
+
+        // Describe only the action here. The nodes and the start time are added below, between the options.
         let whole = Fault { nodes: Nodes::All, at: Span::default(), ..fault.clone() }.to_string();
         let mut text = match self.bandwidth {
             Some(it) => format!("bandwidth {} with a queue of {}", it.rate, it.queue),
             None => whole.trim_end_matches(" at all nodes").to_owned(),
         };
+
         let mut add = |part: Option<String>| text.extend(part);
         add(self.duration.map(|duration| format!(" for {duration}")));
         add(Some(match self.share {
             Some(share) => format!(" at {} % of the nodes", round(share * 100.0)),
             None => format!(" at {}", describe_nodes(&fault.nodes)),
         }));
+
         let direction = [fault.loss.map(|it| it.direction), fault.delay.map(|it| it.direction), self.direction];
         let more = [fault.drop_next.map(|it| it.direction), self.bandwidth.map(|it| it.direction)];
         add(match (direction.into_iter().chain(more).flatten().next(), &self.peers) {
@@ -92,6 +105,7 @@ impl FaultOptions {
             (Some(Direction::Out), None) => self.direction.map(|_| ", outgoing".to_owned()),
             (None, None) => None,
         });
+
         add((!fault.at.get().is_zero()).then(|| format!(" after {}", fault.at)));
         add(self.repeat.map(|repeat| format!(", {} times, every {}", repeat.count, repeat.every)));
         text
@@ -108,8 +122,8 @@ fn describe_nodes(nodes: &Nodes) -> String {
 }
 
 impl ExtendedPlan {
-    /// Returns the options of fault `index` of the setting called `setting`. A fault with any of them is not what its
-    /// [`Fault`] alone says.
+    /// Returns the options of fault `index` of the setting called `setting`. If any option is set, the [`Fault`] alone
+    /// does not describe the fault correctly.
     #[must_use]
     pub fn fault_options(&self, setting: &str, index: u32) -> &FaultOptions {
         static NONE: FaultOptions =
@@ -117,7 +131,8 @@ impl ExtendedPlan {
         self.setting(setting).and_then(|setting| setting.options.get(index as usize)).unwrap_or(&NONE)
     }
 
-    /// Returns the bandwidth, if fault `index` of the setting called `setting` is one.
+    /// Returns the bandwidth limit of fault `index` of the setting called `setting`, or `None` for another kind of
+    /// fault.
     #[must_use]
     pub fn bandwidth(&self, setting: &str, index: u32) -> Option<Bandwidth> {
         self.fault_options(setting, index).bandwidth
@@ -135,7 +150,8 @@ impl ExtendedPlan {
         (0..).zip(faults).map(describe).collect()
     }
 
-    /// Returns the faults of a setting as the draw of their nodes sees them in a cluster of `size`.
+    /// Returns a copy of `setting` in the form from which the victims are drawn for a cluster of `size`. Shares become
+    /// numbers of nodes, and actions that `Action` cannot express become `PLACEHOLDER`.
     pub(in crate::plan) fn to_draw(&self, setting: &Setting, size: u32) -> Setting {
         let convert = |(index, fault): (u32, &Fault)| {
             let (options, mut fault) = (self.fault_options(&setting.name, index), fault.clone());
@@ -145,21 +161,26 @@ impl ExtendedPlan {
             }
             fault
         };
+
         Setting { name: setting.name.clone(), faults: (0..).zip(&setting.faults).map(convert).collect(), network: None }
     }
 
-    /// Draws the faults of a run as [`schedule::draw`] does, with the texts of [`Self::describe_faults`], and with a
-    /// strike for each repetition. Random outages spare a chosen origin. A bandwidth and a partition of single links
-    /// have a delay of zero as their action: [`Self::model`] says what to start.
+    /// Draws the strikes of a run as [`schedule::draw`] does, but with the texts of [`Self::describe_faults`], and with
+    /// one strike for each repetition of a fault.
+    ///
+    /// If the plan names the node that starts all events, that node is never drawn for a fault that would make it
+    /// unreachable. The action of a bandwidth limit or of a partition of single links is a delay of zero, so use
+    /// [`Self::model`] to find the fault to start.
     ///
     /// # Errors
-    /// [`ScheduleError`].
+    /// Returns a [`ScheduleError`] if the plan has no such setting, or if its faults cannot be scheduled.
     pub fn strikes(&self, run: &Run, names: &[String]) -> Result<Vec<Strike>, ScheduleError> {
         let name = &run.key.setting;
         let Some(setting) = self.plan.setting(name) else {
             let reason = "the plan has no such setting".to_owned();
             return Err(ScheduleError::Fault { setting: name.clone(), reason });
         };
+
         let (texts, setting) = (self.describe_faults(name), self.to_draw(setting, run.key.size));
         let mut strikes = Vec::new();
         for first in schedule::draw_sparing(run.seed, &run.key, &setting, names, self.origin(name))? {
@@ -170,18 +191,22 @@ impl ExtendedPlan {
                 ..first.clone()
             }));
         }
+
         strikes.sort_by_key(|strike| (strike.at, strike.fault));
         Ok(strikes)
     }
 
-    /// Returns the fault that each victim of a strike starts, with the indices of its peers among `hosts` nodes. `None`
-    /// for a leave, a crash and a churn.
+    /// Returns the fault model that each victim of a strike starts. Its peers are given as node indices, and a
+    /// partition without named or drawn peers blocks all of the `hosts` nodes that are not victims. Returns `None` for
+    /// a leave, a crash and a churn.
     #[must_use]
     pub fn model(&self, run: &Run, strike: &Strike, hosts: u32) -> Option<netem::Fault<u32>> {
         let name = &run.key.setting;
         let options = self.fault_options(name, strike.fault);
+        // The action of the strike may be `PLACEHOLDER`, so prefer the action that the plan states.
         let written = self.plan.setting(name).and_then(|setting| setting.faults.get(strike.fault as usize));
         let action = written.and_then(|fault| fault.action().ok()).unwrap_or(strike.action);
+
         let (effect, duration) = match (options.bandwidth, action) {
             (Some(bandwidth), _) => (Effect::Bandwidth(bandwidth), options.duration),
             (_, Action::Loss(loss)) => (Effect::Loss(loss, self.burst(name, strike.fault)), options.duration),
@@ -191,17 +216,20 @@ impl ExtendedPlan {
             (_, Action::Partition(partition)) => (Effect::Block(options.direction), Some(partition.duration)),
             (_, Action::Leave | Action::Crash(_) | Action::Churn(_)) => return None,
         };
+
         let others = |size: u32| -> Vec<u32> {
             let mut victims: Vec<u32> = strike.victims.iter().filter_map(|name| node_index(name)).collect();
             victims.sort_unstable();
             (0..size).filter(|node| victims.binary_search(node).is_err()).collect()
         };
+
         let mut fault = netem::Fault::new(effect);
         fault.duration = duration;
         fault.peers = match &options.peers {
             Some(Nodes::Named(names)) => Some(names.iter().filter_map(|name| node_index(name)).collect()),
             Some(Nodes::Random(count)) => {
                 let (count, size) = (*count as usize, run.key.size);
+                // Peers are drawn from the nodes that are not victims, or from all nodes if too few of those exist.
                 let pool = Some(others(size)).filter(|pool| pool.len() >= count).unwrap_or_else(|| (0..size).collect());
                 let mut rng = schedule::stream(run.seed, &run.key, &format!("peers/{}", strike.fault));
                 Some(schedule::sample(&mut rng, pool.len(), count.min(pool.len())).iter().map(|&at| pool[at]).collect())
@@ -209,6 +237,7 @@ impl ExtendedPlan {
             Some(Nodes::All) => None,
             None => matches!(effect, Effect::Block(_)).then(|| others(hosts)),
         };
+
         Some(fault)
     }
 }

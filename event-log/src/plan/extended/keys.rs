@@ -1,4 +1,5 @@
-//! Takes the keys of [`Extensions`] out of a plan's document, so that the rest is a [`Plan`](crate::plan::Plan).
+//! Takes the keys of [`Extensions`] out of the TOML document of an experiment plan, so that the rest can be
+//! deserialised as a [`Plan`](crate::plan::Plan), which refuses unknown keys.
 
 use serde::de::DeserializeOwned;
 use toml::de::{DeTable, DeValue, Error, ValueDeserializer};
@@ -7,7 +8,8 @@ use super::{ExtendedPlan, Extensions, FaultExtensions, FaultOptions, SettingExte
 use crate::plan::{Nodes, Plan};
 use crate::protocol::Protocol;
 
-/// The last key of a table in the parser's lists of valid keys, and the keys of that table that this module takes.
+/// Completes the parser's lists of valid keys, which lack the keys that this module removes. Each pair holds the end of
+/// the list in an error message, and the text to append to that message.
 const FURTHER_KEYS: [(&str, &str); 9] = [
     ("`record`, `setting`", ", `repeat`, `place`, `image`, `program`, `topology`, `traffic`, `sweep`, `judge`"),
     ("`limit`, `every`", ", `idle`, `origin`"),
@@ -20,7 +22,8 @@ const FURTHER_KEYS: [(&str, &str); 9] = [
     ("`all`, `random`, `named`", ", and for nodes `share`"),
 ];
 
-/// Returns the rest of the list, if a message of the parser ends with the valid keys of a table.
+/// Returns the text to append to an error message of the parser: the missing keys if the message ends with a table's
+/// valid keys, or a hint for a misplaced `duration`. The text is empty for other messages.
 pub(in crate::plan) fn further(message: &str) -> &'static str {
     if message.starts_with("unknown field `duration`") && message.ends_with("`nodes`, `at`") {
         return "; a duration stands in the action: loss = { probability = 0.1, duration = \"3s\" }";
@@ -34,11 +37,12 @@ pub(in crate::plan) struct Taken {
     extensions: Extensions,
     /// For each setting, true if its own protocol names a preset.
     has_preset: Vec<bool>,
+    /// The section `[sweep]`, which the caller applies after `join`.
     pub(in crate::plan) sweep: Option<sweep::Section>,
 }
 
 impl Taken {
-    /// Combines the keys with the rest of the document. The sweep is not applied.
+    /// Combines the removed keys with `plan`, which was read from the rest of the document. The sweep is not applied.
     pub(in crate::plan) fn join(self, mut plan: Plan) -> ExtendedPlan {
         let mut extensions = self.extensions;
         for ((setting, own), has_preset) in plan.settings.iter_mut().zip(&mut extensions.settings).zip(self.has_preset)
@@ -46,6 +50,8 @@ impl Taken {
             if let Some(protocol) = &mut own.protocol {
                 *protocol = sweep::overlay(&plan.protocol, protocol, has_preset);
             }
+
+            // `Fault::nodes` cannot hold a share, so it gets the number of nodes for the smallest cluster.
             let smallest = own.sizes.as_ref().unwrap_or(&plan.cluster.sizes).iter().copied().min().unwrap_or(0);
             for (fault, options) in setting.faults.iter_mut().zip(&own.options) {
                 if let Some(count) = options.share_of(smallest) {
@@ -53,16 +59,20 @@ impl Taken {
                 }
             }
         }
+
         ExtendedPlan::new(plan, extensions)
     }
 }
 
-/// Removes the keys from `document` and returns their values.
+/// Removes the keys of `Extensions` and the section `[sweep]` from `document`, and returns their values.
 pub(in crate::plan) fn take(document: &mut DeTable<'_>) -> Result<Taken, Error> {
     let defaults = Extensions::default();
+
+    // A deserialised `Protocol` always has a preset, so note beforehand which settings state one.
     let has_preset = tables(document, "setting").map(|setting| has_below(setting, "protocol", "preset")).collect();
     let mut settings = tables(document, "setting").map(take_setting).collect::<Result<Vec<_>, _>>()?;
     trim(&mut settings);
+
     let extensions = Extensions {
         repeat: remove(document, "repeat")?.unwrap_or(defaults.repeat),
         idle: remove_below(document, "events", "idle")?.unwrap_or(defaults.idle),
@@ -77,9 +87,11 @@ pub(in crate::plan) fn take(document: &mut DeTable<'_>) -> Result<Taken, Error> 
         judge: remove(document, "judge")?.unwrap_or_default(),
         ..defaults
     };
+
     Ok(Taken { extensions, has_preset, sweep: remove(document, "sweep")? })
 }
 
+/// Removes the additional keys from the table of one setting and from the tables of its faults.
 fn take_setting(setting: &mut DeTable<'_>) -> Result<SettingExtensions, Error> {
     let take_fault = |fault: &mut DeTable<'_>| {
         let more = FaultExtensions { place: remove(fault, "place")?, burst: remove_below(fault, "loss", "burst")? };
@@ -88,6 +100,7 @@ fn take_setting(setting: &mut DeTable<'_>) -> Result<SettingExtensions, Error> {
     let (mut faults, mut options) = tables(setting, "fault").map(take_fault).collect::<Result<_, Error>>()?;
     trim(&mut faults);
     trim(&mut options);
+
     Ok(SettingExtensions {
         sizes: remove(setting, "sizes")?,
         time_per_byte: remove_below(setting, "network", "time_per_byte")?.unwrap_or_default(),
@@ -102,16 +115,19 @@ fn take_setting(setting: &mut DeTable<'_>) -> Result<SettingExtensions, Error> {
     })
 }
 
+/// Removes the keys of `FaultOptions` from the table of one fault.
 fn take_options(fault: &mut DeTable<'_>) -> Result<FaultOptions, Error> {
     #[derive(serde::Deserialize)]
     #[serde(deny_unknown_fields)]
     struct Share {
         share: f64,
     }
+
     let mut duration = None;
     for action in ["loss", "delay", "bandwidth"] {
         duration = duration.or(remove_below(fault, action, "duration")?);
     }
+
     let share = if has_below(fault, "nodes", "share") { remove::<Share>(fault, "nodes")? } else { None };
     Ok(FaultOptions {
         bandwidth: remove(fault, "bandwidth")?,
@@ -123,6 +139,7 @@ fn take_options(fault: &mut DeTable<'_>) -> Result<FaultOptions, Error> {
     })
 }
 
+/// Returns true if `table` has a subtable `parent` that contains `key`.
 fn has_below(table: &DeTable<'_>, parent: &str, key: &str) -> bool {
     matches!(table.get(parent).map(toml::Spanned::get_ref), Some(DeValue::Table(parent)) if parent.contains_key(key))
 }
@@ -144,20 +161,25 @@ fn tables<'a, 'i>(table: &'a mut DeTable<'i>, key: &str) -> impl Iterator<Item =
     })
 }
 
+/// Removes `key` from `table` and deserialises its value. Returns `None` if the key is absent.
 fn remove<T: DeserializeOwned>(table: &mut DeTable<'_>, key: &str) -> Result<Option<T>, Error> {
     let Some(value) = table.remove(key) else { return Ok(None) };
-    // The deserializer of a table gives its errors the position of the value.
+
+    // The value is wrapped in a table, because only the deserialiser of a table adds a value's position to errors.
     let mut single = DeTable::new();
     let span = value.span();
     single.insert(toml::Spanned::new(span.clone(), "value".into()), value);
+
     #[derive(serde::Deserialize)]
     struct Single<T> {
         value: T,
     }
+
     let single = ValueDeserializer::from(toml::Spanned::new(span, DeValue::Table(single)));
     <Single<T> as serde::Deserialize>::deserialize(single).map(|single| Some(single.value))
 }
 
+/// Same as `remove`, for a key in the subtable `parent`.
 fn remove_below<T: DeserializeOwned>(table: &mut DeTable<'_>, parent: &str, key: &str) -> Result<Option<T>, Error> {
     match table.get_mut(parent).map(toml::Spanned::get_mut) {
         Some(DeValue::Table(parent)) => remove(parent, key),

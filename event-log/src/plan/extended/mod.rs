@@ -1,4 +1,8 @@
-//! Plans with the keys that [`Plan`], an exhaustive public type, has no field for.
+//! Defines the keys of an experiment plan that [`Plan`] has no field for.
+//!
+//! `Plan` is an exhaustive public struct, so a new field would break its users. Newer keys are kept in `Extensions`
+//! instead, and `ExtendedPlan` combines the two. A *setting* is a named variant within a plan, with its own faults.
+//! A *program* is a node for Maelstrom's broadcast workload that runs instead of Hearsay.
 
 mod faults;
 pub(super) mod keys;
@@ -23,13 +27,13 @@ pub use self::sweep::SweepPoint;
 use super::{Plan, RunKey, Topology, Traffic};
 use crate::protocol::Protocol;
 
-/// Everything that a plan file says.
+/// The complete contents of a plan file.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct ExtendedPlan {
-    /// The keys of all versions.
+    /// The keys that every version of the schema has.
     pub plan: Plan,
-    /// The other keys.
+    /// The keys that were added later.
     pub extensions: Extensions,
 }
 
@@ -42,22 +46,23 @@ pub struct Extensions {
     pub repeat: u32,
     /// `[events] idle`: time before a run's first event in which the idle traffic is measured.
     pub idle: Span,
-    /// Place of the faults that name none.
+    /// The place (node or network) of every fault that does not state its own.
     pub place: Place,
     /// Docker image that contains the plan's application or programs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
     /// `[network] time_per_byte`: time that each byte adds to the latency of a simulated datagram.
     pub time_per_byte: Span,
-    /// The keys of the settings, in the plan's order. Missing entries have the defaults.
+    /// The additional keys of each setting, in the plan's order. Settings beyond the end of the list have the defaults.
     pub settings: Vec<SettingExtensions>,
-    /// A node for Maelstrom's broadcast workload with its arguments, which runs instead of Hearsay.
+    /// The command line of a node for Maelstrom's broadcast workload, which runs instead of Hearsay.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub program: Option<Vec<String>>,
-    /// SHA-256 of each file that the words of a program name, so that a result never mixes two versions of it.
+    /// The SHA-256 of each file that a program's command line names, so that a result never mixes two versions of a
+    /// program.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub program_files: BTreeMap<String, String>,
-    /// The neighbours that programs are told.
+    /// The graph of neighbours that is sent to the nodes of a program.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topology: Option<Topology>,
     /// `[traffic]`: requests and responses between Hearsay's nodes.
@@ -66,10 +71,10 @@ pub struct Extensions {
     /// `[events] origin`: the node that starts all events.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub origin: Option<String>,
-    /// The packets that faults in the network affect.
+    /// The kind of packets that faults in the network affect.
     #[serde(skip_serializing_if = "Judge::is_udp")]
     pub judge: Judge,
-    /// The key of `[sweep]`. The plan has a setting for each of its values.
+    /// The key that `[sweep]` varies. The plan's settings have been expanded into one for each value of this key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sweep: Option<String>,
 }
@@ -99,17 +104,18 @@ impl Default for Extensions {
 #[serde(default)]
 #[non_exhaustive]
 pub struct SettingExtensions {
-    /// The sizes at which the setting is run, if not at all of them.
+    /// The cluster sizes at which the setting is run. `None` means all sizes of the plan.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sizes: Option<Vec<u32>>,
-    /// See [`Extensions::time_per_byte`]. Applies if the setting has a network of its own.
+    /// See [`Extensions::time_per_byte`]. This value applies only if the setting has a network of its own.
     pub time_per_byte: Span,
-    /// The keys of the faults, in the setting's order. Missing entries have the defaults.
+    /// The additional keys of each fault, in the setting's order. Faults beyond the end of the list have the defaults.
     pub faults: Vec<FaultExtensions>,
-    /// Their further keys, likewise.
+    /// The options of each fault, in the same order and with the same rule for missing entries.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub options: Vec<FaultOptions>,
-    /// The plan's protocol with the keys that the setting replaces. A setting with one runs Hearsay.
+    /// The plan's protocol, with the keys that the setting overrides. A setting that has a protocol runs Hearsay, even
+    /// if the plan has a program.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub protocol: Option<Protocol>,
     /// Replaces [`Extensions::program`]. An empty list means Hearsay.
@@ -124,7 +130,7 @@ pub struct SettingExtensions {
     /// Replaces [`Extensions::origin`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub origin: Option<String>,
-    /// Set if the sweep made this setting.
+    /// The swept value, if `[sweep]` generated this setting.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub point: Option<SweepPoint>,
 }
@@ -134,7 +140,7 @@ pub struct SettingExtensions {
 #[serde(default)]
 #[non_exhaustive]
 pub struct FaultExtensions {
-    /// Place of the fault, if it is not [`Extensions::place`].
+    /// The place of the fault. `None` means [`Extensions::place`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub place: Option<Place>,
     /// `loss = { burst }`: mean number of consecutive datagrams that are lost.
@@ -147,10 +153,10 @@ pub struct FaultExtensions {
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Place {
-    /// The node, on the master's order.
+    /// The node itself, on an order from the master, which runs the experiment.
     #[default]
     Node,
-    /// The reflector, which all datagrams pass.
+    /// The reflector, a component outside the nodes through which all their datagrams pass.
     Network,
 }
 
@@ -172,12 +178,12 @@ impl std::str::FromStr for Place {
     }
 }
 
-/// The packets between nodes that the reflector judges.
+/// The kind of packets between nodes to which the reflector applies faults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Judge {
-    /// UDP datagrams. Other packets pass, and are counted.
+    /// Only UDP datagrams. Other packets pass unchanged, and are counted.
     #[default]
     Udp,
     /// All IP packets, such as those of TCP.
@@ -194,13 +200,13 @@ impl Judge {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Run {
-    /// Position among all runs of the plan, from 0. The lines of the log have it as `run`.
+    /// The position among all runs of the plan, from 0. The lines of the log carry it in their field `run`.
     pub index: u32,
     /// Size and setting.
     pub key: RunKey,
     /// Number of earlier runs with the same key.
     pub repetition: u32,
-    /// Seed that replaces the plan's. The first repetition has the plan's.
+    /// The seed of this run, which replaces the plan's seed. The first repetition uses the plan's seed itself.
     pub seed: u64,
 }
 
@@ -217,7 +223,8 @@ impl ExtendedPlan {
         Self { plan, extensions }
     }
 
-    /// Returns all runs in order. Each repetition has the runs of [`Plan::runs`] whose setting applies to their size.
+    /// Returns all runs in order. Each repetition consists of the runs of [`Plan::runs`], except those whose setting is
+    /// restricted to other sizes.
     #[must_use]
     pub fn runs(&self) -> Vec<Run> {
         let mut keys = self.plan.runs();
@@ -225,6 +232,7 @@ impl ExtendedPlan {
             let sizes = self.setting(&key.setting).and_then(|setting| setting.sizes.as_ref());
             sizes.is_none_or(|sizes| sizes.contains(&key.size))
         });
+
         let all = (0..self.extensions.repeat).flat_map(|repetition| keys.iter().map(move |key| (repetition, key)));
         let run = |(index, (repetition, key)): (u32, (u32, &RunKey))| Run {
             index,
@@ -262,21 +270,23 @@ impl ExtendedPlan {
         self.extensions.time_per_byte.get()
     }
 
-    /// Returns true if the datagrams of all runs pass the reflector.
+    /// Returns true if the plan places faults in the network. The datagrams of all its runs then pass through the
+    /// reflector.
     #[must_use]
     pub fn uses_reflector(&self) -> bool {
         let mut faults = self.extensions.settings.iter().flat_map(|setting| &setting.faults);
         self.extensions.place == Place::Network || faults.any(|fault| fault.place == Some(Place::Network))
     }
 
-    /// Returns the protocol of the setting called `setting`: its own, or else the plan's. It has no meaning if the
-    /// setting runs a [program](Self::program), and exclusive [traffic](Self::traffic) replaces its strategy.
+    /// Returns the protocol of the setting called `setting`: its own, or else the plan's. The protocol has no meaning
+    /// if the setting runs a [program](Self::program). If the setting has exclusive [traffic](Self::traffic), the
+    /// protocol's strategy is overridden.
     #[must_use]
     pub fn protocol(&self, setting: &str) -> &Protocol {
         self.setting(setting).and_then(|own| own.protocol.as_ref()).unwrap_or(&self.plan.protocol)
     }
 
-    /// Returns the program with its arguments that the setting called `setting` runs. `None` if it runs Hearsay.
+    /// Returns the command line of the program that the setting called `setting` runs, or `None` if it runs Hearsay.
     #[must_use]
     pub fn program(&self, setting: &str) -> Option<&[String]> {
         let program = match self.setting(setting) {
@@ -299,7 +309,8 @@ impl ExtendedPlan {
         own.or(self.extensions.topology.as_ref()).unwrap_or(&Topology::Total)
     }
 
-    /// Returns the application traffic of the setting called `setting`. A program has none.
+    /// Returns the application traffic of the setting called `setting`. Returns `None` if there is none, if its rate is
+    /// 0, or if the setting runs a program.
     #[must_use]
     pub fn traffic(&self, setting: &str) -> Option<Traffic> {
         let traffic = self.setting(setting).and_then(|own| own.traffic).or(self.extensions.traffic);
@@ -312,8 +323,8 @@ impl ExtendedPlan {
         self.setting(setting).and_then(|own| own.origin.as_deref()).or(self.extensions.origin.as_deref())
     }
 
-    /// Returns the place of the setting called `setting` in the [sweep](Extensions::sweep). A program has none in a
-    /// sweep of a protocol key.
+    /// Returns the point of the [sweep](Extensions::sweep) that the setting called `setting` represents. Returns `None`
+    /// if the plan has no sweep, or if the sweep varies a protocol key and the setting runs a program.
     #[must_use]
     pub fn sweep_point(&self, setting: &str) -> Option<&SweepPoint> {
         self.setting(setting)?.point.as_ref()
@@ -326,10 +337,12 @@ impl ExtendedPlan {
         crate::trace::hexadecimal(&Sha256::digest(&json))
     }
 
+    /// Returns the additional keys of the setting called `name`, if any are stored.
     fn setting(&self, name: &str) -> Option<&SettingExtensions> {
         self.extensions.settings.get(self.plan.settings.iter().position(|setting| setting.name == name)?)
     }
 
+    /// Returns the additional keys of fault `index` of the setting called `setting`, or their defaults.
     fn fault(&self, setting: &str, index: u32) -> FaultExtensions {
         self.setting(setting).and_then(|setting| setting.faults.get(index as usize)).copied().unwrap_or_default()
     }

@@ -1,4 +1,6 @@
-//! Rules for the options of faults, and for what the nodes of a setting run.
+//! Checks two parts of an experiment plan: the options of its faults, and the software that the nodes of each setting
+//! run. A setting is a named variant within the plan. Its nodes run either Hearsay or a *program*, which is a node for
+//! Maelstrom's broadcast workload.
 
 use std::time::Duration;
 
@@ -8,10 +10,11 @@ use super::{ExtendedPlan, FaultOptions, Judge};
 use crate::plan::check::{self, Fail, Step, fail};
 use crate::plan::{Action, Backend, Fault, Nodes, Setting, outages};
 
-/// Most beginnings of one fault.
+/// The maximum number of occurrences of a repeated fault.
 const REPEAT_MAX: u32 = 1_000;
 
-/// Checks the options of one fault. An error is a key of the fault and a message.
+/// Checks the options of one fault for a cluster of `smallest` nodes. An error consists of the offending key of the
+/// fault and a message.
 pub(in crate::plan) fn check_fault(
     fault: &Fault,
     options: &FaultOptions,
@@ -22,14 +25,17 @@ pub(in crate::plan) fn check_fault(
     if options.bandwidth.is_some() && !is_bare {
         return refuse("bandwidth", "a fault can do only one thing: give bandwidth a fault of its own");
     }
+
     let action = fault.action().ok();
     let length = options.duration.map(Span::get).or_else(|| action.as_ref().and_then(outages::length));
     if length == Some(Duration::ZERO) && (options.duration.is_some() || options.peers.is_some()) {
         return refuse("", "duration = \"0s\" does nothing");
     }
+
     if options.share.is_some_and(|share| !(share > 0.0 && share <= 1.0)) {
         return refuse("nodes", "a share is above 0 and at most 1, such as 0.25");
     }
+
     match (&options.peers, action) {
         (Some(_), Some(Action::Sleep(_) | Action::Leave | Action::Crash(_) | Action::Churn(_))) => {
             return refuse("peers", "this affects whole nodes, not links: remove peers");
@@ -44,10 +50,12 @@ pub(in crate::plan) fn check_fault(
         }
         _ => {}
     }
+
     let Some(repeat) = options.repeat else { return Ok(()) };
     if !(1..=REPEAT_MAX).contains(&repeat.count) {
         return Err(("repeat", format!("count = {} must be 1 to {REPEAT_MAX}", repeat.count)));
     }
+    // `drop_next` has no duration but may repeat. `Duration::MAX` stands for a leave or a permanent crash.
     match length.or(fault.drop_next.map(|_| Duration::ZERO)) {
         None | Some(Duration::MAX) => refuse("repeat", "only a fault with a duration or a restart can repeat"),
         Some(length) if length >= repeat.every.get() => refuse("repeat", "every must be longer than the fault lasts"),
@@ -55,13 +63,15 @@ pub(in crate::plan) fn check_fault(
     }
 }
 
-/// Returns the path of a key that applies to a setting: its own, or else that of the plan.
+/// Returns the path of `keys` in the file: below the setting at `index` if `is_own` is true, and otherwise at the top
+/// of the plan.
 fn path_of(index: usize, is_own: bool, keys: &[&str]) -> Vec<Step> {
     let own = if is_own { path!["setting", index] } else { Vec::new() };
     own.into_iter().chain(keys.iter().map(|key| Step::from(*key))).collect()
 }
 
-/// Checks what the nodes of each setting run.
+/// Checks the keys that say what the nodes of each setting run: `program`, `topology`, `protocol` and `traffic`. Also
+/// checks `origin`, the node that starts the events.
 pub(in crate::plan) fn check_nodes(extended: &ExtendedPlan) -> Result<(), Fail> {
     let ExtendedPlan { plan, extensions } = extended;
     if extensions.program.as_ref().is_some_and(Vec::is_empty) {
@@ -70,6 +80,7 @@ pub(in crate::plan) fn check_nodes(extended: &ExtendedPlan) -> Result<(), Fail> 
     if extensions.topology.is_some() && !extended.has_programs() {
         return fail(path!["topology"], "topology is for a program: Hearsay's nodes can all call each other");
     }
+
     for (index, setting) in plan.settings.iter().enumerate() {
         let own = extended.setting(&setting.name).cloned().unwrap_or_default();
         let sizes = own.sizes.as_ref().unwrap_or(&plan.cluster.sizes);
@@ -78,6 +89,7 @@ pub(in crate::plan) fn check_nodes(extended: &ExtendedPlan) -> Result<(), Fail> 
             let smallest = sizes.iter().copied().min().unwrap_or(2);
             check::named(&[origin.to_owned()], smallest).or_else(|error| fail(path, format!("origin: {error}")))?;
         }
+
         let refuse =
             |key: &str, why: &str| fail(path!["setting", index, key], format!("setting {:?}: {why}", setting.name));
         if extended.program(&setting.name).is_none() {
@@ -87,31 +99,38 @@ pub(in crate::plan) fn check_nodes(extended: &ExtendedPlan) -> Result<(), Fail> 
             check_hearsay(extended, index, setting)?;
             continue;
         }
+
         if own.protocol.is_some() || own.traffic.is_some() {
             return refuse("program", "protocol and traffic are for Hearsay, and this setting runs a program");
         }
         if !plan.application.is_empty() {
             return fail(path!["application"], "an application needs Hearsay's agent, and a program replaces that");
         }
+
         let topology = extended.topology(&setting.name).check(sizes);
         topology.or_else(|error| fail(path_of(index, own.topology.is_some(), &["topology"]), error))?;
+
         if let Some(number) = setting.faults.iter().position(|fault| fault.leave.is_some()) {
             let message = format!("setting {:?}: a program cannot be told to leave: use crash = {{}}", setting.name);
             return fail(path!["setting", index, "fault", number, "leave"], message);
         }
     }
+
     Ok(())
 }
 
+/// Checks the protocol and the application traffic of a setting whose nodes run Hearsay.
 fn check_hearsay(extended: &ExtendedPlan, index: usize, setting: &Setting) -> Result<(), Fail> {
     let own = extended.setting(&setting.name).cloned().unwrap_or_default();
     let largest = own.sizes.as_ref().unwrap_or(&extended.plan.cluster.sizes).iter().copied().max().unwrap_or(0);
     let section = path_of(index, own.protocol.is_some(), &["protocol"]);
     let config = check::protocol(&extended.plan, extended.protocol(&setting.name), largest, &section)?;
+
     let Some(traffic) = own.traffic.or(extended.extensions.traffic) else { return Ok(()) };
     traffic.check(&config).or_else(|(key, message)| {
         fail(path_of(index, own.traffic.is_some(), &["traffic", key]), format!("traffic: {message}"))
     })?;
+
     for (number, fault) in setting.faults.iter().enumerate() {
         let why = if fault.churn.is_some() && traffic.rate > 0.0 {
             "the traffic has a fixed set of partners, so it cannot have churn"
@@ -122,15 +141,18 @@ fn check_hearsay(extended: &ExtendedPlan, index: usize, setting: &Setting) -> Re
         };
         return fail(path!["setting", index, "fault", number], format!("setting {:?}: {why}", setting.name));
     }
+
     Ok(())
 }
 
-/// Checks that `backend` can run the programs, and judge the packets that the plan names.
+/// Checks that `backend` can run the plan's programs, and can apply faults to the kind of packets that the key `judge`
+/// names.
 pub(in crate::plan) fn check_backend(extended: &ExtendedPlan, backend: Backend) -> Result<(), Fail> {
     let (plan, extensions) = (&extended.plan, &extended.extensions);
     if extensions.judge == Judge::Ip && backend != Backend::Sim && !extended.uses_reflector() {
         return fail(path!["judge"], "judge = \"ip\" is done by the reflector: add place = \"network\"");
     }
+
     let Some(index) = plan.settings.iter().position(|setting| extended.program(&setting.name).is_some()) else {
         return Ok(());
     };
@@ -141,6 +163,7 @@ pub(in crate::plan) fn check_backend(extended: &ExtendedPlan, backend: Backend) 
         }
         _ => return Ok(()),
     };
+
     let is_own = extensions.settings.get(index).is_some_and(|own| own.program.is_some());
     fail(path_of(index, is_own, &["program"]), format!("program: {reason}: choose --backend local or netns"))
 }

@@ -1,4 +1,5 @@
-//! A share of a plan's runs, for one job of an array.
+//! Defines a part: the share of an experiment's runs that one process executes with `--part`, for example as one job of
+//! a Slurm job array.
 
 use std::fmt;
 use std::str::FromStr;
@@ -14,7 +15,7 @@ pub struct Part {
 }
 
 impl Part {
-    /// Returns part `number` (from 1) of `count`, if there is one.
+    /// Returns part `number` (from 1) of `count`, or `None` if `number` is not between 1 and `count`.
     #[must_use]
     pub fn new(number: u32, count: u32) -> Option<Self> {
         (1..=count).contains(&number).then_some(Self { number, count })

@@ -1,4 +1,5 @@
-//! Rules for the keys of [`Extensions`](super::Extensions).
+//! Checks the keys of an experiment plan that are stored in [`Extensions`](super::Extensions). Each violation carries
+//! the path of the offending value in the plan file.
 
 use std::time::Duration;
 
@@ -6,16 +7,17 @@ use super::{ExtendedPlan, Place};
 use crate::plan::Backend;
 use crate::plan::check::{Fail, Step, fail};
 
-/// Most repetitions of a plan.
+/// The maximum number of repetitions of a plan.
 const REPEAT_MAX: u32 = 10_000;
 
-/// Most runs of a plan with repetitions.
+/// The maximum total number of runs of a plan that has repetitions.
 const RUNS_MAX: usize = 100_000;
 
-/// Longest time per byte. A full datagram then takes more than a second.
+/// The maximum of `time_per_byte`. At this value a full datagram already takes more than a second.
 const TIME_PER_BYTE_MAX: Duration = Duration::from_millis(1);
 
-/// Checks the sizes of the settings, on which the rules for their faults depend.
+/// Checks the cluster sizes to which settings are restricted. This check comes first, because the rules for a setting's
+/// faults depend on its sizes.
 pub(in crate::plan) fn check_sizes(extended: &ExtendedPlan) -> Result<(), Fail> {
     let all = &extended.plan.cluster.sizes;
     for (index, setting) in extended.extensions.settings.iter().enumerate() {
@@ -31,7 +33,7 @@ pub(in crate::plan) fn check_sizes(extended: &ExtendedPlan) -> Result<(), Fail> 
     Ok(())
 }
 
-/// Checks the rest, after the rules of the plan itself.
+/// Checks the remaining extensions. It is called after the basic rules of the plan have been checked.
 pub(in crate::plan) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
     let ExtendedPlan { plan, extensions } = extended;
     let repeat = extensions.repeat;
@@ -42,12 +44,14 @@ pub(in crate::plan) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
     if repeat > 1 && runs > RUNS_MAX {
         return fail(path!["repeat"], format!("repeat = {repeat} makes {runs} runs; a plan has at most {RUNS_MAX}"));
     }
+
     if let Some(image) = &extensions.image {
         let valid = |c: char| c.is_ascii_alphanumeric() || "._-/:@".contains(c);
         if !image.starts_with(|c: char| c.is_ascii_alphanumeric()) || !image.chars().all(valid) {
             return fail(path!["image"], format!("image = {image:?} is not the name of an image, such as \"app:1.0\""));
         }
     }
+
     let too_slow = "time_per_byte is more than 1ms: it is the time for one byte, such as \"8ns\" at 1 Gbit/s";
     if extensions.time_per_byte.get() > TIME_PER_BYTE_MAX {
         return fail(path!["network", "time_per_byte"], too_slow);
@@ -56,6 +60,7 @@ pub(in crate::plan) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
         if more.time_per_byte.get() > TIME_PER_BYTE_MAX {
             return fail(path!["setting", index, "network", "time_per_byte"], too_slow);
         }
+
         for (number, (fault, more)) in setting.faults.iter().zip(&more.faults).enumerate() {
             if let (Some(loss), Some(burst)) = (fault.loss, more.burst) {
                 burst.check(loss.probability).or_else(|error| {
@@ -65,6 +70,7 @@ pub(in crate::plan) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
             }
         }
     }
+
     let runs = extended.runs();
     match plan.cluster.sizes.iter().position(|size| runs.iter().all(|run| run.key.size != *size)) {
         Some(index) => {
@@ -75,11 +81,13 @@ pub(in crate::plan) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
     }
 }
 
-/// Checks that `backend` can carry out the extensions.
+/// Refuses faults in the network on the backend `local`. Such faults need the reflector, a component through which all
+/// datagrams between the nodes pass.
 pub(in crate::plan) fn check_backend(extended: &ExtendedPlan, backend: Backend) -> Result<(), Fail> {
     if backend != Backend::Local || !extended.uses_reflector() {
         return Ok(());
     }
+
     let mut faults = extended.extensions.settings.iter().enumerate().flat_map(|(index, setting)| {
         let in_network = setting.faults.iter().enumerate().filter(|(_, fault)| fault.place == Some(Place::Network));
         in_network.map(move |(number, _)| path!["setting", index, "fault", number, "place"])

@@ -1,4 +1,5 @@
-//! `[sweep]`: turns each setting into one for each value of a key.
+//! Applies the section `[sweep]` of an experiment plan, which lists several values for one key. Each setting of the
+//! plan (a named variant with its own faults) is replaced by one setting for each value.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +11,13 @@ use super::{ExtendedPlan, SettingExtensions};
 use crate::plan::{Fault, Setting, default_settings, round};
 use crate::protocol::Protocol;
 
-/// Most values of a sweep.
+/// The maximum number of values in a sweep.
 const VALUES_MAX: usize = 100;
 
-/// The section as it is written.
+/// The section `[sweep]` as the file has it: keys with their lists of values. A valid section has exactly one key.
 pub(in crate::plan) type Section = BTreeMap<String, Vec<Value>>;
 
-/// The place of a setting in a sweep.
+/// The position of a generated setting in a sweep: its original setting and its value of the swept key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SweepPoint {
@@ -32,6 +33,7 @@ pub struct SweepPoint {
     pub unit: String,
 }
 
+/// Returns the keys of a protocol with their values as JSON.
 fn as_map(protocol: &Protocol) -> Map<String, Value> {
     match serde_json::to_value(protocol) {
         Ok(Value::Object(keys)) => keys,
@@ -39,14 +41,16 @@ fn as_map(protocol: &Protocol) -> Map<String, Value> {
     }
 }
 
-/// Returns `base` with the keys that `own` has. Its preset counts only if it was written.
+/// Returns `base`, overridden by the keys that `own` sets. The preset of `own` is used only if `has_preset` says that
+/// the file states it.
 pub(super) fn overlay(base: &Protocol, own: &Protocol, has_preset: bool) -> Protocol {
     let mut all = as_map(base);
     all.extend(as_map(own).into_iter().filter(|(key, _)| has_preset || key != "preset"));
     serde_json::from_value(Value::Object(all)).expect("each key was read before")
 }
 
-/// Replaces the settings of a plan by those of the sweep. The settings of other programs have no protocol to sweep.
+/// Replaces each setting of a plan with one setting for each value of the sweep. A setting that runs a program instead
+/// of Hearsay has no protocol, so a sweep of a protocol key leaves it unchanged.
 pub(in crate::plan) fn expand(extended: &mut ExtendedPlan, section: Section) -> Result<(), String> {
     let Ok([(key, values)]) = <[_; 1]>::try_from(Vec::from_iter(section)) else {
         return Err("give exactly one key with its values, such as fanout = [1, 2, 4]".to_owned());
@@ -54,6 +58,8 @@ pub(in crate::plan) fn expand(extended: &mut ExtendedPlan, section: Section) -> 
     if !(1..=VALUES_MAX).contains(&values.len()) {
         return Err(format!("{key} has {} values: give 1 to {VALUES_MAX}", values.len()));
     }
+
+    // If the plan has only the default setting, the generated names consist of the key and the value alone.
     let is_unnamed = extended.plan.settings == default_settings();
     let mut all: Vec<(Setting, SettingExtensions)> = Vec::new();
     for setting in &extended.plan.settings {
@@ -62,34 +68,41 @@ pub(in crate::plan) fn expand(extended: &mut ExtendedPlan, section: Section) -> 
             all.push((setting.clone(), more));
             continue;
         }
+
         if as_map(extended.protocol(&setting.name)).get(&key) != as_map(&extended.plan.protocol).get(&key) {
             return Err(format!(
                 "setting {:?} has a {key} of its own, which would be replaced: remove it",
                 setting.name
             ));
         }
+
         for value in &values {
             let (mut setting, mut more) = (setting.clone(), more.clone());
             let point = apply(&key, value, extended.protocol(&setting.name), &mut setting, &mut more);
             let point = point.map_err(|error| format!("{key} = {value}: {error}"))?;
+
             let series = if is_unnamed { String::new() } else { format!("{}, ", setting.name) };
             setting.name = format!("{series}{key} {}", point.value);
             if all.iter().any(|(earlier, _)| earlier.name == setting.name) {
                 return Err(format!("{key} = {value} appears twice"));
             }
+
             more.point = Some(point);
             all.push((setting, more));
         }
     }
+
     if all.iter().all(|(_, more)| more.point.is_none()) {
         return Err(format!("no setting runs Hearsay, and a program has no key {key}: sweep loss or delay"));
     }
+
     (extended.plan.settings, extended.extensions.settings) = all.into_iter().unzip();
     extended.extensions.sweep = Some(key);
     Ok(())
 }
 
-/// Gives a setting one value of the sweep.
+/// Applies one value of the sweep to a setting and its extensions (`more`), and returns the resulting point. `loss` and
+/// `delay` add a fault at all nodes, unless the value is zero. Any other key overrides that key of `protocol`.
 fn apply(
     key: &str,
     value: &Value,
@@ -101,6 +114,7 @@ fn apply(
     let point = |value: String, number, unit: &str| SweepPoint { series, value, number, unit: unit.to_owned() };
     let millis = |time: Span| Some(round(time.get().as_secs_f64() * 1e3));
     let (direction, time) = (Direction::Out, value.as_str().map(str::parse::<Span>));
+
     match key {
         "loss" => {
             let probability = value.as_f64().ok_or("expected a probability such as 0.1")?;
@@ -109,18 +123,21 @@ fn apply(
             let percent = round(probability * 100.0);
             Ok(point(format!("{percent} %"), Some(percent), "%"))
         }
+
         "delay" => {
             let mean = time.ok_or("expected a time in quotes such as \"20ms\"")?.map_err(|it| it.to_string())?;
             let delay = Delay { mean, jitter: Span::default(), distribution: Distribution::Fixed, direction };
             setting.faults.extend((!mean.get().is_zero()).then(|| Fault { delay: Some(delay), ..Fault::default() }));
             Ok(point(mean.to_string(), millis(mean), "ms"))
         }
+
         _ => {
             let own = serde_json::from_value(json!({ key: value })).map_err(|error| match error.to_string() {
                 error if error.starts_with("unknown field") => "expected loss, delay or a key of [protocol]".to_owned(),
                 error => error,
             })?;
             more.protocol = Some(overlay(protocol, &own, key == "preset"));
+
             Ok(match time {
                 Some(Ok(time)) => point(time.to_string(), millis(time), "ms"),
                 _ => point(value.to_string().replace(['"', '{', '}'], "").replace(':', " "), value.as_f64(), ""),

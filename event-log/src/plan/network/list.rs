@@ -1,4 +1,5 @@
-//! Reads a list of times, which becomes a distribution.
+//! Reads a list of measured latencies for the simulated network of a plan, and turns it into a table of quantiles. The
+//! list is either a file with one time per line, or one column of a table.
 
 use netem::spec::Span;
 
@@ -8,10 +9,11 @@ use super::source::{Contents, Fault};
 use super::{Latency, QUANTILES_MAX};
 use crate::sheet::{Notation, Row, Sheet};
 
-/// The remedy for a list that has several columns.
+/// The advice in messages about a list that seems to have several columns.
 pub(super) const NAME_THE_COLUMN: &str = "name the column of the times beside the file's name, as in column = 2";
 
-/// Returns true for a title or the name of a list's column. Just above the times, `n/a` and `about 5` are bad times.
+/// Returns true if `line` is a title or the heading of the list. If the `next` line is a number, text such as `n/a` or
+/// `about 5` counts as a malformed time instead, so that it is reported and not skipped.
 fn is_heading(line: &str, next: &str) -> bool {
     let is_like_a_time =
         || is_blank(line) || line.parse::<f64>().is_ok() || line.rsplit(' ').next().is_some_and(is_numeric);
@@ -19,9 +21,11 @@ fn is_heading(line: &str, next: &str) -> bool {
         && !(is_numeric(next) && is_like_a_time())
 }
 
-/// Reads one time per line, below optional headings. Without any unit, whole numbers are nanoseconds.
+/// Reads one time per line, below optional headings. Whole numbers are nanoseconds if no unit is stated anywhere.
+/// `text` is the whole file, and `lines` are its non-empty lines without comments, with their line numbers.
 pub(super) fn read(text: &str, mut lines: &[(usize, &str)], options: &Options) -> Result<Contents, Fault> {
     options.check_list()?;
+
     let mut scale = options.scale;
     while let [(number, heading), rest @ ..] = lines
         && is_heading(heading, rest.first().map_or("", |next| next.1))
@@ -36,6 +40,7 @@ pub(super) fn read(text: &str, mut lines: &[(usize, &str)], options: &Options) -
         scale = scale.with_heading(heading).map_err(|message| (Some(*number), message))?;
         lines = rest;
     }
+
     let notation = Notation::of(lines.iter().map(|(_, line)| split_unit(line).0), false);
     let time = |&(number, line): &(usize, &str)| {
         let unit = scale.unit.or(line.parse::<u64>().is_ok().then_some(Unit::Ns));
@@ -44,29 +49,33 @@ pub(super) fn read(text: &str, mut lines: &[(usize, &str)], options: &Options) -
         Scale { unit, ..scale }.time(line, notation).map_err(|message| (Some(number), message + &remedy))
     };
     let times = lines.iter().map(time).collect::<Result<Vec<Span>, Fault>>()?;
+
     let warnings = joined_columns(lines).into_iter().chain(ignored_comment(text, lines, scale)).collect();
     Ok(Contents { warnings, ..distribution(times, 0)? })
 }
 
-/// Splits a line where it could have columns.
+/// Splits a line at commas and spaces, which could be column separators.
 fn parts(line: &str) -> Vec<&str> {
     line.split([',', ' ']).filter(|part| !part.is_empty()).collect()
 }
 
-/// Warns of lines that are read as one number each, but look like columns: all have a space, or one of their parts
-/// counts up, or they form a square.
+/// Returns a warning if lines that are read as one number each, such as `1,120`, look like columns. They do if all of
+/// them contain a space, if the first part ascends, if the second part counts up in steps of one, or if the parts form
+/// a square.
 fn joined_columns(lines: &[(usize, &str)]) -> Option<Fault> {
-    // The header that pandas writes for a series without a name.
+    // Skip the header that pandas writes for a series without a name.
     let lines = if lines.first()?.1 == ",0" { &lines[1..] } else { lines };
     let numbers =
         |line: &str| parts(split_unit(line).0).iter().map(|part| part.parse().ok()).collect::<Option<Vec<f64>>>();
     let rows = lines.iter().map(|(_, line)| numbers(line).filter(|row| row.len() > 1));
     let rows: Vec<Vec<f64>> = rows.collect::<Option<_>>()?;
+
     let counts_up = |column: usize| rows.is_sorted_by(|above, below| above[column] < below[column]);
     let is_square = rows.len() > 2 && rows.iter().all(|row| row.len() == rows.len());
     let has_spaces = lines.iter().all(|(_, line)| split_unit(line).0.contains(' '));
     let counts_in_steps = rows.is_sorted_by(|above, below| above[1] + 1.0 == below[1]);
     let &(number, line) = lines.first().filter(|_| has_spaces || counts_up(0) || counts_in_steps || is_square)?;
+
     let message = format!(
         "{line:?} is read as one number, but looks like columns. If it is columns, {NAME_THE_COLUMN}; otherwise write \
          the numbers with a decimal point and no other mark"
@@ -74,7 +83,8 @@ fn joined_columns(lines: &[(usize, &str)]) -> Option<Fault> {
     Some((Some(number), message))
 }
 
-/// Warns of a comment that would change the times if it were a heading.
+/// Returns a warning if a comment states a unit or round trips, and would change the times if it were a heading. Lists
+/// ignore comments.
 fn ignored_comment(text: &str, lines: &[(usize, &str)], scale: Scale) -> Option<Fault> {
     let has_bare_numbers = lines.iter().any(|(_, line)| split_unit(line).1.is_empty());
     comments(text).find_map(|(number, comment)| {
@@ -84,6 +94,7 @@ fn ignored_comment(text: &str, lines: &[(usize, &str)], scale: Scale) -> Option<
         let halve =
             (said.round_trip == Some(true) && scale.round_trip.is_none()).then(|| "round_trip = true".to_owned());
         let keys: Vec<String> = unit.into_iter().chain(halve).collect();
+
         let message = format!(
             "{comment:?} is a comment, which a list ignores. If it is right, state {} beside the file's name",
             keys.join(", ")
@@ -92,41 +103,52 @@ fn ignored_comment(text: &str, lines: &[(usize, &str)], scale: Scale) -> Option<
     })
 }
 
-/// Reads one column of a table, without its gaps.
+/// Reads the times in one column of a table. Cells without a measurement are skipped.
 pub(super) fn read_column(text: &str, column: &Name, options: &Options) -> Result<Contents, Fault> {
     options.check_list()?;
+
     let sheet = Sheet::parse(text);
+    // The data begin in the first row that has a number. A top row whose first cell is empty is a header even if it has
+    // numbers.
     let start = sheet.rows.iter().skip(1).position(|row| row.cells.iter().any(|cell| is_numeric(cell)));
     let is_data = |row: &Row| !row.cells[0].is_empty() && row.cells.iter().any(|cell| is_numeric(cell));
     let start = if sheet.rows.first().is_some_and(is_data) { 0 } else { start.map_or(sheet.rows.len(), |at| at + 1) };
     let (headings, rows) = sheet.rows.split_at(start);
     let first = rows.first().ok_or((None, "a distribution needs two times at least".to_owned()))?;
-    // NumPy writes the header as a comment.
+
+    // NumPy writes the header as a comment, so use the last comment before the data if there is no header row.
     let comment = comments(text).take_while(|&(number, _)| number < first.line).last();
     let words =
         comment.iter().flat_map(|(_, line)| line.split(['#', ',', ';', ' ', '\t'])).filter(|word| !word.is_empty());
     let header: Vec<String> =
         headings.last().map_or_else(|| words.map(str::to_owned).collect(), |row| row.cells.clone());
     let at = column.column(&header, first.cells.len())?;
+
     let titles = headings.iter().rev().skip(1).map(|row| &row.cells[0]);
     let headings = titles.chain(header.get(at).filter(|_| !headings.is_empty())).map(String::as_str);
     let scale = options.scale.with_headings(text, headings).map_err(|message| (None, message))?;
+
     let filled = || rows.iter().filter(|row| !is_gap(&row.cells[at]));
     let notation = sheet.notation(filled().map(|row| split_unit(&row.cells[at]).0));
     let times = filled().map(|row| scale.time(&row.cells[at], notation).map_err(|message| (Some(row.line), message)));
     distribution(times.collect::<Result<_, _>>()?, rows.len() - filled().count())
 }
 
+/// Turns measured times into a table of at most `QUANTILES_MAX` quantiles. `gaps` is the number of skipped cells, for
+/// the summary.
 fn distribution(mut times: Vec<Span>, gaps: usize) -> Result<Contents, Fault> {
     if times.len() < 2 {
         return Err((None, "a distribution needs two times at least".to_owned()));
     }
+
     times.sort_unstable();
     let gaps = if gaps > 0 { format!(", {gaps} gaps skipped") } else { String::new() };
     let summary = format!("{} times{gaps}, median {:.2?} one way", times.len(), super::sites::median(&times).get());
+
     let last = times.len() - 1;
     if times.len() > QUANTILES_MAX {
         times = (0..QUANTILES_MAX).map(|quantile| times[quantile * last / (QUANTILES_MAX - 1)]).collect();
     }
+
     Ok(Contents { latency: Latency::Table(times), summary, warnings: Vec::new() })
 }

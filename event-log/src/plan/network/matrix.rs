@@ -1,4 +1,5 @@
-//! Reads a matrix of latencies between sites.
+//! Reads a file with a matrix of latencies between sites, for the simulated network of a plan. The file may come from a
+//! spreadsheet, with titles, notes and summary rows. A *gap* is a cell without a measurement.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -11,19 +12,22 @@ use super::sites::{FILL_THE_GAPS, Sites};
 use super::source::{Contents, Fault};
 use crate::sheet::{Row, Sheet};
 
-/// Names of rows and columns that a spreadsheet computes.
+/// The names of summary rows and columns, which a spreadsheet computes and which are not sites.
 const SUMMARIES: [&str; 8] = ["total", "sum", "mean", "average", "avg", "median", "min", "max"];
 
-/// Returns true for the header and the rows of times, and false for titles and notes.
+/// Returns true if a row has content beyond its first cell. The header and the rows of times do, but titles and notes
+/// do not.
 pub(super) fn has_several_cells(row: &Row) -> bool {
     row.cells[1..].iter().any(|cell| !cell.is_empty())
 }
 
-/// Removes summaries, and columns of remarks: those without any time that no row is named after.
+/// Removes summary rows, summary columns and columns of remarks. A column holds remarks if it contains no time and no
+/// row has its name.
 fn drop_additions(rows: &mut Vec<Row>) {
     let is_summary = |cell: &str| SUMMARIES.iter().any(|name| cell.eq_ignore_ascii_case(name));
     let Some(header) = rows.iter().find(|row| has_several_cells(row)).cloned() else { return };
     rows.retain(|row| row.line == header.line || !is_summary(&row.cells[0]));
+
     for (column, name) in header.cells.iter().enumerate().skip(1).rev() {
         let is_needed = |row: &Row| is_numeric(&row.cells[column]) || key(&row.cells[0]) == key(name);
         if is_summary(name) || !rows.iter().any(is_needed) {
@@ -39,8 +43,10 @@ pub(super) fn read(text: &str, options: &Options) -> Result<Contents, Fault> {
     for cell in sheet.rows.iter_mut().flat_map(|row| &mut row.cells).filter(|cell| cell.contains('*')) {
         *cell = cell.trim_matches('*').to_owned();
     }
+
     labels::complete(&mut sheet.rows)?;
     drop_additions(&mut sheet.rows);
+
     let Some((titles, [header, rows @ ..])) =
         sheet.rows.iter().position(has_several_cells).map(|at| sheet.rows.split_at(at))
     else {
@@ -53,22 +59,27 @@ pub(super) fn read(text: &str, options: &Options) -> Result<Contents, Fault> {
         );
         return Err((Some(header.line), message));
     }
+
+    // The unit may be stated in a title, in the corner cell, or in brackets after the name of a column.
     let units = header.cells[1..].iter().map(|cell| &cell[label(cell).len()..]);
     let headings = titles.iter().chain([header]).map(|row| row.cells[0].as_str()).chain(units);
     let scale = options.scale.with_headings(text, headings).map_err(|message| (Some(header.line), message))?;
+
     let columns = places(header.cells[1..].iter().map(|cell| (header.line, cell.as_str())), "columns")?;
-    // A last row with text in its first cell alone is a note, unless it names a site.
+    // A row with text only in its first cell is a note, unless that text names a site.
     let rows: Vec<&Row> =
         rows.iter().filter(|row| has_several_cells(row) || columns.contains_key(&key(&row.cells[0]))).collect();
+    // This call only checks that no row name occurs twice.
     places(rows.iter().map(|row| (row.line, row.cells[0].as_str())), "rows")?;
     check_names(&columns, &rows, options)?;
 
     let mut sites = Sites::new(options)?;
-    // A triangle may lack the first column.
+    // An upper triangle may lack its first column. The site of the first row is then registered before the others.
     if let Some(first) = rows.first().filter(|row| !columns.contains_key(&key(&row.cells[0]))) {
         sites.place(label(&first.cells[0]))?;
     }
     let receivers = header.cells[1..].iter().map(|cell| sites.place(label(cell))).collect::<Result<Vec<_>, _>>()?;
+
     let cells = rows.iter().flat_map(|row| &row.cells[1..]).filter(|cell| !is_gap(cell));
     let notation = sheet.notation(cells.map(|cell| split_unit(cell).0));
     for row in rows {
@@ -77,6 +88,7 @@ pub(super) fn read(text: &str, options: &Options) -> Result<Contents, Fault> {
             sites.add(from, to, cell, scale, notation).map_err(|message| (Some(row.line), message))?;
         }
     }
+
     sites.finish(scale)
 }
 
@@ -88,12 +100,13 @@ fn label(cell: &str) -> &str {
     }
 }
 
-/// Returns the form in which names are compared.
+/// Returns the form in which site names are compared: in lower case and without a unit.
 pub(super) fn key(cell: &str) -> String {
     label(cell).to_lowercase()
 }
 
-/// Returns the place of each name, which comes with its line. None may be there twice.
+/// Maps each name to its index, and fails if a name occurs twice. Each name comes with its line number, and `kind` is
+/// `rows` or `columns`. Both are used in the error.
 fn places<'a>(names: impl Iterator<Item = (usize, &'a str)>, kind: &str) -> Result<BTreeMap<String, usize>, Fault> {
     let mut places = BTreeMap::new();
     for (place, (line, name)) in names.enumerate() {
@@ -109,11 +122,14 @@ fn places<'a>(names: impl Iterator<Item = (usize, &'a str)>, kind: &str) -> Resu
     Ok(places)
 }
 
-/// Checks that each row has a column, unless the plan expects gaps or names its sites. A triangle may lack the first
-/// column or the last row, since they would be empty.
+/// Checks that each row has a column of the same name, unless the plan sets `gaps` or `sites`. A triangular matrix may
+/// lack its first column or its last row, because they would be empty.
 fn check_names(columns: &BTreeMap<String, usize>, rows: &[&Row], options: &Options) -> Result<(), Fault> {
     let strangers: Vec<&&Row> = rows.iter().filter(|row| !columns.contains_key(&key(&row.cells[0]))).collect();
     let Some(stranger) = strangers.first() else { return Ok(()) };
+
+    // Find on which side of the diagonal each time lies. A row without a column counts as the first site if it is the
+    // first row, and otherwise as the last site.
     let sides = |(at, row): (usize, &&Row)| {
         let own = columns.get(&key(&row.cells[0])).copied();
         let side = move |column: usize| match own {
@@ -124,11 +140,13 @@ fn check_names(columns: &BTreeMap<String, usize>, rows: &[&Row], options: &Optio
         (0..columns.len()).filter(|&column| !is_gap(&row.cells[column + 1])).map(side).collect::<Vec<Ordering>>()
     };
     let sides: Vec<Ordering> = rows.iter().enumerate().flat_map(sides).collect();
+
     let is_triangle = strangers.len() == 1 && !(sides.contains(&Ordering::Less) && sides.contains(&Ordering::Greater));
     let is_list = strangers.len() == rows.len() && is_numeric(&stranger.cells[0]);
     if !is_list && (is_triangle || options.gaps.is_some() || options.sites.is_some()) {
         return Ok(());
     }
+
     let remedy = if is_list {
         format!("If this is a list, {NAME_THE_COLUMN}")
     } else {

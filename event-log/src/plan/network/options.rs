@@ -1,4 +1,5 @@
-//! The keys beside `file`, which say how to read it.
+//! Defines the keys that a plan can give beside `file`, as in `latency = { file = "pings.csv", unit = "ms" }`. They say
+//! how to read that file of latencies.
 
 use std::fmt;
 
@@ -11,19 +12,22 @@ use super::source::Fault;
 /// Separates the file's name from the other keys in [`Latency::File`](super::Latency::File). No path contains it.
 const SEPARATOR: char = '\0';
 
-/// The values of the keys.
+/// The options for reading one file of latencies.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub(super) struct Options {
+    /// The keys `unit` and `round_trip`.
     pub(super) scale: Scale,
-    /// One-way time within a site, where the file has none.
+    /// The one-way time within a site, for sites where the file states none.
     pub(super) within: Option<Span>,
-    /// The column of the times.
+    /// The column that holds the times.
     pub(super) column: Option<Name>,
+    /// The sites to use. `None` means all sites of the file.
     pub(super) sites: Option<Selection>,
+    /// The treatment of pairs of sites without a time. `None` makes such a pair an error.
     pub(super) gaps: Option<Gaps>,
 }
 
-/// A column or a site.
+/// A reference to a column or a site, by number or by name.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(untagged, expecting = "expected a name in quotes, or a whole number")]
 pub(super) enum Name {
@@ -31,11 +35,13 @@ pub(super) enum Name {
     Text(String),
 }
 
-/// The sites that are used.
+/// The sites of the file that the plan uses.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(untagged, expecting = "sites: expected a number such as 100, or names such as [\"Dallas\", \"London\"]")]
 pub(super) enum Selection {
+    /// The first sites of the file, up to this number.
     First(usize),
+    /// The sites with these names, in this order.
     Named(Vec<Name>),
 }
 
@@ -44,11 +50,13 @@ pub(super) enum Selection {
 #[serde(expecting = "gaps: expected \"detour\", \"median\", \"drop\", or a one-way time such as \"80ms\"")]
 #[serde(untagged)]
 pub(super) enum Gaps {
+    /// A rule that derives the time or removes a site.
     Rule(Rule),
+    /// A fixed one-way time.
     Time(Span),
 }
 
-/// See [`Gaps`].
+/// A rule for pairs of sites without a time. See [`Gaps`].
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Rule {
@@ -56,13 +64,13 @@ pub(super) enum Rule {
     Detour,
     /// The median of the times between sites.
     Median,
-    /// The site with the most gaps is removed, until there are none.
+    /// The site with the most missing times is removed, repeatedly, until no time is missing.
     Drop,
 }
 
 impl Options {
-    /// Returns the text of `Latency::File`. That type cannot gain a field, so the options follow the name until the
-    /// file is read.
+    /// Appends these options to the file name, and returns the text to store in `Latency::File`. That public variant
+    /// cannot gain a field, so the options travel with the name until the file is read.
     pub(super) fn attach(self, name: String) -> String {
         if self == Self::default() {
             return name;
@@ -70,7 +78,7 @@ impl Options {
         format!("{name}{SEPARATOR}{}", serde_json::to_string(&self).expect("plain data"))
     }
 
-    /// Reverses [`attach`](Self::attach).
+    /// Splits the text that [`attach`](Self::attach) returns into the file name and the options.
     pub(super) fn detach(text: &str) -> (&str, Self) {
         let attached = text.split_once(SEPARATOR);
         attached
@@ -78,7 +86,7 @@ impl Options {
             .unwrap_or((text, Self::default()))
     }
 
-    /// Refuses the keys that mean nothing for a list.
+    /// Refuses the keys that apply only to sites. It is called if the file is a plain list of times.
     pub(super) fn check_list(&self) -> Result<(), Fault> {
         let keys = [("within", self.within.is_some()), ("sites", self.sites.is_some()), ("gaps", self.gaps.is_some())];
         keys.iter().find(|(_, is_stated)| *is_stated).map_or(Ok(()), |(key, _)| {
@@ -91,7 +99,8 @@ impl Options {
 }
 
 impl Name {
-    /// Returns the place of this column in a table of `width` columns. Numbers count from 1.
+    /// Returns the index (from 0) of this column in a table of `width` columns. In the plan, column numbers count
+    /// from 1.
     pub(super) fn column(&self, header: &[String], width: usize) -> Result<usize, Fault> {
         let found = match self {
             Self::Number(number) => number.checked_sub(1),
@@ -113,7 +122,7 @@ impl fmt::Display for Name {
     }
 }
 
-/// Lists the first of some names for a message.
+/// Formats the first few of `names` as a quoted list for a message.
 pub(super) fn some(names: &[String]) -> String {
     const NAMED_MAX: usize = 8;
     let quoted: Vec<String> = names.iter().take(NAMED_MAX).map(|name| format!("{name:?}")).collect();

@@ -1,4 +1,5 @@
-//! Reads rows of source, destination and time.
+//! Reads a file of latencies in which each row has a source site, a destination site and a time, for the simulated
+//! network of a plan. The columns are recognised by their names or, failing that, by their contents.
 
 use std::collections::BTreeSet;
 
@@ -10,29 +11,34 @@ use super::sites::Sites;
 use super::source::{Contents, Fault};
 use crate::sheet::{Notation, Row, Sheet};
 
-/// A file is split into cells in pieces of about so many bytes, because it may have millions of rows. The first piece
-/// decides its layout.
+/// The approximate size in bytes of the pieces in which a file is parsed, because it may have millions of rows. The
+/// layout of the file is detected from the first piece.
 const PIECE: usize = 1 << 18;
 
-/// Words in the names of the columns of the two sites.
+/// Words that identify the column of the source site.
 const SOURCES: [&str; 7] = ["src", "source", "from", "origin", "sender", "client", "sending"];
+/// Words that identify the column of the destination site.
 const DESTINATIONS: [&str; 8] = ["dst", "dest", "destination", "to", "target", "receiver", "server", "receiving"];
-/// Words in the name of the column of the times, the best ones first.
+/// Words that identify the column of the times, in groups of descending preference.
 const TIMES: [&[&str]; 3] =
     [&["avg", "average", "mean"], &["median", "p50"], &["rtt", "latency", "ping", "delay", "trip", "way"]];
-/// Words in the names of other columns.
+/// Words that identify numeric columns with other data, such as the jitter, which are not preferred as the times.
 const OTHERS: [&str; 14] =
     ["min", "max", "mdev", "std", "stddev", "stdev", "jitter", "loss", "count", "p90", "p95", "p99", "timestamp", "id"];
 
 /// The columns of a file of pairs, and the meaning of its numbers.
 pub(super) struct Layout {
+    /// The indices of the columns of the source and the destination.
     sites: [usize; 2],
+    /// The index of the column of the times.
     time: usize,
-    /// Line of the first row that has all columns: the header, if there is one.
+    /// The line number of the first row that has all columns, which is the header if there is one.
     model: usize,
-    /// Line of the first pair.
+    /// The line number of the first pair.
     start: usize,
+    /// The unit of the times, and whether they are round trips.
     scale: Scale,
+    /// The decimal mark of the times.
     notation: Notation,
 }
 
@@ -48,16 +54,17 @@ fn spaced(name: &str) -> String {
     spaced
 }
 
+/// Returns true if a column name contains one of `words` as a whole word, ignoring case.
 fn has_word(name: &str, words: &[&str]) -> bool {
     spaced(name).to_lowercase().split(|letter: char| !letter.is_alphanumeric()).any(|word| words.contains(&word))
 }
 
-/// Returns the name of a site. NumPy writes its number as 7.000e+00.
+/// Returns the name of the site in a cell. NumPy writes site number 7 as `7.000e+00`, which becomes `7`.
 fn site(cell: &str) -> String {
     whole(cell).filter(|_| cell.contains('.')).map_or_else(|| cell.to_owned(), |number| number.to_string())
 }
 
-/// Splits a text into pieces of whole lines.
+/// Splits a text into pieces of about `PIECE` bytes that consist of whole lines.
 fn pieces(mut text: &str) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
         let end = text.bytes().skip(PIECE).position(|byte| byte == b'\n').map_or(text.len(), |at| PIECE + at + 1);
@@ -67,7 +74,8 @@ fn pieces(mut text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Finds a header that names the columns of the sites. Returns its place and theirs.
+/// Finds a header that names a source column and a destination column. Returns the index of the header row and the
+/// indices of the two columns.
 fn named_columns(rows: &[Row]) -> Option<(usize, [usize; 2])> {
     let headings = rows.iter().take_while(|row| !row.cells.iter().any(|cell| is_numeric(cell)));
     headings.enumerate().find_map(|(at, row)| {
@@ -77,8 +85,12 @@ fn named_columns(rows: &[Row]) -> Option<(usize, [usize; 2])> {
     })
 }
 
-/// Takes the first two columns, behind an index of pandas, if some site is in both. Returns the place of the header, if
-/// there is one, and of the first pair.
+/// Recognises a table of pairs by its contents. The sites are taken from the first two columns, after the index column
+/// of pandas if there is one, and at least one site must occur in both. `has_column` says whether the plan sets
+/// `column`.
+///
+/// Returns the index of the header row if there is one, the index of the first pair, and the indices of the two
+/// columns.
 fn unnamed_columns(rows: &[Row], has_column: bool) -> Option<(Option<usize>, usize, [usize; 2])> {
     let top = rows.iter().position(has_several_cells)?;
     let first = usize::from(rows[top].cells[0].is_empty());
@@ -88,12 +100,14 @@ fn unnamed_columns(rows: &[Row], has_column: bool) -> Option<(Option<usize>, usi
     if width < 3 {
         return None;
     }
+
     let cells = || body.iter().filter(|row| has_several_cells(row)).flat_map(|row| &row.cells[first..first + 2]);
     let are_names = cells().all(|cell| !cell.is_empty() && !is_numeric(cell));
-    // A square of three sites has three columns too, and may have the header of pandas.
+    // A matrix of three sites has three columns too, and pandas may have given it the header `0,1,2`.
     let square = if body.len() == 4 && body[0].cells == ["0", "1", "2"] { &body[1..] } else { body };
     let is_square = || square.len() == 3 && diagonal(square, first) == 3;
     let are_numbers = width == 3 && !has_column && cells().all(|cell| whole(cell).is_some()) && !is_square();
+
     let column = |at: usize| cells().skip(at).step_by(2).map(|cell| key(&site(cell))).collect::<BTreeSet<String>>();
     ((are_names || are_numbers) && !column(0).is_disjoint(&column(1))).then_some((
         has_header.then_some(top),
@@ -102,7 +116,8 @@ fn unnamed_columns(rows: &[Row], has_column: bool) -> Option<(Option<usize>, usi
     ))
 }
 
-/// Chooses the column of the times.
+/// Returns the index of the column that holds the times. Unless the plan sets `column`, the numeric columns are ranked
+/// by the words in `TIMES`, and then by whether their name states a unit. Fails if the choice is ambiguous.
 fn time_column(header: &[String], body: &[Row], sites: [usize; 2], options: &Options) -> Result<usize, Fault> {
     let width = body[0].cells.len();
     if let Some(column) = &options.column {
@@ -110,16 +125,19 @@ fn time_column(header: &[String], body: &[Row], sites: [usize; 2], options: &Opt
         let taken = (None, format!("the column `{column}` names sites: set `column` to that of the times"));
         return if sites.contains(&at) { Err(taken) } else { Ok(at) };
     }
+
     let name = |at: usize| header.get(at).map_or("", String::as_str);
     let is_index = |at: usize| at == 0 && !header.is_empty() && name(at).is_empty();
     let has_times =
         |&at: &usize| !sites.contains(&at) && !is_index(at) && body.iter().any(|row| is_numeric(&row.cells[at]));
     let numeric: Vec<usize> = (0..width).filter(has_times).collect();
+
     let with = |fits: &dyn Fn(&str) -> bool| -> Vec<usize> {
         numeric.iter().copied().filter(|&at| fits(name(at)) && !has_word(name(at), &OTHERS)).collect()
     };
     let ranked = TIMES.iter().map(|words| with(&|name| has_word(name, words)));
     let best = ranked.chain([with(&|name| Unit::in_heading(name).is_some())]).find(|found| !found.is_empty());
+
     match best.as_deref().unwrap_or(&numeric) {
         &[at] => Ok(at),
         [] => Err((Some(body[0].line), "no column beside the two sites has times: add one".to_owned())),
@@ -133,7 +151,7 @@ fn time_column(header: &[String], body: &[Row], sites: [usize; 2], options: &Opt
 }
 
 impl Layout {
-    /// Returns `None` for a table that has no pairs.
+    /// Detects the layout of a file. Returns `None` if the file is not a table of pairs.
     pub(super) fn of(text: &str, options: &Options) -> Result<Option<Self>, Fault> {
         let head = pieces(text).next().unwrap_or_default();
         let sheet = Sheet::parse(head);
@@ -143,7 +161,9 @@ impl Layout {
             return Ok(None);
         };
         let (names, body) = (header.map_or(&[][..], |at| &sheet.rows[at].cells), &sheet.rows[start..]);
-        // In a matrix the rows are named after the columns.
+
+        // If a row is named after a column, the table is a matrix. The row's name is in its first cell, or in the
+        // second if the first is an index.
         let columns: BTreeSet<String> = names.iter().skip(1).map(|name| key(name)).collect();
         let label = sites[0].min(sites[1]).min(usize::from(body.first().is_some_and(|row| is_numeric(&row.cells[0]))));
         if body.is_empty()
@@ -151,12 +171,14 @@ impl Layout {
         {
             return Ok(None);
         }
+
         let time = time_column(names, body, sites, options)?;
         let model = header.unwrap_or(start);
         let name = names.get(time).map(|name| spaced(name));
         let headings = sheet.rows[..model].iter().map(|row| &row.cells[0]).chain(&name).map(String::as_str);
         let model = sheet.rows[model].line;
         let scale = options.scale.with_headings(head, headings).map_err(|message| (Some(model), message))?;
+
         let cells = body.iter().map(|row| &row.cells[time]).filter(|cell| !is_gap(cell));
         let notation = sheet.notation(cells.map(|cell| split_unit(cell).0));
         Ok(Some(Self { sites, time, model, start: body[0].line, scale, notation }))
@@ -166,25 +188,34 @@ impl Layout {
     pub(super) fn read(&self, text: &str, options: &Options) -> Result<Contents, Fault> {
         let model = text.lines().nth(self.model - 1).unwrap_or_default();
         let (mut sites, mut lines_before) = (Sites::new(options)?, 0);
+
         for piece in pieces(text) {
-            // Behind the model, every piece gets the same separator and the same columns.
+            // Later pieces are parsed with the model line in front, so that every piece gets the same separator and the
+            // same columns.
             let whole = if lines_before == 0 { piece.to_owned() } else { format!("{model}\n{piece}") };
+            // `first` is the line of the first pair within `whole`, and `shift` converts its lines to those of the
+            // file.
             let (first, shift) = if lines_before == 0 { (self.start, 0) } else { (2, lines_before - 1) };
+
             let rows = Sheet::parse(&whole).rows;
             let width = rows.iter().find(|row| has_several_cells(row)).map_or(0, |row| row.cells.len());
             for row in rows.iter().filter(|row| row.line >= first && width > 1 && has_several_cells(row)) {
                 self.add(row, row.line + shift, &mut sites)?;
             }
+
             lines_before += piece.lines().count();
         }
+
         sites.finish(self.scale)
     }
 
+    /// Adds the time of one row to `sites`, unless one of its two sites is not selected.
     fn add(&self, row: &Row, line: usize, sites: &mut Sites<'_>) -> Result<(), Fault> {
         let cell = |at: usize| row.cells.get(at).map_or("", String::as_str);
         if self.sites.iter().any(|&at| cell(at).is_empty()) {
             return Err((Some(line), "a site of this pair has no name: add it, or remove the row".to_owned()));
         }
+
         let [from, to] = self.sites.map(|at| site(cell(at)));
         let (Some(from), Some(to)) = (sites.place(&from)?, sites.place(&to)?) else { return Ok(()) };
         sites.add(from, to, cell(self.time), self.scale, self.notation).map_err(|message| (Some(line), message))

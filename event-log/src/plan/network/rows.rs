@@ -1,5 +1,8 @@
-//! The rows of [`Regions`](super::Regions) in a manifest. A long row of constant times is one text of nanoseconds,
-//! which takes a third of the space, and little memory where a manifest is compared as JSON.
+//! Serialises the latency matrix of [`Regions`](super::Regions) for the manifest, the first line of an experiment's
+//! log.
+//!
+//! A long row of constant times is written as one string of nanoseconds separated by spaces. That takes a third of the
+//! space of a list, and little memory when manifests are compared as JSON values.
 
 use std::fmt::{self, Write as _};
 use std::time::Duration;
@@ -11,9 +14,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::Latency;
 
-/// Rows up to this length are lists, as in all releases. The hash of a plan depends on that.
+/// The maximum length of a row that is always written as a list. All releases write such rows that way, and the hash of
+/// a plan depends on it.
 const LIST_MAX: usize = 64;
 
+/// The serialised form of one row.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Written<'a> {
@@ -22,10 +27,12 @@ enum Written<'a> {
 }
 
 pub(super) fn serialize<S: Serializer>(rows: &[Vec<Latency>], serializer: S) -> Result<S::Ok, S::Error> {
+    // The fold ends with `None` at the first latency that is not constant, and the row is then written as a list.
     let add = |mut text: String, latency: &Latency| {
         let Latency::Constant(time) = latency else { return None };
         write!(text, "{}{}", if text.is_empty() { "" } else { " " }, time.get().as_nanos()).ok().map(|()| text)
     };
+
     serializer.collect_seq(rows.iter().map(|row| {
         let text = if row.len() > LIST_MAX { row.iter().try_fold(String::new(), add) } else { None };
         text.map_or(Written::List(row), Written::Text)
@@ -36,6 +43,7 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
     Ok(Vec::<Row>::deserialize(deserializer)?.into_iter().map(|row| row.0).collect())
 }
 
+/// One deserialised row. The type also serves as its own visitor, which accepts a list or a string.
 struct Row(Vec<Latency>);
 
 impl<'de> Deserialize<'de> for Row {
@@ -57,6 +65,7 @@ impl<'de> Visitor<'de> for Row {
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Self, E> {
         let time = |word: &str| Span::new(Duration::from_nanos(word.parse().ok()?)).ok().map(Latency::Constant);
+        // Short rows are never written as a string, so a short string is a mistake in the plan.
         let row = text.split(' ').map(time).collect::<Option<Vec<Latency>>>().filter(|row| row.len() > LIST_MAX);
         row.map(Self).ok_or_else(|| E::invalid_type(serde::de::Unexpected::Other("a text"), &self))
     }

@@ -1,4 +1,6 @@
-//! Turns the cells of a file into one-way times.
+//! Turns the cells of a file of measured latencies into one-way times. The unit, and whether the times are round trips,
+//! come from the plan or from the headings of the file. The module also has the tests by which the readers of such
+//! files classify cells.
 
 use std::time::Duration;
 
@@ -7,10 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::sheet::Notation;
 
-/// Cells that stand for no measurement.
+/// The contents of cells that stand for a missing measurement.
 const BLANKS: [&str; 9] = ["", "-", "--", "–", "—", "x", "n/a", "na", "nan"];
 
-/// The unit of numbers that have none.
+/// The unit of the numbers in a file that carry no unit themselves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Unit {
@@ -22,6 +24,7 @@ pub(super) enum Unit {
 }
 
 impl Unit {
+    /// Returns the unit that `word` names, ignoring case.
     fn named(word: &str) -> Option<Self> {
         match word.to_lowercase().as_str() {
             "ns" | "nsec" | "nanoseconds" => Some(Self::Ns),
@@ -32,15 +35,17 @@ impl Unit {
         }
     }
 
-    /// Finds the unit in a heading such as `RTT (ms)` or `latency_us`. In `us-east` and `US` it is none.
+    /// Finds the unit in a heading such as `RTT (ms)` or `latency_us`. Region names such as `us-east` and `US` contain
+    /// no unit.
     pub(super) fn in_heading(heading: &str) -> Option<Self> {
         let bracketed = heading.split(['(', '[']).skip(1).filter_map(|rest| rest.split([')', ']']).next());
         let words = heading.split([' ', '_', ',', '/', '.', '(', ')', '[', ']']);
-        // A region's name can be or end with these words.
+        // These words look like units, but can be the name of a region or its last word.
         let is_clear = |word: &&str| !matches!(*word, "US" | "S" | "NS") && (heading != *word || *word != "us");
         bracketed.chain(words).filter(is_clear).find_map(Self::named)
     }
 
+    /// Returns the number of nanoseconds in one of this unit.
     fn nanoseconds(self) -> f64 {
         match self {
             Self::Ns => 1.0,
@@ -60,7 +65,7 @@ pub(super) struct Scale {
 }
 
 impl Scale {
-    /// Adds what the comments of a file and its other `headings` say.
+    /// Applies `with_heading` to the comments in the file's `text`, and then to `headings`.
     pub(super) fn with_headings<'a>(
         self,
         text: &'a str,
@@ -69,7 +74,8 @@ impl Scale {
         comments(text).map(|(_, line)| line).chain(headings).try_fold(self, Self::with_heading)
     }
 
-    /// Adds what a heading of the file says. The keys of the plan must not contradict its unit.
+    /// Adds the unit and the kind of time (round trip or one-way) that a heading states. Fails if the heading
+    /// contradicts the plan or an earlier heading.
     pub(super) fn with_heading(mut self, heading: &str) -> Result<Self, String> {
         if let Some(unit) = Unit::in_heading(heading) {
             if self.unit.is_some_and(|stated| stated != unit) {
@@ -77,11 +83,13 @@ impl Scale {
             }
             self.unit = Some(unit);
         }
+
         let lower_case = heading.to_lowercase();
         let words: Vec<&str> = lower_case.split(|letter: char| !letter.is_alphabetic()).collect();
         let joined = words.concat();
         let is_one_way = joined.contains("oneway");
         let is_round_trip = joined.contains("roundtrip") || words.contains(&"rtt") || words.contains(&"ping");
+
         let is_stated = is_one_way || is_round_trip;
         if is_stated && *self.round_trip.get_or_insert(!is_one_way) == is_one_way {
             return Err(format!("{heading:?} contradicts `round_trip` or another heading: correct one"));
@@ -89,7 +97,7 @@ impl Scale {
         Ok(self)
     }
 
-    /// Reads a time such as `34`, `0,85 ms` or `1s 500ms`, and returns its one-way part.
+    /// Parses a time such as `34`, `0,85 ms` or `1s 500ms`, and returns it as a one-way time. A round trip is halved.
     pub(super) fn time(self, text: &str, notation: Notation) -> Result<Span, String> {
         let (number, word) = split_unit(text);
         let time = match (Unit::named(word).or(self.unit.filter(|_| word.is_empty())), text.parse::<Span>()) {
@@ -100,6 +108,7 @@ impl Scale {
             }
             (None, Err(error)) => return Err(error.to_string()),
         };
+
         Span::new(if self.round_trip == Some(true) { time / 2 } else { time }).map_err(|error| error.to_string())
     }
 }
@@ -117,23 +126,25 @@ pub(super) fn is_numeric(cell: &str) -> bool {
     (is_number && (word.is_empty() || Unit::named(word).is_some())) || cell.parse::<Span>().is_ok()
 }
 
+/// Returns true if a cell is empty or holds a placeholder such as `-` or `n/a`.
 pub(super) fn is_blank(cell: &str) -> bool {
     BLANKS.iter().any(|blank| cell.eq_ignore_ascii_case(blank))
 }
 
-/// Returns true for a cell of a table that has no measurement: a blank, or a mark that programs write for one.
+/// Returns true if a table cell has no measurement: it is blank, or holds a marker that programs write for a missing
+/// value, such as `null` or `-1`.
 pub(super) fn is_gap(cell: &str) -> bool {
     is_blank(cell)
         || ["null", "none", "<na>"].iter().any(|mark| cell.eq_ignore_ascii_case(mark))
         || (cell.starts_with('-') && split_unit(cell).0.replace(',', ".").parse() == Ok(-1.0))
 }
 
-/// Returns the value of a cell that is a whole number, also in NumPy's notation.
+/// Returns the value of a cell that holds a whole number, also in NumPy's notation such as `7.000e+00`.
 pub(super) fn whole(cell: &str) -> Option<u64> {
     cell.parse::<f64>().ok().filter(|number| number.fract() == 0.0 && (0.0..1e15).contains(number)).map(|it| it as u64)
 }
 
-/// Returns the lines that are comments, with their numbers.
+/// Returns the lines that are comments, with their line numbers.
 pub(super) fn comments(text: &str) -> impl Iterator<Item = (usize, &str)> {
     (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| line.starts_with('#'))
 }

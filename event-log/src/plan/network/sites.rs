@@ -1,4 +1,8 @@
-//! Collects the times between sites, and makes a complete matrix of them.
+//! Collects the measured times between sites, and builds a complete latency matrix from them for the simulated network
+//! of a plan.
+//!
+//! The readers `matrix` and `pairs` supply the measurements. The plan's key `sites` selects sites, and its key `gaps`
+//! says what to do if two sites have no time between them.
 
 use std::collections::BTreeMap;
 
@@ -10,19 +14,21 @@ use super::source::{Contents, Fault};
 use super::{Latency, REGIONS_MAX, Regions};
 use crate::sheet::Notation;
 
-/// The remedy for missing times.
+/// The advice in messages about missing times.
 pub(super) const FILL_THE_GAPS: &str = "say what to do with missing times beside the file's name: gaps = \"detour\" \
     (the shortest time through another site), \"median\", a one-way time such as \"80ms\", or \"drop\" (removes sites)";
 
-/// Stands for a missing time in nanoseconds. The sum of two still fits.
+/// The value that marks a missing time in a matrix of nanoseconds. It is small enough that the sum of two entries
+/// cannot overflow.
 const MISSING: u64 = u64::MAX / 2;
 
+/// Returns the error for a file with more than `REGIONS_MAX` sites.
 pub(super) fn too_many() -> Fault {
     let remedy = format!("select some beside the file's name, as in sites = {REGIONS_MAX} or sites = [\"A\", \"B\"]");
     (None, format!("there are more than {REGIONS_MAX} sites: {remedy}"))
 }
 
-/// Returns the median of sorted times, of which there must be one.
+/// Returns the median of sorted times. The slice must not be empty.
 pub(super) fn median(sorted: &[Span]) -> Span {
     let middle = (sorted[(sorted.len() - 1) / 2].get() + sorted[sorted.len() / 2].get()) / 2;
     Span::new(middle).expect("between two spans")
@@ -31,16 +37,18 @@ pub(super) fn median(sorted: &[Span]) -> Span {
 /// The sites of a file that the plan selects, and their measurements.
 pub(super) struct Sites<'a> {
     options: &'a Options,
+    /// The names of the selected sites, by index.
     names: Vec<String>,
-    /// The place of each name in lower case, and whether the file has it.
+    /// Maps each name, in lower case, to the site's index and to whether the site has been seen in the file.
     places: BTreeMap<String, (u16, bool)>,
-    /// The first names that are not selected, for a message.
+    /// The first few names in the file that are not selected. An error message lists them.
     others: Vec<String>,
-    /// Sender, receiver and nanoseconds.
+    /// The measurements, each as the sender's index, the receiver's index and the one-way time in nanoseconds.
     times: Vec<(u16, u16, u64)>,
 }
 
 impl<'a> Sites<'a> {
+    /// Checks the plan's key `sites`, and registers the sites that it names.
     pub(super) fn new(options: &'a Options) -> Result<Self, Fault> {
         let (count, names) = match &options.sites {
             Some(Selection::Named(names)) => (names.len(), names.iter().map(ToString::to_string).collect()),
@@ -50,22 +58,25 @@ impl<'a> Sites<'a> {
         if !(1..=REGIONS_MAX).contains(&count) {
             return Err((None, format!("`sites` selects {count} sites: select 1 to {REGIONS_MAX}")));
         }
+
         let mut places = BTreeMap::new();
         if let Some((_, name)) =
             (0..).zip(&names).find(|(at, name)| places.insert(name.to_lowercase(), (*at, false)).is_some())
         {
             return Err((None, format!("`sites` has {name:?} twice: remove one")));
         }
+
         Ok(Self { options, names, places, others: Vec::new(), times: Vec::new() })
     }
 
-    /// Returns the place of a site, or `None` if it is not selected.
+    /// Returns the index of a site, and registers the site if it is new. Returns `None` if the plan does not select it.
     pub(super) fn place(&mut self, name: &str) -> Result<Option<u16>, Fault> {
         let key = name.to_lowercase();
         if let Some((place, is_there)) = self.places.get_mut(&key) {
             *is_there = true;
             return Ok(Some(*place));
         }
+
         match self.options.sites {
             None if self.names.len() == REGIONS_MAX => return Err(too_many()),
             Some(Selection::First(count)) if self.names.len() == count => return Ok(None),
@@ -77,13 +88,14 @@ impl<'a> Sites<'a> {
             }
             _ => {}
         }
+
         let place = self.names.len() as u16;
         self.places.insert(key, (place, true));
         self.names.push(name.to_owned());
         Ok(Some(place))
     }
 
-    /// Adds the time in a cell, unless it is a gap. Zero is one too.
+    /// Adds the time in a cell, unless the cell has no measurement. A time of zero also counts as missing.
     pub(super) fn add(
         &mut self,
         from: u16,
@@ -95,6 +107,7 @@ impl<'a> Sites<'a> {
         if is_gap(cell) {
             return Ok(());
         }
+
         let name = |site: u16| &self.names[usize::from(site)];
         let time =
             scale.time(cell, notation).map_err(|fault| format!("from {} to {}: {fault}", name(from), name(to)))?;
@@ -104,13 +117,16 @@ impl<'a> Sites<'a> {
         Ok(())
     }
 
-    /// Makes the regions. A pair with several times takes their median, and one with none that of the opposite
-    /// direction. Within a site the default is 1 ms, or the shortest time if that is less.
+    /// Builds the latency matrix. A pair of sites with several times gets their median, and a pair with none gets the
+    /// time of the opposite direction. The default time within a site is 1 ms, or the shortest time of the file if that
+    /// is less.
     pub(super) fn finish(mut self, scale: Scale) -> Result<Contents, Fault> {
         self.check_selection()?;
+
         let shortest = self.times.iter().map(|time| time.2).min();
         let shortest = shortest.or(self.options.within.map(|_| 0)).ok_or((None, "the file has no times".to_owned()))?;
         let within = self.options.within.map_or(shortest.min(1_000_000), |within| within.get().as_nanos() as u64);
+
         let count = self.names.len();
         let mut matrix = vec![vec![MISSING; count]; count];
         self.times.sort_unstable();
@@ -118,27 +134,33 @@ impl<'a> Sites<'a> {
             let median = u64::midpoint(pair[(pair.len() - 1) / 2].2, pair[pair.len() / 2].2);
             matrix[usize::from(pair[0].0)][usize::from(pair[0].1)] = median;
         }
+
         for (from, to) in pairs(count) {
             if matrix[from][to] == MISSING {
                 matrix[from][to] = if from == to { within } else { matrix[to][from] };
             }
         }
+
         let mut measured: Vec<Span> = between_sites(&matrix).collect::<Result<_, _>>()?;
         measured.sort_unstable();
         let (remark, warnings) = self.close_gaps(&mut matrix, &measured)?;
+
         if scale.round_trip.is_none() {
             let message = "the file does not say which times it has: add round_trip = true beside the file's name if \
                            they are round trips, as most published ones are, or round_trip = false if they are one-way";
             return Err((None, message.to_owned()));
         }
+
         let middle = if measured.is_empty() { span(within)? } else { median(&measured) };
         let summary =
             format!("{} sites, {} times{remark}, median {:.2?} one way", matrix.len(), self.times.len(), middle.get());
+
         let row = |row: &Vec<u64>| row.iter().map(|&time| span(time).map(Latency::Constant)).collect();
         let between = matrix.iter().map(row).collect::<Result<_, Fault>>()?;
         Ok(Contents { latency: Latency::Regions(Regions { between }), summary, warnings })
     }
 
+    /// Checks that the file contains all sites that the plan selects.
     fn check_selection(&self) -> Result<(), Fault> {
         if let Some(name) = self.names.iter().find(|name| !self.places[&name.to_lowercase()].1) {
             let others =
@@ -154,17 +176,21 @@ impl<'a> Sites<'a> {
         }
     }
 
-    /// Applies `gaps`. Returns a remark for the summary, and a warning if most times are made up.
+    /// Fills in or removes the missing times as the plan's key `gaps` says. `measured` holds the sorted known times
+    /// between different sites. Returns a remark for the summary, and a warning if a large share of the times had to be
+    /// filled in.
     fn close_gaps(&self, matrix: &mut Vec<Vec<u64>>, measured: &[Span]) -> Result<(String, Vec<Fault>), Fault> {
         let count = matrix.len();
         let gaps: Vec<(usize, usize)> = pairs(count).filter(|&(from, to)| matrix[from][to] == MISSING).collect();
         let Some(&(from, to)) = gaps.first() else { return Ok(Default::default()) };
+
         let between = |from: usize, to: usize| format!("between {} and {}", self.names[from], self.names[to]);
         let share = format!("{} of {} pairs", gaps.len() / 2, count * (count - 1) / 2);
         let Some(rule) = self.options.gaps.filter(|_| !measured.is_empty()) else {
             let remedy = if measured.is_empty() { "add one" } else { FILL_THE_GAPS };
             return Err((None, format!("there is no time {} ({share} have none): {remedy}", between(from, to))));
         };
+
         let filled: Vec<u64> = match rule {
             Gaps::Time(time) => vec![time.get().as_nanos() as u64; gaps.len()],
             Gaps::Rule(Rule::Median) => vec![median(measured).get().as_nanos() as u64; gaps.len()],
@@ -184,12 +210,14 @@ impl<'a> Sites<'a> {
                 return Ok((format!(", {} sites dropped ({})", dropped.len(), some(&dropped)), Vec::new()));
             }
         };
+
         gaps.iter().zip(filled).for_each(|(&(from, to), time)| matrix[from][to] = time);
         let warning = (None, format!("{share} have no time: check that a site has the same name everywhere"));
         Ok((format!(", {share} filled"), (gaps.len() > measured.len() / 2).then_some(warning).into_iter().collect()))
     }
 }
 
+/// Returns all ordered pairs of indices below `count`, including those on the diagonal.
 fn pairs(count: usize) -> impl Iterator<Item = (usize, usize)> {
     (0..count).flat_map(move |from| (0..count).map(move |to| (from, to)))
 }
@@ -204,7 +232,8 @@ fn between_sites(matrix: &[Vec<u64>]) -> impl Iterator<Item = Result<Span, Fault
     times.filter(|&time| time != MISSING).map(span)
 }
 
-/// Removes the site with the most gaps, the last of equals, until there are none. Returns the former places.
+/// Repeatedly removes the site with the most missing times, until no time is missing. In a tie the last site is
+/// removed. Returns the original indices of the removed sites.
 fn drop_sites(matrix: &mut Vec<Vec<u64>>) -> Vec<usize> {
     let mut gaps: Vec<usize> = matrix.iter().map(|row| row.iter().filter(|&&time| time == MISSING).count()).collect();
     let mut is_kept = vec![true; matrix.len()];
@@ -212,6 +241,7 @@ fn drop_sites(matrix: &mut Vec<Vec<u64>>) -> Vec<usize> {
         is_kept[worst] = false;
         (0..gaps.len()).filter(|&at| matrix[at][worst] == MISSING).for_each(|at| gaps[at] -= 1);
     }
+
     let (kept, dropped): (Vec<usize>, Vec<usize>) = (0..matrix.len()).partition(|&at| is_kept[at]);
     *matrix = kept.iter().map(|&from| kept.iter().map(|&to| matrix[from][to]).collect()).collect();
     dropped

@@ -1,4 +1,5 @@
-//! Reads a file of latencies: finds out which layout it has, and says what was read.
+//! Reads a file of measured latencies that a plan names for its simulated network. The module detects the file's layout
+//! (a list, a matrix or pairs of sites), calls the matching reader, and summarises what was read.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -11,21 +12,23 @@ use super::{Latency, REGIONS_MAX, list, matrix, pairs};
 use crate::plan::ExtendedPlan;
 use crate::sheet;
 
-/// Columns that a matrix may have beside those of its sites: names, summaries and remarks.
+/// The number of columns that a matrix may have in addition to those of its sites, for names, summaries and remarks.
 const FURTHER_COLUMNS: usize = 16;
 
-/// The line of a fault in a file, if it has one, and the message.
+/// An error or a warning about a file: its line number, if it has one, and the message. It is unrelated to the faults
+/// that a plan injects.
 pub(super) type Fault = (Option<usize>, String);
 
 /// The outcome of reading a file.
 pub(super) struct Contents {
     pub(super) latency: Latency,
-    /// Count and median, by which a reader can notice a misread file.
+    /// A text with the count and the median of the times, so that the user can notice a misread file.
     pub(super) summary: String,
     pub(super) warnings: Vec<Fault>,
 }
 
-/// Reads the file that `text` of [`Latency::File`] names.
+/// Reads a file of latencies from `folder`. `text` is the content of a [`Latency::File`]: the file name with its
+/// options attached.
 pub(super) fn read(folder: &Path, text: &str) -> Result<Contents, String> {
     let (name, options) = Options::detach(text);
     let path = folder.join(name);
@@ -33,16 +36,18 @@ pub(super) fn read(folder: &Path, text: &str) -> Result<Contents, String> {
     text.map_err(|message| (None, message)).and_then(|text| parse(&text, &options)).map_err(|fault| at(&path, &fault))
 }
 
+/// Formats a message with its location, as `path:line: message`.
 fn at(path: &Path, (line, message): &Fault) -> String {
     format!("{}{}: {message}", path.display(), line.map(|line| format!(":{line}")).unwrap_or_default())
 }
 
-/// Returns lines for the terminal about the latency files of the valid plan at `path`: a summary of each, and its
-/// warnings. A plan has no place for them, so this reads the files again.
+/// Returns lines for the terminal about the latency files of the valid plan at `path`: a summary of each file, and its
+/// warnings. A loaded plan does not store these texts, so this function reads the files again.
 #[must_use]
 pub fn describe_files(path: &Path) -> Vec<String> {
     let plan = crate::file::read_text(path).ok().and_then(|text| ExtendedPlan::unchecked(&text).ok());
     let Some(ExtendedPlan { plan, .. }) = plan else { return Vec::new() };
+
     let networks = plan.network.iter().chain(plan.settings.iter().filter_map(|setting| setting.network.as_ref()));
     let (folder, mut seen, mut lines) = (path.parent().unwrap_or(Path::new("")), BTreeSet::new(), Vec::new());
     for source in networks.flat_map(|network| network.latency.sources()).filter(|&source| seen.insert(source)) {
@@ -51,28 +56,35 @@ pub fn describe_files(path: &Path) -> Vec<String> {
         lines.push(at(&file, &(None, summary)));
         lines.extend(warnings.iter().map(|warning| format!("warning: {}", at(&file, warning))));
     }
+
     lines
 }
 
+/// Detects the layout of a file's text, and passes the text to the matching reader.
 fn parse(text: &str, options: &Options) -> Result<Contents, Fault> {
     let lines = (1..).zip(text.lines()).map(|(number, line)| {
         let line = line.split('#').next().unwrap_or_default();
         (number, line.trim().trim_end_matches([',', ';']).trim_matches('"').trim())
     });
     let lines: Vec<(usize, &str)> = lines.filter(|(_, line)| !line.is_empty()).collect();
+
     let has_cells = |(_, line): &&(usize, &str)| line.contains([',', ';', '\t', '|']) && !is_numeric(line);
     let has_separators = lines.iter().filter(has_cells).nth(1).is_some();
     let last = lines.last().map_or("", |(_, line)| line);
-    // A line such as `1 120` or `1,120` is one number, unless the plan names a column.
+    // Detect columns that are separated by spaces. A line such as `1 120` or `1,120` is one number, unless the plan
+    // names a column.
     let is_spaced = has_spaced_cells(last)
         && lines.iter().filter(has_cells).filter(|(_, line)| !has_spaced_cells(line)).nth(1).is_none()
         && (options.column.is_some() || (lines.len() > 1 && !is_numeric(last)));
-    // The header of pandas for one column and its index.
+    // Detect a pandas series, which has an index column with an empty heading and one column of values.
     let is_series = matches!(&lines[..], [(_, header), (_, first), ..]
         if header.rfind(',') == Some(0) && first.starts_with("0,") && !lines.iter().all(|(_, line)| is_numeric(line)));
+
     if !(has_separators || is_spaced || is_series || options.column.is_some()) {
         return list::read(text, &lines, options);
     }
+
+    // Refuse an oversized matrix before the whole table is parsed.
     let width = |(_, line): &(usize, &str)| {
         let separator = ['\t', ';', '|', ','].into_iter().find(|&it| !is_spaced && line.contains(it)).unwrap_or(' ');
         line.split(separator).filter(|cell| !cell.trim().is_empty()).count()
@@ -81,9 +93,11 @@ fn parse(text: &str, options: &Options) -> Result<Contents, Fault> {
     if width > REGIONS_MAX + FURTHER_COLUMNS && options.sites.is_none() && options.column.is_none() {
         return Err(too_many());
     }
+
     let text =
         if is_spaced { Cow::Owned(with_tabs(text, last.split_whitespace().count())) } else { Cow::Borrowed(text) };
     drop(lines);
+
     match (pairs::Layout::of(&text, options)?, &options.column) {
         (Some(layout), _) => layout.read(&text, options),
         (None, Some(column)) => list::read_column(&text, column, options),
@@ -102,12 +116,15 @@ fn has_spaced_cells(line: &str) -> bool {
         && cells.last().is_some_and(is_time)
 }
 
-/// Separates the cells by tabs. Comments stay as they are, and so do titles: lines of words of another `width`.
+/// Converts a table whose `width` columns are separated by spaces into one that is separated by tabs. Comments stay
+/// unchanged, and so do titles, which are the lines before the table that have another number of words.
 fn with_tabs(text: &str, width: usize) -> String {
     let mut table = String::with_capacity(text.len());
     let mut has_begun = false;
+
     for line in text.lines() {
         let cells: Vec<&str> = line.split('#').next().unwrap_or_default().split_whitespace().collect();
+        // The header of a matrix has one cell fewer if its corner is empty.
         let is_corner_missing = !has_begun && cells.len() + 1 == width && width > 2;
         if cells.len() == width || is_corner_missing || (has_begun && !cells.is_empty()) {
             has_begun = true;
@@ -118,5 +135,6 @@ fn with_tabs(text: &str, width: usize) -> String {
         }
         table.push('\n');
     }
+
     table
 }
