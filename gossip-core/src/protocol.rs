@@ -1,4 +1,5 @@
-//! The configuration in files and flags: a preset and the values that differ from it (feature `protocol`).
+//! Defines the form that a node's configuration has in files and command-line flags: a preset, and the values that
+//! differ from it (feature `protocol`). `Protocol::config` turns this form into a validated `Config`.
 
 mod fanout;
 mod time;
@@ -47,13 +48,14 @@ pub struct Protocol {
     /// Strategy for spreading events.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub strategy: Option<Strategy>,
-    /// Calls per node and round.
+    /// The number of members to which a node gossips in each round.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fanout: Option<FanoutLaw>,
-    /// True if a node calls in every round, even without news, so that it can receive news in the answers.
+    /// True if a node gossips in every round, even if it has nothing to send, so that it can receive news in the
+    /// answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub idle_calls: Option<bool>,
-    /// Most datagrams per gossip interval in which a node forwards events at once (strategy `eager`).
+    /// The maximum number of datagrams per gossip interval that forward new events at once (strategy `eager`).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub forwards_max: Option<u16>,
     /// Multiplier λ of the retransmit limit λ·⌈log10(N + 1)⌉.
@@ -65,7 +67,7 @@ pub struct Protocol {
     /// Time that a probe waits for an answer before it asks helpers.
     #[serde(with = "time", skip_serializing_if = "Option::is_none")]
     pub probe_timeout: Option<Duration>,
-    /// Least value to which measured round trips shorten `probe_timeout`. If it equals `probe_timeout`, nothing is
+    /// The minimum to which measured round trips can shorten `probe_timeout`. If it equals `probe_timeout`, nothing is
     /// measured.
     #[serde(with = "time", skip_serializing_if = "Option::is_none")]
     pub probe_timeout_min: Option<Duration>,
@@ -81,71 +83,71 @@ pub struct Protocol {
     /// Shortest suspicion timeout in a cluster of any size.
     #[serde(with = "time", skip_serializing_if = "Option::is_none")]
     pub suspicion_min: Option<Duration>,
-    /// β: factor by which an unconfirmed suspicion lasts longer. 1 is plain SWIM.
+    /// The factor by which an unconfirmed suspicion lasts longer (Lifeguard's β). 1 gives plain SWIM.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub suspicion_max_multiplier: Option<u8>,
-    /// K: number of independent confirmations that shorten the timeout to the minimum.
+    /// The number of independent confirmations that shorten the suspicion timeout to its minimum (Lifeguard's K).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub suspicion_confirmations: Option<u8>,
-    /// S: greatest local health score. 0 switches LHA-Probe off.
+    /// The maximum local health score (Lifeguard's S). 0 switches off Lifeguard's health-aware probing (LHA-Probe).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub awareness_max: Option<u8>,
-    /// Least time between two anti-entropy exchanges that a node starts while rumors are still spreading.
-    /// `"0s"` switches anti-entropy off.
+    /// The minimum time between two anti-entropy exchanges that a node starts while rumors are still spreading. `"0s"`
+    /// switches anti-entropy off.
     #[serde(with = "time", skip_serializing_if = "Option::is_none")]
     pub sync_interval: Option<Duration>,
     /// Time for which an event is kept for nodes that missed it.
     #[serde(with = "time", skip_serializing_if = "Option::is_none")]
     pub event_lifetime: Option<Duration>,
-    /// Most events kept.
+    /// The maximum number of events that are kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub events_max: Option<u32>,
-    /// Most bytes of event payloads kept.
+    /// The maximum total size of the kept event payloads, in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub event_bytes_max: Option<u32>,
-    /// Most identities of events that are remembered to prevent a second delivery.
+    /// The maximum number of event identities that are remembered to prevent a second delivery.
     #[serde(alias = "seen_max", skip_serializing_if = "Option::is_none")]
     pub event_ids_max: Option<u32>,
-    /// Most open queries.
+    /// The maximum number of open queries.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queries_max: Option<u32>,
-    /// Answers to a query per second, from all members together.
+    /// The maximum number of answers to a query per second, from all members together.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answers_per_second_max: Option<u32>,
     /// Time for which members that are dead or left are remembered.
     #[serde(with = "time", skip_serializing_if = "Option::is_none")]
     pub tombstone_lifetime: Option<Duration>,
-    /// Most members, including those that are dead or left.
+    /// The maximum number of members, including those that are dead or have left.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub members_max: Option<u32>,
-    /// Most members whose network coordinates are remembered; 0: no coordinates.
+    /// The maximum number of members whose network coordinates are remembered. 0 switches coordinates off.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub coordinates_max: Option<u32>,
-    /// Longest metadata of a member, bytes.
+    /// The maximum length of a member's metadata, in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub metadata_max: Option<u16>,
     /// True to keep an index of the members' names.
     #[serde(alias = "names", skip_serializing_if = "Option::is_none")]
     pub name_index: Option<bool>,
-    /// Most changes of the membership that are kept for readers.
+    /// The maximum number of membership changes that are kept for readers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub changes_max: Option<u32>,
-    /// The largest datagram sent, UDP payload bytes.
+    /// The maximum size of a sent datagram, in bytes of UDP payload.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub datagram_max: Option<u16>,
-    /// Most datagrams sent per second; 0: no limit.
+    /// The maximum number of datagrams sent per second. 0 means no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub datagrams_per_second_max: Option<u32>,
-    /// Most datagrams waiting to be sent.
+    /// The maximum number of datagrams that wait to be sent.
     #[serde(alias = "transmits_max", skip_serializing_if = "Option::is_none")]
     pub outbox_max: Option<u32>,
 }
 
 impl Protocol {
-    /// Builds the configuration of the core.
+    /// Builds the node's configuration by applying the given values to the preset.
     ///
     /// # Errors
-    /// The problem, with the name of the value.
+    /// Returns a message that names the invalid value and says what is wrong with it.
     pub fn config(&self) -> Result<Config, String> {
         let mut config = match self.preset {
             Preset::Lan => Config::lan(),
@@ -153,12 +155,14 @@ impl Protocol {
             Preset::Local => Config::local(),
             Preset::Lab => Config::lab(),
         };
+
         if let Some(name) = &self.cluster {
             config.cluster = ClusterTag::from_name(name);
         }
         self.set_times(&mut config);
         self.set_choices(&mut config);
         self.set_bounds(&mut config);
+
         config.check().map_err(|error| error.to_string())?;
         Ok(config)
     }
@@ -174,6 +178,7 @@ impl Protocol {
         set(&mut config.tombstone_lifetime, self.tombstone_lifetime);
     }
 
+    /// Applies the values that tune the protocol's behaviour, as opposed to durations and size limits.
     fn set_choices(&self, config: &mut Config) {
         set(&mut config.strategy, self.strategy);
         set(&mut config.fanout, self.fanout.map(|law| law.0));
@@ -206,6 +211,7 @@ impl Protocol {
     }
 }
 
+/// Overwrites `field` if a value is given.
 fn set<T>(field: &mut T, value: Option<T>) {
     if let Some(value) = value {
         *field = value;

@@ -1,9 +1,12 @@
-//! Queries: events that ask for answers, as Serf has them.
+//! Keeps the state of open queries. A query is an event that asks for answers, as in Serf.
 //!
-//! A query spreads like any event. A member that receives it may answer its origin directly, and the origin acknowledges each answer. Until
-//! then, or until the deadline, the answer is repeated. Each answer waits for a random part of the time that all members need at
-//! [`answers_per_second_max`](crate::Config::answers_per_second_max), so that the answers of a large cluster do not reach the origin at
-//! once.
+//! A query spreads like any event. A member that receives it may send an answer directly to its *origin*, the node that
+//! started it. If the query asks for it, the member also sends a *receipt*, which only says that the query has arrived.
+//! Both are repeated until the origin acknowledges them, or until the deadline.
+//!
+//! Each answer waits for a random part of the time that all members need at
+//! [`answers_per_second_max`](crate::Config::answers_per_second_max), so that the answers of a large cluster do not
+//! reach the origin all at once.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -18,17 +21,18 @@ use crate::members::Slot;
 use crate::model::address::Address;
 use crate::model::event::EventId;
 
-/// Most transmissions of an answer or receipt.
+/// The maximum number of transmissions of an answer or a receipt.
 const ATTEMPTS_MAX: u8 = 8;
 
 /// Action that is due for a query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Due<A> {
-    /// The deadline of a query of this node is over.
+    /// A query of this node has reached its deadline. The fields count the members that received it, that answered it,
+    /// and that existed when it started.
     Closed { id: EventId<A>, received: u32, answered: u32, members: u32 },
-    /// An answer, or a receipt without one, is to be sent to the origin.
+    /// An answer, or a receipt if `answer` is `None`, is to be sent to the origin. `again` is true for a repetition.
     Respond { id: EventId<A>, answer: Option<Bytes>, again: bool },
-    /// The last transmission was not acknowledged.
+    /// The origin has not acknowledged the answer or receipt, and this node stops repeating it.
     GivenUp,
     /// Nothing is left to do for a query.
     Over,
@@ -61,11 +65,12 @@ struct ReceivedQuery {
     /// Time of the next transmission of the answer or receipt.
     next: Option<Instant>,
     attempts: u8,
-    /// True if few members were asked, so that none has to wait for the others.
+    /// True if the query went directly to a few members, so that the response needs no random delay.
     is_direct: bool,
 }
 
 impl ReceivedQuery {
+    /// Returns the time of the query's next action: a transmission, or the deadline.
     fn wake(&self) -> Instant {
         self.next.map_or(self.deadline, |next| next.min(self.deadline))
     }
@@ -74,11 +79,12 @@ impl ReceivedQuery {
 /// Open queries of this node and of others.
 #[derive(Debug)]
 pub(crate) struct Queries<A> {
+    /// The queries of this node, by sequence number.
     own: BTreeMap<u64, OwnQuery>,
     received: BTreeMap<EventId<A>, ReceivedQuery>,
     /// Time of the next action for each query.
     wakes: BTreeSet<(Instant, EventId<A>)>,
-    /// So many queries of others are kept, even if the configured bound is lower.
+    /// The number of queries of other members that are kept even if the configured limit is lower.
     kept: u16,
 }
 
@@ -101,7 +107,8 @@ impl<A: Address> Queries<A> {
         self.wakes.insert((deadline, id));
     }
 
-    /// Adds a query of another member. [`shrink`](Self::shrink) restores the bound.
+    /// Adds a query of another member, and schedules a receipt if `receipt` is true. The number of queries may then
+    /// exceed the limit until [`shrink`](Self::shrink) is called.
     pub(crate) fn receive(
         &mut self,
         now: Instant,
@@ -116,7 +123,7 @@ impl<A: Address> Queries<A> {
         self.received.insert(id, query);
     }
 
-    /// Lets the receipt and the answer of a query that was just received go without a random delay.
+    /// Removes the random delay from the receipt and the answer of a query that was just received.
     pub(crate) fn respond_at_once(&mut self, now: Instant, id: EventId<A>) {
         self.update(id, |query| (query.next, query.is_direct) = (query.next.map(|_| now), true));
     }
@@ -142,11 +149,13 @@ impl<A: Address> Queries<A> {
         }
     }
 
+    /// Allows `count` queries of other members to be kept even if the configured limit is lower.
     pub(crate) fn keep(&mut self, count: u16) {
         self.kept = count;
     }
 
-    /// Drops the queries of others that end first beyond `max`, and returns their number.
+    /// Drops queries of other members while there are more than `max` (or `kept`, if that is higher), earliest deadline
+    /// first. Returns the number of dropped queries.
     #[inline]
     pub(crate) fn shrink(&mut self, max: usize) -> u64 {
         if self.received.len() <= max { 0 } else { self.drop_beyond(max) }
@@ -173,11 +182,12 @@ impl<A: Address> Queries<A> {
         }
     }
 
-    /// Answers a query. Returns false if it is unknown, over or answered.
+    /// Schedules the answer to a query. Returns false if the query is unknown, has expired or was already answered.
     pub(crate) fn respond(&mut self, now: Instant, id: EventId<A>, payload: Bytes, draw: &mut Draw<'_>) -> bool {
         let is_open = |query: &&ReceivedQuery| query.answer.is_none() && query.deadline > now;
         let Some(query) = self.received.get(&id).filter(is_open) else { return false };
-        // An unsent receipt need not go any more: the answer takes its time.
+
+        // If a receipt is still unsent, the answer replaces it and is sent at the receipt's time.
         let time = match query.next {
             Some(next) if query.attempts == 0 => next,
             _ if query.is_direct => now,
@@ -189,7 +199,7 @@ impl<A: Address> Queries<A> {
         true
     }
 
-    /// Notes that a member answered a query of this node, or received it.
+    /// Records that a member has answered a query of this node, or only received it if `answer` is false.
     pub(crate) fn note(&mut self, now: Instant, sequence: u64, member: Slot, answer: bool) -> Noted {
         let Some(own) = self.own.get_mut(&sequence).filter(|own| own.deadline > now) else {
             return Noted::Unknown;
@@ -200,15 +210,17 @@ impl<A: Address> Queries<A> {
         if is_new { Noted::New } else { Noted::Duplicate }
     }
 
-    /// Lets the next member in a slot respond to the open queries. The responses so far still count.
+    /// Clears a member table slot in all open queries, so that the next member in that slot can respond. The responses
+    /// so far still count.
     pub(crate) fn release(&mut self, member: Slot) {
         let sets = self.own.values_mut().flat_map(|own| [&mut own.received, &mut own.answered]);
         sets.filter_map(|set| set.words.get_mut(member as usize / 64)).for_each(|word| *word &= !(1 << (member % 64)));
     }
 
-    /// The origin acknowledged the answer, or the receipt. Returns true if that ends the transmissions.
+    /// Handles the origin's acknowledgement of the answer, or of the receipt if `answer` is false. Returns true if the
+    /// acknowledgement ends the retransmissions.
     pub(crate) fn on_acknowledged(&mut self, id: EventId<A>, answer: bool) -> bool {
-        // A receipt may be acknowledged after the answer was given.
+        // The acknowledgement of a receipt may arrive after the answer was given, and must not stop the answer.
         let ends = self.received.get(&id).is_some_and(|query| query.attempts > 0 && query.answer.is_some() == answer);
         if ends && answer {
             self.forget(id);
@@ -233,16 +245,19 @@ impl<A: Address> Queries<A> {
     pub(crate) fn take_due(&mut self, local: A, now: Instant, draw: &mut Draw<'_>) -> Option<Due<A>> {
         let &(_, id) = self.wakes.first().filter(|(wake, _)| *wake <= now)?;
         self.wakes.pop_first();
+
         if id.origin == local {
             let OwnQuery { members, received, answered, .. } = self.own.remove(&id.sequence)?;
             return Some(Due::Closed { id, received: received.count, answered: answered.count, members });
         }
+
         let query = self.received.get_mut(&id)?;
         if query.deadline <= now {
             let unacknowledged = query.next.is_some();
             self.received.remove(&id);
             return Some(if unacknowledged { Due::GivenUp } else { Due::Over });
         }
+
         let due = if query.attempts < ATTEMPTS_MAX {
             query.attempts += 1;
             query.next = Some(now + draw.again());
@@ -256,12 +271,13 @@ impl<A: Address> Queries<A> {
     }
 }
 
-/// Random waiting times of answers.
+/// The source of the random delays before answers and receipts are sent.
 #[derive(Debug)]
 pub(crate) struct Draw<'a> {
     rng: &'a mut Rng,
-    /// Time that all members need for their answers.
+    /// The time that the answers of all members take at `answers_per_second_max`.
     spread: Duration,
+    /// The time allowed for an acknowledgement to arrive, which is the probe timeout.
     round_trip: Duration,
 }
 
@@ -271,7 +287,8 @@ impl<'a> Draw<'a> {
         Self { rng, spread, round_trip: config.probe_timeout }
     }
 
-    /// Returns the time until the first transmission, at most half of the time to the deadline.
+    /// Returns the delay before the first transmission. It is at most half of `within`, the time left until the
+    /// deadline.
     fn first(&mut self, within: Duration) -> Duration {
         self.below(self.spread.min(within / 2))
     }
@@ -281,16 +298,18 @@ impl<'a> Draw<'a> {
         self.round_trip + self.below(self.spread.max(self.round_trip))
     }
 
+    /// Returns a uniformly random duration below `span`.
     fn below(&mut self, span: Duration) -> Duration {
         let micros = u32::try_from(span.as_micros()).unwrap_or(u32::MAX).max(1);
         Duration::from_micros(self.rng.below(micros).into())
     }
 }
 
-/// Set of members with a bit for each slot.
+/// A set of members, with one bit for each slot of the member table.
 #[derive(Debug, Default)]
 struct Slots {
     words: Vec<u64>,
+    /// The number of members that were ever inserted. Releasing a slot does not lower it.
     count: u32,
 }
 
@@ -299,7 +318,7 @@ impl Slots {
         self.words.get(slot as usize / 64).is_some_and(|word| word >> (slot % 64) & 1 == 1)
     }
 
-    /// Returns true if the slot is new.
+    /// Adds a slot, and returns true if it was not in the set.
     fn insert(&mut self, slot: Slot) -> bool {
         let (word, bit) = (slot as usize / 64, 1 << (slot % 64));
         if self.words.len() <= word {
@@ -322,12 +341,14 @@ mod tests {
         Instant::from_millis(millis)
     }
 
-    /// Drawn in a cluster so small that nobody waits for others; a round trip takes 100 ms.
+    /// Runs `work` with the random delays of a cluster so small that the first transmission is immediate. A round trip
+    /// takes 100 ms.
     fn with<R>(work: impl FnOnce(&mut Draw<'_>) -> R) -> R {
         let config = Config { probe_timeout: Duration::from_millis(100), ..Config::lan() };
         work(&mut Draw::new(&mut Rng::new(1), 0, &config))
     }
 
+    /// Returns a store with the received query `ID`, whose deadline is at 10 s.
     fn received(receipt: bool) -> Queries<u16> {
         let mut queries = Queries::default();
         with(|draw| queries.receive(at(0), ID, at(10_000), receipt, draw));
@@ -342,6 +363,7 @@ mod tests {
             [3, 4, 3].map(|slot| queries.note(at(1), 5, slot, true)),
             [Noted::New, Noted::New, Noted::Duplicate]
         );
+
         queries.release(3);
         assert_eq!([3, 4].map(|slot| queries.note(at(2), 5, slot, true)), [Noted::New, Noted::Duplicate]);
     }
@@ -350,13 +372,16 @@ mod tests {
     fn a_receipt_is_repeated_until_it_is_acknowledged() {
         let mut queries = received(true);
         let receipt = |again| Some(Due::Respond { id: ID, answer: None, again });
+
         assert!(!queries.on_acknowledged(ID, false), "nothing was sent");
         assert_eq!(with(|draw| queries.take_due(1, at(0), draw)), receipt(false));
         assert_eq!(with(|draw| queries.take_due(1, at(99), draw)), None);
         assert_eq!(with(|draw| queries.take_due(1, at(200), draw)), receipt(true));
+
         assert!(!queries.on_acknowledged(ID, true), "not what was sent");
         assert!(!queries.on_acknowledged(EventId { origin: 8, ..ID }, false), "not who asked");
         assert!(queries.on_acknowledged(ID, false));
+
         assert_eq!(with(|draw| queries.take_due(1, at(9_999), draw)), None);
         assert_eq!(with(|draw| queries.take_due(1, at(10_000), draw)), Some(Due::Over));
         assert_eq!(queries.next_wake(), None);
@@ -367,15 +392,18 @@ mod tests {
         let mut queries = received(true);
         assert!(with(|draw| queries.respond(at(0), ID, Bytes::from_static(b"yes"), draw)));
         assert!(!with(|draw| queries.respond(at(0), ID, Bytes::from_static(b"no"), draw)), "answered");
+
         let mut due = Vec::new();
         for millis in 0..10_000 {
             due.extend(with(|draw| queries.take_due(1, at(millis), draw)));
         }
+
         let answer = |again| Due::Respond { id: ID, answer: Some(Bytes::from_static(b"yes")), again };
         let mut expected = alloc::vec![answer(false)];
         expected.extend((1..8).map(|_| answer(true)));
         expected.push(Due::GivenUp);
         assert_eq!(due, expected, "the receipt goes with the answer");
+
         assert!(!with(|draw| queries.respond(at(10_000), ID, Bytes::from_static(b"late"), draw)));
     }
 
@@ -383,6 +411,7 @@ mod tests {
     fn a_receipt_that_is_acknowledged_late_does_not_stop_the_answer() {
         let mut queries = received(true);
         assert!(with(|draw| queries.take_due(1, at(0), draw)).is_some());
+
         assert!(with(|draw| queries.respond(at(1), ID, Bytes::from_static(b"yes"), draw)));
         assert!(!queries.on_acknowledged(ID, false));
         assert!(matches!(with(|draw| queries.take_due(1, at(5), draw)), Some(Due::Respond { answer: Some(_), .. })));
@@ -393,6 +422,7 @@ mod tests {
     fn each_member_counts_once_and_none_after_the_deadline() {
         let mut queries = Queries::default();
         queries.start(EventId { origin: 1_u16, sequence: 7 }, at(1_000), 3);
+
         assert_eq!(queries.note(at(1), 7, 2, false), Noted::New);
         assert_eq!(queries.note(at(1), 7, 2, false), Noted::Duplicate);
         assert_eq!(queries.note(at(2), 7, 2, true), Noted::New);
@@ -400,6 +430,7 @@ mod tests {
         assert_eq!(queries.note(at(3), 7, 200, true), Noted::New);
         assert_eq!(queries.note(at(3), 8, 3, true), Noted::Unknown);
         assert_eq!(queries.note(at(1_000), 7, 3, true), Noted::Unknown);
+
         let id = EventId { origin: 1, sequence: 7 };
         let closed = Due::Closed { id, received: 2, answered: 2, members: 3 };
         assert_eq!(with(|draw| queries.take_due(1, at(1_000), draw)), Some(closed));
@@ -411,6 +442,7 @@ mod tests {
         let config = Config { queries_max: 2, ..Config::lan() };
         let mut queries = Queries::default();
         let id = |sequence| EventId { origin: 9, sequence };
+
         let evicted: Vec<u64> = [(1, 3_000), (2, 2_000), (3, 4_000)]
             .map(|(sequence, end)| {
                 with(|draw| queries.receive(at(0), id(sequence), at(end), false, draw));
@@ -418,6 +450,7 @@ mod tests {
             })
             .into();
         assert_eq!(evicted, [0, 0, 1]);
+
         let answered = [1, 2, 3].map(|sequence| with(|draw| queries.respond(at(1), id(sequence), Bytes::new(), draw)));
         assert_eq!(answered, [true, false, true]);
     }
@@ -428,6 +461,7 @@ mod tests {
         let mut rng = Rng::new(2);
         let mut draw = Draw::new(&mut rng, 10_000, &config);
         let longest = |draw: &mut Draw<'_>, within| (0..1_000).map(|_| draw.first(Duration::from_secs(within))).max();
+
         assert!((9..10).contains(&longest(&mut draw, 60).unwrap().as_secs()), "ten thousand need ten seconds");
         assert_eq!(longest(&mut draw, 4).unwrap().as_secs(), 1, "and take half of four if there are no more");
     }

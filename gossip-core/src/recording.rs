@@ -1,4 +1,5 @@
-//! Recording of a node's life: its birth and all inputs, for a replay that gives the same outputs (feature `typed`).
+//! Records how a node was created (its *birth*) and all its inputs, so that a replay gives the same outputs (feature
+//! `typed`). The *driver*, the code that gives the node its socket and clock, writes the recording.
 //!
 //! ```text
 //!  "hsinputs" | version u16 | frame | frame | …            a frame: length u32 | CRC-32 u32 | a value in bincode
@@ -30,19 +31,21 @@ use crate::typed::{LIMIT, TypedError, decode, encode};
 /// First bytes of a recording.
 pub const MAGIC: [u8; 8] = *b"hsinputs";
 
-/// Version of the recordings that this code writes. It also reads version 3, which has fewer kinds of requests, and
-/// version 2, which has none.
-/// Without the feature `keyring` they have fewer fields, and another version.
+/// The version of the recordings that this code writes. It also reads version 3, which has fewer kinds of requests, and
+/// version 2, which has none. Without the feature `keyring`, recordings have fewer fields and another version number.
 pub const RECORDING_VERSION: u16 = if cfg!(feature = "keyring") { 4 } else { 0x8004 };
 
-/// First byte of a frame with a request. It follows the variants of [`Entry`].
+/// The first byte of a frame that holds a request. Its value follows the tags of the variants of [`Entry`].
 const REQUEST_TAG: u8 = 3;
 
-/// Label that the reader adds to the birth of a recording of version 3, so that its node behaves like that release.
+/// The label that the reader adds to the birth of a recording of version 3, so that the replayed node behaves like the
+/// release that wrote such recordings.
 #[doc(hidden)]
 pub const A4A1164: (&str, &str) = ("protocol", "a4a1164");
 
+/// The length of the magic and the version at the start of a recording.
 const HEAD_LEN: usize = MAGIC.len() + 2;
+/// The length of the two fields before each frame's value: its length and its CRC-32.
 const FRAME_HEAD_LEN: usize = 8;
 
 /// Everything that [`Node::new`] or [`Node::restore`] was given, without the secrets.
@@ -70,11 +73,12 @@ pub enum Entry<'a, A> {
     /// The node received an input.
     #[serde(bound(deserialize = "A: Deserialize<'de>"))]
     Input(Instant, #[serde(borrow)] Input<'a, A>),
-    /// The driver pulled all events and datagrams. The number is the checksum of all outputs since the last entry of this kind.
+    /// The driver pulled all events and datagrams. The number is the checksum of all outputs since the previous
+    /// `Output` entry.
     Output(Instant, u32),
-    /// The recording ends: with the driver, or because it reached its greatest length.
+    /// The recording ends, because the driver stopped or because the recording reached its size limit.
     End {
-        /// True if the node went on.
+        /// True if the recording reached its size limit while the node kept running.
         is_full: bool,
     },
 }
@@ -90,7 +94,7 @@ pub enum Frame<'a, A> {
 }
 
 impl<A: Address> Birth<A> {
-    /// Describes a node that is made with `config` and `setup` at `now`.
+    /// Describes a node that is created with `config` and `setup` at `now`.
     #[must_use]
     pub fn new(now: Instant, config: &Config, setup: &Setup<'_, A>) -> Self {
         Self {
@@ -108,10 +112,10 @@ impl<A: Address> Birth<A> {
         }
     }
 
-    /// Makes the node again, if it had no keyring.
+    /// Recreates the recorded node. This works only if the node started without a keyring.
     ///
     /// # Errors
-    /// [`ReplayError`].
+    /// Returns a [`ReplayError`] if the node had keys, or if its configuration or snapshot is not valid.
     pub fn node(&self) -> Result<Node<A>, ReplayError> {
         self.start(
             #[cfg(feature = "keyring")]
@@ -119,10 +123,10 @@ impl<A: Address> Birth<A> {
         )
     }
 
-    /// Makes the node again. `keys` are all keys that were ever in its keyrings.
+    /// Recreates the recorded node. `keys` are all keys that were ever in its keyrings.
     ///
     /// # Errors
-    /// [`ReplayError`].
+    /// Returns a [`ReplayError`] if a key is missing, or if the configuration or snapshot is not valid.
     #[cfg(feature = "keyring")]
     pub fn node_with_keys(&self, keys: &[Key]) -> Result<Node<A>, ReplayError> {
         self.start(keys)
@@ -143,6 +147,7 @@ impl<A: Address> Birth<A> {
             #[cfg(feature = "keyring")]
             keyring: keyring.as_ref(),
         };
+
         let config = self.config.clone();
         let mut node = match &self.snapshot {
             Some((snapshot, taken_ago)) => {
@@ -151,6 +156,7 @@ impl<A: Address> Birth<A> {
             }
             None => Node::new(self.at, config, &setup)?,
         };
+
         if self.labels.iter().any(|(name, value)| (&**name, &**value) == A4A1164) {
             node.emulate_a4a1164();
         }
@@ -160,7 +166,8 @@ impl<A: Address> Birth<A> {
 
 #[cfg(feature = "keyring")]
 impl<A> Input<'_, A> {
-    /// Returns the recorded input with the secrets of its keyring, if it sets one. Returns `None` if a key is missing.
+    /// Returns the recorded input. If it sets a keyring, the secrets of that keyring are filled in from `keys`. Returns
+    /// `None` if a key is missing.
     #[must_use]
     pub fn with_secrets(self, keys: &[Key]) -> Option<Self> {
         let Input::Command(Command::SetKeyring { keyring: Some(keyring) }) = self else { return Some(self) };
@@ -168,11 +175,15 @@ impl<A> Input<'_, A> {
     }
 }
 
-/// Writer of a recording. The driver calls it in the order of what happens, and writes the bytes of [`take`](Self::take) to a file.
+/// The writer of a recording. The driver reports everything to it in the order in which it happens, and writes the
+/// bytes from [`take`](Self::take) to a file.
 #[derive(Debug)]
 pub struct Recording {
+    /// The bytes that have not been taken yet.
     bytes: Vec<u8>,
+    /// The number of bytes that have been taken.
     taken: u64,
+    /// The size limit of the whole recording, in bytes.
     max: u64,
     outputs: Outputs,
     ended: bool,
@@ -182,7 +193,7 @@ impl Recording {
     /// Begins a recording that will have at most `max` bytes. Later entries are left out.
     ///
     /// # Errors
-    /// [`TypedError::Encode`] if not even the birth fits.
+    /// Returns [`TypedError::Encode`] if not even the birth fits.
     pub fn new<A: Address + Serialize>(max: u64, birth: &Birth<A>) -> Result<Self, TypedError> {
         let mut bytes = MAGIC.to_vec();
         bytes.extend_from_slice(&RECORDING_VERSION.to_le_bytes());
@@ -194,7 +205,7 @@ impl Recording {
     /// Records an input. Call this before the node gets it, so that an input that causes a panic is recorded.
     ///
     /// # Errors
-    /// [`TypedError::Encode`]. Then the recording is useless from here on.
+    /// Returns [`TypedError::Encode`] if the input cannot be encoded. The recording is useless from that point on.
     pub fn input<A: Address + Serialize>(&mut self, now: Instant, input: &Input<'_, A>) -> Result<(), TypedError> {
         self.push(&Entry::Input(now, input.clone()))
     }
@@ -202,7 +213,7 @@ impl Recording {
     /// Records a request, before the node gets it. Its result is not an output.
     ///
     /// # Errors
-    /// As [`input`](Self::input).
+    /// Fails like [`input`](Self::input).
     pub fn request<A: Address + Serialize>(&mut self, now: Instant, request: &Request<A>) -> Result<(), TypedError> {
         self.push(&(REQUEST_TAG, now, request))
     }
@@ -212,10 +223,11 @@ impl Recording {
         &mut self.outputs
     }
 
-    /// Records the checksum, after the driver pulled all events and then all datagrams. `now` is the time at which it pulled the datagrams.
+    /// Records the checksum of the outputs. Call this after the driver has pulled all events and then all datagrams.
+    /// `now` is the time at which it pulled the datagrams.
     ///
     /// # Errors
-    /// As [`input`](Self::input).
+    /// Fails like [`input`](Self::input).
     pub fn pulled(&mut self, now: Instant) -> Result<(), TypedError> {
         if self.outputs.is_empty() {
             return Ok(());
@@ -225,7 +237,7 @@ impl Recording {
         self.push(&output)
     }
 
-    /// Records that the driver ends.
+    /// Ends the recording because the driver stops.
     pub fn end(&mut self) {
         if !self.ended {
             self.push_end(false);
@@ -250,11 +262,14 @@ impl Recording {
         core::mem::take(&mut self.bytes)
     }
 
+    /// Appends a value as a frame, or ends the recording if the frame would exceed the size limit.
     fn push(&mut self, value: &impl Serialize) -> Result<(), TypedError> {
         if self.ended {
             return Ok(());
         }
+
         let value = encode(value)?;
+        // Room must remain for the final `End` frame, whose value takes two bytes.
         let end_len = FRAME_HEAD_LEN + 2;
         if self.taken + (self.bytes.len() + FRAME_HEAD_LEN + value.len() + end_len) as u64 > self.max {
             self.push_end(true);
@@ -277,7 +292,8 @@ impl Recording {
     }
 }
 
-/// Checksum of everything that a node returns. The order between results, datagrams and events does not matter.
+/// A checksum of everything that a node returns. The order within the results, the datagrams and the events matters,
+/// but not how these three kinds are interleaved.
 #[derive(Debug, Clone, Default)]
 pub struct Outputs {
     results: crc32fast::Hasher,
@@ -324,26 +340,30 @@ impl Outputs {
 #[derive(Debug, Clone)]
 pub struct Reader<'a> {
     bytes: &'a [u8],
-    /// Number of bytes before these.
+    /// The offset of `bytes` in the recording.
     at: u64,
     version: u16,
 }
 
 impl<'a> Reader<'a> {
-    /// Reads the birth. The reader then returns the entries. The birth of a recording of version 3 gets a last label
-    /// `protocol`, by which its node behaves like the release that wrote it.
+    /// Reads the birth, and returns it with a reader for the entries that follow.
+    ///
+    /// The birth of a recording of version 3 gets an additional label `protocol`, which makes its node behave like the
+    /// release that wrote the recording.
     ///
     /// # Errors
-    /// [`ReplayError`].
+    /// Returns a [`ReplayError`] if the bytes are not a recording of a supported version, or if the birth is damaged.
     pub fn new<A: Address + Deserialize<'a>>(bytes: &'a [u8]) -> Result<(Birth<A>, Self), ReplayError> {
         let (head, rest) = bytes.split_first_chunk::<HEAD_LEN>().ok_or(ReplayError::Foreign)?;
         if head[..MAGIC.len()] != MAGIC {
             return Err(ReplayError::Foreign);
         }
+
         let version = u16::from_le_bytes([head[8], head[9]]);
         if !(RECORDING_VERSION - 2..=RECORDING_VERSION).contains(&version) {
             return Err(ReplayError::Version(version));
         }
+
         let mut reader = Self { bytes: rest, at: HEAD_LEN as u64, version };
         let mut birth: Birth<A> = reader.next_value()?.ok_or(ReplayError::Damaged { at: HEAD_LEN as u64 })?;
         if version == RECORDING_VERSION - 1 {
@@ -358,11 +378,11 @@ impl<'a> Reader<'a> {
         self.version < RECORDING_VERSION - 1
     }
 
-    /// Returns the next entry, and skips requests. To replay a driver that makes some, use
+    /// Returns the next entry, and skips requests. To replay a driver that makes requests, use
     /// [`next_frame`](Self::next_frame).
     ///
     /// # Errors
-    /// [`ReplayError::Damaged`].
+    /// Returns [`ReplayError::Damaged`] if a frame is damaged.
     pub fn next_entry<A: Address + Deserialize<'a>>(&mut self) -> Result<Option<Entry<'a, A>>, ReplayError> {
         while let Some(frame) = self.next_frame()? {
             if let Frame::Entry(entry) = frame {
@@ -372,10 +392,10 @@ impl<'a> Reader<'a> {
         Ok(None)
     }
 
-    /// Returns the next frame. Returns `None` at the end of the bytes, or before a frame that is not whole.
+    /// Returns the next frame, or `None` if no complete frame is left.
     ///
     /// # Errors
-    /// [`ReplayError::Damaged`].
+    /// Returns [`ReplayError::Damaged`] if the frame is damaged.
     pub fn next_frame<A: Address + Deserialize<'a>>(&mut self) -> Result<Option<Frame<'a, A>>, ReplayError> {
         if self.bytes.get(FRAME_HEAD_LEN) == Some(&REQUEST_TAG) {
             return Ok(self.next_value()?.map(|(_, at, request): (u8, _, _)| Frame::Request(at, request)));
@@ -389,6 +409,7 @@ impl<'a> Reader<'a> {
         self.bytes.len()
     }
 
+    /// Verifies and decodes the value of the next frame. Returns `None` if no complete frame is left.
     fn next_value<T: Deserialize<'a>>(&mut self) -> Result<Option<T>, ReplayError> {
         let damaged = ReplayError::Damaged { at: self.at };
         let Some((&[l0, l1, l2, l3, c0, c1, c2, c3], rest)) = self.bytes.split_first_chunk::<FRAME_HEAD_LEN>() else {
@@ -398,10 +419,12 @@ impl<'a> Reader<'a> {
         if len > LIMIT {
             return Err(damaged);
         }
+
         let Some((value, rest)) = rest.split_at_checked(len) else { return Ok(None) };
         if crc32fast::hash(value) != u32::from_le_bytes([c0, c1, c2, c3]) {
             return Err(damaged);
         }
+
         self.bytes = rest;
         self.at += (FRAME_HEAD_LEN + len) as u64;
         decode(value).map(Some).map_err(|_| damaged)
@@ -417,7 +440,7 @@ pub enum ReplayError {
     Version(u16),
     /// A frame is damaged, or another version of this program wrote it.
     Damaged {
-        /// Place of the frame, in bytes from the front.
+        /// The offset of the frame in the recording, in bytes.
         at: u64,
     },
     /// A key of the node was not given.

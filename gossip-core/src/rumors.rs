@@ -1,17 +1,21 @@
-//! Events on their way: payloads that are kept, identities that are remembered, and transmissions that are still due.
+//! The gossip store for events and queries while they spread (*rumors*). It holds the payloads that are *kept* for
+//! other nodes, the identities that are *remembered* to detect duplicates, and the transmissions that are still due.
 //!
-//! An event is kept for its lifetime, counted from its start at the origin, so that a node that missed it can still receive it. Its
-//! identity is remembered for half a lifetime longer than any copy can live, so that it is delivered once. Each copy carries its age. The
-//! time on the wire is not in it, so the lifetime has to be long against the delays of the network.
+//! An event is kept for its lifetime, counted from its start at the origin, so that a node that missed it can still
+//! receive it. Its identity is remembered for half a lifetime longer than any copy can live, so that the event is
+//! delivered only once. Each copy carries its age. The age excludes the time on the wire, so the lifetime has to be
+//! long compared with the delays of the network.
 //!
-//! At the bound, identities are forgotten while copies of their events still travel. Such a copy must not count as new. Otherwise it would
-//! be sent to all members, who have forgotten it too, and would circulate until the end of its lifetime. So an event that is not younger
-//! than the youngest one that was forgotten early is not accepted, known or not.
+//! When the limit `event_ids_max` is reached, identities are forgotten while copies of their events still travel. Such
+//! a copy must not count as new. Otherwise it would be sent to all members, which have forgotten it too, and would
+//! circulate until the end of its lifetime. So the store accepts only events that are younger than the youngest event
+//! that it forgot early.
 //!
-//! Events and queries each have such a bound, so that a flood of requests displaces no event's identity.
+//! The limit applies to events and to queries separately, so that a flood of queries displaces no event's identity.
 //!
-//! Ages are only as good as the clocks. The clock of a suspended machine stands still, and it takes old events for young ones. So the
-//! highest number that was forgotten is kept for each life of an origin. An event with a lower number is older than that one.
+//! Ages are only as good as the clocks. The clock of a suspended machine stands still, so that machine mistakes old
+//! events for young ones. The store therefore also keeps the highest forgotten event number (the *floor*) for each
+//! life, or run, of an origin. An event with a lower number is older than the forgotten event, and is refused.
 
 #[cfg(any(test, fuzzing, feature = "check"))]
 mod check;
@@ -37,29 +41,31 @@ use crate::snapshot::Remembered;
 use crate::wire::{Rumor, RumorAttributes, Stamped};
 use floors::Floors;
 
-/// Events that a node keeps, and identities of those that it had.
+/// The events that a node keeps, and the identities of the events that it has received.
 #[derive(Debug)]
 pub(crate) struct Rumors<A> {
+    /// All records. The index of a record is its *slot*.
     records: Vec<Option<Record<A>>>,
+    /// The slots of `records` that are empty.
     free: Vec<u32>,
     index: HashMap<EventId<A>, u32, FixedState>,
-    /// Time at which each record changes: first its event expires, then its identity is forgotten.
+    /// The next deadline of each record, with its slot. First the event expires, and later its identity is forgotten.
     deadlines: BTreeSet<(Instant, u32)>,
     /// Kept events by priority, lowest first.
     classes: [Class; Priority::COUNT],
-    /// Slots of the records without an event, by pool and then in the order of receipt.
+    /// The slots of the records that hold only an identity, keyed by pool and serial number (the order of receipt).
     ids: BTreeMap<(usize, u64), u32>,
-    /// The identities of events, and those of queries. [`pool_of`] gives the index.
+    /// One pool for the identities of events, and one for the identities of queries. [`pool_of`] gives the index.
     pools: [IdentityPool; 2],
     digests: Digests,
     next_serial: u64,
     floors: Floors<A>,
 }
 
-/// The identities that share one bound of `event_ids_max`.
+/// A group of identities that together may not exceed `event_ids_max`.
 #[derive(Debug, Default)]
 struct IdentityPool {
-    /// Number of its records, with or without an event.
+    /// The number of records in the pool, with or without an event.
     len: usize,
     /// Start of the youngest event whose identity was forgotten early.
     forgotten_before: Option<Start>,
@@ -68,6 +74,7 @@ struct IdentityPool {
 const EVENT_POOL: usize = 0;
 const QUERY_POOL: usize = 1;
 
+/// Returns the index of the pool to which an identity belongs.
 const fn pool_of<A>(id: &EventId<A>) -> usize {
     if id.sequence & QUERY_BIT == 0 { EVENT_POOL } else { QUERY_POOL }
 }
@@ -75,9 +82,11 @@ const fn pool_of<A>(id: &EventId<A>) -> usize {
 /// Kept events of one priority.
 #[derive(Debug, Default)]
 struct Class {
-    /// Slots in the order of receipt.
+    /// The slots of the events, keyed by serial number (the order of receipt).
     slots: BTreeMap<u64, u32>,
+    /// The events that are still to be gossiped.
     backlog: Backlog,
+    /// The total length of the payloads.
     bytes: usize,
 }
 
@@ -85,20 +94,23 @@ struct Class {
 #[derive(Debug)]
 struct Record<A> {
     id: EventId<A>,
-    /// Number in the order of receipt.
+    /// The position of the record in the order of receipt.
     serial: u64,
     started: Start,
     /// Time at which the identity is forgotten.
     forget: Instant,
-    /// True if the event was never kept here, but is when a copy comes: a former life had it, or it was only noted.
+    /// True if only the identity was ever stored, because it came from a snapshot or was only noted. The event is then
+    /// kept when a copy arrives, but is not delivered again.
     is_restored: bool,
     event: Option<Kept>,
 }
 
+/// The payload and the details of an event that is kept for other nodes.
 #[derive(Debug)]
 struct Kept {
     payload: Bytes,
     attributes: RumorAttributes,
+    /// A number that the application attached, such as a Lamport time, or 0 for none.
     stamp: u64,
     /// Hops from the origin.
     hops: u8,
@@ -108,24 +120,26 @@ struct Kept {
     expires: Instant,
 }
 
-/// Start of an event: nanoseconds after the driver's origin, or before it.
+/// The start time of an event, in nanoseconds since the zero of the driver's clock. It is negative for an event that
+/// started before that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Start(i64);
 
 /// Result of receiving a copy of an event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Received {
-    /// The event is new: deliver it. It is not kept if events of higher priority take all the room.
+    /// The event is new and is to be delivered. `kept` is false if it is not stored, for example because events of
+    /// higher priority take all the room.
     New { payload: Bytes, kept: bool },
     /// The event was received before.
     Duplicate,
-    /// The copy is beyond its lifetime, or older than the remembered identities.
+    /// The copy has outlived its lifetime, or is so old that its identity may have been forgotten.
     Expired,
     /// The event is too long to forward.
     TooLong,
 }
 
-/// Numbers of events and identities that were forgotten early because of a bound.
+/// The numbers of events and of identities that were dropped early because of a limit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Evicted {
     pub(crate) events: u64,
@@ -205,12 +219,13 @@ impl<A: Address> Rumors<A> {
         }
     }
 
-    /// Returns true if an event with this identity would be refused, because a later one of its origin was forgotten.
+    /// Returns true if an event with this identity would be refused, because the identity of that event or of a later
+    /// event from the same origin was forgotten.
     pub(crate) fn is_old(&self, id: &EventId<A>) -> bool {
         self.floors.is_old(id)
     }
 
-    /// Returns true if an event finds room among those of higher priority.
+    /// Returns true if the kept events of higher priority leave room for an event with a payload of `len` bytes.
     pub(crate) fn has_room(&self, len: usize, priority: Priority, config: &Config) -> bool {
         let higher = &self.classes[priority as usize + 1..];
         let events: usize = higher.iter().map(|class| class.slots.len()).sum();
@@ -231,7 +246,8 @@ impl<A: Address> Rumors<A> {
         self.keep(slot, Kept::new(now, payload, attributes, 0, Duration::ZERO, config), config).1
     }
 
-    /// Receives a copy of an event, which may have waited unread since `delayed_since`.
+    /// Handles a received copy of an event, which may have waited unread since `delayed_since`. Returns what became of
+    /// the copy, and what was evicted for it.
     pub(crate) fn receive(
         &mut self,
         now: Instant,
@@ -244,29 +260,36 @@ impl<A: Address> Rumors<A> {
         let age = age_at_most(now, stated_age, delayed_since);
         let is_expired = age >= lifetime(&rumor.attributes, config);
         let is_too_long = rumor.payload.len() > event_payload_max::<A>(config);
+
         let kept = || {
             let payload = Bytes::copy_from_slice(rumor.payload);
-            // The copy may not have waited at all. A higher age would end the event early at each node that learns it from this one.
+            // The stated age is stored, because the copy may not have waited at all. A higher age would make the event
+            // expire early at each node that learns it from this node.
             Kept::new(now, payload, rumor.attributes, rumor.hops, stated_age, config)
         };
+
         if let Some(&slot) = self.index.get(&id) {
             let record = self.records[slot as usize].as_mut().expect("an indexed record");
             if is_expired || is_too_long || !core::mem::take(&mut record.is_restored) {
                 return (Received::Duplicate, Evicted::default());
             }
-            // The event is kept for nodes that missed it, and so that digests agree. Others send it as news.
+
+            // Only the identity was known. The event is now kept for nodes that missed it, and so that digests agree.
+            // It is not gossiped from here, because other nodes already do that.
             let (is_kept, evicted) = self.keep(slot, kept(), config);
             if is_kept {
                 self.classes[rumor.attributes.priority as usize].backlog.remove(slot);
             }
             return (Received::Duplicate, evicted);
         }
+
         if is_expired || self.may_have_forgotten(&id, Start::new(now, age), config) {
             return (Received::Expired, Evicted::default());
         }
         if is_too_long {
             return (Received::TooLong, Evicted::default());
         }
+
         let slot = self.remember(id, Start::new(now, stated_age), now + remembered(config), false);
         let kept = kept();
         let payload = kept.payload.clone();
@@ -274,7 +297,8 @@ impl<A: Address> Rumors<A> {
         (Received::New { payload, kept }, evicted)
     }
 
-    /// Like [`receive`](Self::receive), for an event that this node delivers but does not pass on.
+    /// Works like [`receive`](Self::receive), but stores only the identity. This is for an event that this node
+    /// delivers but does not pass on.
     pub(crate) fn note(
         &mut self,
         now: Instant,
@@ -285,12 +309,14 @@ impl<A: Address> Rumors<A> {
         let id = EventId { origin: rumor.origin, sequence: rumor.sequence };
         let stated_age = Duration::from_millis(u64::from(rumor.age_ms));
         let age = age_at_most(now, stated_age, delayed_since);
+
         if self.remembers(&id) {
             return (Received::Duplicate, Evicted::default());
         }
         if age >= lifetime(&rumor.attributes, config) || self.may_have_forgotten(&id, Start::new(now, age), config) {
             return (Received::Expired, Evicted::default());
         }
+
         let ids = self.note_identity(now, id, stated_age, config);
         (Received::New { payload: Bytes::copy_from_slice(rumor.payload), kept: false }, Evicted { events: 0, ids })
     }
@@ -301,14 +327,15 @@ impl<A: Address> Rumors<A> {
         self.forget_excess(config)
     }
 
+    /// Returns true if this node may have received the event before and forgotten its identity.
     fn may_have_forgotten(&self, id: &EventId<A>, started: Start, config: &Config) -> bool {
-        // Ages do not count the time on the wire, hence the margin.
+        // The margin is needed because ages do not count the time on the wire.
         let margin = i64::try_from(config.gossip_interval.as_nanos()).unwrap_or(i64::MAX);
         let forgotten_before = self.pools[pool_of(id)].forgotten_before;
         self.floors.is_old(id) || forgotten_before.is_some_and(|before| started.0 <= before.0.saturating_add(margin))
     }
 
-    /// Adds an identity that is not known.
+    /// Adds a record for an identity that is not known, and returns its slot.
     fn remember(&mut self, id: EventId<A>, started: Start, forget: Instant, is_restored: bool) -> u32 {
         let serial = self.next_serial();
         let record = Record { id, serial, started, forget, is_restored, event: None };
@@ -316,6 +343,7 @@ impl<A: Address> Rumors<A> {
             self.records.push(None);
             self.records.len() as u32 - 1
         });
+
         self.records[slot as usize] = Some(record);
         self.index.insert(id, slot);
         self.pools[pool_of(&id)].len += 1;
@@ -329,16 +357,19 @@ impl<A: Address> Rumors<A> {
         self.next_serial
     }
 
-    /// Keeps the event of a record that has only an identity. Returns false if events of higher priority take all the room.
+    /// Stores the event in a record that holds only its identity, and evicts other events if necessary. Returns whether
+    /// the event was stored, and what was evicted. It is not stored if events of higher priority take all the room.
     fn keep(&mut self, slot: u32, event: Kept, config: &Config) -> (bool, Evicted) {
         let (priority, len) = (event.attributes.priority, event.payload.len());
         let mut evicted = Evicted::default();
+
         let is_kept = self.has_room(len, priority, config);
         if is_kept {
             while self.len() >= config.events_max || (self.len() > 0 && self.bytes() + len > config.event_bytes_max) {
                 self.evict_oldest();
                 evicted.events += 1;
             }
+
             let serial = self.next_serial();
             let record = self.records[slot as usize].as_mut().expect("a record that was just found");
             self.ids.remove(&(pool_of(&record.id), record.serial));
@@ -347,6 +378,7 @@ impl<A: Address> Rumors<A> {
             self.digests.toggle(event_item(&record.id));
             record.serial = serial;
             record.event = Some(event);
+
             let class = &mut self.classes[priority as usize];
             class.slots.insert(serial, slot);
             class.backlog.insert(slot);
@@ -354,6 +386,7 @@ impl<A: Address> Rumors<A> {
         } else {
             evicted.events += 1;
         }
+
         evicted.ids = self.forget_excess(config);
         (is_kept, evicted)
     }
@@ -370,10 +403,12 @@ impl<A: Address> Rumors<A> {
     fn drop_event(&mut self, slot: u32) {
         let record = self.records[slot as usize].as_mut().expect("a record with an event");
         let Some(event) = record.event.take() else { return };
+
         let class = &mut self.classes[event.attributes.priority as usize];
         class.slots.remove(&record.serial);
         class.backlog.remove(slot);
         class.bytes -= event.payload.len();
+
         self.digests.toggle(event_item(&record.id));
         self.ids.insert((pool_of(&record.id), record.serial), slot);
         self.deadlines.remove(&(event.expires, slot));
@@ -392,7 +427,8 @@ impl<A: Address> Rumors<A> {
         Some(record.started)
     }
 
-    /// Forgets the oldest identities beyond the bound, and returns their number. Those of kept events are not among them.
+    /// Forgets the oldest identities while a pool exceeds `event_ids_max`, and returns how many it forgot. The
+    /// identities of kept events are never forgotten here.
     fn forget_excess(&mut self, config: &Config) -> u64 {
         let mut forgotten = 0;
         for pool in [EVENT_POOL, QUERY_POOL] {
@@ -407,16 +443,18 @@ impl<A: Address> Rumors<A> {
         forgotten
     }
 
-    /// Applies another configuration to what is kept and remembered.
+    /// Applies a new configuration to the kept events and the remembered identities.
     pub(crate) fn reconfigure(&mut self, now: Instant, old: &Config, new: &Config) -> Evicted {
         let mut evicted = Evicted::default();
         if new.event_lifetime != old.event_lifetime {
             if new.event_lifetime > old.event_lifetime {
-                // Older events were refused, or delivered and forgotten. Nobody knows which.
+                // Events older than the old lifetime were either refused, or delivered and forgotten. The store cannot
+                // tell which, so it must go on refusing them.
                 for pool in &mut self.pools {
                     pool.forgotten_before = pool.forgotten_before.max(Some(Start::new(now, old.event_lifetime)));
                 }
             }
+
             self.deadlines.clear();
             for (slot, record) in (0..).zip(&mut self.records) {
                 let Some(record) = record else { continue };
@@ -428,6 +466,7 @@ impl<A: Address> Rumors<A> {
             }
             self.expire(now, new);
         }
+
         let payload_max = event_payload_max::<A>(new);
         let is_too_long = |event: &Kept| event.payload.len() > payload_max;
         for slot in 0..self.records.len() as u32 {
@@ -436,6 +475,7 @@ impl<A: Address> Rumors<A> {
                 evicted.events += 1;
             }
         }
+
         while self.len() > new.events_max || (self.len() > 1 && self.bytes() > new.event_bytes_max) {
             self.evict_oldest();
             evicted.events += 1;
@@ -444,21 +484,22 @@ impl<A: Address> Rumors<A> {
         evicted
     }
 
-    /// Returns the remembered identities in the order of receipt, for a snapshot. Also returns the age of the youngest event that was
-    /// forgotten early.
+    /// Returns two things for a snapshot: the age of the youngest event that was forgotten early, if any, and the
+    /// remembered identities in the order of receipt.
     pub(crate) fn remembered(&self, now: Instant) -> (Option<Duration>, impl Iterator<Item = Remembered<A>>) {
         let mut records: Vec<&Record<A>> = self.records.iter().flatten().collect();
         records.sort_unstable_by_key(|record| record.forget);
         let ids = records.into_iter().map(move |record| Remembered {
             id: record.id,
-            // Rounded up: a snapshot counts in milliseconds.
+            // This rounds up, because a snapshot counts in whole milliseconds.
             remaining: record.forget.since(now) + Duration::from_millis(1),
             age: record.started.age(now),
         });
         (self.pools[EVENT_POOL].forgotten_before.map(|start| start.age(now)), ids)
     }
 
-    /// Returns the highest forgotten event of each life of an origin, for a snapshot.
+    /// Returns the floors for a snapshot: the highest forgotten event of each life of an origin. A remaining time of
+    /// zero distinguishes them from remembered identities.
     pub(crate) fn forgotten(&self) -> impl Iterator<Item = Remembered<A>> {
         let Floors { newer, older } = &self.floors;
         older.iter().chain(newer).map(|(&(origin, life), &number)| Remembered {
@@ -468,7 +509,8 @@ impl<A: Address> Rumors<A> {
         })
     }
 
-    /// Restores the identities from a snapshot that was taken `taken_ago`. Returns how many had no room.
+    /// Restores the identities from a snapshot of the age `taken_ago`. Returns the number of identities for which there
+    /// was no room.
     pub(crate) fn restore(
         &mut self,
         now: Instant,
@@ -480,17 +522,20 @@ impl<A: Address> Rumors<A> {
         for pool in &mut self.pools {
             pool.forgotten_before = forgotten_before.map(|age| Start::new(now, age.saturating_add(taken_ago)));
         }
+
         for Remembered { id, remaining, age } in ids {
             if remaining.is_zero() {
                 self.floors.raise(&id, config.event_ids_max);
             } else if !self.remembers(&id) {
-                // Copies may live for longer than the former configuration said. No honest snapshot says more than the upper limit.
+                // Copies may now live longer than the former configuration allowed, hence the lower limit. No honest
+                // snapshot states more than the upper limit.
                 let remaining = remaining.clamp(remembered(config).saturating_sub(age), remembered(config));
-                // `taken_ago` comes from a wall clock, so it does not shorten the memory. An identity that is forgotten too early would
-                // make this node refuse the earlier events of that origin that it missed.
+                // `taken_ago` comes from a wall clock, so it is not subtracted from `remaining`. An identity that is
+                // forgotten too early would make this node refuse the earlier events of that origin that it missed.
                 self.remember(id, Start::new(now, age.saturating_add(taken_ago)), now + remaining, true);
             }
         }
+
         self.forget_excess(config)
     }
 
@@ -510,8 +555,9 @@ impl<A: Address> Rumors<A> {
         self.deadlines.first().map(|&(deadline, _)| deadline)
     }
 
-    /// Offers the events that are still to be sent: first those of the highest priority, and among them those sent least often. `send` gets
-    /// the event, the number of transmissions, and the time since its receipt.
+    /// Offers the events that are still to be sent to `send`: first the highest priority, and within a priority the
+    /// events that were sent least often. `send` gets the event, its number of transmissions, and the time since its
+    /// receipt.
     pub(crate) fn offer(&mut self, now: Instant, mut send: impl FnMut(Stamped<'_, A>, u8, Duration) -> Offer) {
         let records = &self.records;
         let mut is_full = false;
@@ -528,8 +574,8 @@ impl<A: Address> Rumors<A> {
         }
     }
 
-    /// Returns events that were received at `since` or later and were not in the last [`offer`](Self::offer): those of the highest priority
-    /// first, and among them the newest first.
+    /// Returns the events that were received at `since` or later and were not in the last [`offer`](Self::offer). The
+    /// highest priority comes first, and within a priority the newest event.
     pub(crate) fn recent(&self, now: Instant, since: Instant) -> impl Iterator<Item = Stamped<'_, A>> {
         self.classes.iter().rev().flat_map(move |class| {
             let events = class.slots.values().rev().filter_map(|&slot| Some((slot, self.event(slot)?)));
@@ -540,12 +586,12 @@ impl<A: Address> Rumors<A> {
         })
     }
 
-    /// Returns the kept events as items of the set that nodes compare.
+    /// Returns the slot of each kept event, and the item that stands for the event in anti-entropy.
     pub(crate) fn items(&self) -> impl Iterator<Item = (u32, Item)> + '_ {
         self.items_from(0)
     }
 
-    /// Returns those from slot `start` on.
+    /// Works like `items`, but begins at slot `start`.
     pub(crate) fn items_from(&self, start: u32) -> impl Iterator<Item = (u32, Item)> + '_ {
         (start..self.records.len() as u32).filter_map(|slot| Some((slot, event_item(&self.event(slot)?.0))))
     }
@@ -608,7 +654,7 @@ impl Start {
     }
 }
 
-/// Returns the age of a copy that may have waited unread.
+/// Returns the highest age that a copy can have, given that it may have waited unread since `delayed_since`.
 fn age_at_most(now: Instant, stated_age: Duration, delayed_since: Option<Instant>) -> Duration {
     stated_age + delayed_since.map_or(Duration::ZERO, |since| now.since(since))
 }
@@ -619,8 +665,8 @@ pub(crate) fn lifetime(attributes: &RumorAttributes, config: &Config) -> Duratio
     own.min(config.event_lifetime)
 }
 
-/// Returns the time for which an identity is remembered after its receipt: until all copies are beyond their lifetime, and half a lifetime
-/// more for the delays that ages do not count.
+/// Returns the time for which an identity is remembered after its receipt: one lifetime, until all copies have expired,
+/// and half a lifetime more for the delays that ages do not count.
 fn remembered(config: &Config) -> Duration {
     config.event_lifetime + config.event_lifetime / 2
 }

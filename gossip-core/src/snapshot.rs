@@ -1,4 +1,5 @@
-//! Snapshots: the bytes from which a restarted node continues.
+//! Defines the byte format of snapshots, from which a restarted node continues. `Node::snapshot` writes them, and
+//! `Node::restore` uses them.
 //!
 //! ```text
 //!  byte 0       4         5             7                   11                              15
@@ -13,13 +14,18 @@
 //!            its origin's address, its sequence z, the time z (ms) for which it is still remembered, its age z (ms).
 //!            A time of 0: the event is forgotten, and so are those with lower numbers of the same life
 //! ```
-//! Integers are in network order. `v` is an unsigned LEB128 varint, and `z` one of the zigzag form of the difference from the previous
-//! entry. An address is written as its difference from the previous one in the same list: a byte with the numbers of bytes that are the
-//! same at the front and at the end, and the bytes between them. Or it is a zero and the whole address. So a member takes two to eight
-//! bytes in IPv4.
+//! Integers are in network order. `v` is an unsigned LEB128 varint. `z` is a varint that holds the zigzag-encoded
+//! difference from the previous entry.
 //!
-//! Members are restored as addresses to call, not as facts: their states may have changed, and the first one that answers knows them. The
-//! bytes may come from a damaged file or an attacker. Reading them allocates nothing and refuses invalid ones with the reason.
+//! An address is written as its difference from the previous address in the same list: one byte that says how many
+//! leading and trailing bytes are the same, and then the bytes in between. Alternatively it is written as a zero byte
+//! and the whole address. So a member takes two to eight bytes in IPv4.
+//!
+//! Members are restored only as addresses to contact, because their states may have changed. The first member that
+//! answers knows the current states.
+//!
+//! The bytes may come from a damaged file or an attacker. Parsing allocates nothing, and refuses invalid bytes with a
+//! reason.
 
 mod compat;
 
@@ -39,11 +45,13 @@ const MAGIC: [u8; 4] = *b"hsnp";
 /// Version of the snapshots that this code writes and reads.
 pub const SNAPSHOT_VERSION: u8 = 1;
 
+/// The offset of the length field. `CHECKSUM_AT` and `BODY_AT` are the offsets of the next two parts.
 const LENGTH_AT: usize = 7;
 const CHECKSUM_AT: usize = 11;
 const BODY_AT: usize = 15;
 
-/// Three varints of 64 bits, the byte before an address, and some reserve.
+/// The room reserved for an entry besides its address: three 64-bit varints, the byte before the address, and some
+/// spare.
 const ENTRY_MAX: usize = 64;
 
 /// Reason why a snapshot cannot be used.
@@ -56,18 +64,18 @@ pub enum SnapshotError {
     Version(u8),
     /// Bytes are missing at the end, or there are too many.
     Length {
-        /// Number of bytes.
+        /// The actual number of bytes.
         len: usize,
-        /// Number according to the snapshot.
+        /// The number of bytes that the snapshot's header states.
         stated: usize,
     },
     /// The checksum does not match.
     Damaged,
     /// The checksum is right, but the contents are not valid.
     Malformed,
-    /// The snapshot is of a node of another cluster.
+    /// The snapshot was taken by a node of another cluster.
     Cluster(ClusterTag),
-    /// The snapshot is of a node at another address, which is another member.
+    /// The snapshot was taken by a node at another address, and therefore by another member.
     Address,
 }
 
@@ -92,7 +100,7 @@ impl core::error::Error for SnapshotError {}
 /// Reason why a node cannot be restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestoreError {
-    /// The snapshot cannot be used. [`Node::new`](crate::Node::new) makes a node without it.
+    /// The snapshot cannot be used. [`Node::new`](crate::Node::new) creates a node without it.
     Snapshot(SnapshotError),
     /// Error of [`Node::new`](crate::Node::new).
     Config(ConfigError),
@@ -121,18 +129,18 @@ impl From<ConfigError> for RestoreError {
     }
 }
 
-/// A snapshot whose every byte was checked. It refers to these bytes.
+/// A parsed and fully validated snapshot. It borrows the bytes from which it was parsed.
 #[derive(Debug, Clone)]
 pub struct Snapshot<'a, A> {
     /// Cluster of the node.
     pub cluster: ClusterTag,
     /// Address of the node.
     pub local: A,
-    /// Its incarnation. It may have used higher ones since.
+    /// The node's incarnation. The node may have used higher ones since the snapshot was taken.
     pub incarnation: u32,
-    /// Its metadata.
+    /// The node's metadata.
     pub metadata: Metadata<'a>,
-    /// Age from which on the identity of an event may be forgotten.
+    /// The node may have forgotten the identities of events of this age or older.
     pub(crate) forgotten_before: Option<Duration>,
     seeds: List<'a>,
     members: List<'a>,
@@ -140,7 +148,7 @@ pub struct Snapshot<'a, A> {
     address: PhantomData<A>,
 }
 
-/// A list of entries.
+/// An encoded list, whose entries are decoded on demand.
 #[derive(Debug, Clone)]
 struct List<'a> {
     count: u32,
@@ -151,7 +159,8 @@ struct List<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Remembered<A> {
     pub(crate) id: EventId<A>,
-    /// Time for which it is still remembered.
+    /// The time for which the identity is still remembered. Zero means that this event is forgotten, and so are the
+    /// events with lower numbers from the same run of its origin.
     pub(crate) remaining: Duration,
     /// Age of the event.
     pub(crate) age: Duration,
@@ -161,16 +170,19 @@ impl<'a, A: Address> Snapshot<'a, A> {
     /// Reads a snapshot.
     ///
     /// # Errors
-    /// [`SnapshotError`]. [`Node::restore`](crate::Node::restore) compares the cluster and the address.
+    /// Returns a [`SnapshotError`] if the bytes are not a valid snapshot. The cluster and the address are checked only
+    /// later, by [`Node::restore`](crate::Node::restore).
     pub fn parse(bytes: &'a [u8]) -> Result<Self, SnapshotError> {
         let mut header = Reader::new(bytes);
         if header.bytes(MAGIC.len()) != Some(&MAGIC) {
             return Err(SnapshotError::Foreign);
         }
+
         let version = header.u8().ok_or(SnapshotError::Foreign)?;
         if version != SNAPSHOT_VERSION {
             return Err(SnapshotError::Version(version));
         }
+
         let (cluster, stated, checksum) =
             read_header(&mut header).ok_or(SnapshotError::Length { len: bytes.len(), stated: BODY_AT })?;
         if bytes.len() != stated {
@@ -179,6 +191,7 @@ impl<'a, A: Address> Snapshot<'a, A> {
         if crc(bytes) != checksum {
             return Err(SnapshotError::Damaged);
         }
+
         let current = read_body(cluster, header.clone());
         current.or_else(|| compat::read_first_layout(cluster, header)).ok_or(SnapshotError::Malformed)
     }
@@ -188,12 +201,12 @@ impl<'a, A: Address> Snapshot<'a, A> {
         self.seeds.entries(read_address)
     }
 
-    /// Returns the members that it knew: alive, suspect and dead.
+    /// Returns the addresses of the members that the node knew: alive, suspect and dead.
     pub fn members(&self) -> impl Iterator<Item = A> {
         self.members.entries(read_address)
     }
 
-    /// Returns the identities of events that it remembered.
+    /// Returns the event identities that the node remembered.
     pub(crate) fn events(&self) -> impl Iterator<Item = Remembered<A>> {
         let mut last = [0; 3];
         self.events.entries(move |reader, previous| read_remembered(reader, previous, &mut last))
@@ -208,11 +221,13 @@ impl<'a> List<'a> {
     }
 }
 
+/// Reads the header fields after the version: the cluster tag, the length and the checksum.
 fn read_header(reader: &mut Reader<'_>) -> Option<(ClusterTag, usize, u32)> {
     let tag = u16::from_be_bytes([reader.u8()?, reader.u8()?]);
     Some((ClusterTag(tag), usize::try_from(reader.u32()?).ok()?, reader.u32()?))
 }
 
+/// Returns the CRC-32 of all bytes of a snapshot except its checksum field.
 fn crc(bytes: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&bytes[..CHECKSUM_AT]);
@@ -239,9 +254,11 @@ fn read_state<A: Address>(
     let metadata = Metadata { version: reader.varint32()?, bytes: reader.string(METADATA_MAX)? };
     let seeds = read_list(&mut reader, read_address::<A>)?;
     let members = read_list(&mut reader, read_address::<A>)?;
+
     let forgotten_before = reader.varint()?.checked_sub(1).map(Duration::from_millis);
     let mut last = [0; 3];
     let events = read_list(&mut reader, |reader, previous| read_remembered::<A>(reader, previous, &mut last))?;
+
     let address = PhantomData;
     reader.rest().is_empty().then_some(Snapshot {
         cluster,
@@ -278,6 +295,8 @@ fn read_address<A: Address>(reader: &mut Reader<'_>, previous: &mut Previous) ->
     }
 }
 
+/// Reads one event identity. `last` holds the previous entry's sequence number, remaining time and age, to which this
+/// entry's differences are added.
 fn read_remembered<A: Address>(
     reader: &mut Reader<'_>,
     previous: &mut Previous,
@@ -287,6 +306,7 @@ fn read_remembered<A: Address>(
     for number in last.iter_mut() {
         *number = number.wrapping_add_signed(unzigzag(reader.varint()?));
     }
+
     let [sequence, remaining, age] = *last;
     let (remaining, age) = (Duration::from_millis(remaining), Duration::from_millis(age));
     Some(Remembered { id: EventId { origin, sequence }, remaining, age })
@@ -299,6 +319,7 @@ pub(crate) struct Composer<'v> {
 }
 
 impl<'v> Composer<'v> {
+    /// Appends the header to `out`. The length and the checksum stay zero until `finish`.
     pub(crate) fn begin(out: &'v mut Vec<u8>, cluster: ClusterTag) -> Self {
         let start = out.len();
         out.extend_from_slice(&MAGIC);
@@ -326,8 +347,10 @@ impl<'v> Composer<'v> {
         forgotten_before: Option<Duration>,
         entries: impl Iterator<Item = Remembered<A>>,
     ) {
+        // One is added to the age, because 0 stands for `None`.
         let forgotten_before = forgotten_before.map_or(0, |age| millis(age).saturating_add(1));
         self.append(ENTRY_MAX, |writer| writer.varint(forgotten_before));
+
         let mut last = [0; 3];
         self.list(A::ENCODED_MAX, entries, |writer, previous, Remembered { id, remaining, age }| {
             write_address(writer, previous, &id.origin)?;
@@ -343,6 +366,7 @@ impl<'v> Composer<'v> {
         write_length_and_checksum(&mut self.out[self.start..]);
     }
 
+    /// Appends a count and the entries. An entry that cannot be written is left out.
     fn list<T>(
         &mut self,
         address_max: usize,
@@ -351,14 +375,17 @@ impl<'v> Composer<'v> {
     ) {
         let count_at = self.out.len();
         self.out.extend_from_slice(&[0; 4]);
+
         let (mut count, mut previous) = (0_u32, Previous::NONE);
         for entry in entries {
             count += u32::from(self.append(address_max + ENTRY_MAX, |writer| write(writer, &mut previous, entry)));
         }
+
         self.out[count_at..count_at + 4].copy_from_slice(&count.to_be_bytes());
     }
 
-    /// Returns false if an entry cannot be written. Then nothing of it is written.
+    /// Appends what `write` produces, which may take up to `len_max` bytes. If `write` fails, appends nothing and
+    /// returns false.
     fn append(&mut self, len_max: usize, write: impl FnOnce(&mut Writer<'_>) -> Option<()>) -> bool {
         let len = self.out.len();
         self.out.resize(len + len_max, 0);
@@ -370,7 +397,7 @@ impl<'v> Composer<'v> {
 }
 
 fn write_length_and_checksum(snapshot: &mut [u8]) {
-    // A length of more than four bytes is refused when it is read.
+    // A length that does not fit into four bytes is clamped. The parser then refuses the snapshot.
     let len = u32::try_from(snapshot.len()).unwrap_or(u32::MAX);
     snapshot[LENGTH_AT..CHECKSUM_AT].copy_from_slice(&len.to_be_bytes());
     let checksum = crc(snapshot);

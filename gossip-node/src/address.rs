@@ -1,4 +1,7 @@
-//! The agent's own addresses: from the settings `bind` and `advertise` to a socket.
+//! Determines the agent's own addresses from the settings `bind` and `advertise`, and binds its socket.
+//!
+//! If the settings name no address, the address is derived from this machine's routes and interfaces, preferably from
+//! the route to the *seeds*, the members through which the agent joins.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::time::Duration;
@@ -11,17 +14,18 @@ use crate::seeds::{Found, literal, resolve, split_port};
 use crate::socket::Socket;
 use crate::{Agent, Config, Driver, Error, PORT, Transport};
 
-/// Addresses outside of this network. Nothing is sent to them: the kernel only tells from which address it would.
+/// Addresses outside the local network, which are used to find the default route. Nothing is sent to them: the kernel
+/// only reports the source address that it would use.
 const ELSEWHERE: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1))];
 
 /// Prefixes of the names of bridges that lead only to the containers and virtual machines of this host.
 const INTERNAL_BRIDGES: [&str; 6] = ["docker", "br-", "podman", "cni", "virbr", "lxc"];
 
-/// Time between two checks of the address of an agent that is alone.
+/// The interval at which an agent without other members checks whether its address is outdated.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Ports that are tried for one that is free for UDP and TCP.
+/// The maximum number of retries to find a port that is free for both UDP and TCP.
 const PORT_ATTEMPTS: usize = 8;
 
 /// The addresses of an agent.
@@ -29,11 +33,11 @@ const PORT_ATTEMPTS: usize = 8;
 pub(crate) struct Own {
     pub(crate) bound: SocketAddr,
     pub(crate) advertised: SocketAddr,
-    /// Address from which the socket sends, unless the kernel chooses one for each route.
+    /// The address from which the socket sends, or `None` if the kernel chooses one for each route.
     pub(crate) source: Option<IpAddr>,
-    /// Port at which a seed without one is tried beside [`PORT`].
+    /// The port at which a seed without a port is tried, in addition to [`PORT`].
     pub(crate) seed_port: u16,
-    /// The address was derived while the machine had no route to a seed, and no default route.
+    /// True if the address was derived while the machine had neither a route to a seed nor a default route.
     pub(crate) is_guess: bool,
 }
 
@@ -44,29 +48,33 @@ impl Own {
     }
 }
 
-/// The meaning of the settings on this machine at one time.
+/// The addresses to which the settings resolve on this machine at one moment.
 struct Choice {
     /// Address to bind.
     address: SocketAddr,
-    /// Address of this machine that leads to the socket, and the advertised one.
+    /// The address at which the socket is reached, normally an address of this machine.
     here: IpAddr,
+    /// The address to advertise.
     public: IpAddr,
     public_port: Option<u16>,
+    /// True if `here` was derived without a route that supports it.
     is_guess: bool,
 }
 
 impl Agent {
-    /// Waits until this agent is alone, and a new one would use another address of this machine. That happens if it
-    /// started before the network was up, or if the machine's address has changed. Returns that address.
+    /// Waits until this agent knows no other live member, and a newly started agent would use another address of this
+    /// machine. Returns that address. This happens if the agent started before the network was up, or if the machine's
+    /// address has changed.
     ///
-    /// An agent keeps its address. To follow the change, end it and start another.
+    /// An agent keeps its address. To follow the change, stop the agent and start another.
     ///
     /// # Errors
-    /// [`Error::Ended`].
+    /// Returns [`Error::Ended`] if the agent has ended.
     pub async fn address_outdated(&self) -> Result<IpAddr, Error> {
         let config = self.with(|driver| driver.config.clone()).await?;
         loop {
             sleep(RECHECK_INTERVAL).await;
+
             let alone = |driver: &mut Driver| {
                 (driver.node.live_members() < 2 && driver.network.socket.bound().is_some())
                     .then(|| driver.network.book.own())
@@ -84,12 +92,13 @@ impl Agent {
     }
 }
 
-/// Takes an application's transport in place of a socket.
+/// Uses an application's transport in place of a socket. The agent gets the transport's address.
 pub(crate) fn adopt(config: &Config, transport: Box<dyn Transport>) -> Result<(Socket, Own), Error> {
     let set = [("bind", &config.bind), ("advertise", &config.advertise)].into_iter().find(|(_, text)| text.is_some());
     if let Some((key, _)) = set {
         return Err(Error::config(key, "an agent with a transport has the transport's address: omit this"));
     }
+
     let address = transport.address().canonical();
     if address.ip().is_unspecified() || address.port() == 0 {
         return Err(Error::config(
@@ -98,31 +107,36 @@ pub(crate) fn adopt(config: &Config, transport: Box<dyn Transport>) -> Result<(S
         ));
     }
     check_families(address.ip(), address.ip(), &config.join)?;
+
     let source = Some(address.ip());
     let own = Own { bound: address, advertised: address, source, seed_port: address.port(), is_guess: false };
     Ok((Socket::custom(transport), own))
 }
 
-/// Binds the socket.
+/// Binds the socket that the settings describe, and returns it with the agent's addresses.
 pub(crate) async fn bind(config: &Config) -> Result<(Socket, Own), Error> {
     let Choice { address, here, public, public_port, is_guess } = choose(config).await?;
     let source = Some(here).filter(|&here| here == address.ip() || is_local(here));
+
     let open = || {
         let socket = Socket::bind(address, source).map_err(|source| Error::Bind { address, source })?;
         Ok::<_, Error>((socket.bound().unwrap_or(address), socket))
     };
     let (mut bound, mut socket) = open()?;
-    // The kernel chooses a UDP port without regard to the TCP port of that number.
+
+    // Long messages need the TCP port of the same number, but the kernel chooses a UDP port without regard to TCP.
     for _ in 0..if address.port() == 0 && config.long_messages { PORT_ATTEMPTS } else { 0 } {
         if TcpListener::bind(bound).is_err() {
             (bound, socket) = open()?;
         }
     }
+
     let advertised = SocketAddr::new(public, public_port.unwrap_or(bound.port()));
     let seed_port = if address.port() == 0 { PORT } else { address.port() };
     Ok((socket, Own { bound, advertised, source, seed_port, is_guess }))
 }
 
+/// Resolves the settings `bind` and `advertise` to addresses, and derives any address that they leave open.
 async fn choose(config: &Config) -> Result<Choice, Error> {
     let (listed, port) = read("bind", config.bind.as_deref(), &config.join).await?;
     let (named, public_port) = read("advertise", config.advertise.as_deref(), &config.join).await?;
@@ -130,26 +144,32 @@ async fn choose(config: &Config) -> Result<Choice, Error> {
         let text = config.advertise.as_deref().unwrap_or_default();
         return Err(Error::config("advertise", format!("others cannot reach {text}: name an address, or omit it")));
     }
+
     let is_port_only = config.bind.as_deref().is_some_and(|text| split_port(text).0.is_empty());
     let (here, is_guess) = match (listed, named) {
         (Some(ip), _) if !ip.is_unspecified() => (ip, false),
         (_, Some(ip)) if listed.is_some() || is_port_only || is_local(ip) => (ip, false),
-        // A socket at [::] serves both families.
+        // A socket at `[::]` serves both families, so only an IPv4 bind address restricts the family.
         _ => derive(&config.join, named.or(listed.filter(IpAddr::is_ipv4))).await,
     };
+
     let ip = listed.unwrap_or(if is_port_only { unspecified(here) } else { here });
     let (address, public) = (SocketAddr::new(ip, port.unwrap_or(PORT)), named.unwrap_or(here));
     check_families(ip, public, &config.join)?;
     Ok(Choice { address, here, public, public_port, is_guess })
 }
 
+/// Checks that the address families match. Fails if the socket cannot serve the family of the advertised address, or if
+/// all seeds are IP addresses of the other family.
 fn check_families(bound: IpAddr, advertised: IpAddr, seeds: &[String]) -> Result<(), Error> {
     let mismatch = |key, ip: IpAddr, own: String| {
         Err(Error::config(key, format!("{ip} is {}, and this agent {own}", if ip.is_ipv4() { "IPv4" } else { "IPv6" })))
     };
+
     if advertised.is_ipv4() != bound.is_ipv4() && bound != Ipv6Addr::UNSPECIFIED {
         return mismatch("advertise", advertised, format!("is bound to {bound}"));
     }
+
     let other = |seed: &String| literal(seed).map(|found| found.ip).filter(|ip| ip.is_ipv4() != advertised.is_ipv4());
     match seeds.iter().map(other).collect::<Option<Vec<_>>>().as_deref() {
         Some(&[seed, ..]) if bound == advertised => mismatch("join", seed, format!("is bound to {bound}")),
@@ -158,21 +178,25 @@ fn check_families(bound: IpAddr, advertised: IpAddr, seeds: &[String]) -> Result
     }
 }
 
-/// Reads an IP address, interface, subnet or host name, and a port. Returns no address if it is to be derived.
+/// Resolves the value of the setting `key`: an IP address, interface, subnet or host name, with an optional port.
+/// Returns the address and the port. The address is `None` if it is to be derived.
 async fn read(key: &'static str, text: Option<&str>, seeds: &[String]) -> Result<(Option<IpAddr>, Option<u16>), Error> {
     let (host, port) = split_port(text.unwrap_or_default());
     if host.is_empty() || literal(host).is_some() {
         return Ok((literal(host).map(|found| found.ip), port));
     }
-    // The system's resolver would read the number as an IPv4 address.
+
+    // A bare number is refused, because the system's resolver would read it as an IPv4 address.
     if host.parse::<u16>().is_ok() {
         return Err(Error::config(key, format!("{host} is no address: for a port write :{host}")));
     }
+
     let all = interfaces();
     let wrong = |problem: String| {
         let known: Vec<_> = all.iter().map(|interface| format!("{} ({})", interface.ip(), interface.name)).collect();
         Error::config(key, format!("{problem}. This machine has {}", known.join(", ")))
     };
+
     let matches = |interface: &&Interface| interface.name == host || is_in_subnet(interface.ip(), host) == Some(true);
     let mut ips: Vec<IpAddr> = all.iter().filter(matches).map(Interface::ip).collect();
     if ips.is_empty() && host.contains('/') {
@@ -183,12 +207,15 @@ async fn read(key: &'static str, text: Option<&str>, seeds: &[String]) -> Result
         let found = resolve(host).await.map_err(unknown)?;
         ips.extend(found.iter().filter(|found| !found.is_own_name).map(|found| found.ip));
     }
+
+    // Among several candidates, a local address is preferred, then the source address towards the seeds, and then an
+    // address of the same family as that source (IPv4 if there is none).
     let towards_seed = if ips.len() > 1 { towards_seeds(seeds, None).await } else { None };
     let wants_ipv4 = towards_seed.is_none_or(|ip| ip.is_ipv4());
     Ok((ips.into_iter().min_by_key(|&ip| (!is_local(ip), Some(ip) != towards_seed, ip.is_ipv4() != wants_ipv4)), port))
 }
 
-/// Returns `None` if the text is no subnet of the family of the address.
+/// Returns whether `ip` is in `subnet`, or `None` if the text is not a subnet of the same address family.
 fn is_in_subnet(ip: IpAddr, subnet: &str) -> Option<bool> {
     let (network, prefix) = subnet.split_once('/')?;
     let common = match (ip, network.parse().ok()?) {
@@ -199,8 +226,11 @@ fn is_in_subnet(ip: IpAddr, subnet: &str) -> Option<bool> {
     Some(common >= prefix.parse().ok()?)
 }
 
-/// Returns the address towards the seeds, or else that of the default route, of any interface, or of loopback. It has
-/// the family of `like`, if that is given. The flag says that no route supports the choice.
+/// Chooses an address of this machine: the source address towards the seeds, or else the address of the default route,
+/// of any interface, or of loopback. If `like` is given, the address has its family, except for the final fallback to
+/// IPv4 loopback.
+///
+/// The returned flag is true if the address is a guess, because no route supports it.
 async fn derive(seeds: &[String], like: Option<IpAddr>) -> (IpAddr, bool) {
     let routed = || ELSEWHERE.into_iter().filter(|&ip| is_like(ip, like)).find_map(towards);
     let any = || {
@@ -209,14 +239,17 @@ async fn derive(seeds: &[String], like: Option<IpAddr>) -> (IpAddr, bool) {
         let rank = |it: &Interface| (it.is_loopback(), !it.is_oper_up(), is_internal(&it.name), it.ip().is_ipv6());
         usable.min_by_key(rank).map(|it| it.ip())
     };
+
     let supported = towards_seeds(seeds, like).await.or_else(routed);
     (supported.or_else(any).unwrap_or(Ipv4Addr::LOCALHOST.into()), supported.is_none())
 }
 
-/// Returns the address from which the first seed is reached. Loopback counts only if all seeds are there.
+/// Returns the source address from which this machine reaches the first reachable seed. A loopback address counts only
+/// if all seeds are on loopback.
 async fn towards_seeds(seeds: &[String], like: Option<IpAddr>) -> Option<IpAddr> {
     let look_up = |seed: String| tokio::spawn(async move { resolve(&seed).await.ok() });
     let lookups: Vec<_> = seeds.iter().cloned().map(look_up).collect();
+
     let (mut loopback, mut is_one_machine) = (None, true);
     for lookup in lookups {
         let mut found: Vec<Found> = lookup.await.ok().flatten().unwrap_or_default();
@@ -229,9 +262,11 @@ async fn towards_seeds(seeds: &[String], like: Option<IpAddr>) -> Option<IpAddr>
             loopback.get_or_insert(source);
         }
     }
+
     loopback.filter(|_| is_one_machine)
 }
 
+/// Returns the source address that the kernel would use to reach `target`. Connecting a UDP socket sends nothing.
 fn towards(target: IpAddr) -> Option<IpAddr> {
     let socket = UdpSocket::bind((unspecified(target), 0)).ok()?;
     socket.connect((target, PORT)).ok()?;
@@ -242,15 +277,18 @@ fn interfaces() -> Vec<Interface> {
     if_addrs::get_if_addrs().into_iter().flatten().filter(|interface| is_usable(interface.ip())).collect()
 }
 
-/// A link-local IPv6 address needs a scope, which the protocol does not carry.
+/// Returns false for the unspecified address, and for a link-local IPv6 address. A link-local address needs a scope,
+/// which the protocol does not carry.
 fn is_usable(ip: IpAddr) -> bool {
     !ip.is_unspecified() && !matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
 }
 
+/// Returns true if the address belongs to this machine.
 fn is_local(ip: IpAddr) -> bool {
     ip.is_loopback() || towards(ip) == Some(ip) || interfaces().iter().any(|interface| interface.ip() == ip)
 }
 
+/// Returns true if `ip` has the same address family as `like`, or if `like` is `None`.
 fn is_like(ip: IpAddr, like: Option<IpAddr>) -> bool {
     like.is_none_or(|like| like.is_ipv4() == ip.is_ipv4())
 }

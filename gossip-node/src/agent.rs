@@ -1,4 +1,5 @@
-//! The handle of an agent.
+//! Defines `Agent`, the handle through which an application uses a running member of a cluster. Its methods send
+//! closures to the *driver*, the task that owns the socket and the protocol's state. Other modules add further methods.
 
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
@@ -17,21 +18,24 @@ use crate::news::INTRODUCTION_MAX;
 use crate::socket::receive_buffer_overflows;
 use crate::{Builder, Config, Driver, Error, Hook, Member, members};
 
-/// Time limit for a goodbye.
+/// The maximum time to wait for the driver to finish when the agent leaves or stops.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// A running member of a cluster. Clones are handles of the same agent.
 ///
-/// The agent leaves when all its handles and [`Events`] are dropped. At the end of `main` nobody waits for that, so a
-/// program that can calls [`leave`](Self::leave). A call whose future is dropped may take effect all the same.
+/// The agent leaves the cluster when all its handles and [`Events`] are dropped. Nothing waits for that at the end of
+/// `main`, so a program should call [`leave`](Self::leave) if it can. A call whose future is dropped may still take
+/// effect.
 #[derive(Debug, Clone)]
 pub struct Agent {
     pub(crate) handle: Handle,
-    /// For each priority, held by the caller whose event is next. It guards no data, so a panic cannot leave any
-    /// inconsistent.
+    /// One lock for each priority, held by the caller whose event is published next. The locks guard no data, so a
+    /// panic cannot leave anything inconsistent.
     pub(crate) publishing: Arc<AssertUnwindSafe<[Mutex<()>; 4]>>,
+    /// The access to the agent's history, the numbered entries that `Events` returns.
     pub(crate) reader: Reader,
     address: SocketAddr,
+    /// A channel that closes when the agent has ended.
     pub(crate) ended: watch::Receiver<()>,
 }
 
@@ -43,57 +47,60 @@ impl Agent {
     /// Starts an agent with a configuration, like `Builder::from(config).start()`. See [`Agent::builder`].
     ///
     /// # Errors
-    /// If the configuration or the address cannot be used.
+    /// Fails if the configuration or the address cannot be used.
     pub async fn start(config: Config) -> Result<(Self, Events), Error> {
         Builder::from(config).start().await
     }
 
-    /// Starts an agent whose inputs and outputs pass `hook`.
+    /// Starts an agent whose inputs and outputs pass through `hook`.
     ///
     /// # Errors
-    /// As [`start`](Self::start).
+    /// Fails like [`start`](Self::start).
     pub async fn start_with(config: Config, hook: impl Hook + 'static) -> Result<(Self, Events), Error> {
         Builder::from(config).hook(hook).start().await
     }
 
-    /// Returns the address under which the others know this agent.
+    /// Returns the address at which the other members know this agent.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Returns a reader of everything that happens from now on, after the line with a number, or with `Some(0)` from
-    /// the oldest line kept.
+    /// Returns a reader of the agent's history, in which each entry has a number. With `None`, the reader gets
+    /// everything that happens from now on. With `Some(n)` it begins after entry `n`, and with `Some(0)` at the oldest
+    /// entry that is still kept.
     #[must_use]
     pub fn events(&self, after: Option<u64>) -> Events {
         Events::new(self.reader.clone(), after, self.handle.clone())
     }
 
-    /// Returns the number of the last line.
+    /// Returns the number of the newest entry in the history.
     #[cfg(feature = "http")]
     pub(crate) fn last_event(&self) -> u64 {
         self.reader.start(None) - 1
     }
 
-    /// Returns the members by name, then address. This one is among them. Waits up to a second for the long tags of
-    /// a new member.
+    /// Returns the members, including this agent, sorted by name and then by address. If a member has just appeared,
+    /// waits up to a second for its name and for tags that are too long to be gossiped.
     ///
     /// # Errors
-    /// [`Error::Ended`].
+    /// Returns [`Error::Ended`] if the agent has ended.
     pub async fn members(&self) -> Result<Vec<Member>, Error> {
         Ok(self.members_with_generations().await?.into_iter().map(|(member, _)| member).collect())
     }
 
-    /// Returns the generation of a member, by name or address. It rises with each restart that the cluster notices, and
-    /// after 256 refuted suspicions. It can begin at 0 again once all have forgotten the address.
+    /// Returns the generation of a member, which is given by name or address. The generation rises with each restart
+    /// that the cluster notices, and after 256 refuted suspicions. It can begin at 0 again once all members have
+    /// forgotten the address.
     ///
     /// # Errors
-    /// If the member is unknown.
+    /// Fails if the member is unknown.
     pub async fn generation(&self, member: &str) -> Result<u32, Error> {
         let member = member.to_owned();
         self.with(move |driver| Ok(driver.origin(driver.find(&member, true)?).generation)).await?
     }
 
+    /// Works like `members`, but also returns each member's generation.
     pub(crate) async fn members_with_generations(&self) -> Result<Vec<(Member, u32)>, Error> {
         let deadline = Instant::now() + INTRODUCTION_MAX;
         loop {
@@ -107,20 +114,20 @@ impl Agent {
         }
     }
 
-    /// Returns the counts of the protocol and of the socket.
+    /// Returns the counters of the protocol and of the socket.
     ///
     /// # Errors
-    /// [`Error::Ended`].
+    /// Returns [`Error::Ended`] if the agent has ended.
     pub async fn counters(&self) -> Result<Counters, Error> {
         let (mut counters, bound) = self.with(|driver| (driver.counters(), driver.network.socket.bound())).await?;
         counters.extend(bound.map(|bound| ("receive_buffer_overflows", receive_buffer_overflows(bound))));
         Ok(counters)
     }
 
-    /// Sends a message to a member, by name or address. It may be lost, as every datagram.
+    /// Sends a message to a member, which is given by name or address. Like any datagram, the message may be lost.
     ///
     /// # Errors
-    /// If the member is unknown or not alive, or the payload too long.
+    /// Fails if the member is unknown or not alive, or if the payload is too long.
     pub async fn send(&self, to: &str, payload: impl AsRef<[u8]>) -> Result<(), Error> {
         let (to, payload) = (to.to_owned(), Bytes::copy_from_slice(payload.as_ref()));
         let send = move |driver: &mut Driver| {
@@ -132,13 +139,14 @@ impl Agent {
             }
             Ok(())
         };
+
         self.with(send).await?
     }
 
-    /// Removes a dead member, by name or address. All members list it as one that has left.
+    /// Removes a dead member, which is given by name or address. All members then list it as having left.
     ///
     /// # Errors
-    /// If it is unknown or not dead.
+    /// Fails if the member is unknown or not dead.
     pub async fn remove(&self, member: &str) -> Result<(), Error> {
         let member = member.to_owned();
         let remove = move |driver: &mut Driver| {
@@ -149,28 +157,28 @@ impl Agent {
         self.with(remove).await?
     }
 
-    /// Ends the agent without a goodbye or a handover of events. If it is back within three seconds,
-    /// the other members do not take it for dead.
+    /// Stops the agent without announcing a leave, and without handing its events over to other members. If the agent
+    /// is back within three seconds, the other members do not declare it dead.
     ///
     /// # Errors
-    /// [`Error::Ended`] if it has ended before.
+    /// Returns [`Error::Ended`] if the agent has already ended.
     pub async fn stop(self) -> Result<(), Error> {
         self.with(|driver| driver.phase = Phase::Stopped).await?;
         self.end().await;
         Ok(())
     }
 
-    /// Waits for the end, with the last snapshot. The first round of the goodbye is out by now, so nothing much is lost
-    /// if it takes too long.
+    /// Waits until the agent has ended and written its last snapshot. A timeout is ignored: a leaving agent has already
+    /// sent the first round of its announcement, so little is lost.
     pub(crate) async fn end(mut self) {
         let _ = timeout(PATIENCE, self.ended.changed()).await;
     }
 
-    /// Runs `function` at the driver, between two inputs, and returns its result. It must not block. This is for
-    /// programs that need more of the protocol than the other methods give.
+    /// Runs `function` in the driver's task, between two inputs, and returns its result. The function must not block.
+    /// This is for programs that need more access to the protocol than the other methods give.
     ///
     /// # Errors
-    /// [`Error::Ended`].
+    /// Returns [`Error::Ended`] if the agent has ended.
     pub async fn with<R: Send + 'static>(
         &self,
         function: impl FnOnce(&mut Driver) -> R + Send + 'static,
@@ -179,7 +187,7 @@ impl Agent {
     }
 }
 
-/// Events and queries of applications have names, by which listeners choose.
+/// Refuses an empty name for an event or query. Listeners select events and queries by their names.
 pub(crate) fn check_name(name: &str) -> Result<(), Error> {
     if name.is_empty() { Err(Error::config("name", "an event or query needs one")) } else { Ok(()) }
 }

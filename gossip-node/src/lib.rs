@@ -1,10 +1,12 @@
 #![doc = include_str!("../README.md")]
 //!
 //! # Inside
-//! `driver` has the loop around the protocol ([`gossip_core::Node`]). It decides nothing. The methods of [`Agent`] send
-//! it functions, which it runs between two datagrams. Seeds, snapshots and warnings are tasks beside it and use the
-//! same way. A [`Hook`] sees everything that the protocol is given and gives back: so the project's laboratory measures
-//! the same agent.
+//! The module `driver` runs the IO loop around the protocol's state machine ([`gossip_core::Node`]), and makes no
+//! protocol decisions itself. The methods of [`Agent`] send closures to the driver, which runs them between two
+//! datagrams. Separate tasks handle seeds, snapshots and warnings, and reach the driver in the same way.
+//!
+//! A [`Hook`] sees all inputs and outputs of the protocol. This lets the project's laboratory measure the same agent
+//! that applications run.
 
 #![forbid(unsafe_code)]
 

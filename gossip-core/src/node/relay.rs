@@ -1,4 +1,5 @@
-//! The way around a broken link. Polls, repairs, direct queries, responses and calls can pass a third member.
+//! Routes messages around a broken link. Delivery polls, repairs, direct queries, responses and calls between agents
+//! can pass through a third member, the *helper*.
 //!
 //! ```text
 //!   sender                         helper                          receiver
@@ -6,9 +7,9 @@
 //!     Relay{to, its copy}   ──▶    Relayed{from, its copy}   ──▶
 //!                           ◀──    Relayed{from, response}   ◀──   Relay{to, response}
 //! ```
-//! A message without a response is repeated on both ways. The receiver of the copy responds through the same helper,
-//! and then both keep to that route for a few protocol periods. Each of the three checks that the other two are live
-//! members, so their addresses are validated.
+//! A message that gets no response is repeated both directly and through a helper. The receiver of the copy responds
+//! through the same helper, and then sender and receiver keep to that route for a few protocol periods. Each of the
+//! three nodes checks that the other two are live members, so all addresses are validated.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -21,13 +22,13 @@ use crate::model::address::Address;
 use crate::wire::extension::{KIND_ASK, KIND_OWED, KIND_RECEIPT, KIND_RELAY, KIND_RELAYED, KIND_REPAIR, Relay};
 use crate::wire::{self, HEADER_LEN, Message};
 
-/// Protocol periods after which the direct way is tried again.
+/// The number of protocol periods for which a route lasts. After that, the direct path is tried again.
 const ROUTE_PERIODS: u32 = 4;
 
-/// The way to a member that does not respond directly.
+/// The route to a member that does not respond directly.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Route {
-    /// `None` while this node waits for a response on either way.
+    /// The member that relays the messages, or `None` while this node waits for a response on either path.
     helper: Option<Slot>,
     until: Instant,
 }
@@ -37,38 +38,49 @@ impl<A: Address> Node<A> {
     /// copy goes through a helper.
     pub(super) fn enqueue_request(&mut self, now: Instant, to: A, is_repeated: bool, content: impl Fn() -> Content<A>) {
         self.enqueue(to, content());
+
+        // Relaying needs support at both ends: `old_members` speak wire version 1, and `is_current` is false if this
+        // node emulates an earlier release.
         let Some(slot) = self.live_peer(&to).filter(|slot| self.is_current && !self.old_members.contains(slot)) else {
             return;
         };
+
         let has_route = self.routes.get(&slot).is_some_and(|route| route.until > now);
         let detour = self.detector.detours.get(&slot).copied().filter(|_| !has_route);
         if !is_repeated && detour.is_none() {
             return;
         }
+
         let known = detour.flatten().filter(|&helper| self.can_relay(helper));
-        // A member that helps with probes may be too old or too busy to relay.
+        // A member that helps with probes may run too old a release, or be too busy, to relay. Half of the repetitions
+        // therefore use a random helper.
         let known = known.filter(|_| !is_repeated || self.rng.below(2) == 0);
         let Some(helper) = known.or_else(|| self.draw_relay(slot)) else { return };
+
         self.routes.insert(slot, Route { helper: None, until: now + self.config.probe_interval * ROUTE_PERIODS });
         self.enqueue(to, Content::Detour { helper: self.members.row(helper).addr, content: Box::new(content()) });
     }
 
+    /// Picks a random member that can relay messages to `receiver`.
     fn draw_relay(&mut self, receiver: Slot) -> Option<Slot> {
         let order = self.rng.next_u64();
         self.members.shuffled_peers(order).find(|&helper| helper != receiver && self.can_relay(helper))
     }
 
+    /// Returns true if the member is live and does not speak wire version 1, which has no relaying.
     fn can_relay(&self, helper: Slot) -> bool {
         self.members.get(helper).is_some_and(|row| row.state.is_live()) && !self.old_members.contains(&helper)
     }
 
-    /// Returns the slot of a live member other than this node.
+    /// Returns the member table slot for `addr`, or `None` unless it is a live member other than this node.
     pub(super) fn live_peer(&self, addr: &A) -> Option<Slot> {
         self.members.find(addr).filter(|&slot| slot != self.members.me() && self.members.row(slot).state.is_live())
     }
 
-    /// Returns the receiver and the content of the next datagram, which may wrap a message for a helper. `len` is the
-    /// length of the datagram.
+    /// Returns the actual receiver and content of the next datagram. If the message is to go through a helper, these
+    /// are the helper and a `Relay` that wraps the message.
+    ///
+    /// `len` is the maximum length of the datagram. Returns `None` if the wrapped message cannot be encoded.
     #[cold]
     pub(super) fn route(&mut self, now: Instant, len: usize, to: A, content: Content<A>) -> Option<(A, Content<A>)> {
         let (helper, opens_route, content) = match content {
@@ -78,24 +90,28 @@ impl<A: Address> Node<A> {
                 None => return Some((to, content)),
             },
         };
+
         let len = if let Content::Repair(repair) = &content { self.relayed_len(now, repair, len) } else { len };
-        // A plain header is written and dropped. A seal surrounds only the outer datagram.
+        // Only the body is relayed. Without encryption, `encode` also writes a header, which is cut off here. With
+        // encryption it writes none, and only the outer datagram is encrypted.
         let start = if self.seal_len() == 0 { HEADER_LEN } else { 0 };
         let mut inner: Vec<u8> = alloc::vec![0; len.checked_sub(self.seal_len() + Relay::<A>::OVERHEAD_MAX)?];
         let end = self.encode(now, &mut inner, to, content)?;
+
         let body = Relay { opens_route, peer: to, body: &inner[start..end] }.to_bytes();
         self.counters.datagrams_detoured += 1;
         Some((helper, Content::Extension { kind: KIND_RELAY, body }))
     }
 
+    /// Returns the helper's address if there is an unexpired route to `to` whose helper can still relay.
     fn helper_for(&self, now: Instant, to: &A) -> Option<A> {
         let route = self.routes.get(&self.members.find(to)?).filter(|route| route.until > now)?;
         Some(self.members.row(route.helper.filter(|&helper| self.can_relay(helper))?).addr)
     }
 
-    /// A live member asks this node to pass a message on.
+    /// Handles a live member's request to pass a message on to another member.
     pub(super) fn on_relay(&mut self, from: A, relay: Relay<'_, A>) {
-        // The ages and uptimes in a message that has waited here would be wrong.
+        // A message must not wait at this node, because the ages and uptimes in it would become wrong.
         let is_able = !self.is_rate_limited() && self.detector.stall.input_delayed_since().is_none();
         #[cfg(feature = "keyring")]
         let is_able = is_able && !self.sealing.is_mixed();
@@ -105,6 +121,7 @@ impl<A: Address> Node<A> {
             self.counters.detours_refused += 1;
             return;
         }
+
         self.counters.datagrams_relayed += 1;
         self.enqueue(
             relay.peer,
@@ -112,19 +129,21 @@ impl<A: Address> Node<A> {
         );
     }
 
-    /// A live member passes on the message of another.
+    /// Handles a message from `peer` that the live member `helper` has passed on.
     pub(super) fn on_relayed(&mut self, now: Instant, helper: A, Relay { opens_route, peer, body }: Relay<'_, A>) {
         let datagram = wire::decode_body::<A>(wire::VERSION, body).ok().filter(|it| is_relayed_kind(&it.message));
         let (Some(mut datagram), Some(slot)) = (datagram, self.live_peer(&peer).filter(|_| peer != helper)) else {
             self.counters.detours_refused += 1;
             return;
         };
+
         let helper = self.members.find(&helper);
         if opens_route {
             self.routes.insert(slot, Route { helper, until: now + self.config.probe_interval * ROUTE_PERIODS });
         } else if let Some(route) = self.routes.get_mut(&slot) {
             route.helper = helper;
         }
+
         let (_, extras) = self.on_items(now, peer, &datagram.message, &mut datagram.items, true, false);
         match datagram.message {
             Message::Response(ref response) => self.on_response(now, peer, response, true),
@@ -132,7 +151,7 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Keeps to the direct way if the response came on it first.
+    /// Drops the tentative route to a member if its response arrives on the direct path first.
     pub(super) fn on_direct_message(&mut self, slot: Slot, message: &Message<'_, A>) {
         let is_response = matches!(
             message,
@@ -143,6 +162,7 @@ impl<A: Address> Node<A> {
         }
     }
 
+    /// Removes the routes that have expired.
     pub(super) fn sweep_routes(&mut self, now: Instant) {
         if !self.routes.is_empty() {
             self.routes.retain(|_, route| route.until > now);
@@ -165,7 +185,8 @@ impl<A> Content<A> {
     }
 }
 
-/// No message of address validation is among them, and a relayed `Ping` gets no `Ack`.
+/// Returns true for the messages that are accepted through a helper. The messages of address validation are not among
+/// them, and a relayed `Ping` gets no `Ack`.
 const fn is_relayed_kind<A>(message: &Message<'_, A>) -> bool {
     matches!(
         message,

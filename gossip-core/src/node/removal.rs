@@ -1,6 +1,7 @@
-//! Removal of dead members by an application.
+//! Lets an application remove a dead member that will not return. The member then counts as having left.
 //!
-//! Only who holds the member dead believes it. For others it is a reported death. So nobody removes a live member.
+//! The removal is gossiped. A node believes it only if that node already considers the member dead. Other nodes treat
+//! it as a report of the member's death, which the member can refute. So nobody can remove a live member.
 
 use super::Node;
 use crate::api::{CommandError, Event};
@@ -11,6 +12,7 @@ use crate::model::member::{Claim, MemberState, Metadata};
 use crate::wire::Update;
 
 impl<A: Address> Node<A> {
+    /// Removes a dead member at the application's request. Fails if the member is unknown or not dead.
     pub(super) fn remove(&mut self, member: &A) -> Result<(), CommandError> {
         let slot = self.members.find(&member.canonical()).ok_or(CommandError::NotDead)?;
         let Claim { incarnation, state } = self.members.row(slot).claim();
@@ -21,7 +23,7 @@ impl<A: Address> Node<A> {
         Ok(())
     }
 
-    /// Forgets a member that is dead or has left, before its tombstone ends.
+    /// Forgets a member that is dead or has left, without waiting for `tombstone_lifetime` to pass.
     pub(super) fn forget_early(&mut self, member: &A) -> Result<(), CommandError> {
         let slot = self.members.find(&member.canonical());
         let slot = slot.filter(|&slot| !self.members.row(slot).state.is_live()).ok_or(CommandError::NotDead)?;
@@ -30,7 +32,7 @@ impl<A: Address> Node<A> {
         Ok(())
     }
 
-    /// Another member says that a dead one was removed.
+    /// Handles the report from another member that the dead member `addr` was removed.
     pub(super) fn on_removal(&mut self, now: Instant, from: A, addr: A, incarnation: u32) {
         let dead = Claim { incarnation, state: MemberState::Dead };
         let known = self.members.find(&addr).map(|slot| (slot, self.members.row(slot).claim()));
@@ -42,6 +44,8 @@ impl<A: Address> Node<A> {
         }
     }
 
+    /// Marks a member as removed, queues the removal for gossip, and notifies the application. `reported_by` is `None`
+    /// if this node's own application removed the member.
     fn apply_removal(&mut self, slot: Slot, incarnation: u32, reported_by: Option<A>) {
         let state = MemberState::Left;
         let metadata = self.is_new_life(slot, incarnation).then(Metadata::default);
@@ -49,10 +53,12 @@ impl<A: Address> Node<A> {
         self.members.set_removed(slot);
         self.updates.insert(slot);
         self.counters.updates_applied += 1;
+
         let addr = self.members.row(slot).addr;
         if self.has_extensions() {
             self.former.retire(&addr);
         }
+
         self.events.push_back(Event::MemberChanged {
             addr,
             state,

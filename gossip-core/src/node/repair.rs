@@ -1,4 +1,8 @@
-//! The origin's part of the delivery guarantee: backpressure, polls and retransmission.
+//! Implements the delivery guarantee at the *origin*, the node that started an event.
+//!
+//! The origin keeps its events in a log, and accepts only a limited *window* of unconfirmed events. It *polls* the
+//! members to learn their *holes*, the ranges of event numbers that they lack, and resends these events in a *repair*.
+//! Polling goes on until the members have all events below a number called the *target*.
 //!
 //! ```text
 //!   origin                                member
@@ -27,22 +31,27 @@ use crate::rumors::lifetime;
 use crate::wire::extension::{Extension, HOLES_MAX, KIND_OWED, KIND_REPAIR, Owed, Receipt};
 use crate::wire::{Encoder, Message};
 
-/// Active origins divide the store into at most so many windows. Smaller ones would need too many polls.
+/// The maximum number of windows into which the active origins divide the gossip store. Smaller windows would need too
+/// many polls.
 const SHARES_MAX: usize = 16;
 
-/// Polls begin when this fraction of the window is in use.
+/// Polling begins when 1 / `POLL_FRACTION` of the window is in use.
 const POLL_FRACTION: usize = 4;
 
-/// Most datagrams of events for one receipt, divided among the active origins. They fit into a socket's default buffer.
+/// The maximum number of datagrams of events that one receipt triggers, to be divided among the active origins. This
+/// many datagrams fit into a socket's default buffer.
 const BURST: usize = 48;
 
-/// Polls without progress after which a member waits for the next round. The last repair has short datagrams.
+/// The number of polls without progress after which a member has to wait for the next gossip round. The last repair
+/// before that uses short datagrams.
 const ATTEMPTS: u8 = 4;
 
 /// Events to resend to a member.
 #[derive(Debug)]
 pub(super) struct Repair {
+    /// The ranges of event numbers that are still to be sent.
     holes: VecDeque<Range<u64>>,
+    /// The number of datagrams that this repair may still use.
     datagrams: usize,
 }
 
@@ -71,6 +80,7 @@ impl<A: Address> Node<A> {
         self.peers_behind().filter(move |(_, peer)| peer.is_out_of_contact(now, &self.config)).map(|(addr, _)| addr)
     }
 
+    /// Returns the polled live members that have not reached the target, each with its polling state.
     fn peers_behind(&self) -> impl Iterator<Item = (A, &Peer)> + '_ {
         let behind = self.polls.peers.iter().filter(|(_, peer)| peer.has < self.polls.target);
         let rows = behind.map(|(&slot, peer)| (self.members.row(slot), peer));
@@ -83,24 +93,30 @@ impl<A: Address> Node<A> {
         self.rumors.backlog()
     }
 
+    /// Returns the number of windows that share the gossip store: one for this node and one for each other active
+    /// origin.
     fn shares(&self) -> usize {
         (self.ledgers.active_origins() + 1).min(SHARES_MAX)
     }
 
-    /// Returns true if the window admits another event.
+    /// Returns true if the window admits another event with a payload of `len` bytes.
     pub(super) fn has_window(&self, len: usize, priority: Priority) -> bool {
         self.log.has_room(len, priority, self.shares(), &self.config)
     }
 
+    /// Appends a new event of this node to the log, from which it can be resent.
     pub(super) fn log_event(&mut self, sequence: u64, entry: Entry) {
         if !self.has_extensions() {
             return;
         }
+
         let now = entry.started;
+        // If the numbering has jumped, the log starts anew, and what the members confirmed no longer applies.
         if !self.log.push(sequence, entry) {
             self.polls =
                 Polls { evictions: self.polls.evictions, evicted_at: self.polls.evicted_at, ..Polls::default() };
         }
+
         if self.members.peers() == 0 {
             self.advance_window(now);
         }
@@ -110,11 +126,13 @@ impl<A: Address> Node<A> {
     /// Decides in each gossip round whether gossip alone is enough, and polls the members if not.
     pub(super) fn on_repair_round(&mut self, now: Instant) {
         self.log.trim(now, &self.config);
+
         let evictions = self.counters.events_evicted;
         let has_evicted = core::mem::replace(&mut self.polls.evictions, evictions) != evictions;
         if has_evicted {
             self.polls.evicted_at = Some(now);
         }
+
         let is_filling = !self.log.has_room(0, Priority::Low, self.shares() * POLL_FRACTION, &self.config);
         let oldest = self.log.get(now, (), self.polls.target.max(self.log.floor()));
         let is_overdue = self.is_store_full(now)
@@ -122,20 +140,24 @@ impl<A: Address> Node<A> {
         if is_filling || is_overdue || (has_evicted && !self.store_holds(now, self.polls.target)) {
             self.polls.target = self.log.end();
         }
+
         self.poll_members(now);
     }
 
-    /// Returns true if an anti-entropy message with so many datagrams of events is to end. Full stores differ in what
-    /// they evicted, so more would mostly be duplicates and overflow the receiver's buffer. Origins repair the rest.
+    /// Returns true if an anti-entropy message should end after this number of datagrams of events.
+    ///
+    /// Full stores differ in what they have evicted, so further datagrams would mostly carry duplicates and overflow
+    /// the receiver's buffer. The origins repair the rest.
     pub(super) fn has_synced_enough(&self, now: Instant, datagrams: usize) -> bool {
         datagrams >= BURST && self.has_extensions() && self.is_store_full(now)
     }
 
+    /// Returns true if the gossip store has evicted an event within the last `event_lifetime`.
     fn is_store_full(&self, now: Instant) -> bool {
         self.polls.evicted_at.is_some_and(|at| now.since(at) < self.config.event_lifetime)
     }
 
-    /// Returns true if gossip still spreads all unexpired events of this node from a number on.
+    /// Returns true if the gossip store still holds all unexpired events of this node from the number `first` on.
     fn store_holds(&self, now: Instant, first: u64) -> bool {
         let origin = self.local();
         let numbers = first.max(self.log.floor())..self.log.end();
@@ -145,7 +167,8 @@ impl<A: Address> Node<A> {
         })
     }
 
-    /// A member has the same digest, so it has all events of the store.
+    /// Handles a member's digest that equals this node's own. That member has all events of the gossip store, so this
+    /// node's events count as handed over if the store still holds them.
     #[inline]
     pub(super) fn on_equal_digest(&mut self, now: Instant) {
         if self.events_not_handed_over() > 0 && self.store_holds(now, self.log.handed_over()) {
@@ -153,19 +176,23 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Polls members that have not reached the target, no faster than responses to a query may arrive.
+    /// Polls the members that have not reached the target. The polls are limited to `answers_per_second_max`, the rate
+    /// at which responses to a query may arrive.
     pub(super) fn poll_members(&mut self, now: Instant) {
         if self.polls.target <= self.log.floor() {
             self.polls.peers.clear();
             return;
         }
+
         self.advance_window(now);
         let Self { config, polls, .. } = &*self;
         if config.datagrams_per_second_max > 0 && self.outbox.len() > 0 {
             return;
         }
+
         let per_round = (config.gossip_interval * config.answers_per_second_max).as_secs();
         let budget = per_round.min(config.outbox_max as u64 / 2).max(1) as usize;
+
         let is_due =
             |slot: &Slot| polls.peers.get(slot).is_none_or(|peer| peer.has < polls.target && peer.is_due(now, config));
         let in_turn = self.peer_slots(polls.cursor).chain(self.peer_slots(0).take_while(|&slot| slot < polls.cursor));
@@ -175,16 +202,19 @@ impl<A: Address> Node<A> {
         }
     }
 
+    /// Returns the slots of the other live members, from slot `first` on.
     fn peer_slots(&self, first: Slot) -> impl Iterator<Item = Slot> + '_ {
         let members = &self.members;
         members.slots_from(first).filter(|&slot| slot != members.me() && members.row(slot).state.is_live())
     }
 
-    /// Confirms the events that all members in contact have. A node that is still joining waits for its first member.
+    /// Marks the events as confirmed that all members have, not counting the members that are out of contact. A node
+    /// that is still joining confirms nothing until it knows its first member.
     fn advance_window(&mut self, now: Instant) {
         if self.phase == Phase::Alone && self.members.peers() == 0 && !self.seeds.is_empty() {
             return;
         }
+
         let (mut confirmed, mut behind) = (self.log.end(), 0);
         for peer in self.peer_slots(0).map(|slot| self.polls.peers.get(&slot)) {
             if !peer.is_some_and(|peer| peer.is_out_of_contact(now, &self.config)) {
@@ -194,8 +224,9 @@ impl<A: Address> Node<A> {
             }
         }
         self.polls.behind = behind;
+
         if self.members.peers() > 0 {
-            // Later events need not queue behind them.
+            // Confirmed events need no more gossip, and later events should not queue behind them.
             for number in self.log.confirmed()..confirmed.min(self.log.handed_over()) {
                 self.rumors.stop_sending(&EventId { origin: self.local(), sequence: self.log.sequence(number) });
             }
@@ -203,17 +234,21 @@ impl<A: Address> Node<A> {
         self.log.confirm(confirmed);
     }
 
+    /// Queues a poll for a member. If a poll is still pending, repeats it with the same token.
     fn poll(&mut self, now: Instant, slot: Slot) {
         let (carries_events, token) = (self.old_members.contains(&slot), self.ping_token());
         let peer = self.polls.peers.entry(slot).or_default();
         let floor = self.log.floor();
+
         let repeated = peer.pending.filter(|pending| pending.carries_events == carries_events && pending.end > floor);
         let new = Pending { token, end: self.polls.target, first_sent: now, sent: now, carries_events };
         peer.pending = Some(Pending { sent: now, ..repeated.unwrap_or(new) });
         peer.stalled_since.get_or_insert(now);
         peer.attempts = peer.attempts.wrapping_add(1);
+
         self.counters.event_polls += 1;
         let to = self.members.row(slot).addr;
+        // The path may lose long datagrams, so some of the polls that carry events are short.
         if carries_events && peer.attempts.is_multiple_of(ATTEMPTS) {
             self.enqueue_short(to, Content::Poll);
         } else {
@@ -221,39 +256,48 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Returns a number for a `Ping` that is no probe: not 0, and below those of address validation.
+    /// Returns a random sequence number for a `Ping` that is not a probe. The number is not 0, and lies below 2³¹,
+    /// where the numbers of address validation begin.
     pub(super) fn ping_token(&mut self) -> u32 {
         1 + self.rng.below(u32::MAX >> 1)
     }
 
-    /// Ends the poll that a response belongs to.
+    /// Removes and returns the pending poll that a response with this token answers, together with the member's slot.
     fn take_pending(&mut self, from: A, token: u32) -> Option<(Slot, Pending)> {
         let slot = self.members.find(&from)?;
         Some((slot, self.polls.peers.get_mut(&slot)?.pending.take_if(|pending| pending.token == token)?))
     }
 
+    /// Handles a member's `Receipt`: records what the member has, resends the events in its holes, and polls it again
+    /// if it is still behind.
     pub(super) fn on_receipt(&mut self, now: Instant, from: A, receipt: Receipt) {
         let Receipt { token, uptime_ms, wants_owed, wants_polls, holes } = receipt;
         if wants_polls && self.is_current {
             self.polls.target = self.log.end();
         }
+
         let uptime = Duration::from_millis(uptime_ms);
-        // After a stall the uptime may be outdated. The member asks again.
+        // `Owed` tells the member the number of the first event since its own start. After a stall of this node, the
+        // member's stated uptime may be outdated, so nothing is sent. The member will ask again.
         if wants_owed && self.detector.stall.input_delayed_since().is_none() {
             let first = self.log.first_since(now - uptime);
             let body = Owed { life: self.log.life(), first, uptime_ms }.to_bytes();
             self.enqueue(from, Content::Extension { kind: KIND_OWED, body });
         }
+
         let Some((slot, Pending { end, first_sent, .. })) = self.take_pending(from, token) else { return };
-        // A newcomer gets events from before its life only if nobody else has them.
+        // A newcomer gets events from before its own start only if no other member has them.
         let first = self.log.first_held_since(first_sent - uptime).min(self.log.handed_over()).max(self.log.floor());
+        // A receipt with `HOLES_MAX` holes may be truncated, so it says nothing about the events after its last hole.
         let covered = holes.get(HOLES_MAX - 1).map_or(end, |last| last.end.min(end));
         let holes = holes.into_iter().map(|hole| hole.start.max(first)..hole.end.min(end));
         let holes: VecDeque<Range<u64>> = holes.filter(|hole| !hole.is_empty()).collect();
+
         let attempts = self.on_confirmed(now, slot, holes.front().map_or(covered, |hole| hole.start));
         let Some(attempts) = attempts.filter(|&attempts| attempts == 0 || !attempts.is_multiple_of(ATTEMPTS)) else {
             return;
         };
+
         self.is_short |= attempts % ATTEMPTS == ATTEMPTS - 1;
         if !holes.is_empty() {
             // Each round without progress halves the burst, since the path may drop these events whenever they come.
@@ -268,27 +312,32 @@ impl<A: Address> Node<A> {
         if self.polls.peers.is_empty() {
             return;
         }
+
         let Some((slot, pending)) = self.take_pending(from, token) else { return };
         let continues = if pending.carries_events {
             self.on_confirmed(now, slot, pending.end) == Some(0)
         } else {
             self.old_members.contains(&slot)
         };
+
         if continues {
             self.poll(now, slot);
         }
     }
 
-    /// A member needs no event below `has`. Returns its polls since the last progress, or `None` at the target.
+    /// Records that a member needs no event below the number `has`. Returns the number of polls since the member last
+    /// made progress, or `None` if it has reached the target or is not being polled.
     fn on_confirmed(&mut self, now: Instant, slot: Slot, has: u64) -> Option<u8> {
         let peer = self.polls.peers.get_mut(&slot)?;
         if has > peer.has.max(self.log.floor()) {
             (peer.has, peer.stalled_since, peer.attempts) = (has, None, 0);
             self.log.hand_over(has);
         }
+
         if peer.has < self.polls.target {
             return Some(peer.attempts);
         }
+
         self.polls.behind = self.polls.behind.saturating_sub(1);
         if self.polls.behind == 0 {
             self.advance_window(now);
@@ -296,20 +345,23 @@ impl<A: Address> Node<A> {
         None
     }
 
-    /// Returns the item from which a member learns which events it can no longer get.
+    /// Returns the wire item that states the oldest event in the log, from which a member learns which events it can no
+    /// longer get.
     pub(super) const fn progress(&self) -> Extension<'static> {
         Extension::Progress { life: self.log.life(), floor: self.log.floor() }
     }
 
+    /// Writes the pending poll for `to` into `buffer`, and returns the length of the datagram.
     pub(super) fn encode_poll(&mut self, now: Instant, buffer: &mut [u8], to: A) -> Option<usize> {
         let state = self.members.find(&to).and_then(|slot| {
             let peer = self.polls.peers.get(&slot)?;
             Some((slot, peer.has.max(self.log.floor()), peer.pending?))
         });
         let Some((slot, first, Pending { token, end, carries_events, .. })) = state else {
-            // The poll ended while it waited in the outbox.
+            // The poll ended while it waited in the outbox, so plain gossip is sent instead.
             return self.encode(now, buffer, to, Content::Plain(Message::Gossip { answer: false }));
         };
+
         let mut encoder = self.encoder(buffer, &Message::Ping { seq: token })?;
         self.push_about_receiver(&mut encoder, to);
         if carries_events {
@@ -322,8 +374,10 @@ impl<A: Address> Node<A> {
         Some(encoder.finish())
     }
 
-    /// Returns the length for the next datagram of a repair through a helper, whose `datagram_max` may still be the
-    /// default. Only an event that needs more gets `len`.
+    /// Returns the maximum length of the next datagram of a repair that goes through a helper.
+    ///
+    /// The helper's `datagram_max` may still be the default, so the full `len` is used only if the next event needs
+    /// more than the default.
     pub(super) fn relayed_len(&self, now: Instant, repair: &Repair, len: usize) -> usize {
         let default = Config::lan();
         let next = repair.holes.iter().find(|hole| hole.end > self.log.floor());
@@ -342,6 +396,7 @@ impl<A: Address> Node<A> {
     ) -> Option<usize> {
         let mut encoder = self.encoder(buffer, &Message::Extension { kind: KIND_REPAIR, body: &[] })?;
         let room = encoder.room();
+
         while let Some(hole) = repair.holes.front_mut() {
             hole.start = self.push_own(now, &mut encoder, hole.clone());
             if !hole.is_empty() {
@@ -349,6 +404,7 @@ impl<A: Address> Node<A> {
             }
             repair.holes.pop_front();
         }
+
         repair.datagrams -= 1;
         if repair.datagrams > 0 && !repair.holes.is_empty() && encoder.room() < room {
             self.outbox.push_front(Outgoing { to, content: Content::Repair(repair), is_short: self.is_short });
@@ -356,7 +412,8 @@ impl<A: Address> Node<A> {
         Some(encoder.finish())
     }
 
-    /// Adds events of the log. Returns the first number that did not fit.
+    /// Adds the events with these numbers from the log to a datagram. Returns the first number that did not fit, or the
+    /// end of the range if all did.
     fn push_own(&mut self, now: Instant, encoder: &mut Encoder<'_>, numbers: Range<u64>) -> u64 {
         for number in numbers.start.max(self.log.floor())..numbers.end {
             if !self.log.get(now, self.local(), number).is_some_and(|event| encoder.push_rumor(event)) {

@@ -1,8 +1,12 @@
-//! Detection of replayed datagrams: a session number and a sliding window of counters for each sender, after RFC 4303 §3.4.3 with the ring
-//! of blocks of RFC 6479, which moves without shifting.
+//! Detects replayed datagrams at a node that uses encryption.
 //!
-//! A node counts the datagrams to all receivers with one counter, so one receiver sees gaps. The window is wide enough for a long burst
-//! that the network reorders: a datagram that arrives up to 192 datagrams of its sender late is still accepted.
+//! Each encrypted datagram states a *session*, which identifies one run (a *life*) of its sender, and a counter. The
+//! receiver keeps the session and a sliding window of counters for each sender, as in RFC 4303 §3.4.3. The window is
+//! the ring of blocks of RFC 6479, which advances without shifting bits.
+//!
+//! A node uses one counter for its datagrams to all receivers, so each receiver sees gaps. The window is wide enough
+//! for a long burst that the network reorders: a datagram is still accepted if its counter is up to 192 behind the
+//! highest one.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -13,20 +17,21 @@ use hashbrown::HashTable;
 
 use crate::model::address::Address;
 
+/// The number of 64-bit blocks in a window.
 const BLOCKS: u64 = 4;
 
-/// A counter that is at most so far behind the highest one is accepted, if it is new.
+/// The distance behind the highest counter within which a new counter is always accepted.
 #[cfg(test)]
 const WINDOW_MIN: u64 = (BLOCKS - 1) * 64;
 
-/// Senders that are checked for one datagram in search of one to forget.
+/// The maximum number of senders that are examined for one datagram, in search of a sender to evict.
 const CHECKS_MAX: usize = 16;
 
-/// Received counters of a session.
+/// The counters that were received in one session.
 #[derive(Debug, Clone)]
 struct Window {
     highest: u64,
-    /// A ring of blocks. The bit of a counter is in the block with its number divided by 64, modulo the blocks.
+    /// A ring of blocks with one bit per counter. The bit of a counter is in block `counter / 64 % BLOCKS`.
     seen: [u64; BLOCKS as usize],
 }
 
@@ -37,6 +42,7 @@ impl Window {
         window
     }
 
+    /// Returns true if the counter has not been received, and is not too old for the window.
     const fn is_fresh(&self, counter: u64) -> bool {
         if counter > self.highest {
             return true;
@@ -45,6 +51,7 @@ impl Window {
         !too_old && self.seen[(counter / 64 % BLOCKS) as usize] >> (counter % 64) & 1 == 0
     }
 
+    /// Records a counter as received. A new highest counter advances the window and clears the blocks that are reused.
     fn mark(&mut self, counter: u64) {
         if counter > self.highest {
             let blocks = (counter / 64 - self.highest / 64).min(BLOCKS);
@@ -57,13 +64,15 @@ impl Window {
     }
 }
 
+/// The replay state of one sender address.
 #[derive(Debug, Clone)]
 struct Sender<A> {
     addr: A,
     present: Life,
-    /// Its life before that, if one is known. It may go on: an address can move to another machine and back.
+    /// The sender's previous life, if one is known. That life may resume, because an address can move to another
+    /// machine and back.
     former: Option<Box<Life>>,
-    /// Highest number of restarts that its incarnations showed.
+    /// The highest number of restarts that the sender's incarnations have shown.
     restarts: u32,
 }
 
@@ -74,35 +83,37 @@ struct Life {
     window: Window,
 }
 
-/// Meaning of the session and the counter of a datagram.
+/// The result of checking the session and the counter of a datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Check {
     /// The datagram is new, or nothing is known of its sender.
     New,
-    /// It was received before, or may have been because it is too old.
+    /// The datagram was received before, or is too old to rule that out.
     Replay,
-    /// It is of another life of its sender than the present one: a later one, or one that was thought to be over. The sender has to show
-    /// that it is there.
+    /// The datagram is not from the sender's present life, but from a later life or from one that was thought to be
+    /// over. The sender has to validate its address.
     OtherLife,
 }
 
 /// Result of noting the counter of a new datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Noted {
+    /// The counter is noted.
     Yes,
-    /// The counter is noted, and another sender was forgotten for it.
+    /// The counter is noted, and another sender was evicted to make room.
     Evicted,
     /// There is no room for another sender.
     Full,
 }
 
-/// Windows of all senders. Only a sender with a key gets one.
+/// The replay windows of all senders. Only a sender that holds a key gets a window.
 #[derive(Debug, Clone)]
 pub(crate) struct ReplayWindows<A> {
     senders: Vec<Sender<A>>,
+    /// The positions in `senders`, hashed by address.
     index: HashTable<u32>,
     hasher: FixedState,
-    /// Place at which the search for a sender to forget continues.
+    /// The position in `senders` at which the search for a sender to evict continues, like the hand of a clock.
     hand: usize,
 }
 
@@ -111,6 +122,7 @@ impl<A: Address> ReplayWindows<A> {
         Self { senders: Vec::new(), index: HashTable::new(), hasher: FixedState::with_seed(hash_seed), hand: 0 }
     }
 
+    /// Classifies a datagram by its session and counter, without recording anything.
     pub(crate) fn check(&self, addr: &A, session: u64, counter: u64) -> Check {
         let Some(sender) = self.find(addr).map(|at| &self.senders[at]) else { return Check::New };
         let is_present = session == sender.present.session;
@@ -128,7 +140,8 @@ impl<A: Address> ReplayWindows<A> {
         lower.inspect(|&at| self.senders[at].restarts = restarts).is_some()
     }
 
-    /// A sender has shown that this is its present life.
+    /// Makes `session` the present life of a sender that has shown it to be current. The life that was present becomes
+    /// the former one.
     pub(crate) fn begin_life(&mut self, addr: &A, session: u64, counter: u64) {
         if let Some(at) = self.find(addr) {
             let sender = &mut self.senders[at];
@@ -140,8 +153,10 @@ impl<A: Address> ReplayWindows<A> {
         }
     }
 
-    /// Notes the counter of an opened datagram that is no replay. With `max` senders, a new one replaces one that is `forgettable`, if the
-    /// search finds it soon.
+    /// Records the counter of a decrypted datagram that is not a replay.
+    ///
+    /// If there are already `max` senders, a new sender replaces a `forgettable` one, provided that a search of
+    /// `CHECKS_MAX` entries finds one.
     pub(crate) fn note(
         &mut self,
         addr: &A,
@@ -154,6 +169,7 @@ impl<A: Address> ReplayWindows<A> {
             self.senders[at].present.window.mark(counter);
             return Noted::Yes;
         }
+
         let present = Life { session, window: Window::new(counter) };
         let sender = Sender { addr: *addr, present, former: None, restarts: 0 };
         let (at, noted) = if self.senders.len() < max {
@@ -169,13 +185,15 @@ impl<A: Address> ReplayWindows<A> {
         } else {
             return Noted::Full;
         };
+
         let Self { senders, index, hasher, .. } = self;
         let hash = |&at: &u32| hasher.hash_one(senders[at as usize].addr);
         index.insert_unique(hash(&(at as u32)), at as u32, hash);
         noted
     }
 
-    /// Removes a sender from the index. Returns its place, which is then free.
+    /// Searches for a `forgettable` sender and removes it from the index. Returns its position in `senders`, which can
+    /// then be reused, or `None` if the search found no such sender.
     fn forget_one(&mut self, forgettable: impl Fn(&A) -> bool) -> Option<usize> {
         for _ in 0..CHECKS_MAX.min(self.senders.len()) {
             let at = self.hand % self.senders.len();
@@ -205,19 +223,24 @@ mod tests {
 
     use super::*;
 
+    /// A predicate that allows any sender to be evicted.
     const ANY: fn(&u16) -> bool = |_| true;
 
     #[test]
     fn a_window_accepts_each_counter_once_and_none_that_is_too_old() {
         let mut window = Window::new(1_000);
         assert!(!window.is_fresh(1_000) && window.is_fresh(999) && window.is_fresh(1_001));
+
         window.mark(999);
         assert!(!window.is_fresh(999) && window.is_fresh(998));
-        // 1,000 is in block 15: 12 is the oldest that the ring holds.
+
+        // Counter 1,000 is in block 15, so block 12 is the oldest that the ring holds.
         assert!(window.is_fresh(12 * 64) && !window.is_fresh(12 * 64 - 1));
+
         window.mark(16 * 64);
         assert!(window.is_fresh(13 * 64) && !window.is_fresh(13 * 64 - 1), "moved on by a block");
         assert!(!window.is_fresh(1_000) && !window.is_fresh(999) && window.is_fresh(998), "what came is still known");
+
         window.mark(1_000_000);
         assert!(window.is_fresh(1_000_000 - WINDOW_MIN) && !window.is_fresh(16 * 64));
     }
@@ -226,18 +249,22 @@ mod tests {
     fn another_session_counts_once_the_sender_has_shown_that_it_is_there() {
         let mut senders = ReplayWindows::new(1);
         senders.note(&7_u16, 5, 100, 10, ANY);
+
         let all = |senders: &ReplayWindows<u16>| {
             [(5, 100), (5, 101), (4, 0), (6, 0)].map(|(session, counter)| senders.check(&7, session, counter))
         };
         assert_eq!(all(&senders), [Check::Replay, Check::New, Check::OtherLife, Check::OtherLife]);
+
         senders.begin_life(&7, 4, 0);
         assert_eq!(all(&senders), [Check::Replay, Check::OtherLife, Check::Replay, Check::OtherLife]);
+
         senders.begin_life(&7, 5, 101);
         assert_eq!(all(&senders), [Check::Replay, Check::Replay, Check::Replay, Check::OtherLife], "it remembers both");
         assert_eq!(
             [(5, 102), (4, 1)].map(|(session, counter)| senders.check(&7, session, counter)),
             [Check::New, Check::OtherLife]
         );
+
         assert_eq!(senders.check(&8, 5, 100), Check::New, "of another sender nothing is known");
     }
 
@@ -247,13 +274,16 @@ mod tests {
         for addr in 0..100_u16 {
             assert_eq!(senders.note(&addr, 1, 0, 100, |_| false), Noted::Yes);
         }
+
         assert_eq!(senders.note(&100, 1, 0, 100, |_| false), Noted::Full);
         assert_eq!(senders.check(&100, 1, 0), Check::New, "not noted");
+
         let odd = |addr: &u16| addr % 2 == 1;
         for addr in 100..150 {
             assert_eq!(senders.note(&addr, 1, 0, 100, odd), Noted::Evicted);
             assert_eq!(senders.check(&addr, 1, 0), Check::Replay);
         }
+
         assert!(
             (0..100).step_by(2).all(|addr| senders.check(&addr, 1, 0) == Check::Replay),
             "none of the others was forgotten"
@@ -263,12 +293,13 @@ mod tests {
     }
 
     proptest! {
-        /// Against the plain definition: a set of everything that came.
+        /// Compares the window with a simple model: the set of all counters that were received.
         #[test]
         fn a_window_agrees_with_a_set(steps in prop::collection::vec((0_u64..400, any::<bool>()), 1..300)) {
             let mut window = Window::new(1_000);
             let mut came = BTreeSet::from([1_000]);
             let mut highest: u64 = 1_000;
+
             for (distance, ahead) in steps {
                 let counter = if ahead { highest + distance / 4 } else { highest - distance.min(highest) };
                 if window.is_fresh(counter) {

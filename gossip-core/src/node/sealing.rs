@@ -1,4 +1,7 @@
-//! Sealing and opening of datagrams (feature `keyring`). The format is in [`crate::wire::sealed`].
+//! Encrypts (*seals*) outgoing datagrams and decrypts (*opens*) incoming ones, with the feature `keyring`. The format
+//! is in [`crate::wire::sealed`].
+//!
+//! A *life* is one run of a node. Its random number, the *session*, forms part of each nonce together with a counter.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -14,19 +17,19 @@ use crate::model::member::life_of;
 use crate::wire::sealed::{COUNTER_MAX, SEALED_MAX, Seal, SenderKey};
 use crate::wire::{self, DecodeError, MAGIC, MAGIC_SEALED, SEALED_HEADER_LEN, TAG_LEN};
 
-/// Keys and counters of a node.
+/// The encryption state of a node: its keys, its counter and its replay windows.
 #[derive(Debug)]
 pub(super) struct Sealing<A> {
-    /// Set with the first keyring. It stays when the keys change, because a life never uses a counter twice.
+    /// Created with the first keyring. It is kept when the keys change, because a life must never use a counter twice.
     state: Option<Box<State<A>>>,
 }
 
 #[derive(Debug)]
 struct State<A> {
     keyring: Option<Keyring>,
-    /// First key of the keyring, as this life of this node uses it.
+    /// The key that this life of this node seals with, derived from the first key of the keyring.
     own: Option<SenderKey>,
-    /// Number of this life.
+    /// The number of this life.
     session: u64,
     next_counter: u64,
     windows: ReplayWindows<A>,
@@ -39,10 +42,11 @@ impl<A: Address> Sealing<A> {
         Self { state: None }
     }
 
-    /// Replaces the keyring of the node with this address in its life `session`.
+    /// Replaces the keyring. `local` is this node's address, and `session` is the number of its life.
     ///
     /// # Errors
-    /// [`CommandError::NoLife`], [`CommandError::NoSecrets`].
+    /// Returns [`CommandError::NoLife`] if `session` is 0, and [`CommandError::NoSecrets`] if the keyring lacks the
+    /// secrets of its keys.
     pub(super) fn set_keyring(
         &mut self,
         local: &A,
@@ -58,6 +62,7 @@ impl<A: Address> Sealing<A> {
         if keyring.as_ref().is_some_and(|keyring| !keyring.has_secrets()) {
             return Err(CommandError::NoSecrets);
         }
+
         let state = self.state.get_or_insert_with(|| {
             let windows = ReplayWindows::new(session);
             Box::new(State { keyring: None, own: None, session, next_counter: 0, windows, opened: Vec::new() })
@@ -81,8 +86,8 @@ impl<A: Address> Sealing<A> {
         self.seals() && self.state.as_ref().is_some_and(|state| state.next_counter > COUNTER_MAX)
     }
 
-    /// Returns true if this node has a keyring, but also sends or accepts plain datagrams. As a relay, it would reveal
-    /// what was secret, or vouch for what anybody could have sent.
+    /// Returns true if this node has a keyring, but also sends or accepts plain datagrams. Such a node must not relay,
+    /// because it would reveal encrypted contents, or vouch for a datagram that anybody could have sent.
     pub(super) fn is_mixed(&self) -> bool {
         self.keyring().is_some_and(|keyring| keyring.plain() != Plain::Refused)
     }
@@ -94,7 +99,7 @@ impl<A: Address> Sealing<A> {
 }
 
 impl<A: Address> Node<A> {
-    /// Writes and seals a datagram.
+    /// Writes and seals a datagram, and returns its length.
     pub(super) fn encode_sealed(
         &mut self,
         now: Instant,
@@ -104,11 +109,13 @@ impl<A: Address> Node<A> {
     ) -> Option<usize> {
         let end = buffer.len().checked_sub(TAG_LEN)?;
         let body = self.encode(now, buffer.get_mut(SEALED_HEADER_LEN..end)?, to, content)?;
+
         let State { keyring: Some(keyring), own: Some(own), session, next_counter, .. } =
             &mut **self.sealing.state.as_mut()?
         else {
             return None;
         };
+
         let seal = Seal { version: self.version, ..Seal::new(keyring.sealing().id(), *session, *next_counter) };
         *next_counter += 1;
         own.seal(buffer, body, &seal, self.config.cluster, &to)
@@ -124,18 +131,21 @@ impl<A: Address> Node<A> {
                 self.on_plain_datagram(now, from, bytes)
             };
         }
-        // The buffer is taken out of the node while the node reads what is in it.
+
+        // The buffer is moved out of the node, so that the node can be changed while the datagram borrows the buffer.
         let mut opened =
             self.sealing.state.as_mut().map(|state| core::mem::take(&mut state.opened)).unwrap_or_default();
         let datagram = self.open(from, bytes, &mut opened);
         let decoded = datagram.and_then(|(seal, len, other_life)| {
             wire::decode_body(seal.version, &opened[..len]).map(|datagram| (datagram, other_life.then_some(seal)))
         });
+
         let outcome = match decoded {
             Ok((mut datagram, other_life)) => {
                 let is_expected = self.note_restart(&from, datagram.sender.incarnation, other_life.is_some());
                 let proves =
                     self.on_decoded(now, from, &mut datagram, other_life.is_some() && !is_expected) || is_expected;
+                // A new session counts only after an expected restart, or once the sender has validated its address.
                 if let (true, Some(seal), Some(state)) = (proves, other_life, &mut self.sealing.state) {
                     state.windows.begin_life(&from, seal.session, seal.counter);
                 }
@@ -143,14 +153,16 @@ impl<A: Address> Node<A> {
             }
             Err(error) => self.refuse(error),
         };
+
         if let Some(state) = &mut self.sealing.state {
             state.opened = opened;
         }
         outcome
     }
 
-    /// Returns true for a sender's first datagram after a restart that this node knows of. Its new session needs no handshake, which would
-    /// lose that datagram.
+    /// Records the number of restarts that a sender's incarnation shows. Returns true for the sender's first datagram
+    /// after a restart that this node already knows of. The new session then needs no handshake, which would lose that
+    /// datagram.
     fn note_restart(&mut self, from: &A, incarnation: u32, is_other_life: bool) -> bool {
         let known = self.members.find(from).map_or(0, |slot| life_of(self.members.row(slot).incarnation));
         let restarts = known.max(life_of(incarnation));
@@ -159,15 +171,17 @@ impl<A: Address> Node<A> {
             && self.sealing.state.as_mut().is_some_and(|state| state.windows.raise_restarts(from, restarts))
     }
 
-    /// Opens a datagram. Returns its seal, the length of what is in `opened`, and whether it is of another life of its sender than the
-    /// known one.
+    /// Decrypts a datagram into `opened`, and checks that it is not a replay. Returns its seal, the length of the
+    /// plaintext, and a flag that is true if the datagram is from another life of its sender than the known one.
     fn open(&mut self, from: A, bytes: &[u8], opened: &mut Vec<u8>) -> Result<(Seal, usize, bool), DecodeError> {
         let seal = Seal::read(bytes, self.config.cluster)?;
         let local = self.local();
         let State { keyring, windows, .. } = &mut **self.sealing.state.as_mut().ok_or(DecodeError::Sealed)?;
         let keyring = keyring.as_ref().ok_or(DecodeError::Sealed)?;
         let key = keyring.find(seal.key_id).ok_or(DecodeError::UnknownKey(seal.key_id))?;
-        // This comes before the work of opening. A forged counter can only make this datagram refused.
+
+        // Checking for a replay first saves the work of decryption. The counter is not authenticated yet, but a forged
+        // counter can only cause this one datagram to be refused.
         let check = windows.check(&from, seal.session, seal.counter);
         if check == Check::Replay {
             return Err(DecodeError::Replayed);
@@ -175,15 +189,19 @@ impl<A: Address> Node<A> {
         if bytes.len() > SEALED_MAX {
             return Err(DecodeError::Malformed);
         }
+
         if opened.len() < bytes.len() {
             opened.resize(bytes.len(), 0);
         }
         let mut open = |key| SenderKey::new(key, &from, seal.session).open(bytes, &seal, &local, opened);
+        // Several keys can have the same id.
         let mut others = keyring.keys().iter().filter(|key| key.id() == seal.key_id).skip(1);
         let len = open(key).or_else(|error| others.find_map(|key| open(key).ok()).ok_or(error))?;
+
         if check == Check::OtherLife {
             return Ok((seal, len, true));
         }
+
         let members = &self.members;
         let is_unknown = |addr: &A| members.find(addr).is_none();
         match windows.note(&from, seal.session, seal.counter, self.config.members_max, is_unknown) {
@@ -215,6 +233,7 @@ mod tests {
         node.handle(NOW, Input::Command(command)).unwrap();
     }
 
+    /// Makes the node join `seeds`, and returns the datagrams that it then sends.
     fn joins(node: &mut Node<u16>, seeds: &[u16]) -> Vec<Vec<u8>> {
         command(node, Command::Join { seeds: seeds.to_vec() });
         let mut buffer = [0; 1400];
@@ -229,10 +248,13 @@ mod tests {
         let counters = |sent: Vec<Vec<u8>>| -> Vec<u64> {
             sent.iter().map(|bytes| Seal::read(bytes, Config::lan().cluster).unwrap().counter).collect()
         };
+
         assert_eq!(counters(joins(&mut node, &[2, 3, 4, 5])), [COUNTER_MAX - 1, COUNTER_MAX]);
         assert_eq!((node.counters().transmits_unsealed, node.counters().transmits_unencodable), (2, 0));
+
         command(&mut node, Command::SetKeyring { keyring: Some(keyring.clone()) });
         assert!(joins(&mut node, &[2]).is_empty(), "a new keyring does not reset the counter");
+
         command(&mut node, Command::SetKeyring { keyring: Some(keyring.with_plain(Plain::Sent)) });
         assert_eq!(joins(&mut node, &[2]).len(), 1);
     }
@@ -242,16 +264,19 @@ mod tests {
         let keyring = Keyring::new(&[Key::new(1, [1; 32])]).unwrap();
         let mut node = node(1, &keyring);
         let from = |addr: u16| joins(&mut self::node(addr, &keyring), &[1]).remove(0);
+
         for addr in 2..=12 {
             receive(&mut node, NOW, addr, &from(addr)).unwrap();
         }
         assert_eq!((node.members.len(), node.counters().senders_refused), (12, 0));
-        // The table of members is full. That of senders has one place more, because this node is no sender.
+
+        // The member table is full. The table of senders has one slot left, because this node itself is not in it.
         for addr in 13..=15 {
             let _ = receive(&mut node, NOW, addr, &from(addr));
         }
         assert_eq!((node.counters().members_refused, node.counters().senders_evicted), (3, 2));
         assert_eq!(node.counters().senders_refused, 0, "a sender that is no member is forgotten for another");
+
         for addr in 2..=12 {
             let replay = receive(&mut node, NOW, addr, &from(addr));
             assert!(replay.is_err(), "a member was forgotten");

@@ -1,4 +1,4 @@
-//! Start of a node.
+//! Creates a node from a configuration and a `Setup`, which holds the values that differ from node to node.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -34,19 +34,23 @@ use crate::wire::{Header, VERSION};
 /// Everything that distinguishes a new node from others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Setup<'a, A> {
-    /// Address under which the others know this node, and from which its datagrams are sent.
+    /// The address at which the other members know this node, and from which its datagrams are sent.
     pub local: A,
-    /// Seed of its random numbers. The nodes of a cluster need different ones.
+    /// The seed of the node's random numbers. Each node of a cluster needs a different seed.
     pub seed: u64,
-    /// Its first incarnation. 0 is fine: a restarted node learns from the others that it must raise it.
+    /// The node's first incarnation. 0 is fine, because a restarted node learns from the others that it must raise its
+    /// incarnation.
     pub incarnation: u32,
-    /// Number of this life of the address: 64 random bits of the operating system, new with each start, and never stored. Event numbers
-    /// begin with it, so the others do not take new events for old ones. With 0 a node accepts no keyring: two lives with the same number
-    /// would seal different datagrams with the same nonce, which reveals their contents and allows forgeries.
+    /// The number of this life (one run of the node): 64 random bits from the operating system, which are new with each
+    /// start and never stored. Event numbers begin with it, so that other members do not mistake new events for old
+    /// ones.
+    ///
+    /// With 0, a node accepts no keyring. Two lives with the same number would encrypt different datagrams with the
+    /// same nonce, which reveals their contents and allows forgeries.
     pub life: u64,
     /// Bytes that all members can read.
     pub metadata: &'a [u8],
-    /// Keys that seal and open datagrams. [`Command::SetKeyring`](crate::Command::SetKeyring) replaces them.
+    /// The keys that encrypt and decrypt datagrams. [`Command::SetKeyring`](crate::Command::SetKeyring) replaces them.
     #[cfg(feature = "keyring")]
     pub keyring: Option<&'a Keyring>,
 }
@@ -77,22 +81,24 @@ impl<A> Setup<'_, A> {
 }
 
 impl<A: Address> Node<A> {
-    /// Makes a node that knows nobody yet. Nodes of one process can share a configuration: give each a clone of its `Arc`.
+    /// Creates a node that knows no other member yet. Nodes of one process can share a configuration: give each node a
+    /// clone of the same `Arc`.
     ///
     /// # Errors
-    /// The first value of the configuration that is not valid, `metadata_max` for metadata that are too long, `incarnation` for one above
-    /// 2^30, or `life` for a keyring without one.
+    /// The error names the first invalid value of the configuration. It names `metadata_max` if the metadata are too
+    /// long, `incarnation` if the incarnation is above 2^30, and `life` if there is a keyring but `life` is 0.
     pub fn new(now: Instant, config: impl Into<Arc<Config>>, setup: &Setup<'_, A>) -> Result<Self, ConfigError> {
         Self::start(now, config.into(), setup, None)
     }
 
-    /// Makes a node that knows the members of a table and is one of them. It has no news to send and need not join. Its own metadata and
-    /// incarnation come from `setup`, whatever the table says.
+    /// Creates a node that already knows the members in `table`, and is one of them. It has nothing to gossip and need
+    /// not join. Its own metadata and incarnation come from `setup`, whatever the table says.
     ///
-    /// This is for simulations and tests of large clusters, whose nodes share the table until they learn something else.
+    /// This is for simulations and tests of large clusters. Their nodes share the table's memory until they learn
+    /// something that differs from it.
     ///
     /// # Errors
-    /// As [`new`](Self::new). Also `members_max` for a table that is too large.
+    /// Fails like [`new`](Self::new). The error names `members_max` if the table is too large.
     pub fn with_members(
         now: Instant,
         config: impl Into<Arc<Config>>,
@@ -103,6 +109,7 @@ impl<A: Address> Node<A> {
         if node.members.len() > node.config.members_max {
             return Err(ConfigError { name: "members_max", rule: "must not be less than the members of the table" });
         }
+
         if node.members.peers() > 0 {
             node.phase = Phase::Member;
             node.is_newborn = false;
@@ -110,6 +117,7 @@ impl<A: Address> Node<A> {
         Ok(node)
     }
 
+    /// Returns the initial encryption state, with the keyring of `setup` if it has one.
     #[cfg(feature = "keyring")]
     fn first_sealing(local: A, setup: &Setup<'_, A>) -> Result<super::sealing::Sealing<A>, ConfigError> {
         let mut sealing = super::sealing::Sealing::new();
@@ -120,6 +128,7 @@ impl<A: Address> Node<A> {
         Ok(sealing)
     }
 
+    /// Validates the settings, builds the node and starts its timers.
     #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
     pub(super) fn start(
         now: Instant,
@@ -129,12 +138,14 @@ impl<A: Address> Node<A> {
     ) -> Result<Self, ConfigError> {
         config.check()?;
         setup.check(&config)?;
+
         let mut rng = Rng::new(setup.seed);
         let hash_seed = rng.next_u64();
         let local = setup.local.canonical();
         let mut members = Members::new(local, setup.incarnation, setup.metadata, hash_seed, table);
         members.changes_mut().set_max(config.changes_max);
         members.keep_names(config.name_index);
+
         let mut node = Self {
             phase: Phase::Alone,
             is_newborn: true,
@@ -179,6 +190,7 @@ impl<A: Address> Node<A> {
             config,
             rng,
         };
+
         node.start_timers(now);
         Ok(node)
     }
@@ -191,6 +203,7 @@ impl<A: Address> Node<A> {
             let phase = u64::from(self.rng.below(1 << 16)) * (interval.as_nanos() as u64 >> 16);
             self.timers.set(timer, now + Duration::from_nanos(phase));
         }
+
         self.synchronise(now);
     }
 }

@@ -1,5 +1,7 @@
-//! Senders that are no live members. What they say counts only after they have shown that they receive datagrams at their address (address
-//! validation as in RFC 9000, section 8).
+//! Handles datagrams from *strangers*: senders that are not live members.
+//!
+//! A stranger's messages count only after it has shown that it receives datagrams at its address (address validation as
+//! in RFC 9000, section 8). It does so by echoing a number that was sent there. The echoed number is called a *proof*.
 //!
 //! ```text
 //!   newcomer                          member
@@ -8,8 +10,8 @@
 //!     Ack{seq: b}              ──▶              b: the member's number for the newcomer, which is admitted
 //!                              ◀──  Members     if b answered a Join
 //! ```
-//! A number is computed from the address and a secret, so nothing is stored for a stranger. A stranger gets one short datagram for each of
-//! its own. So a datagram with a forged sender draws little to that address.
+//! Each number is computed from the address and a secret, so nothing is stored for a stranger. A stranger gets one
+//! short datagram for each datagram that it sends, so a forged sender address draws little traffic to that address.
 
 use core::hash::Hasher;
 use core::time::Duration;
@@ -25,17 +27,17 @@ use crate::model::address::Address;
 use crate::model::member::{life_of, next_life};
 use crate::wire::Message;
 
-/// Time for which a number is given out. It counts for as long again. That is longer than any round trip, and a recorded answer is soon
-/// worthless.
+/// The time for which the same number is handed out. The number stays valid for one more period. That is longer than
+/// any round trip, but short enough that a recorded answer soon becomes worthless.
 const PERIOD: Duration = Duration::from_nanos(1 << 32);
 
-/// Bit of all these numbers. Pings have lower ones.
+/// The bit that is set in every validation number. The sequence numbers of pings are lower.
 const MARK: u32 = 1 << 31;
 
-/// Bit of a number that answers a `Join`: the sender gets the list of members.
+/// The bit that marks a number as the answer to a `Join`. A sender that echoes such a number gets the member list.
 const LIST: u32 = 1;
 
-/// Secret of the numbers by which a sender shows that it receives datagrams at its address.
+/// Computes and verifies the numbers by which a sender shows that it receives datagrams at its address.
 #[derive(Debug)]
 pub(super) struct Proofs {
     secret: [u64; 2],
@@ -47,17 +49,20 @@ impl Proofs {
         Self { secret: [rng.next_u64(), rng.next_u64()] }
     }
 
-    /// Returns the number for an address. `flags` is [`LIST`] or 0.
+    /// Returns the validation number for an address in the current period. `flags` is [`LIST`] or 0.
     fn number<A: Address>(&self, now: Instant, addr: &A, flags: u32) -> u32 {
         let mut bytes = [0; 64];
         let len = addr.encode(&mut bytes).unwrap_or(0);
+
         let mut hasher = SipHasher24::new_with_keys(self.secret[0], self.secret[1]);
         hasher.write(&(now.as_nanos() / PERIOD.as_nanos() as u64).to_be_bytes());
         hasher.write(&bytes[..len]);
         hasher.write_u32(flags);
+
         MARK | (hasher.finish() as u32 & !LIST) | flags
     }
 
+    /// Returns true if `number` is the validation number for this address in the current or the previous period.
     fn is_valid<A: Address>(&self, now: Instant, addr: &A, number: u32) -> bool {
         let flags = number & LIST;
         number & MARK != 0 && [now, now - PERIOD].iter().any(|&then| self.number(then, addr, flags) == number)
@@ -65,13 +70,14 @@ impl Proofs {
 }
 
 impl<A: Address> Node<A> {
-    /// Returns true if an address is one of those to which this node sends of its own accord. A seed may answer from another address.
+    /// Returns true if this node may have contacted `addr` on its own initiative, because it is a member, a former
+    /// member or a seed. A seed may answer from another address, and is then recognised by the number `echo`.
     fn may_have_called(&self, now: Instant, addr: &A, echo: u32) -> bool {
         let is_sender = |seed| seed == addr || self.proofs.is_valid(now, seed, echo);
         self.members.find(addr).is_some() || self.seeds.iter().any(is_sender) || self.former.get(addr).is_some()
     }
 
-    /// Returns the number with which a sender shows that it received a datagram from this node.
+    /// Returns the validation number that a message echoes, or `None` if it echoes no valid number for `from`.
     #[inline]
     pub(super) fn proof(&self, now: Instant, from: &A, message: &Message<'_, A>) -> Option<u32> {
         let (Message::Ack { seq: number } | Message::Prove { echo: number, .. }) = *message else { return None };
@@ -85,54 +91,64 @@ impl<A: Address> Node<A> {
         self.proof(now, &from.canonical(), message).is_some()
     }
 
-    /// Asks an address to let this node join.
+    /// Sends `Join` to an address.
     pub(super) fn ask_to_join(&mut self, now: Instant, to: A) {
         let seq = self.proofs.number(now, &to, 0);
         self.say(to, Message::Join { seq });
     }
 
-    /// Sends a message to somebody who need not be a member, with what this node holds of the receiver.
+    /// Sends a message to a node that need not be a member. The only item in the datagram is this node's claim about
+    /// the receiver, if it has one.
     fn say(&mut self, to: A, message: Message<'static, A>) {
         self.enqueue(to, Content::Bare { message, about: to });
     }
 
-    /// Answers a sender that is no live member. `has_claim` says that it holds a claim about this node.
+    /// Answers a sender that is not a live member, usually by asking it to validate its address. `has_claim` is true if
+    /// the sender holds a claim about this node.
     pub(super) fn answer_stranger(&mut self, now: Instant, from: A, message: &Message<'_, A>, has_claim: bool) {
         let (flags, echo) = match *message {
-            // The caller knows a former life, so this node is the one that joins. A new node holds no claims, so that cannot repeat.
+            // The sender knows this node from before a restart, so this node is the one that joins. The two cannot
+            // exchange `Join`s forever, because a new node holds no claims.
             Message::Join { .. } if has_claim && self.is_newborn && self.members.len() == 1 => {
                 self.ask_to_join(now, from);
                 return;
             }
             Message::Join { seq } => (LIST, seq),
-            // Somebody forged the address of this node. An answer would make it a member of the sender's cluster.
+
+            // This node has not contacted the sender, so somebody forged this node's address. An answer would make this
+            // node a member of the sender's cluster.
             Message::Prove { echo, .. } if !self.may_have_called(now, &from, echo) => return,
             Message::Prove { seq, .. } => {
-                // With this the sender can take this node for a member, and tell others.
+                // After this `Ack`, the sender may treat this node as a member and tell others about it.
                 self.has_greeted = true;
                 self.say(from, Message::Ack { seq });
                 return;
             }
-            // An outdated proof, or a goodbye.
+
+            // An expired proof needs no answer, and neither does a `Leave`.
             Message::Ack { seq } if seq & MARK != 0 => return,
             Message::Leave => return,
-            // The response to a `Join`, from a member that this node holds dead and that cannot refute yet.
-            // Another `Join` would bring another list.
+
+            // This is the response to a `Join`, from a member that this node considers dead and that cannot refute that
+            // yet. Another `Join` would only bring another list.
             Message::Members if self.members.peers() == 0 && self.has_extensions() => return,
             _ if self.members.peers() == 0 => {
                 self.ask_to_join(now, from);
                 return;
             }
+
             Message::Ping { seq } | Message::Ack { seq } => (0, seq),
             _ => (0, 0),
         };
+
         self.has_greeted = true;
         let seq = self.proofs.number(now, &from, flags);
         self.say(from, Message::Prove { seq, echo, to: from });
     }
 
-    /// A node sees this one at another address than its own. That gets no answer, because it would make a member of an address at which this
-    /// node does not know itself.
+    /// Handles a `Prove` from a node that sees this node at another address than its own. The `Prove` gets no answer,
+    /// because this node would be admitted at an address at which it does not know itself. The application is notified
+    /// only if the sender has validated its address (`is_proven`).
     pub(super) fn on_other_address(&mut self, seen_by: A, addr: A, is_proven: bool) {
         self.counters.datagrams_to_other_address += 1;
         if is_proven {
@@ -140,8 +156,9 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// The first member that this node meets knows it already. If it cannot be from this life, it is from a former one, and the new one is
-    /// above that.
+    /// Handles the case that the first member this node meets already knows it, in the incarnation `former`. Unless
+    /// that knowledge can stem from the present life (this run of the node), it is about a former life, and the node
+    /// raises its incarnation to the start of the next life.
     pub(super) fn begin_life(&mut self, former: u32) {
         let me = self.members.me();
         let own = self.members.row(me).incarnation;
@@ -151,16 +168,21 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// A sender has shown that it is there. That answers a running probe as well.
+    /// Handles a sender that has validated its address with `number`. The proof also counts as the answer to a running
+    /// probe of that sender.
     pub(super) fn on_proof(&mut self, now: Instant, from: A, number: u32, message: &Message<'_, A>) {
+        // The sender has answered this node's `Join`, so a member list is expected. Former members in a list are
+        // accepted only for a short time after that.
         if matches!(message, Message::Prove { seq, .. } if seq & LIST != 0) {
             self.former.inherits_until = now + PERIOD;
         }
+
         if let Some(probe) = self.detector.probe.as_mut().filter(|probe| probe.addr == from && !probe.acked) {
             probe.acked = true;
             self.detector.awareness.on_probe_success();
             self.clear_probe_timers();
         }
+
         if number & LIST != 0 {
             self.enqueue(from, Content::List { list: List::Members, cursor: Cursor::default() });
         }
@@ -176,6 +198,7 @@ mod tests {
         let proofs = Proofs::new(1);
         let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
         let number = proofs.number(at(100), &7_u16, LIST);
+
         assert!(proofs.is_valid(at(100), &7_u16, number) && proofs.is_valid(at(103), &7_u16, number));
         assert!(!proofs.is_valid(at(110), &7_u16, number), "outdated");
         assert!(!proofs.is_valid(at(100), &8_u16, number), "of another address");

@@ -1,8 +1,10 @@
-//! Repetition of forwarded events to the successor on the ring, until it confirms them.
+//! Repeats forwarded events to this node's *successor* until the successor confirms them. The members form a ring in
+//! the order of their addresses, and the successor is the next alive member on that ring.
 //!
-//! Under loss, forwarding misses a few nodes. Each of them has a predecessor, so it need not wait for a probe. The
-//! first repetition comes when the event has spread, and does not compete with it. It is a `Ping`, which members of
-//! all releases acknowledge.
+//! Under packet loss, the immediate forwarding of the `eager` strategy misses a few nodes. Each of them has a
+//! predecessor that repeats the event, so it need not wait for a probe to bring the event. The first repetition is sent
+//! when the event has spread, so that it does not compete with the forwarding. A repetition is a `Ping`, which members
+//! of all releases acknowledge.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -15,14 +17,15 @@ use crate::detection::probe::SEQUENCES;
 use crate::model::address::Address;
 use crate::wire::{Encoder, Message};
 
-/// Most repetitions of an event, and the number of those after which the pause begins to double.
+/// The maximum number of repetitions of an event.
 const PINGS_MAX: usize = 8;
+/// The number of repetitions after which the pause between them begins to double.
 const STEADY_PINGS: usize = 4;
 
-/// Numbers of these pings. They follow those of probes for other members.
+/// The sequence numbers of the pings that repeat events. They follow the range for probes on behalf of other members.
 const NUMBERS: Range<u32> = 2 * SEQUENCES..3 * SEQUENCES;
 
-/// Returns true for the number of a `Ping` that repeats events.
+/// Returns true if `seq` is the sequence number of a `Ping` that repeats events.
 #[inline]
 pub(super) fn is_repetition(seq: u32) -> bool {
     NUMBERS.contains(&seq)
@@ -31,13 +34,14 @@ pub(super) fn is_repetition(seq: u32) -> bool {
 /// The events that the successor has not confirmed.
 #[derive(Debug)]
 pub(super) struct Unconfirmed<A> {
-    /// Time of receipt of the first of them.
+    /// The time at which the first unconfirmed event was received.
     since: Option<Instant>,
-    /// The same for those that came after the first ping.
+    /// The time of receipt of the first event that arrived after the first ping. The next series of pings starts from
+    /// it.
     later: Option<Instant>,
-    /// Number of the first ping.
+    /// The sequence number of the first ping of the current series.
     first: u32,
-    /// Receiver and time of each ping so far.
+    /// The receiver and the send time of each ping of the series so far.
     pings: Vec<(A, Instant)>,
 }
 
@@ -48,7 +52,7 @@ impl<A> Unconfirmed<A> {
 }
 
 impl<A: Address> Node<A> {
-    /// Notes that the events which have just come were forwarded to the successor.
+    /// Records that the events which have just arrived were forwarded to the successor, and schedules their repetition.
     pub(super) fn on_successor_called(&mut self, now: Instant) {
         if self.unconfirmed.since.is_none() {
             self.unconfirmed.since = Some(now);
@@ -58,6 +62,7 @@ impl<A: Address> Node<A> {
         }
     }
 
+    /// Sends the next repetition, or ends the series if this node cannot or need not send another.
     pub(super) fn on_successor_timeout(&mut self, now: Instant) {
         let is_able = self.phase == Phase::Member && !self.is_rate_limited();
         let successor = self.members.successor().filter(|_| is_able);
@@ -65,18 +70,21 @@ impl<A: Address> Node<A> {
         let (Some(successor), Some(count), Some(since)) = (successor, count, self.unconfirmed.since) else {
             return self.end_repetitions(now);
         };
+
         let (to, least) = (self.members.row(successor).addr, self.config.retransmission_min());
         let pause = self.detector.round_trips.retransmission_timeout(successor, least).unwrap_or(least);
         self.timers.set(Timer::Successor, now + pause * (1 << (count + 1).saturating_sub(STEADY_PINGS)));
+
         self.unconfirmed.pings.push((to, now));
         self.counters.events_repeated += 1;
         self.enqueue(to, Content::Repetition { seq: self.unconfirmed.first + count as u32, since });
     }
 
+    /// Ends the current series if the `Ack` answers one of its pings.
     pub(super) fn on_successor_ack(&mut self, now: Instant, from: A, seq: u32) {
         let ping = self.unconfirmed.pings.get(seq.wrapping_sub(self.unconfirmed.first) as usize).copied();
         if let Some((_, sent)) = ping.filter(|&(to, _)| to == from) {
-            // Probes rarely measure the successor in a large cluster.
+            // The `Ack` serves as a round-trip sample, because probes rarely measure the successor in a large cluster.
             if let Some(slot) = self.members.find(&from) {
                 self.detector.sample(slot, now.since(sent), &self.config);
             }
@@ -84,18 +92,20 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Goes on with the events that came meanwhile.
+    /// Ends the current series of pings, and schedules the next series if more events have arrived meanwhile.
     fn end_repetitions(&mut self, now: Instant) {
         let Unconfirmed { later, first, .. } = self.unconfirmed;
         let first = Some(first + PINGS_MAX as u32).filter(|first| NUMBERS.contains(first)).unwrap_or(NUMBERS.start);
         (self.unconfirmed.since, self.unconfirmed.later, self.unconfirmed.first) = (later, None, first);
         self.unconfirmed.pings.clear();
+
         match later {
             Some(_) => self.timers.set(Timer::Successor, now + self.config.retransmission_min()),
             None => self.timers.clear(Timer::Successor),
         }
     }
 
+    /// Writes a `Ping` with pending gossip and the events that were received from the time `since` on.
     pub(super) fn encode_repetition(
         &mut self,
         now: Instant,

@@ -1,4 +1,4 @@
-//! All deadlines of a node. The driver sees only the first.
+//! Keeps the timers of a node. The driver, which supplies the clock, sees only the earliest deadline.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
@@ -19,7 +19,7 @@ pub(crate) enum Timer {
     Gossip,
     /// A suspect is declared dead.
     Suspicion(Slot),
-    /// A probe for another member goes on. The number is that of its pings.
+    /// A probe on behalf of another member takes its next step. The value is the sequence number of its pings.
     IndirectProbe(u32),
     /// A member that is dead or left is forgotten.
     Tombstone(Slot),
@@ -29,11 +29,11 @@ pub(crate) enum Timer {
     Ask(u64),
 }
 
-/// The timers of probes and rounds, in the order in which they are served.
+/// The timers of probes and gossip rounds, in the order in which they are served.
 const PERIODIC: [Timer; 4] = [Timer::ProbeRetry, Timer::ProbeTimeout, Timer::Probe, Timer::Gossip];
 
 impl Timer {
-    /// Returns its index in [`PERIODIC`].
+    /// Returns the timer's index in [`PERIODIC`], or `None` if it is not a periodic timer.
     #[inline]
     fn periodic(self) -> Option<usize> {
         PERIODIC.iter().position(|&timer| timer == self)
@@ -45,16 +45,18 @@ impl Timer {
 pub(crate) struct Timers {
     /// Deadlines of [`PERIODIC`], which change with almost every probe.
     periodic: [Option<Instant>; PERIODIC.len()],
-    /// All other timers.
+    /// All other timers, ordered by deadline.
     due: BTreeSet<(Instant, Timer)>,
+    /// The same timers as in `due`, for looking up a deadline by its timer.
     set: BTreeMap<Timer, Instant>,
-    /// The first deadline, and the first periodic one. Both are read for every input.
+    /// The earliest deadline. It is cached because it is read for every input.
     first: Option<Instant>,
+    /// The earliest deadline in `periodic`, cached for the same reason.
     first_periodic: Option<Instant>,
 }
 
 impl Timers {
-    /// Sets a timer, whatever its deadline was before.
+    /// Sets a timer, replacing any deadline that it had.
     pub(crate) fn set(&mut self, timer: Timer, deadline: Instant) {
         if let Some(index) = timer.periodic() {
             self.periodic[index] = Some(deadline);
@@ -77,6 +79,7 @@ impl Timers {
         }
     }
 
+    /// Recomputes the cached earliest deadlines.
     fn find_first(&mut self) {
         self.first_periodic = self.periodic.into_iter().flatten().min();
         self.first = self.first_periodic.into_iter().chain(self.due.first().map(|&(deadline, _)| deadline)).min();
@@ -87,17 +90,17 @@ impl Timers {
         timer.periodic().map_or_else(|| self.set.get(&timer).copied(), |index| self.periodic[index])
     }
 
-    /// Returns the first deadline.
+    /// Returns the earliest deadline.
     pub(crate) fn first(&self) -> Option<Instant> {
         self.first
     }
 
-    /// Returns the first deadline of a probe or a round.
+    /// Returns the earliest deadline of a probe or a gossip round.
     pub(crate) fn first_periodic(&self) -> Option<Instant> {
         self.first_periodic
     }
 
-    /// Removes and returns the first timer that is due.
+    /// Removes the earliest timer that is due, and returns it with its deadline.
     pub(crate) fn take_due(&mut self, now: Instant) -> Option<(Timer, Instant)> {
         let deadline = self.first.filter(|first| *first <= now)?;
         let timer = match self.periodic.iter().position(|&due| due == Some(deadline)) {
@@ -120,7 +123,7 @@ impl Timers {
         )
     }
 
-    /// Stretches the rest of a running interval, which was `old`, in proportion to its new length.
+    /// Scales the remaining time of a running timer by `new / old`, after its interval has changed from `old` to `new`.
     pub(crate) fn stretch(&mut self, timer: Timer, now: Instant, [old, new]: [Duration; 2]) {
         if let Some(deadline) = self.get(timer) {
             let rest = deadline.since(now).as_nanos() * new.as_nanos() / old.as_nanos().max(1);
@@ -142,10 +145,13 @@ mod tests {
         {
             timers.set(timer, at(millis));
         }
+
         assert_eq!((timers.first(), timers.len()), (Some(at(5)), 3));
         assert_eq!(timers.take_due(at(4)), None);
+
         let due: [_; 4] = core::array::from_fn(|_| timers.take_due(at(20)).map(|(timer, _)| timer));
         assert_eq!(due, [Some(Timer::Gossip), Some(Timer::ProbeTimeout), Some(Timer::Probe), None]);
+
         timers.set(Timer::Tombstone(3), at(30));
         timers.set(Timer::Suspicion(7), at(30));
         assert_eq!(timers.tombstones().collect::<alloc::vec::Vec<_>>(), [(3, at(30))]);

@@ -1,4 +1,7 @@
-//! Contents of a datagram, decided when the driver pulls it.
+//! Encodes the messages of the outbox into datagrams.
+//!
+//! The contents of a datagram are decided only when the driver pulls it with `poll_transmit`, so it carries the newest
+//! knowledge. Most messages are filled up with *news*: the membership updates and events that are still to be gossiped.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -27,20 +30,20 @@ use crate::wire::{SEALED_HEADER_LEN, TAG_LEN};
 pub(super) struct Outgoing<A: 'static> {
     pub(super) to: A,
     pub(super) content: Content<A>,
-    /// True if long datagrams may get lost on the way.
+    /// True if the datagram is limited to `SHORT_LEN`, because the path may lose longer ones.
     pub(super) is_short: bool,
 }
 
-/// Content of a waiting message. It holds only what cannot be looked up later.
+/// The content of a waiting message. It holds only the data that cannot be looked up when the message is encoded.
 #[derive(Debug)]
 pub(super) enum Content<A: 'static> {
     /// A message that borrows nothing.
     Plain(Message<'static, A>),
-    /// A message to somebody who need not be a member. Beside it is only what this node holds of one member.
+    /// A message to a node that need not be a member. Its only item is this node's claim about the member `about`.
     Bare { message: Message<'static, A>, about: A },
     /// A message between applications.
     App(Bytes),
-    /// For the origin of a query: the answer, or a receipt.
+    /// A response to the origin of a query: the answer, or a receipt if `answer` is `None`.
     Response { sequence: u64, answer: Option<Bytes> },
     /// The digests of this node's buckets, which open an anti-entropy exchange.
     Digests,
@@ -48,9 +51,10 @@ pub(super) enum Content<A: 'static> {
     List { list: List, cursor: Cursor },
     /// Symbols of a sketch, in one datagram or several.
     Sketch(Box<SketchBatch>),
-    /// Items that the receiver lacks, and the identities of those that this node lacks, in as many datagrams as necessary.
+    /// The items that the receiver lacks, and the identities of the items that this node lacks, in as many datagrams as
+    /// necessary.
     Missing(Box<MissingItems>),
-    /// The pending poll of the receiver.
+    /// The pending poll that asks the receiver which of this node's events it lacks.
     Poll,
     /// Events of this node that the receiver lacks.
     Repair(Box<Repair>),
@@ -58,38 +62,43 @@ pub(super) enum Content<A: 'static> {
     Extension { kind: u8, body: Vec<u8> },
     /// A message between drivers. It travels on a `Ping`, whose `Ack` shows the receiver's wire version.
     Service(Bytes),
-    /// A query for few members.
+    /// A direct query, which goes to a few chosen members instead of being gossiped.
     Ask(Box<Ask>),
-    /// A `Ping` to the successor, with the events that were received since a time.
+    /// A `Ping` to this node's successor on the ring of members, which repeats the events received from `since` on.
     Repetition { seq: u32, since: Instant },
-    /// The `Ack` of such a `Ping`. It has no items, because the predecessor knows the news.
+    /// The `Ack` for a `Repetition`. It has no items, because the predecessor already knows the news.
     Confirmation { seq: u32 },
     /// The copy of a message that goes through a third member.
     Detour { helper: A, content: Box<Content<A>> },
 }
 
+/// The unsent part of a sketch, the summary from which an anti-entropy partner finds the items that differ.
 #[derive(Debug)]
 pub(super) struct SketchBatch {
+    /// The items are divided into 2^`bits` buckets.
     pub(super) bits: u8,
+    /// A bit mask of the buckets that the sketch covers.
     pub(super) buckets: u64,
-    /// Number of the next symbol.
+    /// The index of the next symbol.
     pub(super) first: u32,
-    /// Symbols in each datagram.
+    /// The number of symbols in each datagram.
     pub(super) symbols: u32,
-    /// Datagrams that are still to be sent.
+    /// The number of datagrams that are still to be sent.
     pub(super) datagrams: u8,
     /// Bytes of the remaining symbols, once they are computed.
     pub(super) computed: Vec<u8>,
 }
 
+/// The unsent part of the difference that an anti-entropy exchange has found.
 #[derive(Debug, Default)]
 pub(super) struct MissingItems {
     /// Identities of the items that this node lacks.
     pub(super) wanted: Vec<u32>,
-    /// Members and events that the receiver lacks.
+    /// The member table slots of the members that the receiver lacks.
     pub(super) members: Vec<Slot>,
+    /// The store slots of the events that the receiver lacks.
     pub(super) events: Vec<u32>,
-    /// Datagrams with events so far.
+    /// The number of datagrams with events that were sent so far.
     pub(super) event_datagrams: usize,
 }
 
@@ -98,28 +107,32 @@ pub(super) struct MissingItems {
 pub(super) enum List {
     /// All members and some former ones, for a new member.
     Members,
-    /// Everything in some buckets: see [`Message::SyncList`].
+    /// All members and events in some buckets: see [`Message::SyncList`].
     Buckets { bits: u8, want: bool, buckets: u64 },
 }
 
-/// Progress of a list: the next slot of the members, and then the next former member or slot of the events.
+/// The position at which a list continues in its next datagram. Members come first, then former members or events.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Cursor {
     member: Slot,
     former: usize,
     event: u32,
+    /// The number of datagrams with events that were sent so far.
     event_datagrams: usize,
 }
 
-/// Most identities in a datagram.
+/// The maximum number of wanted identities in one datagram.
 const WANTED_MAX: usize = 256;
 
-/// Less than the shortest item. A datagram with less room is full.
+/// A lower bound on the length of an item, in bytes. A datagram with less room counts as full.
 const ITEM_MIN: usize = 4;
 
 impl<A: Address> Node<A> {
+    /// Writes the next waiting datagram into `buffer`, or returns `None` if none can be sent now.
     pub(super) fn encode_next(&mut self, now: Instant, buffer: &mut [u8]) -> Option<Transmit<A>> {
         let len = buffer.len().min(self.config.datagram_max);
+        // This is the fast path for the unencrypted `Ack` of a routine probe, which the outbox holds apart from its
+        // queues.
         if self.seal_len() == 0
             && let Some((to, seq)) = self.outbox.pop_ack()
         {
@@ -129,9 +142,12 @@ impl<A: Address> Node<A> {
                 None => self.counters.transmits_unencodable += 1,
             }
         }
+
         self.encode_queued(now, &mut buffer[..len])
     }
 
+    /// Takes messages from the outbox until one can be encoded. Messages that cannot be encoded are counted and
+    /// dropped.
     #[inline(never)]
     fn encode_queued(&mut self, now: Instant, buffer: &mut [u8]) -> Option<Transmit<A>> {
         let len = buffer.len();
@@ -140,11 +156,13 @@ impl<A: Address> Node<A> {
             let Outgoing { mut to, mut content, is_short } = outgoing;
             self.is_short = is_short;
             let buffer = &mut buffer[..if is_short { len.min(SHORT_LEN) } else { len }];
+
             #[cfg(feature = "keyring")]
             if self.sealing.is_used_up() {
                 self.counters.transmits_unsealed += 1;
                 continue;
             }
+
             if !self.routes.is_empty() || matches!(content, Content::Detour { .. }) {
                 let Some(routed) = self.route(now, buffer.len(), to, content) else {
                     self.counters.transmits_unencodable += 1;
@@ -152,12 +170,14 @@ impl<A: Address> Node<A> {
                 };
                 (to, content) = routed;
             }
+
             let encoded = match content {
                 #[cfg(feature = "keyring")]
                 content if self.sealing.seals() => self.encode_sealed(now, buffer, to, content),
                 Content::Plain(ref message) => self.encode_message(now, buffer, to, message),
                 content => self.encode(now, buffer, to, content),
             };
+
             if let Some(len) = encoded {
                 self.outbox.pay(now, rate);
                 return Some(Transmit { to, len });
@@ -167,7 +187,8 @@ impl<A: Address> Node<A> {
         None
     }
 
-    /// Writes a datagram, or the part of it that will be sealed.
+    /// Writes a datagram, or only its body if the datagram will be encrypted. Returns the length, or `None` if the
+    /// content cannot be encoded.
     pub(super) fn encode(&mut self, now: Instant, buffer: &mut [u8], to: A, content: Content<A>) -> Option<usize> {
         match content {
             Content::Plain(message) => self.encode_message(now, buffer, to, &message),
@@ -215,7 +236,7 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Returns the bytes that a seal takes of each datagram.
+    /// Returns the number of bytes that encryption adds to each datagram, or 0 if this node does not encrypt.
     pub(super) fn seal_len(&self) -> usize {
         #[cfg(feature = "keyring")]
         if self.sealing.seals() {
@@ -224,6 +245,8 @@ impl<A: Address> Node<A> {
         0
     }
 
+    /// Returns an encoder that has written `message` into `buffer` and is ready for items, or `None` if the message
+    /// does not fit.
     pub(super) fn encoder<'b>(&self, buffer: &'b mut [u8], message: &Message<'_, A>) -> Option<Encoder<'b>> {
         let mut encoder = Encoder::empty(buffer);
         self.begin_datagram(&mut encoder, message).map(|()| encoder)
@@ -245,28 +268,31 @@ impl<A: Address> Node<A> {
     fn encode_message(&mut self, now: Instant, buffer: &mut [u8], to: A, message: &Message<'_, A>) -> Option<usize> {
         let mut encoder = Encoder::empty(buffer);
         self.begin_datagram(&mut encoder, message)?;
+
         self.push_about_receiver(&mut encoder, to);
         if matches!(message, Message::Ping { .. } | Message::Ack { .. })
             && let Some(coordinates) = &self.coordinates
         {
-            // The measured round trip belongs to this coordinate.
+            // The receiver needs this node's coordinate to make use of a measured round trip.
             encoder.push(&Item::<A>::Coordinate(coordinates.own()));
         }
         if matches!(message, Message::Ping { .. } | Message::Ack { .. }) && self.log.floor() > 0 {
             encoder.push_extension(&self.progress());
         }
+
         if !(self.updates.is_settled() && self.rumors.is_settled()) {
             let is_call = matches!(message, Message::Gossip { .. });
             self.push_news(now, &mut encoder, to, !is_call || self.config.strategy.rules().calls_carry_events);
         }
         if matches!(message, Message::Answer) {
-            // The caller lacks something, likely one of the newest events. Anti-entropy finds the others.
+            // The node that asked for this answer lacks something, probably one of the newest events. Anti-entropy
+            // finds any older ones.
             self.push_recent(now, &mut encoder, now - self.config.recent_span());
         }
         Some(encoder.finish())
     }
 
-    /// Adds the events that were received since a time and were not among the news, as many as fit.
+    /// Adds as many as fit of the events that were received from `since` on and were not among the news.
     pub(super) fn push_recent(&self, now: Instant, encoder: &mut Encoder<'_>, since: Instant) {
         let mut skips = 0;
         for rumor in self.rumors.recent(now, since) {
@@ -277,7 +303,8 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Adds an update about the receiver, if others consider it suspect, dead or left. So it can refute first (Lifeguard's Buddy System).
+    /// Adds an update about the receiver if this node considers it suspect, dead or left, so that the receiver can
+    /// refute the claim at once (Lifeguard's Buddy System).
     #[inline(always)]
     pub(super) fn push_about_receiver(&self, encoder: &mut Encoder<'_>, to: A) {
         let slot = self.members.find_receiver(&to).filter(|&slot| self.members.row(slot).state != MemberState::Alive);
@@ -286,20 +313,25 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Adds news, as much as fits.
+    /// Adds as many pending updates as fit, and also pending events if `with_events` is true.
     ///
-    /// Events go first, so that they spread quickly. While updates wait, events get at most half of the room, so that a flood of events
-    /// does not stop failure detection. If more updates wait than a datagram holds, those about new members are sent only λ times, because
-    /// most others know them by then, and the digests show who does not.
+    /// Events go first, so that they spread quickly. While updates are waiting, events get at most half of the room, so
+    /// that a flood of events does not stop failure detection.
+    ///
+    /// If more updates are waiting than a datagram holds, updates about new members are sent only
+    /// `retransmit_multiplier` (λ) times. Most other nodes know these members by then, and the digests show which nodes
+    /// do not.
     #[inline(never)]
     pub(super) fn push_news(&mut self, now: Instant, encoder: &mut Encoder<'_>, to: A, with_events: bool) {
         let limit = self.retransmit_limit();
         let crowded = self.overflows_datagram();
         let has_extensions = self.has_extensions();
-        // A member that learns of a restart from a header alone lacks the sender's metadata.
+        // A restarted node sends updates about itself more often, because a member that learns of the restart from a
+        // header alone lacks the node's metadata.
         let restarted =
             Some(self.members.me()).filter(|&me| self.is_current && life_of(self.members.row(me).incarnation) > 0);
         let Self { config, updates, rumors, members, detector, .. } = self;
+
         if with_events {
             let reserved = if updates.is_empty() { 0 } else { encoder.room() / 2 };
             rumors.offer(now, |rumor, transmissions, held| {
@@ -310,16 +342,19 @@ impl<A: Address> Node<A> {
                 if encoder.push_rumor(rumor) { Offer::Sent { last } } else { Offer::Skip }
             });
         }
+
         updates.offer(|slot, transmissions| {
             if encoder.room() < ITEM_MIN {
                 return Offer::Full;
             }
+
             let &Row { addr, incarnation, state, .. } = members.row(slot);
-            // The datagram begins with this update already. A suspect is likely dead, and must not use up the
-            // transmissions that the members who can confirm the suspicion need.
+            // The datagram already begins with this update. A suspect is probably dead, so datagrams to it must not use
+            // up the transmissions that are needed to reach the members who can confirm the suspicion.
             if state == MemberState::Suspect && addr == to && has_extensions {
                 return Offer::Skip;
             }
+
             let item = if members.is_removed(slot) {
                 Item::Removal { addr, incarnation }
             } else {
@@ -328,9 +363,11 @@ impl<A: Address> Node<A> {
             if !encoder.push(&item) {
                 return Offer::Skip;
             }
+
             if let Some(suspicion) = detector.suspicions.get_mut(&slot) {
                 suspicion.on_sent();
             }
+
             let unchanged = Claim { incarnation: 0, state: MemberState::Alive };
             let is_new = members.row(slot).claim() == unchanged && members.metadata(slot).version <= 1;
             let limit = if crowded && is_new { limit.min(config.retransmit_multiplier) } else { limit };
@@ -345,15 +382,19 @@ impl<A: Address> Node<A> {
         let (message, rest) = match list {
             List::Members => (Message::<A>::Members, list),
             List::Buckets { bits, want, buckets } => {
+                // Only the first datagram asks for the receiver's list.
                 (Message::SyncList { bits, want, buckets }, List::Buckets { bits, want: false, buckets })
             }
         };
+
         let mut encoder = self.encoder(buffer, &message)?;
         self.push_about_receiver(&mut encoder, to);
         let before = encoder.room();
         let more = self.push_list(now, &mut encoder, list, &mut cursor);
         cursor.event_datagrams += usize::from(cursor.event > 0);
-        // A buffer that holds not even one item must not be tried for ever.
+
+        // The list continues only if this datagram took an item, or a buffer too short for any item would be retried
+        // forever.
         if more && encoder.room() < before && !self.has_synced_enough(now, cursor.event_datagrams) {
             self.outbox.push_front(Outgoing {
                 to,
@@ -370,13 +411,15 @@ impl<A: Address> Node<A> {
             List::Members => (0, u64::MAX, 0),
             List::Buckets { bits, buckets, .. } => (bits, buckets, buckets),
         };
+
         for slot in self.members.slots_from(cursor.member) {
             let mut update = update_about(&self.members, &self.detector, slot);
-            // A newcomer would inherit a removed member as dead, and call it for ever.
+            // A newcomer would record a removed member as dead, and would try to contact it forever.
             let is_withheld = matches!(list, List::Members) && self.has_extensions() && self.members.is_removed(slot);
             if is_withheld || !is_in(hash_of(&update.addr).finish(), bits, members) {
                 continue;
             }
+
             if update.claim.state.is_live() {
                 update.metadata = stated(&self.members, slot);
             }
@@ -386,6 +429,7 @@ impl<A: Address> Node<A> {
             }
         }
         cursor.member = Slot::MAX;
+
         if matches!(list, List::Members) {
             for (addr, claim) in self.former.inheritance().skip(cursor.former) {
                 if !encoder.push(&Item::Update(Update { addr, claim, accuser: None, metadata: None })) {
@@ -394,6 +438,7 @@ impl<A: Address> Node<A> {
                 cursor.former += 1;
             }
         }
+
         for (slot, item) in self.rumors.items_from(cursor.event) {
             let fits = |rumor| encoder.push_rumor(rumor);
             if is_in(identity(item), bits, events) && !self.rumors.get(now, slot).is_none_or(fits) {
@@ -409,10 +454,13 @@ impl<A: Address> Node<A> {
         let SketchBatch { bits, buckets, first, .. } = *batch;
         // The buffer may be shorter than the configuration says.
         batch.symbols = batch.symbols.min(self.symbols_in(buffer.len() + self.seal_len()));
+
         if batch.computed.is_empty() {
-            // All at once, because that takes a look at everything known. News that arrives before the last datagram shows in its digest.
+            // All symbols are computed at once, because that takes a pass over all known items. If the items change
+            // before the last datagram, the digest in its header shows that.
             batch.computed = self.symbols(bits, buckets, first, batch.symbols.saturating_mul(batch.datagrams.into()));
         }
+
         let later = batch.computed.split_off(batch.computed.len().min(batch.symbols as usize * SYMBOL_LEN));
         let symbols = core::mem::replace(&mut batch.computed, later);
         batch.datagrams -= 1;
@@ -420,6 +468,7 @@ impl<A: Address> Node<A> {
         if batch.datagrams > 0 && !symbols.is_empty() {
             self.outbox.push_front(Outgoing { to, content: Content::Sketch(batch), is_short: self.is_short });
         }
+
         self.encode_message(now, buffer, to, &Message::SyncSketch { bits, buckets, first, symbols: &symbols })
     }
 
@@ -433,18 +482,23 @@ impl<A: Address> Node<A> {
     ) -> Option<usize> {
         let count = missing.wanted.len().min(buffer.len() / 8).min(WANTED_MAX);
         let identities: Vec<u8> = missing.wanted.drain(..count).flat_map(u32::to_be_bytes).collect();
+
         let message: Message<'_, A> = Message::SyncWant { identities: &identities };
         let mut encoder = self.encoder(buffer, &message)?;
         self.push_about_receiver(&mut encoder, to);
         let before = encoder.room();
-        // An item that does not even fit into a datagram of its own is skipped. So is one that was forgotten meanwhile.
+
+        // An item is skipped if it does not even fit into an otherwise empty datagram, or if it has been forgotten
+        // meanwhile.
         let empty = if count == 0 { before } else { usize::MAX };
         let mut push =
             |item: Option<Item<'_, A>>| item.is_none_or(|item| encoder.push(&item) || encoder.room() >= empty);
+
         let update =
             |slot| self.members.get(slot).map(|_| Item::Update(update_about(&self.members, &self.detector, slot)));
         let sent = missing.members.iter().take_while(|&&slot| push(update(slot))).count();
         missing.members.drain(..sent);
+
         if missing.members.is_empty() {
             let mut push = |rumor| encoder.push_rumor(rumor) || encoder.room() >= empty;
             let sent =
@@ -455,8 +509,9 @@ impl<A: Address> Node<A> {
                 missing.events.clear();
             }
         }
+
         let rest = !(missing.wanted.is_empty() && missing.members.is_empty() && missing.events.is_empty());
-        // A buffer that holds not even one item must not be tried for ever.
+        // The rest is queued only after progress, or a buffer too short for any item would be retried forever.
         if rest && (encoder.room() < before || count > 0) {
             self.outbox.push_front(Outgoing { to, content: Content::Missing(missing), is_short: self.is_short });
         }
@@ -465,7 +520,7 @@ impl<A: Address> Node<A> {
 }
 
 impl<A> Outgoing<A> {
-    /// Returns true for a message without which this node, or another, would seem dead.
+    /// Returns true for a message of failure detection, without which this node or another would seem dead.
     pub(super) const fn detects_failure(&self) -> bool {
         use Message::{Ack, Nack, Ping, PingReq, Prove};
         matches!(
@@ -476,8 +531,8 @@ impl<A> Outgoing<A> {
     }
 }
 
-/// Returns the update that this node sends about a member. Of a removed one it only says that it is dead. An update about a suspicion is short: metadata wait for its end, or for
-/// anti-entropy.
+/// Returns the update that this node sends about a member. A removed member is reported only as dead. An update about a
+/// suspect is kept short: its metadata are left for the end of the suspicion, or for anti-entropy.
 fn update_about<'a, A: Address>(members: &'a Members<A>, detector: &Detector<A>, slot: Slot) -> Update<'a, A> {
     let row = members.row(slot);
     Update {

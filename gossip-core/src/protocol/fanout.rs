@@ -1,4 +1,5 @@
-//! The text form of fan-outs.
+//! Reads and writes the fan-out setting in configuration files. The fan-out is the number of members to which a node
+//! gossips in each round.
 
 use alloc::format;
 use alloc::string::String;
@@ -10,7 +11,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::config::Fanout;
 
-/// A law of fan-outs: `3`, `"growing"`, `"logarithmic"` or `{ heavy-tail = 2.5 }`.
+/// The rule that determines the fan-out, as it is written in files: `3`, `"growing"`, `"logarithmic"` or `{
+/// heavy-tail = 2.5 }`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FanoutLaw(pub Fanout);
 
@@ -18,7 +20,7 @@ const GROWING: &str = "growing";
 const LOGARITHMIC: &str = "logarithmic";
 const HEAVY_TAIL: &str = "heavy-tail";
 
-/// Reads a fan-out of any form.
+/// The serde visitor that reads a fan-out in any of its forms.
 struct Law;
 
 impl<'de> Visitor<'de> for Law {
@@ -51,12 +53,14 @@ impl<'de> Visitor<'de> for Law {
         if key != HEAVY_TAIL {
             return Err(M::Error::unknown_field(&key, &[HEAVY_TAIL]));
         }
+
         let beta: f64 = map.next_value()?;
         if let Some(second) = map.next_key::<String>()? {
             return Err(M::Error::unknown_field(&second, &[HEAVY_TAIL]));
         }
+
         let hundredths = beta * 100.0;
-        // The core counts in hundredths, so a finer exponent could not be kept.
+        // `Fanout` stores the exponent in hundredths, so it could not represent a finer value.
         if !(0.0..65_536.0).contains(&hundredths) || (hundredths - hundredths.round()).abs() > 1e-6 {
             return Err(M::Error::custom(format!(
                 "{HEAVY_TAIL} = {beta} is not an exponent from 1.5 to 10 in hundredths"

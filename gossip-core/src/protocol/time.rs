@@ -1,4 +1,5 @@
-//! The text form of times: `"200ms"`, `"1.5s"`, `"1s 500ms"`, `"2m"`.
+//! Reads and writes optional durations in configuration files, for `#[serde(with = "time")]`. Examples of the text form
+//! are `"200ms"`, `"1.5s"`, `"1s 500ms"` and `"2m"`.
 
 use alloc::string::{String, ToString as _};
 use core::time::Duration;

@@ -1,10 +1,13 @@
-//! Digests of what a node knows.
+//! Computes the digests by which two nodes compare the members and events that they know.
 //!
-//! Every datagram carries the digest of its sender: the exclusive or of one fingerprint for each live member and each kept event, kept up
-//! to date at a constant cost for each change. Nodes that agree see that from these four bytes. Nodes that do not agree compare the
-//! digests of up to 64 buckets. An item belongs to the bucket with the top bits of the hash of its identity. The buckets that differ are
-//! reconciled by a [`sketch`](super::sketch), or by lists of everything in them where lists are shorter. Members that are dead or left are
-//! in no digest, because nodes forget them at different times.
+//! Every datagram carries the digest of its sender: the exclusive or of one fingerprint for each live member and each
+//! kept event. Updating the digest takes constant time per change. These four bytes show whether two nodes agree.
+//!
+//! Nodes that do not agree compare the digests of up to 64 buckets. The top bits of the hash of an item's identity
+//! select its bucket. The buckets that differ are reconciled with a [`sketch`](super::sketch), or with complete lists
+//! of their items if the lists are shorter.
+//!
+//! Members that are dead or have left are in no digest, because nodes forget them at different times.
 
 use super::sketch::Item;
 use crate::base::hash::Fnv;
@@ -14,7 +17,7 @@ use crate::model::event::EventId;
 use crate::model::member::Metadata;
 use crate::wire::BUCKET_BITS_MAX;
 
-/// Greatest number of buckets.
+/// The maximum number of buckets.
 pub(crate) const BUCKETS_MAX: usize = 1 << BUCKET_BITS_MAX;
 
 /// Digests of a set: of all its items, and by bucket.
@@ -31,7 +34,7 @@ impl Default for Digests {
 }
 
 impl Digests {
-    /// Adds an item to the set, or removes it.
+    /// Adds an item to the set, or removes it if it is in the set.
     #[inline]
     pub(crate) fn toggle(&mut self, item: Item) {
         self.all ^= item as u32;
@@ -43,30 +46,32 @@ impl Digests {
         self.all
     }
 
-    /// Returns the digest of bucket `number` of 2^`bits`.
+    /// Returns the digest of bucket `number` when the set is divided into 2^`bits` buckets.
     pub(crate) fn bucket(&self, number: usize, bits: u8) -> u32 {
         let width = BUCKETS_MAX >> bits;
         self.buckets[number * width..(number + 1) * width].iter().fold(0, |digest, &part| digest ^ part)
     }
 }
 
-/// Returns the bucket of an identity among 2^`bits`.
+/// Returns the bucket to which an identity belongs when there are 2^`bits` buckets.
 pub(crate) fn bucket(identity: u32, bits: u8) -> u8 {
     if bits == 0 { 0 } else { (identity >> (32 - u32::from(bits))) as u8 }
 }
 
-/// Returns true if an identity is in one of the chosen buckets of 2^`bits`. `buckets` has a bit for each.
+/// Returns true if an identity belongs to one of the buckets in the bit mask `buckets`, when there are 2^`bits`
+/// buckets.
 pub(crate) fn is_in(identity: u32, bits: u8, buckets: u64) -> bool {
     buckets >> bucket(identity, bits) & 1 == 1
 }
 
-/// Returns the log2 of the number of buckets for a set of `items`: about four items each.
+/// Returns the base-2 logarithm of the number of buckets for a set of this size. It aims at about four items per
+/// bucket.
 pub(crate) fn bucket_bits(items: usize) -> u8 {
     let buckets = (items / 4).clamp(1, BUCKETS_MAX);
     (usize::BITS - 1 - buckets.leading_zeros()) as u8
 }
 
-/// Returns the hash of an item's identity: of its address, or of its origin and number.
+/// Returns the hash of an item's identity, which is a member's address, or an event's origin and sequence number.
 pub(crate) fn identity(item: Item) -> u32 {
     (item >> 32) as u32
 }
@@ -84,7 +89,7 @@ pub(crate) fn member_item(identity: Fnv, incarnation: u32, metadata: Metadata<'_
 /// Returns the item that stands for an event.
 pub(crate) fn event_item<A: Address>(id: &EventId<A>) -> Item {
     let hash = hash_of(&id.origin).bytes(&id.sequence.to_be_bytes());
-    // Rotated, so that a member and an event with the same fingerprint do not cancel out.
+    // The fingerprint is rotated, so that a member and an event with the same fingerprint do not cancel out.
     item(hash.finish(), hash.bytes(&[1]).finish().rotate_left(16))
 }
 
@@ -92,13 +97,15 @@ fn item(identity: u32, fingerprint: u32) -> Item {
     u64::from(identity) << 32 | u64::from(fingerprint)
 }
 
-/// Returns the likely size of the difference between two sets of which `differing` of 2^`bits` buckets differ. Returns `None` if all
-/// buckets differ.
+/// Estimates the number of items in which two sets differ, given that `differing` of their 2^`bits` buckets differ.
+/// Returns `None` if all buckets differ.
 ///
-/// The estimate is B·ln(B/(B − x)), because d items leave a share of about e^(−d/B) of the buckets alone.
+/// With B buckets, of which x differ, the estimate is B·ln(B/(B − x)), because d differing items leave a share of about
+/// e^(−d/B) of the buckets untouched.
 pub(crate) fn estimate(bits: u8, differing: u32) -> Option<u32> {
     let buckets = 1_u32 << bits;
     let alike = buckets.checked_sub(differing).filter(|&alike| alike > 0)?;
+
     // ln 2 in units of 1/65536.
     const LN_2: u64 = 45_426;
     let log2 = log2_fixed(buckets) - log2_fixed(alike);
@@ -122,10 +129,12 @@ mod tests {
         }
         let extra = event(9, 0);
         other.toggle(extra);
+
         for bits in 0..=BUCKET_BITS_MAX {
             let differing = (0..1 << bits).filter(|&number| one.bucket(number, bits) != other.bucket(number, bits));
             assert_eq!(differing.collect::<alloc::vec::Vec<_>>(), [usize::from(bucket(identity(extra), bits))]);
         }
+
         other.toggle(extra);
         assert_eq!(one.all(), other.all());
     }

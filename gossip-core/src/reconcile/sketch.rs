@@ -1,10 +1,14 @@
-//! Set reconciliation: two nodes find the difference between their sets with bytes in proportion to the difference.
+//! Implements set reconciliation for anti-entropy: two nodes find the difference between their sets, and the bytes that
+//! they exchange are proportional to that difference.
 //!
-//! This is a rateless invertible Bloom lookup table (Yang, Gilad, Alizadeh, *Practical Rateless Set Reconciliation*, SIGCOMM 2024, §4). A
-//! set is written as an endless row of symbols. Each item is added to symbol 0 and then to ever rarer ones, to symbol i with probability
-//! 1 / (1 + i/2). The receiver takes its own items out of the symbols, and the rest is the row of the difference. A symbol that then holds
-//! a single item reveals it, because its check matches. That item is taken out of the other symbols, which reveals more items. About 1.4
-//! to 1.7 symbols are enough for each item of the difference. A receiver that needs more asks for more of the same row.
+//! The method is a rateless invertible Bloom lookup table (Yang, Gilad, Alizadeh, *Practical Rateless Set
+//! Reconciliation*, SIGCOMM 2024, §4). A set is encoded as an endless *row* of symbols. Each item is added to symbol 0,
+//! and to each later symbol i with probability 1 / (1 + i/2). The receiver subtracts its own items from the symbols,
+//! which leaves the row of the difference.
+//!
+//! A symbol that then holds a single item reveals that item, because its checksum matches. The item is subtracted from
+//! the other symbols, which reveals more items (*peeling*). About 1.4 to 1.7 symbols are enough for each item of the
+//! difference. A receiver that needs more symbols asks for the next part of the same row.
 //!
 //! The mapping of items to symbols is part of the protocol. It is computed in integers, so that all machines agree.
 
@@ -21,9 +25,10 @@ pub(crate) type Item = u64;
 pub(crate) struct Symbol {
     /// Exclusive or of the items.
     sum: u64,
-    /// Exclusive or of their checks.
+    /// Exclusive or of the items' checksums.
     check: u32,
-    /// Number of items added less those taken out, modulo 256. That is enough to tell one item from none, since the check has to match too.
+    /// The number of items added minus the number taken out, modulo 256. Eight bits are enough to recognise a single
+    /// item, because the checksum has to match too.
     count: u8,
 }
 
@@ -48,13 +53,15 @@ impl Symbol {
         self.count = self.count.wrapping_add(count);
     }
 
-    /// Returns the only item and its count: [`ADDED`] or [`TAKEN`].
+    /// Returns the item and its count, [`ADDED`] or [`TAKEN`], if the symbol holds exactly one item.
     fn single(self) -> Option<(Item, u8)> {
         (matches!(self.count, ADDED | TAKEN) && self.check == check(self.sum)).then_some((self.sum, self.count))
     }
 }
 
+/// The count of an item that was added to a symbol.
 const ADDED: u8 = 1;
+/// The count of an item that was taken out of a symbol: −1 modulo 256.
 const TAKEN: u8 = 255;
 
 /// Items that only one of two sets has.
@@ -66,12 +73,12 @@ pub(crate) struct Difference {
     pub(crate) taken: Vec<Item>,
 }
 
-/// Adds an item to the symbols from number `first` on.
+/// Adds an item to a part of a row. `first` is the index of `symbols[0]` in the row.
 pub(crate) fn add(symbols: &mut [Symbol], first: u32, item: Item) {
     toggle(symbols, first, item, ADDED);
 }
 
-/// Takes an item out of the symbols from number `first` on.
+/// Takes an item out of a part of a row. `first` is the index of `symbols[0]` in the row.
 pub(crate) fn take(symbols: &mut [Symbol], first: u32, item: Item) {
     toggle(symbols, first, item, TAKEN);
 }
@@ -87,16 +94,18 @@ fn toggle(symbols: &mut [Symbol], first: u32, item: Item, count: u8) {
     }
 }
 
-/// Returns the difference that the first symbols of a row hold, or `None` if they are too few or forged.
+/// Decodes the difference from the first symbols of its row. Returns `None` if the symbols are too few or forged.
 pub(crate) fn peel(mut rest: Vec<Symbol>) -> Option<Difference> {
     let mut difference = Difference::default();
     let mut ready: Vec<usize> = (0..rest.len()).filter(|&at| rest[at].single().is_some()).collect();
+
     while let Some(at) = ready.pop() {
         let Some((item, count)) = rest[at].single() else { continue };
-        // Forged symbols might reveal items for ever.
+        // Forged symbols could reveal items forever. Honest symbols reveal at most one item each.
         if difference.added.len() + difference.taken.len() == rest.len() {
             return None;
         }
+
         if count == ADDED { &mut difference.added } else { &mut difference.taken }.push(item);
         let mut places = Places::new(item);
         while let Some(symbol) = rest.get_mut(places.at as usize) {
@@ -107,12 +116,15 @@ pub(crate) fn peel(mut rest: Vec<Symbol>) -> Option<Difference> {
             places.advance();
         }
     }
+
     rest.iter().all(|symbol| *symbol == Symbol::default()).then_some(difference)
 }
 
-/// Numbers of the symbols that hold an item, in ascending order.
+/// A generator of the indices of the symbols that hold an item, in ascending order.
 struct Places {
+    /// The state of a SplitMix64 generator that is seeded with the item.
     state: u64,
+    /// The index of the current symbol.
     at: u64,
 }
 
@@ -121,8 +133,10 @@ impl Places {
         Self { state: item, at: 0 }
     }
 
-    /// Moves to the next place: the first j > i for which a draw succeeds. It is found in one step by inverting the probability that
-    /// all draws before it fail. The gap is ⌈(i + 3/2) · (2³² / √(r + 1) − 1)⌉ for a random r of 64 bits (§4.2 of the paper).
+    /// Moves from symbol i to the next symbol that holds the item: the first j > i for which a random draw succeeds.
+    ///
+    /// The index j is found in one step, by inverting the probability that all draws before it fail. The gap is ⌈(i +
+    /// 3/2) · (2³² / √(r + 1) − 1)⌉ for a random r of 64 bits (§4.2 of the paper).
     fn advance(&mut self) {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let root = mix(self.state).isqrt() + 1;
@@ -131,6 +145,7 @@ impl Places {
     }
 }
 
+/// Returns the checksum of an item. The constant is "hearsay!" in ASCII.
 fn check(item: Item) -> u32 {
     (mix(item ^ 0x6865_6172_7361_7921) >> 32) as u32
 }
@@ -145,7 +160,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns the symbols of a difference of `added` and `taken` items beside `common` ones.
+    /// Returns the first `count` symbols of a row to which `added` and `common` were added, and from which `taken` and
+    /// `common` were taken out.
     fn row(count: usize, added: &[Item], taken: &[Item], common: &[Item]) -> Vec<Symbol> {
         let mut symbols = vec![Symbol::default(); count];
         for &item in added.iter().chain(common) {
@@ -166,6 +182,7 @@ mod tests {
     fn peeling_gives_the_difference_and_nothing_that_both_sets_have() {
         let all = items(1, 1_000);
         let symbols = row(40, &all[..7], &all[7..12], &all[12..]);
+
         let mut difference = peel(symbols).unwrap();
         difference.added.sort_unstable();
         difference.taken.sort_unstable();
@@ -174,6 +191,7 @@ mod tests {
             sorted.sort_unstable();
             sorted
         };
+
         assert_eq!(difference, Difference { added: sorted(&all[..7]), taken: sorted(&all[7..12]) });
         assert_eq!(peel(row(3, &[], &[], &all)), Some(Difference::default()), "equal sets need no symbols");
     }
@@ -191,6 +209,7 @@ mod tests {
                 let needed = (1..=full.len()).step_by(d.div_ceil(100)).find(|&n| peel(full[..n].to_vec()).is_some());
                 total += needed.unwrap_or_else(|| panic!("d = {d}, seed {seed}"));
             }
+
             let per_item = total as f64 / runs as f64 / d as f64;
             assert!(per_item < limit && per_item >= 1.0, "{per_item} symbols per item at d = {d}");
         }
@@ -200,16 +219,18 @@ mod tests {
     fn a_row_can_be_made_in_parts() {
         let all = items(9, 300);
         let whole = row(100, &all, &[], &[]);
+
         let mut parts = Vec::new();
         for len in [37, 24, 39] {
             let mut part = vec![Symbol::default(); len];
             all.iter().for_each(|&item| add(&mut part, parts.len() as u32, item));
             parts.extend(part);
         }
+
         assert!(parts == whole);
     }
 
-    /// The mapping is part of the protocol: these places may never change.
+    /// The mapping of items to symbols is part of the protocol, so these indices must never change.
     #[test]
     fn golden_places() {
         let places = |item| {
@@ -221,6 +242,7 @@ mod tests {
             }
             all
         };
+
         assert_eq!(places(0), [0, 1, 3, 27, 28, 89, 157, 379]);
         assert_eq!(places(0xdead_beef_0bad_cafe), [0, 2, 4, 6, 7, 10, 84, 130]);
         assert_eq!(check(1), 0xc07c_d200);
@@ -230,7 +252,7 @@ mod tests {
     fn peeling_of_forged_symbols_ends() {
         let mut rng = SplitMix64::seed_from_u64(3);
         for _ in 0..200 {
-            // Each symbol claims to hold one item. Together they cannot.
+            // Each symbol claims to hold one item, but the symbols contradict each other.
             let forged: Vec<Symbol> = iter::repeat_with(|| {
                 let sum = rng.next_u64();
                 Symbol { sum, check: check(sum), count: ADDED }
@@ -239,6 +261,7 @@ mod tests {
             .collect();
             let _ = peel(forged);
         }
+
         let one = Symbol { sum: 5, check: check(5), count: ADDED };
         let _ = peel(vec![one; 100]);
         assert_eq!(Symbol::from_bytes(&one.to_bytes()), one);

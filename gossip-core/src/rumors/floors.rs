@@ -1,12 +1,15 @@
-//! Recognises events whose identities were forgotten.
+//! Recognises old events whose identities the event store has forgotten, so that they are not delivered again.
+//!
+//! The upper half of an event's sequence number identifies a *life* (one run) of its origin, and the lower half counts
+//! the events of that life. The highest forgotten number of a life is its *floor*.
 
 use alloc::collections::BTreeMap;
 
 use crate::model::address::Address;
 use crate::model::event::EventId;
 
-/// The highest event number that was forgotten, for each life of an origin. When half of the bound is reached, the
-/// older half is dropped.
+/// The floor of each life, keyed by origin and life. The floors are held in two generations to limit memory: when
+/// `newer` exceeds half of the limit, it replaces `older`.
 #[derive(Debug)]
 pub(super) struct Floors<A> {
     pub(super) newer: BTreeMap<(A, u32), u32>,
@@ -14,6 +17,7 @@ pub(super) struct Floors<A> {
 }
 
 impl<A: Address> Floors<A> {
+    /// Splits an event's identity into the map key (origin and life) and the event's number within that life.
     fn key(id: &EventId<A>) -> ((A, u32), u32) {
         ((id.origin, (id.sequence >> 32) as u32), id.sequence as u32)
     }
@@ -22,10 +26,13 @@ impl<A: Address> Floors<A> {
         self.newer.get(life).max(self.older.get(life)).copied()
     }
 
+    /// Raises the floor of the event's life to the event's number, unless it is already higher. `max` limits the number
+    /// of floors.
     pub(super) fn raise(&mut self, id: &EventId<A>, max: usize) {
         let (life, number) = Self::key(id);
         let number = self.get(&life).map_or(number, |floor| floor.max(number));
         self.newer.insert(life, number);
+
         if self.newer.len() > max / 2 {
             self.older = core::mem::take(&mut self.newer);
         }

@@ -1,8 +1,9 @@
-//! Reader and writer for integers and byte strings. Neither panics on any bytes or writes past a buffer.
+//! Reads and writes the integers, byte strings and addresses of which datagrams and snapshots consist. Neither `Reader`
+//! nor `Writer` panics on any input, or writes past the end of a buffer.
 
 use crate::model::address::Address;
 
-/// Reads from the front of a byte string.
+/// A cursor that reads from the front of a byte string. A method returns `None` if the bytes are too few or not valid.
 #[derive(Debug, Clone)]
 pub struct Reader<'a>(&'a [u8]);
 
@@ -59,16 +60,18 @@ impl<'a> Reader<'a> {
         if first < 0x80 {
             return Some(first.into());
         }
+
         let mut value = u64::from(first & 0x7f);
         for shift in (1..10).map(|byte| 7 * byte) {
             let byte = self.u8()?;
             let part = u64::from(byte & 0x7f);
+            // The tenth byte can contribute only the last of the 64 bits.
             if shift == 63 && part > 1 {
                 return None;
             }
             value |= part << shift;
             if byte & 0x80 == 0 {
-                // A zero at the end is a longer form of a shorter number.
+                // A final zero byte means that the number has a shorter form, which is the only valid one.
                 return (byte != 0).then_some(value);
             }
         }
@@ -97,7 +100,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Writes to the front of a buffer. A method returns `None` if its argument does not fit. Earlier bytes stay valid.
+/// A cursor that fills a buffer from the front. A method returns `None` if its argument does not fit. The bytes written
+/// before stay valid.
 #[derive(Debug)]
 pub struct Writer<'b> {
     buffer: &'b mut [u8],
@@ -190,11 +194,12 @@ impl<'b> Writer<'b> {
     }
 }
 
-/// Maps small numbers of either sign to small unsigned ones.
+/// Maps signed numbers of small magnitude to small unsigned numbers, so that they make short varints.
 pub(crate) const fn zigzag(value: i64) -> u64 {
     ((value << 1) ^ (value >> 63)).cast_unsigned()
 }
 
+/// Reverses `zigzag`.
 pub(crate) const fn unzigzag(value: u64) -> i64 {
     (value >> 1).cast_signed() ^ -(value & 1).cast_signed()
 }
@@ -218,6 +223,7 @@ mod tests {
             assert_eq!(writer.written(), form);
             assert_eq!(Reader::new(form).varint(), Some(value));
         }
+
         assert_eq!(Reader::new(&[0x80, 0x00]).varint(), None, "a longer form of 0");
         assert_eq!(Reader::new(&[0xff; 9]).varint(), None, "cut off");
         assert_eq!(
@@ -233,9 +239,11 @@ mod tests {
         let mut buffer = [0; 5];
         let mut writer = Writer::new(&mut buffer);
         writer.u32(1).unwrap();
+
         assert_eq!(writer.u32(2), None);
         assert_eq!(writer.string(b"ab"), None);
         assert_eq!((writer.len(), writer.room()), (5, 0), "the length of the string fitted, the string did not");
+
         writer.truncate(4);
         assert_eq!(writer.written(), [0, 0, 0, 1]);
     }

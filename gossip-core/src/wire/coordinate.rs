@@ -1,4 +1,5 @@
-//! Network coordinates on the wire.
+//! Defines network coordinates (as in the Vivaldi algorithm) and their wire encoding. The distance between the
+//! coordinates of two nodes estimates their round-trip time.
 
 use core::time::Duration;
 
@@ -7,34 +8,36 @@ use super::{Reader, Writer, unzigzag, zigzag};
 /// Dimensions of the space, without the height.
 pub(crate) const DIMENSIONS: usize = 4;
 
-/// Place of a node in the space of round trips.
+/// A node's position in a space in which distances are round-trip times.
 ///
-/// The distance of two places estimates the round trip between their nodes: see
+/// The distance between two coordinates estimates the round trip between their nodes: see
 /// [`Config::coordinates_max`](crate::Config::coordinates_max).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Coordinate {
-    /// Nanoseconds.
+    /// The position in each dimension, in nanoseconds.
     pub position: [i64; DIMENSIONS],
-    /// Part of the access link, which all datagrams pass, in nanoseconds.
+    /// The share of the round trip that the node's access link adds to all its datagrams, in nanoseconds.
     pub height: i64,
-    /// Correction for what no space can show, in nanoseconds.
+    /// A correction for delays that distances in a space cannot model, in nanoseconds.
     pub adjustment: i64,
-    /// Error of the estimates in relation to the round trips, in units of 1/65,536.
+    /// The relative error of the estimated round trips, in units of 1/65,536.
     pub(crate) error: i64,
 }
 
-/// One in units of 1/65,536.
+/// The number 1 in fixed-point units of 1/65,536.
 pub(crate) const ONE: i64 = 1 << 16;
 
-/// Greatest error, 1.5: that of a node without measurements.
+/// The maximum error, 1.5. A node without measurements has this error.
 pub(crate) const ERROR_MAX: i64 = ONE * 3 / 2;
 
-/// Greatest value in each dimension, 8.6 s.
+/// The maximum magnitude of a value in each dimension: 8.6 s in nanoseconds.
 pub(crate) const FAR: i64 = 1 << 33;
 
-/// On the wire nanoseconds are in units of 2^14 (16 µs), and the error in units of 1/64.
+/// The shift that converts nanoseconds to the wire unit of 2^14 ns (16 µs).
 const SHIFT: u32 = 14;
+/// `FAR` in wire units.
 const FAR_UNITS: u64 = (FAR >> SHIFT) as u64;
+/// The shift that converts the error to its wire unit of 1/64.
 const ERROR_SHIFT: u32 = 10;
 
 impl Coordinate {
@@ -44,47 +47,51 @@ impl Coordinate {
         Duration::from_nanos(self.distance(other).unsigned_abs())
     }
 
-    /// Returns the error of the estimates in relation to the round trips: 0 is exact, and 1.5 stands for no knowledge.
+    /// Returns the relative error of the estimated round trips: 0 is exact, and 1.5 means that nothing is known.
     #[must_use]
     pub fn error(&self) -> f32 {
         self.error as f32 / ONE as f32
     }
 
-    /// Returns the distance with the adjustments, unless that would be negative.
+    /// Returns the distance including both adjustments, or the raw distance if the adjusted one would not be positive.
     pub(crate) fn distance(&self, other: &Self) -> i64 {
         let raw = self.raw_distance(other);
         let adjusted = raw + self.adjustment + other.adjustment;
         if adjusted > 0 { adjusted } else { raw }
     }
 
-    /// Returns ‖x_i − x_j‖ + h_i + h_j.
+    /// Returns the Euclidean distance plus both heights: ‖x_i − x_j‖ + h_i + h_j.
     pub(crate) fn raw_distance(&self, other: &Self) -> i64 {
         length(self.away_from(other)) + self.height + other.height
     }
 
+    /// Returns the vector from `other` to this position.
     pub(crate) fn away_from(&self, other: &Self) -> [i64; DIMENSIONS] {
         core::array::from_fn(|i| self.position[i] - other.position[i])
     }
 
-    /// Writes the error u8, the height v, and the adjustment and the position as zigzag v.
+    /// Writes the error as one byte, the height as a varint, and the adjustment and the position as zigzag varints.
     pub(super) fn write(&self, writer: &mut Writer<'_>) -> Option<()> {
         let round = |nanos: i64| (nanos + (1 << (SHIFT - 1))) >> SHIFT;
+        // The error is rounded up, because an error of 0 is not valid on the wire.
         writer.u8(((self.error + (1 << ERROR_SHIFT) - 1) >> ERROR_SHIFT) as u8)?;
         writer.varint(round(self.height) as u64)?;
         writer.varint(zigzag(round(self.adjustment)))?;
         self.position.iter().try_for_each(|&place| writer.varint(zigzag(round(place))))
     }
 
-    /// Returns `None` for bytes that no node writes.
+    /// Reads a coordinate. Returns `None` if it is truncated or a value is out of range.
     pub(super) fn read(reader: &mut Reader<'_>) -> Option<Self> {
         let error = i64::from(reader.u8()?) << ERROR_SHIFT;
         let height = (reader.varint().filter(|&units| units <= FAR_UNITS)? as i64) << SHIFT;
+
         let mut signed = || Some(unzigzag(reader.varint().filter(|&units| units <= 2 * FAR_UNITS)?) << SHIFT);
         let adjustment = signed()?;
         let mut position = [0; DIMENSIONS];
         for place in &mut position {
             *place = signed()?;
         }
+
         (1..=ERROR_MAX).contains(&error).then_some(Self { position, height, adjustment, error })
     }
 }
@@ -106,15 +113,18 @@ mod tests {
         let mut writer = Writer::new(&mut buffer);
         coordinate.write(&mut writer).unwrap();
         let len = writer.len();
+
         let back = Coordinate::read(&mut Reader::new(&buffer[..len])).unwrap();
         for (before, after) in coordinate.position.iter().zip(back.position) {
             assert!((before - after).abs() <= 1 << 13);
         }
         assert_eq!((back.height, back.adjustment, back.error), (FAR, -FAR, 1 << 10));
+
         let mut again = [0; 64];
         let mut writer = Writer::new(&mut again);
         back.write(&mut writer).unwrap();
         assert_eq!(again, buffer, "the same bytes again");
+
         for bytes in [&[0, 0, 0, 0, 0, 0, 0][..], &[97, 0, 0, 0, 0, 0, 0], &[1, 0x81, 0x80, 0x20, 0, 0, 0, 0, 0]] {
             assert_eq!(Coordinate::read(&mut Reader::new(bytes)), None, "{bytes:?}");
         }

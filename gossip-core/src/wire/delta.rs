@@ -1,20 +1,20 @@
-//! Addresses of updates, each written as its difference from the previous one in the datagram. The members of a cluster tend to share the
-//! front of their addresses (a network) and the end (a port).
+//! Compresses the addresses of membership updates: each is written as its difference from the previous address in the
+//! datagram. The members of a cluster tend to share the front of their addresses (the network) and the end (the port).
 //!
 //! ```text
 //!   plain    the address as its type encodes it
 //!   delta    p s (a byte: two numbers of four bits), then the bytes between the first p and the last s. Those are the same as in the previous
 //!            address, which has the same length
 //! ```
-//! Only the shorter form is allowed, and p, then s, have to be as great as possible.
+//! Only the shorter of the two forms is valid. In the delta form, p has to be as large as possible, and then s.
 
 use super::{Reader, Writer};
 use crate::model::address::Address;
 
-/// Longest address that may be written as a difference.
+/// The maximum encoded length of an address that may be written as a difference.
 const LEN_MAX: usize = 32;
 
-/// Greatest number of four bits.
+/// The largest number that fits into four bits.
 const NIBBLE: usize = 15;
 
 /// Encoded address of the previous update in a datagram.
@@ -24,27 +24,32 @@ pub(crate) struct Previous {
     len: usize,
 }
 
-/// An address to be written.
+/// An address that is ready to be written, with its form chosen.
 pub(crate) struct Coded {
+    /// The encoded address, which becomes the previous address for the next update.
     next: Previous,
-    /// Numbers of bytes at the front and at the end that the previous address shares, if that makes the form shorter.
+    /// The numbers of leading and trailing bytes that are the same as in the previous address, or `None` if the delta
+    /// form would not be shorter.
     pub(crate) shared: Option<(usize, usize)>,
 }
 
 impl Previous {
     pub(crate) const NONE: Self = Self { bytes: [0; LEN_MAX], len: 0 };
 
-    /// Returns the form of `address` after this one, or `None` if the address cannot be encoded.
+    /// Chooses the form in which `address` is written after this address. Returns `None` if `address` cannot be
+    /// encoded.
     pub(crate) fn code<A: Address>(&self, address: &A) -> Option<Coded> {
         let mut next = Self::NONE;
         if A::ENCODED_MAX > LEN_MAX {
             return Some(Coded { next, shared: None });
         }
+
         next.len = address.encode(&mut next.bytes)?;
         let (old, new) = (&self.bytes[..self.len], &next.bytes[..next.len]);
         if old.len() != new.len() {
             return Some(Coded { next, shared: None });
         }
+
         let common =
             |pairs: &mut dyn Iterator<Item = (&u8, &u8)>| pairs.take_while(|(a, b)| a == b).count().min(NIBBLE);
         let front = common(&mut old.iter().zip(new));
@@ -52,7 +57,7 @@ impl Previous {
         Some(Coded { next, shared: (front + back >= 2).then_some((front, back)) })
     }
 
-    /// Reads an address in plain form.
+    /// Reads an address in plain form, and remembers it as the previous address.
     #[inline]
     pub(crate) fn read_plain<A: Address>(&mut self, reader: &mut Reader<'_>) -> Option<A> {
         let (address, len) = A::decode(reader.rest())?;
@@ -60,7 +65,9 @@ impl Previous {
         if A::ENCODED_MAX > LEN_MAX {
             return Some(address);
         }
+
         let old = &self.bytes[..self.len];
+        // If two or more bytes at the ends are shared, the delta form is shorter and the plain form is not valid.
         if old.len() == len && len >= 2 {
             let same = |at: usize| old[at] == encoded[at];
             let (first, last) = (same(0), same(len - 1));
@@ -68,12 +75,14 @@ impl Previous {
                 return None;
             }
         }
+
         self.bytes.get_mut(..len)?.copy_from_slice(encoded);
         self.len = len;
         Some(address)
     }
 
-    /// Reads an address that is written as a difference. With `CHECKED` it was read before, and its form is right.
+    /// Reads an address that is written as a difference, and remembers it as the previous address. `CHECKED` means that
+    /// these bytes were validated before, so the check for the shortest form is skipped.
     #[inline(always)]
     pub(crate) fn read_delta<A: Address, const CHECKED: bool>(&mut self, reader: &mut Reader<'_>) -> Option<A> {
         let shared = usize::from(reader.u8()?);
@@ -81,6 +90,8 @@ impl Previous {
         let end = self.len.checked_sub(back).filter(|&end| front <= end && front + back >= 2)?;
         let new = reader.bytes(end - front)?;
         let old = self.bytes.get_mut(front..end)?;
+
+        // The shared front and back must be as long as possible, so the bytes between them must differ at both ends.
         let longest = CHECKED
             || match (new.first(), new.last()) {
                 (Some(first), Some(last)) => {
@@ -91,7 +102,8 @@ impl Previous {
         if !longest {
             return None;
         }
-        // Most differences are too short for a call to pay.
+
+        // Most differences are so short that a call to `memcpy` would cost more than the copy.
         match (old, new) {
             ([old], [new]) => *old = *new,
             ([old_high, old_low], [high, low]) => (*old_high, *old_low) = (*high, *low),
@@ -102,7 +114,7 @@ impl Previous {
 }
 
 impl Coded {
-    /// Writes the address and returns it as the previous one for the next.
+    /// Writes the address, and returns it as the `Previous` for the next address.
     pub(crate) fn write<A: Address>(&self, writer: &mut Writer<'_>, address: &A) -> Option<Previous> {
         match self.shared {
             None if A::ENCODED_MAX > LEN_MAX => writer.address(address)?,
@@ -122,6 +134,7 @@ mod tests {
 
     use super::*;
 
+    /// Encodes `address` after `previous`. Returns whether the delta form was used, and the bytes.
     fn written(previous: &mut Previous, address: SocketAddr) -> (bool, std::vec::Vec<u8>) {
         let mut buffer = [0; 40];
         let mut writer = Writer::new(&mut buffer);
@@ -134,11 +147,13 @@ mod tests {
     fn hand_worked_differences() {
         let mut previous = Previous::NONE;
         let mut code = |text: &str| written(&mut previous, text.parse().unwrap());
+
         assert_eq!(code("10.0.1.7:7400"), (false, std::vec![4, 10, 0, 1, 7, 0x1c, 0xe8]));
         assert_eq!(code("10.0.1.8:7400"), (true, std::vec![0x42, 8]));
         assert_eq!(code("10.0.2.8:7400"), (true, std::vec![0x33, 2]));
         assert_eq!(code("10.0.2.8:7400"), (true, std::vec![0x70]), "the same again");
         assert_eq!(code("10.0.2.8:7401"), (true, std::vec![0x60, 0xe9]));
+
         assert!(!code("[::1]:7401").0, "another length");
         let one = "[2001:db8::1]:7401";
         assert_eq!(code(one), (true, std::vec![0x1e, 0x20, 0x01, 0x0d, 0xb8]));
@@ -152,6 +167,7 @@ mod tests {
         let first = [4, 10, 0, 1, 7, 0x1c, 0xe8];
         let mut start = Previous::NONE;
         let _: SocketAddr = start.read_plain(&mut Reader::new(&first)).unwrap();
+
         let delta = |bytes: &[u8]| start.clone().read_delta::<SocketAddr, false>(&mut Reader::new(bytes));
         assert_eq!(delta(&[0x42, 8]), Some("10.0.1.8:7400".parse().unwrap()));
         for longer in
@@ -159,10 +175,12 @@ mod tests {
         {
             assert_eq!(delta(longer), None, "{longer:02x?}");
         }
+
         let plain = |bytes: &[u8]| start.clone().read_plain::<SocketAddr>(&mut Reader::new(bytes));
         assert_eq!(plain(&[4, 10, 0, 1, 8, 0x1c, 0xe8]), None, "a difference would be shorter");
         assert_eq!(plain(&[4, 11, 0, 1, 8, 0x1c, 0xe9]), Some("11.0.1.8:7401".parse().unwrap()));
-        // The family is checked after the bytes are put together.
+
+        // The address family, here an invalid one, is checked after the address has been reassembled.
         assert_eq!(delta(&[0x06, 9]), None);
     }
 }

@@ -1,17 +1,19 @@
-//! Reasons to refuse a datagram.
+//! Defines the reasons for which a node refuses a received datagram. A *sealed* datagram is one that is encrypted with
+//! a key of the cluster's keyring, and a *plain* one is not encrypted.
 
 use core::fmt;
 
 use super::{ClusterTag, VERSION};
 
-/// Reason why a datagram was refused. It had no effect.
+/// The reason why a datagram was refused. A refused datagram has no effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum DecodeError {
-    /// The datagram is of another protocol: it is shorter than a header, or does not begin with [`MAGIC`](super::MAGIC).
+    /// The datagram belongs to another protocol: it is shorter than a header, or does not begin with
+    /// [`MAGIC`](super::MAGIC).
     Foreign,
     /// The wire version is more than one away from this node's.
     Version(u8),
-    /// The datagram is of another cluster.
+    /// The datagram belongs to another cluster.
     Cluster(ClusterTag),
     /// The checksum does not match.
     Checksum,
@@ -19,16 +21,16 @@ pub enum DecodeError {
     Malformed,
     /// The datagram is sealed, and this node has no keyring.
     Sealed,
-    /// The datagram is plain, and this node's keyring refuses that.
+    /// The datagram is plain, and this node's keyring refuses plain datagrams.
     Plain,
-    /// The key is not in the keyring.
+    /// The keyring has no key with the id that the datagram states.
     UnknownKey(u8),
-    /// The datagram cannot be opened: it was changed, sealed with another key of the same id, sent from another address than the sealed
-    /// one, or sealed for another receiver.
+    /// The datagram cannot be decrypted. It was changed, sealed with another key of the same id, sent from another
+    /// address than the one it was sealed for, or sealed for another receiver.
     Forged,
-    /// The sealed datagram was received before, or is too old to tell, or is of a former life of its sender.
+    /// The sealed datagram was received before, or is too old to rule that out.
     Replayed,
-    /// The sender of the sealed datagram is new, and there is no room for its counter.
+    /// The sender of the sealed datagram is new, and there is no room to track its counters against replays.
     SendersFull,
 }
 

@@ -1,4 +1,8 @@
-//! Additions of wire version 2. Nodes of version 1 skip them.
+//! Encodes and decodes the items and messages that wire version 2 adds, mostly for repairing lost events and for
+//! relaying. Nodes of version 1 skip them.
+//!
+//! In the layout below, `v` marks a varint. A *life* is one run of a node, and a *hole* is a range of event numbers
+//! that a member lacks.
 //!
 //! ```text
 //!  items: tag, length v, then
@@ -35,7 +39,7 @@ pub(crate) const KIND_RELAY: u8 = 132;
 pub(crate) const KIND_RELAYED: u8 = 133;
 pub(crate) const KIND_ASK: u8 = 134;
 
-/// Most holes in a receipt. They fit into the shortest datagram.
+/// The maximum number of holes in a receipt. This many fit into the shortest datagram.
 pub(crate) const HOLES_MAX: usize = 32;
 
 const TAG_STAMP: u8 = 1;
@@ -43,7 +47,7 @@ const TAG_PROGRESS: u8 = 2;
 const TAG_POLL: u8 = 3;
 const TAG_SERVICE: u8 = 4;
 
-/// End of the event numbers of one life.
+/// The exclusive upper limit for the event numbers of one life.
 const NUMBERS_END: u64 = 1 << 32;
 
 /// An extension item.
@@ -55,11 +59,12 @@ pub(crate) enum Extension<'a> {
     Progress { life: u32, floor: u64 },
     /// The sender asks which of its events `first..end` the receiver lacks.
     Poll { first: u64, end: u64 },
-    /// A message between drivers.
+    /// A message between drivers, the programs that run the nodes.
     Service(&'a [u8]),
 }
 
 impl<'a> Extension<'a> {
+    /// Decodes an extension item. Returns `None` if the tag is unknown or the body cannot be read.
     pub(super) fn read(tag: u8, body: &'a [u8]) -> Option<Self> {
         let reader = &mut Reader::new(body);
         Some(match tag {
@@ -78,6 +83,7 @@ impl<'a> Extension<'a> {
             Self::Poll { first, end } => (TAG_POLL, &[first, end]),
             Self::Service(bytes) => return writer.u8(TAG_SERVICE).and_then(|()| writer.string(bytes)),
         };
+
         let mut buffer = [0; 2 * super::VARINT64_MAX];
         let mut body = Writer::new(&mut buffer);
         values.iter().try_for_each(|&value| body.varint(value))?;
@@ -86,14 +92,17 @@ impl<'a> Extension<'a> {
     }
 }
 
-/// Tells an origin which of its events the sender lacks.
+/// A message that tells the origin of events which of them the sender lacks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Receipt {
-    /// Number of the poll's `Ping`, or 0 without a poll.
+    /// The sequence number of the `Ping` that carried the poll, or 0 if the receipt answers no poll.
     pub(crate) token: u32,
+    /// The time since the sender started.
     pub(crate) uptime_ms: u64,
+    /// True if the sender asks for an `Owed` message.
     pub(crate) wants_owed: bool,
-    /// True if the sender cannot pass one of the events on, because it is too long.
+    /// True if the sender cannot pass one of the events on because it is too long, and so asks the origin to poll all
+    /// members.
     pub(crate) wants_polls: bool,
     /// The first holes in the polled range, ascending.
     pub(crate) holes: Vec<Range<u64>>,
@@ -103,31 +112,37 @@ impl Receipt {
     pub(crate) fn read(body: &[u8]) -> Option<Self> {
         let reader = &mut Reader::new(body);
         let (token, uptime_ms, flags) = (reader.varint32()?, reader.varint()?, reader.u8()?);
+
         let mut holes: Vec<Range<u64>> = Vec::new();
         while !reader.rest().is_empty() && holes.len() < HOLES_MAX {
             let start = holes.last().map_or(0, |hole| hole.end) + read_number(reader)?;
             holes.push(start..start + read_number(reader)?);
         }
+
         Some(Self { token, uptime_ms, wants_owed: flags & 1 != 0, wants_polls: flags & 2 != 0, holes })
     }
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let flags = u64::from(self.wants_owed) | u64::from(self.wants_polls) << 1;
         let mut values = alloc::vec![self.token.into(), self.uptime_ms, flags];
+
         let mut previous = 0;
         for hole in &self.holes {
             values.extend([hole.start - previous, hole.end - hole.start]);
             previous = hole.end;
         }
+
         varints(&values)
     }
 }
 
-/// Tells a member the first event that the sender started during that member's life.
+/// A message that tells a member the number of the first event that the sender started since that member's own start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Owed {
+    /// The life of the sender to which the event number belongs.
     pub(crate) life: u32,
     pub(crate) first: u64,
+    /// The uptime from the `Receipt` that this message answers.
     pub(crate) uptime_ms: u64,
 }
 
@@ -142,19 +157,20 @@ impl Owed {
     }
 }
 
-/// A message that passes a third member.
+/// A message that goes through a third member, the helper.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Relay<'a, A> {
     /// True if the receiver is to respond through the same helper.
     pub(crate) opens_route: bool,
-    /// The receiver on the way to the helper, and the sender from there on.
+    /// The final receiver on the way to the helper, and the original sender on the way from the helper.
     pub(crate) peer: A,
     /// The datagram without its header.
     pub(crate) body: &'a [u8],
 }
 
 impl<'a, A: Address> Relay<'a, A> {
-    /// Most bytes that wrapping adds on either leg: kind, incarnation, digest, length, flags and address.
+    /// The maximum number of bytes that wrapping adds on either leg: kind, incarnation, digest, length, flags and
+    /// address.
     pub(crate) const OVERHEAD_MAX: usize = 1 + VARINT32_MAX + 4 + 3 + 1 + A::ENCODED_MAX;
 
     pub(crate) fn read(body: &'a [u8]) -> Option<Self> {
@@ -166,6 +182,7 @@ impl<'a, A: Address> Relay<'a, A> {
         let mut bytes = alloc::vec![0; 1 + A::ENCODED_MAX];
         let mut writer = Writer::new(&mut bytes);
         writer.u8(self.opens_route.into()).and(writer.address(&self.peer)).expect("there is room for any address");
+
         let len = writer.len();
         bytes.truncate(len);
         bytes.extend_from_slice(self.body);
@@ -173,10 +190,12 @@ impl<'a, A: Address> Relay<'a, A> {
     }
 }
 
+/// Reads an event number, and refuses one above `NUMBERS_END`.
 fn read_number(reader: &mut Reader<'_>) -> Option<u64> {
     reader.varint().filter(|&number| number <= NUMBERS_END)
 }
 
+/// Encodes the values as consecutive varints.
 fn varints(values: &[u64]) -> Vec<u8> {
     let mut bytes = alloc::vec![0; values.len() * super::VARINT64_MAX];
     let mut writer = Writer::new(&mut bytes);
@@ -214,8 +233,10 @@ mod tests {
         assert_eq!(receipt.to_bytes(), [5, 6, 1, 3, 1, 6, 2]);
         assert_eq!(Receipt::read(&receipt.to_bytes()), Some(receipt));
         assert_eq!(Receipt::read(&varints(&[5, 6, 1, u64::MAX, 1])), None);
+
         let owed = Owed { life: 1, first: 2, uptime_ms: 3 };
         assert_eq!((owed.to_bytes(), Owed::read(&[1, 2, 3])), (alloc::vec![1, 2, 3], Some(owed)));
+
         let relay = Relay { opens_route: true, peer: 7_u16, body: b"hi" };
         assert_eq!((relay.to_bytes(), Relay::read(b"\x01\x00\x07hi")), (b"\x01\x00\x07hi".into(), Some(relay)));
     }

@@ -1,8 +1,9 @@
-//! The header of a plain datagram.
+//! Writes and checks the header of a plain (unencrypted) datagram: magic, version, cluster tag and CRC-32.
 
 use super::{ClusterTag, DecodeError, HEADER_LEN, MAGIC, MAGIC_SEALED, VERSION};
 
-/// The bytes before the checksum. A node sends the same ones in every datagram, so it keeps them with their CRC.
+/// The four header bytes before the checksum. A node sends the same bytes in every datagram, so their CRC is computed
+/// once and kept with them.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Header {
     bytes: [u8; 4],
@@ -27,7 +28,8 @@ impl Header {
         (u64::from(u32::from_be_bytes(self.bytes)) << 32 | u64::from(hasher.finalize())).to_be_bytes()
     }
 
-    /// Checks the header of a datagram of the same cluster. Returns its version and its body.
+    /// Checks that a datagram has a supported version, this header's cluster tag and a correct checksum. Returns its
+    /// version and its body.
     #[inline]
     pub(crate) fn check(self, datagram: &[u8]) -> Result<(u8, &[u8]), DecodeError> {
         let (header, body) = datagram.split_first_chunk::<HEADER_LEN>().ok_or(DecodeError::Foreign)?;
@@ -36,6 +38,8 @@ impl Header {
         if *header == theirs.before(body) { Ok((bytes[1], body)) } else { Err(DecodeError::Checksum) }
     }
 
+    /// Checks header bytes that differ from this node's own. They are accepted if they differ only in a supported
+    /// version.
     fn check_other(self, bytes: [u8; 4]) -> Result<Self, DecodeError> {
         let [magic, version, tag @ ..] = bytes;
         match magic {
@@ -43,6 +47,7 @@ impl Header {
             MAGIC_SEALED => return Err(DecodeError::Sealed),
             _ => return Err(DecodeError::Foreign),
         }
+
         if tag != self.bytes[2..] {
             return Err(DecodeError::Cluster(ClusterTag(u16::from_be_bytes(tag))));
         }
@@ -50,7 +55,7 @@ impl Header {
     }
 }
 
-/// Checks that this code reads a version: its own, and one above and below.
+/// Checks that this code can read a wire version. It reads its own version, and the versions directly above and below.
 pub(super) fn check_version(version: u8) -> Result<(), DecodeError> {
     if version == 0 || version.abs_diff(VERSION) > 1 { Err(DecodeError::Version(version)) } else { Ok(()) }
 }

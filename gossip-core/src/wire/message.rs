@@ -1,4 +1,7 @@
-//! Datagrams as typed values, and back.
+//! Decodes datagrams into typed values, and encodes them again.
+//!
+//! A datagram holds one `Message`, followed by any number of `Item`s, such as membership updates and events. The parent
+//! module shows the byte layout.
 
 use core::marker::PhantomData;
 
@@ -15,9 +18,9 @@ use crate::model::address::Address;
 /// Information about the sender in each datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sender {
-    /// Its incarnation. With the datagram itself, this is a claim that it is alive.
+    /// The sender's incarnation. Each datagram is also a claim that the sender is alive in this incarnation.
     pub incarnation: u32,
-    /// Digest of the live members and the events that it knows.
+    /// The digest of the live members and the events that the sender knows.
     pub digest: u32,
 }
 
@@ -46,19 +49,19 @@ pub enum Message<'a, A> {
         /// Number from the request.
         seq: u32,
     },
-    /// Call of a gossip round, or a forwarded event.
+    /// Carries the gossip of a round, or an event that is forwarded at once.
     Gossip {
-        /// True if the caller wants an answer with the news that it lacks.
+        /// True if the sender wants an `Answer` with the news that it lacks.
         answer: bool,
     },
-    /// Answers a call.
+    /// Answers a `Gossip` message.
     Answer,
-    /// Asks a member to join its cluster.
+    /// Asks a member to admit the sender to its cluster.
     Join {
         /// Number that the answer repeats.
         seq: u32,
     },
-    /// Asks a sender that is no live member to show that it receives datagrams at its address.
+    /// Asks a node that is not a live member to show that it receives datagrams at its address.
     Prove {
         /// Number that the answer repeats.
         seq: u32,
@@ -67,33 +70,35 @@ pub enum Message<'a, A> {
         /// Address of the receiver, as the sender sees it.
         to: A,
     },
-    /// Lists the members for a new one, in answer to `Join`.
+    /// Lists the members for a new member, in answer to `Join`.
     Members,
     /// Reports that the sender leaves.
     Leave,
-    /// Opens an anti-entropy exchange with the digests of the sender's buckets.
+    /// Opens an anti-entropy exchange. The sender divides the members and events that it knows into buckets, and sends
+    /// a digest of each bucket.
     SyncOpen {
         /// Log2 of the number of buckets.
         bits: u8,
-        /// Four bytes for each bucket.
+        /// A digest of four bytes for each bucket.
         digests: &'a [u8],
     },
     /// Lists everything that the sender has in some buckets.
     SyncList {
         /// Log2 of the number of buckets.
         bits: u8,
-        /// True if the receiver is to list what it has in them.
+        /// True if the receiver is to list its own items in these buckets.
         want: bool,
-        /// A bit for each bucket.
+        /// A bit mask of the listed buckets.
         buckets: u64,
     },
-    /// Brings symbols of a sketch of everything that the sender has in some buckets.
+    /// Carries symbols of a sketch of the sender's items in some buckets. From the sketch, the receiver can decode the
+    /// items in which the two nodes differ.
     SyncSketch {
         /// Log2 of the number of buckets.
         bits: u8,
-        /// A bit for each bucket.
+        /// A bit mask of the buckets that the sketch covers.
         buckets: u64,
-        /// Number of the first symbol.
+        /// The index of the first symbol.
         first: u32,
         /// The symbols, [`SYMBOL_LEN`] bytes each.
         symbols: &'a [u8],
@@ -102,14 +107,14 @@ pub enum Message<'a, A> {
     SyncMore {
         /// Log2 of the number of buckets.
         bits: u8,
-        /// A bit for each bucket.
+        /// A bit mask of the buckets that the sketch covers.
         buckets: u64,
-        /// Number of the first symbol.
+        /// The index of the first requested symbol.
         first: u32,
-        /// Number of datagrams full of symbols.
+        /// The number of requested datagrams, each full of symbols.
         datagrams: u8,
     },
-    /// Asks for items by the hashes of their identities. The items of the datagram are those that the receiver lacks.
+    /// Asks for items by the hashes of their identities. The datagram also carries the items that the receiver lacks.
     SyncWant {
         /// Four bytes for each item.
         identities: &'a [u8],
@@ -118,19 +123,20 @@ pub enum Message<'a, A> {
     Response(Response<'a>),
     /// Message between applications.
     App {
-        /// Their bytes.
+        /// The application's bytes.
         payload: &'a [u8],
     },
-    /// Message that was added after version 1. Even if its kind is unknown, its sender is alive and its items count.
+    /// A message that was added after wire version 1. Even if its kind is unknown, it shows that its sender is alive,
+    /// and its items are processed.
     Extension {
-        /// Its kind, at least [`KIND_EXTENSION`].
+        /// The kind of the message, at least [`KIND_EXTENSION`].
         kind: u8,
-        /// Its contents.
+        /// The contents of the message.
         body: &'a [u8],
     },
 }
 
-/// Item of a datagram, beside its message.
+/// An item that follows the message in a datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Item<'a, A> {
     /// A claim about a member.
@@ -148,7 +154,7 @@ pub enum Item<'a, A> {
     },
 }
 
-/// A datagram whose every byte was checked.
+/// A decoded and fully validated datagram.
 #[derive(Debug, Clone)]
 pub struct Datagram<'a, A> {
     /// Version of the format that the sender speaks.
@@ -163,19 +169,20 @@ pub struct Datagram<'a, A> {
     pub items: Items<'a, A>,
 }
 
-/// Items of a datagram.
+/// An iterator over the items of a datagram.
 #[derive(Debug, Clone)]
 pub struct Items<'a, A> {
     reader: Reader<'a>,
+    /// The address of the previous update, from which the next update may state only its difference.
     previous: Previous,
-    /// True for a version that may have extensions.
+    /// True if the datagram's wire version allows extensions.
     extensible: bool,
     address: PhantomData<A>,
 }
 
 impl<'a, A: Address> Iterator for Items<'a, A> {
     type Item = Item<'a, A>;
-    /// Returns the next item that this version knows. All were checked before.
+    /// Returns the next item, and skips extensions. All items were validated when the datagram was decoded.
     #[inline(always)]
     fn next(&mut self) -> Option<Item<'a, A>> {
         while !self.reader.rest().is_empty() {
@@ -207,7 +214,7 @@ impl<'a, A: Address> Items<'a, A> {
         None
     }
 
-    /// Returns true if all bytes are items. It does nothing else, to be quick.
+    /// Returns true if the remaining bytes consist of valid items. For speed, it does nothing but check them.
     #[inline(never)]
     fn are_valid(mut self) -> bool {
         while let Some(tag) = self.reader.u8() {
@@ -223,7 +230,8 @@ impl<'a, A: Address> Items<'a, A> {
         true
     }
 
-    /// Returns `None` if the bytes are no item, and `Some(None)` for an extension.
+    /// Reads an item that is not an update. Returns `None` if the bytes are not a valid item, and `Some(None)` for an
+    /// extension, which it skips.
     #[inline(never)]
     fn read_other(&mut self, tag: u8) -> Option<Option<Item<'a, A>>> {
         let reader = &mut self.reader;
@@ -258,15 +266,16 @@ const KIND_RESPONSE: u8 = 15;
 const KIND_SYNC_WANT: u8 = 16;
 const KIND_PROVE: u8 = 17;
 
-/// Kinds from this one to 191 are reserved for later versions. A length and as many bytes follow.
+/// The first extension kind. The kinds from here to 191 are reserved for wire versions after 1. Such a kind is followed
+/// by a length and that many bytes.
 pub const KIND_EXTENSION: u8 = 128;
 
-/// Bit beside the kind: the sender asks for short answers.
+/// The flag in the kind byte by which the sender asks for short answers.
 const WANTS_SHORT: u8 = 0b100_0000;
 
-/// Bits of a tag with the kind of the item.
+/// The bits of a tag that give the kind of the item.
 const TAG_KINDS: u8 = 0b1100_0000;
-/// Reserved for later versions. A length and as many bytes follow.
+/// The item kind that is reserved for wire versions after 1. The tag is followed by a length and that many bytes.
 const TAG_EXTENSION: u8 = 0b0000_0000;
 const TAG_COORDINATE: u8 = 0b1100_0000;
 const TAG_REMOVAL: u8 = 0b0101_0000;
@@ -277,7 +286,7 @@ const STRING_MAX: usize = 65_535;
 /// Reads a datagram of `cluster`.
 ///
 /// # Errors
-/// [`DecodeError`].
+/// Returns a [`DecodeError`] that says why the datagram is refused.
 pub fn decode<A: Address>(bytes: &[u8], cluster: ClusterTag) -> Result<Datagram<'_, A>, DecodeError> {
     let (version, body) = Header::new(VERSION, cluster).check(bytes)?;
     decode_body(version, body)
@@ -286,7 +295,7 @@ pub fn decode<A: Address>(bytes: &[u8], cluster: ClusterTag) -> Result<Datagram<
 /// Reads the part after the header of a datagram of `version`. A sealed datagram contains only this part.
 ///
 /// # Errors
-/// [`DecodeError::Malformed`].
+/// Returns [`DecodeError::Malformed`] if the bytes are not valid.
 #[inline(always)]
 pub fn decode_body<A: Address>(version: u8, body: &[u8]) -> Result<Datagram<'_, A>, DecodeError> {
     read_body(version, Reader::new(body)).ok_or(DecodeError::Malformed)
@@ -302,10 +311,12 @@ fn read_body<A: Address>(version: u8, mut reader: Reader<'_>) -> Option<Datagram
     } else {
         read_message(kind, &mut reader)?
     };
+
     let items = Items { reader, previous: Previous::NONE, extensible, address: PhantomData };
     if !items.is_empty() && !items.clone().are_valid() {
         return None;
     }
+
     Some(Datagram { version, sender, wants_short, message, items })
 }
 
@@ -357,11 +368,13 @@ fn read_flag(reader: &mut Reader<'_>) -> Option<bool> {
     }
 }
 
+/// Reads the base-2 logarithm of the number of buckets.
 fn read_bits(reader: &mut Reader<'_>) -> Option<u8> {
     reader.u8().filter(|&bits| bits <= BUCKET_BITS_MAX)
 }
 
-/// Reads the log2 of the number of buckets, and a bit for each.
+/// Reads the base-2 logarithm of the number of buckets, and a bit mask of buckets. Refuses a mask that names a bucket
+/// beyond that number.
 fn read_buckets(reader: &mut Reader<'_>) -> Option<(u8, u64)> {
     let (bits, buckets) = (read_bits(reader)?, reader.u64()?);
     (bits == BUCKET_BITS_MAX || buckets >> (1_u32 << bits) == 0).then_some((bits, buckets))
@@ -376,7 +389,7 @@ fn read_first_symbol(reader: &mut Reader<'_>) -> Option<u32> {
 pub struct Encoder<'b> {
     writer: Writer<'b>,
     previous: Previous,
-    /// Written at the end, with the checksum.
+    /// The header, which `finish` writes together with the checksum. It is `None` if the datagram will be encrypted.
     header: Option<Header>,
 }
 
@@ -399,8 +412,11 @@ impl<'b> Encoder<'b> {
         encoder.begin(sender, message).map(|()| encoder)
     }
 
-    /// Returns an encoder that needs [`begin`](Self::begin), after a header unless it will be sealed. Moving an encoder
-    /// takes as long as writing a short message, so a node makes it where it is used.
+    /// Returns an encoder that has written nothing. Call `reserve_header` unless the datagram will be encrypted, and
+    /// then [`begin`](Self::begin).
+    ///
+    /// These steps are separate so that a node can create the encoder where it is used. Moving an encoder takes as long
+    /// as writing a short message.
     #[inline]
     pub(crate) fn empty(buffer: &'b mut [u8]) -> Self {
         Self { writer: Writer::new(buffer), previous: Previous::NONE, header: None }
@@ -412,6 +428,7 @@ impl<'b> Encoder<'b> {
         self.writer.bytes(&[0; HEADER_LEN])
     }
 
+    /// Writes the kind, the sender's information and the fields of the message.
     #[inline(always)]
     pub(crate) fn begin<A: Address>(&mut self, sender: Sender, message: &Message<'_, A>) -> Option<()> {
         self.writer.u8(kind(message))?;
@@ -449,6 +466,7 @@ impl<'b> Encoder<'b> {
                 .and_then(|()| self.writer.address(addr))
                 .and_then(|()| self.writer.varint(u64::from(*incarnation))),
         };
+
         if written.is_none() {
             self.writer.truncate(len);
         }
@@ -460,7 +478,8 @@ impl<'b> Encoder<'b> {
         self.push_whole(|writer| extension.write(writer))
     }
 
-    /// Adds a rumor with its stamp (0: none). Returns false if they do not both fit.
+    /// Adds a rumor, preceded by its stamp unless the stamp is 0. Returns false and adds nothing if they do not both
+    /// fit.
     pub(crate) fn push_rumor<A: Address>(&mut self, (rumor, stamp): Stamped<'_, A>) -> bool {
         self.push_whole(|writer| {
             if stamp != 0 {
@@ -470,6 +489,7 @@ impl<'b> Encoder<'b> {
         })
     }
 
+    /// Runs `write`, and undoes its output if it fails. Returns true if the output fitted.
     fn push_whole(&mut self, write: impl FnOnce(&mut Writer<'b>) -> Option<()>) -> bool {
         let len = self.writer.len();
         let fits = write(&mut self.writer).is_some();
@@ -491,7 +511,7 @@ impl<'b> Encoder<'b> {
     }
 }
 
-/// Writes the right checksum into changed bytes, to test the code after the check.
+/// Recomputes the checksum of a modified datagram, so that tests can reach the code behind the checksum test.
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub fn reseal(datagram: &mut [u8]) {

@@ -1,4 +1,5 @@
-//! The wire format, version 2. `docs/protocol.md` explains the messages.
+//! Encodes and decodes the datagrams of the gossip protocol, in wire format version 2. `docs/protocol.md` explains the
+//! messages.
 //!
 //! ```text
 //!  byte 0        1         2..4            4..8                      8
@@ -33,16 +34,19 @@
 //! ```
 //! Kinds from 128 and tags `00 xx xx xx` are extensions, which version 1 skips; see `extension.rs`.
 //!
-//! A sealed datagram (feature `keyring`) has another header, and a tag at its end; see `sealed`:
+//! A sealed (encrypted) datagram has another header, and an authentication tag at its end. It needs the feature
+//! `keyring`; see `sealed`:
 //! ```text
 //!  +---------+---------+---------------+--------+-------------+--------------+-----------------+-----------------+
 //!  | magic   | version | cluster tag   | key id | session     | counter      | kind .. items,  | tag of Poly1305 |
 //!  | 'H' 48h | 02h     | u16           | u8     | u64         | u48          | encrypted       | 16 bytes        |
 //!  +---------+---------+---------------+--------+-------------+--------------+-----------------+-----------------+
 //! ```
-//! Integers are in network order. `v` is an unsigned LEB128 varint in its shortest form. The type of an address decides its form
-//! ([`Address`]). Decoding accepts exactly what encoding writes, so `encode(decode(x)) == x` for each datagram that can be decoded. It
-//! reads the bytes in place and allocates nothing.
+//! Integers are in network order. `v` is an unsigned LEB128 varint in its shortest form. The type of an address decides
+//! its encoding ([`Address`]).
+//!
+//! Decoding accepts exactly what encoding writes, so `encode(decode(x)) == x` for each datagram that can be decoded.
+//! Decoding reads the bytes in place and allocates nothing.
 
 mod codec;
 mod compat;
@@ -79,7 +83,7 @@ pub use update::Update;
 
 use crate::model::address::Address;
 
-/// Separates the clusters of a network: a datagram with another tag is dropped and counted.
+/// The tag that separates clusters on one network. A datagram with another cluster's tag is dropped and counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(feature = "typed", derive(serde::Serialize, serde::Deserialize))]
 pub struct ClusterTag(pub u16);
@@ -112,21 +116,25 @@ pub const SEALED_HEADER_LEN: usize = 19;
 /// Length of the tag at the end of a sealed datagram.
 pub const TAG_LEN: usize = 16;
 
-/// Log2 of the greatest number of buckets in anti-entropy.
+/// The base-2 logarithm of the maximum number of buckets into which anti-entropy divides a node's items.
 pub const BUCKET_BITS_MAX: u8 = 6;
 
 /// Length of a symbol in [`Message::SyncSketch`]: sum, check, count.
 pub const SYMBOL_LEN: usize = 13;
 
-/// Most symbols of a sketch. They find a difference of up to some 1,400 items. A greater one is sent as lists.
+/// The maximum number of symbols in a sketch. They can reveal a difference of up to about 1,400 items. A larger
+/// difference is sent as lists.
 pub const SYMBOLS_MAX: u32 = 2048;
 
-/// Longest varint of a u32 and of a u64.
+/// The maximum length of a `u32` as a varint.
 const VARINT32_MAX: usize = 5;
+/// The maximum length of a `u64` as a varint.
 const VARINT64_MAX: usize = 10;
 
-/// Returns an upper bound for the bytes between the header and the items, in the messages whose purpose is to carry items: those of rounds
-/// and probes, and lists. An event that does not fit into other messages waits for these.
+/// Returns an upper bound for the bytes between the header and the items.
+///
+/// The bound holds for the messages that are meant to carry items: the messages of gossip rounds and probes, and lists.
+/// An event that does not fit into another message waits for one of these.
 #[must_use]
 pub const fn message_max<A: Address>() -> usize {
     // Kind, sender, and the longest body: the sequence and address of PingReq, or the 10 bytes of SyncList.
@@ -140,7 +148,7 @@ pub const fn notice_max<A: Address>() -> usize {
     1 + 2 * A::ENCODED_MAX + VARINT32_MAX
 }
 
-/// Returns an upper bound for the bytes of a rumor beside its payload.
+/// Returns an upper bound for the bytes that a rumor takes in addition to its payload.
 #[must_use]
 pub const fn rumor_overhead_max<A: Address>() -> usize {
     // Tag, origin, sequence, age, hops, lifetime, length.

@@ -1,4 +1,5 @@
-//! Messages about queries, directly between the origin and the members that received them.
+//! Encodes and decodes the messages about a query: receipts, answers and their acknowledgements. They go directly
+//! between the query's origin and the members that received the query.
 
 use super::{Reader, Writer};
 
@@ -16,9 +17,9 @@ pub struct Response<'a> {
 pub enum Part<'a> {
     /// Tells the origin that the query was received.
     Received,
-    /// Brings the origin an application's answer.
+    /// Carries an application's answer to the origin.
     Answer(&'a [u8]),
-    /// Tells that the origin has received the message, so that it is not repeated.
+    /// Tells a member that the origin has received its answer or receipt, so that the member stops repeating it.
     Acknowledged {
         /// True for an answer, false for a receipt.
         answer: bool,

@@ -1,4 +1,4 @@
-//! Events on the wire.
+//! Encodes and decodes *rumors*: the copies of events and queries that datagrams carry.
 
 use super::{Reader, Writer};
 use crate::model::address::Address;
@@ -9,27 +9,28 @@ use crate::model::event::Priority;
 pub struct Rumor<'a, A> {
     /// Node that started the event.
     pub origin: A,
-    /// Its number among the events of the origin.
+    /// The event's number among the events of its origin.
     pub sequence: u64,
-    /// Age in milliseconds, as far as the nodes on the way could tell.
+    /// The event's age in milliseconds, as far as the nodes on the way could measure it.
     pub age_ms: u32,
     /// Hops from the origin to the receiver of this datagram.
     pub hops: u8,
-    /// Choices of the application that started the event.
+    /// The options that the application chose when it started the event.
     pub attributes: RumorAttributes,
     /// Bytes for the applications.
     pub payload: &'a [u8],
 }
 
-/// A rumor and its stamp, which is 0 if it has none.
+/// A rumor and its stamp: a number that the application attached, such as a Lamport time, or 0 for none.
 pub(crate) type Stamped<'a, A> = (Rumor<'a, A>, u64);
 
-/// Choices of the application that started an event. The default has the shortest form.
+/// The options that an application chooses when it starts an event. The default has the shortest encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RumorAttributes {
     /// Priority.
     pub priority: Priority,
-    /// Time for which the event is sent from its start on, in milliseconds, not 0. `None`: for as long as the receiver keeps any event.
+    /// The time for which the event is sent, in milliseconds from its start. It must not be 0. With `None`, the
+    /// receiver's `event_lifetime` applies.
     pub lifetime_ms: Option<u32>,
     /// Kind of the event.
     pub kind: RumorKind,
@@ -43,16 +44,19 @@ pub enum RumorKind {
     Event,
     /// A query. Its origin waits for answers during its lifetime.
     Query {
-        /// True if each member that receives the query confirms that.
+        /// True if each member that receives the query sends a receipt to the origin.
         receipts: bool,
     },
 }
 
-/// High bits of the tag of a rumor. The other six bits, from the lowest: two for the priority, a query that wants receipts, a lifetime, one
-/// that is always 0, a query.
+/// The two high bits of a rumor's tag. Of the other six bits, the lowest two hold the priority, and the following
+/// constants name the rest.
 pub(super) const TAG_RUMOR: u8 = 0b1000_0000;
+/// Set for a query that asks for receipts.
 const RECEIPTS: u8 = 0b100;
+/// Set if the rumor states a lifetime.
 const HAS_LIFETIME: u8 = 0b1000;
+/// Must be 0.
 const UNUSED: u8 = 0b1_0000;
 const QUERY: u8 = 0b10_0000;
 
@@ -67,12 +71,14 @@ impl<'a, A: Address> Rumor<'a, A> {
         let hops = u8::try_from(reader.varint()?).ok()?;
         let lifetime_ms =
             if tag & HAS_LIFETIME == 0 { None } else { Some(reader.varint32().filter(|&lifetime| lifetime > 0)?) };
+
         let kind = match tag & (QUERY | RECEIPTS | UNUSED) {
             0 => RumorKind::Event,
             QUERY => RumorKind::Query { receipts: false },
             QUERY_WITH_RECEIPTS => RumorKind::Query { receipts: true },
             _ => return None,
         };
+
         let attributes = RumorAttributes { priority: Priority::from_bits(tag), lifetime_ms, kind };
         Some(Self { origin, sequence, age_ms, hops, attributes, payload: reader.string(PAYLOAD_MAX)? })
     }
@@ -87,6 +93,7 @@ impl<'a, A: Address> Rumor<'a, A> {
         };
         let lifetime_bit = if lifetime_ms.is_some() { HAS_LIFETIME } else { 0 };
         writer.u8(TAG_RUMOR | priority.bits() | kind | lifetime_bit)?;
+
         writer.address(&self.origin)?;
         writer.varint(self.sequence)?;
         writer.varint(u64::from(self.age_ms))?;

@@ -1,4 +1,5 @@
-//! Sealed datagrams: XChaCha20-Poly1305 around everything from the kind on (feature `keyring`).
+//! Encrypts (*seals*) and decrypts (*opens*) datagrams with XChaCha20-Poly1305 (feature `keyring`). Everything from the
+//! kind byte on is encrypted. The *session* is a random number that identifies one *life*, or run, of the sender.
 //!
 //! ```text
 //!  byte 0        1         2..4            4        5..13         13..19         19..len−16        last 16
@@ -8,25 +9,30 @@
 //!  +---------+---------+---------------+--------+-------------+--------------+-----------------+-----------------+
 //!   in the clear, authenticated                                               encrypted
 //! ```
-//! There is no CRC: the tag does more.
+//! The version byte is the sender's wire version, as in a plain datagram. There is no CRC, because the authentication
+//! tag also detects damage.
 //!
 //! # Key and nonce
-//! With n = the length of the sender's encoded address, let a = n as one byte, the address, and zeros up to the next length that
-//! is 8 more than a multiple of 16. Each whole 16 bytes of a turn the key into HChaCha20(key, those 16 bytes); the nonce of
-//! XChaCha20-Poly1305 is then
+//! Let `a` consist of the length of the sender's encoded address as one byte, that address, and zeros up to the next
+//! length that is 8 more than a multiple of 16. Each whole block of 16 bytes in `a` replaces the key by HChaCha20(key,
+//! that block). The nonce of XChaCha20-Poly1305 is then
 //!
 //! ```text
 //!   the last 8 bytes of a | session | counter as u64
 //! ```
-//! So an address of up to 7 bytes (IPv4, or a short radio address) is a part of the nonce. Two datagrams with the same key have different
-//! nonces because address, session or counter differ. A longer address (IPv6) changes the key, as XChaCha20 itself does with the front of
-//! its nonce. No a is the beginning of another a, because it begins with its length. Two conditions remain. No address lives twice with the
-//! same session number: [`Setup::life`](crate::Setup::life) demands that. No life uses a counter twice: the node guarantees that with
-//! one counter for all keys.
+//! So an address of up to 7 bytes (IPv4, or a short radio address) is part of the nonce. A longer address (IPv6)
+//! changes the key, as XChaCha20 itself does with the front of its nonce. No `a` is a prefix of another, because each
+//! begins with the length of its address.
+//!
+//! Two datagrams with the same key therefore have different nonces as long as their address, session or counter differ.
+//! That leaves two conditions:
+//! - An address never has two lives with the same session number. [`Setup::life`](crate::Setup::life) demands this.
+//! - A life never uses a counter twice. The node guarantees this with one counter for all keys.
 //!
 //! # Associated data
-//! The header and the encoded address of the *receiver* are authenticated with the contents. The address of the sender is in the key or the
-//! nonce. So a sealed datagram is valid for one pair of addresses only. It cannot be opened if it is sent from or to another address.
+//! The header and the encoded address of the *receiver* are authenticated together with the contents. The address of
+//! the sender is in the key or the nonce. So a sealed datagram is valid for one pair of addresses only, and cannot be
+//! opened if it is sent from or to another address.
 
 mod authenticate;
 
@@ -40,7 +46,7 @@ use super::{ClusterTag, DecodeError, MAGIC_SEALED, SEALED_HEADER_LEN, TAG_LEN, V
 use crate::model::address::Address;
 use crate::model::keyring::Key;
 
-/// Greatest counter. A node that has used it seals no further datagrams.
+/// The highest counter. A node that has used it seals no further datagrams.
 pub const COUNTER_MAX: u64 = (1 << 48) - 1;
 
 /// Longest encoded address of a sender or receiver.
@@ -49,7 +55,7 @@ pub const ADDRESS_MAX: usize = 103;
 /// Longest datagram that is opened: the longest that UDP can carry.
 pub const SEALED_MAX: usize = 65_535;
 
-/// Clear part of a sealed datagram.
+/// The unencrypted header fields of a sealed datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Seal {
     /// Wire version of the contents.
@@ -63,16 +69,18 @@ pub struct Seal {
 }
 
 impl Seal {
-    /// Makes the seal of a new datagram.
+    /// Creates the seal of a new datagram.
     #[must_use]
     pub const fn new(key_id: u8, session: u64, counter: u64) -> Self {
         Self { version: VERSION, key_id, session, counter }
     }
 
-    /// Reads the clear part of a sealed datagram of `cluster`. Before the datagram is opened, it may be forged.
+    /// Reads the header of a sealed datagram of `cluster`. The header is not authenticated until the datagram is
+    /// opened.
     ///
     /// # Errors
-    /// [`DecodeError::Foreign`], [`DecodeError::Version`] or [`DecodeError::Cluster`].
+    /// Returns [`DecodeError::Foreign`], [`DecodeError::Version`] or [`DecodeError::Cluster`] if the datagram has
+    /// another format, an unsupported version or another cluster tag.
     pub fn read(bytes: &[u8], cluster: ClusterTag) -> Result<Self, DecodeError> {
         let Some((&[magic, version, tag_high, tag_low, key_id, session_and_counter @ ..], rest)) =
             bytes.split_first_chunk::<SEALED_HEADER_LEN>()
@@ -82,11 +90,13 @@ impl Seal {
         if magic != MAGIC_SEALED || rest.len() < TAG_LEN {
             return Err(DecodeError::Foreign);
         }
+
         check_version(version)?;
         let tag = ClusterTag(u16::from_be_bytes([tag_high, tag_low]));
         if tag != cluster {
             return Err(DecodeError::Cluster(tag));
         }
+
         let numbers = session_and_counter.iter().fold(0_u128, |number, &byte| number << 8 | u128::from(byte));
         Ok(Self { version, key_id, session: (numbers >> 48) as u64, counter: numbers as u64 & COUNTER_MAX })
     }
@@ -120,24 +130,30 @@ impl SenderKey {
     #[must_use]
     pub fn new<A: Address>(key: &Key, sender: &A, session: u64) -> Self {
         const { assert!(A::ENCODED_MAX <= ADDRESS_MAX, "the feature `keyring` takes addresses of at most 103 bytes") };
+
         let mut input = [0; ADDRESS_MAX + 1 + 8];
         let len = sender.encode(&mut input[1..=ADDRESS_MAX]).unwrap_or(0);
         input[0] = len as u8;
+
+        // `absorbed` is the length of the whole blocks of `a` (see the module comment). One more block follows: the
+        // last 8 bytes of `a` and the session, which is XChaCha20's own derivation from the front of the nonce.
         let absorbed = (1 + len + 7) / 16 * 16;
         input[absorbed + 8..absorbed + 16].copy_from_slice(&session.to_be_bytes());
+
         let mut derived = Array(*key.secret());
         for block in input[..absorbed + 16].as_chunks::<16>().0 {
             derived = hchacha::<chacha20::R20>(&derived, &Array(*block));
         }
+
         let cipher = ChaCha20Poly1305::new(&derived);
         derived.as_mut_slice().zeroize();
         Self(cipher)
     }
 
-    /// Seals `body` bytes in place, which begin at [`SEALED_HEADER_LEN`] in `buffer`, and adds header and tag. Returns the length of the
-    /// datagram, or `None` if the buffer is too short.
+    /// Encrypts the `body` bytes that begin at [`SEALED_HEADER_LEN`] in `buffer` in place, and adds the header and the
+    /// tag. Returns the length of the datagram, or `None` if the buffer is too short.
     ///
-    /// `seal` has the id of this key, this session, and a counter that was never used with them.
+    /// `seal` must have the id and the session of this key, and a counter that was never used with them.
     pub fn seal<A: Address>(
         &self,
         buffer: &mut [u8],
@@ -149,20 +165,22 @@ impl SenderKey {
         let (header, rest) = buffer.split_first_chunk_mut::<SEALED_HEADER_LEN>()?;
         let (body, rest) = rest.split_at_mut_checked(body)?;
         let tag_place = rest.first_chunk_mut::<TAG_LEN>()?;
+
         *header = seal.header(cluster);
         let mut associated = [0; SEALED_HEADER_LEN + ADDRESS_MAX];
         let associated = associated_data(header, receiver, &mut associated)?;
+
         let len = body.len();
         let tag = self.0.encrypt_inout_detached(&nonce(seal.counter), associated, body.into()).ok()?;
         *tag_place = tag.0;
         Some(SEALED_HEADER_LEN + len + TAG_LEN)
     }
 
-    /// Opens a datagram with the clear part `seal` into the front of `scratch`, which is at least as long as the datagram. Returns the
-    /// length of the contents.
+    /// Decrypts a datagram whose header is `seal` into the front of `scratch`, which must be at least as long as the
+    /// datagram. Returns the length of the contents.
     ///
     /// # Errors
-    /// [`DecodeError::Forged`]: this sender did not seal these bytes for `receiver`.
+    /// Returns [`DecodeError::Forged`] if this sender did not seal these bytes for `receiver`.
     pub fn open<A: Address>(
         &self,
         bytes: &[u8],
@@ -178,12 +196,14 @@ impl SenderKey {
         let (body, tag) = rest.split_last_chunk::<TAG_LEN>()?;
         let mut associated = [0; SEALED_HEADER_LEN + ADDRESS_MAX];
         let associated = associated_data(header, receiver, &mut associated)?;
+
         let buffers = InOutBuf::new(body, scratch.get_mut(..body.len())?).ok()?;
         self.0.decrypt_inout_detached(&nonce(seal.counter), associated, buffers, &Array(*tag)).ok()?;
         Some(body.len())
     }
 }
 
+/// Writes the header and the receiver's address into `buffer`, and returns these bytes.
 fn associated_data<'b, A: Address>(
     header: &[u8; SEALED_HEADER_LEN],
     receiver: &A,
