@@ -50,7 +50,7 @@ pub(super) fn complete(all: &mut Vec<Row>) -> Result<(), Fault> {
     let has_numbers_above = words_above <= usize::from(width > 3) && header.cells.iter().any(|cell| is_numeric(cell));
     let has_numbers_left = first_column().all(|cell| is_time(cell)) && first_column().any(|cell| is_numeric(cell));
 
-    // Before it assumes a layout, each branch below checks that most of the diagonal looks like that of a matrix.
+    // Before a branch below adds names, it checks that most of the diagonal looks like that of a latency matrix.
     let check = |rows: &[Row], first: usize| {
         if diagonal(rows, first) * 2 > rows.len() {
             return Ok(());
