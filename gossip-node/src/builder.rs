@@ -1,4 +1,4 @@
-//! Typed settings for the start of an agent.
+//! The builder with which a program configures and starts an agent, that is, one member of a gossip cluster.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -10,8 +10,8 @@ use crate::compat::Overrides;
 use crate::start::Extras;
 use crate::{Agent, Bytes, Config, Error, Events, Hook, Protocol, Transport, start};
 
-/// Starts an agent. The methods set the keys of a [`Config`], which explains them. `Builder::from(config)` begins with
-/// one that was read from a file.
+/// Configures and starts an agent. Most methods set a field of a [`Config`], which documents the settings in detail.
+/// `Builder::from(config)` starts from an existing configuration, such as one that was read from a file.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), gossip_node::Error> {
@@ -24,6 +24,7 @@ use crate::{Agent, Bytes, Config, Error, Events, Hook, Protocol, Transport, star
 #[must_use]
 pub struct Builder {
     config: Config,
+    /// Inputs that a `Config` cannot hold, such as the hook, the transport and keys that the program supplies.
     extras: Extras,
     own_thread: bool,
 }
@@ -60,7 +61,8 @@ impl Builder {
         self
     }
 
-    /// Adds a member to join through: a [`SocketAddr`], or a text such as `HOST` or `HOST:PORT`.
+    /// Adds a seed, which is a member to join through. It is a [`SocketAddr`], or a string such as `HOST` or
+    /// `HOST:PORT`.
     pub fn join(mut self, seed: impl fmt::Display) -> Self {
         self.config.join.push(seed.to_string());
         self
@@ -84,7 +86,8 @@ impl Builder {
         self
     }
 
-    /// Encrypts all traffic with keys that the program has, in place of a file. [`Agent::set_keys`] rotates them.
+    /// Encrypts all traffic with keys that the program supplies, instead of a key file. [`Agent::set_keys`] rotates
+    /// them.
     ///
     /// ```
     /// use gossip_node::gossip_core::{Key, Keyring};
@@ -99,7 +102,7 @@ impl Builder {
         self
     }
 
-    /// Sets the folder with which a restarted agent finds the others without seeds.
+    /// Sets the folder in which the agent saves what it needs to find the other members after a restart, without seeds.
     pub fn data(mut self, folder: impl Into<PathBuf>) -> Self {
         self.config.data = Some(folder.into());
         self
@@ -111,13 +114,13 @@ impl Builder {
         self
     }
 
-    /// Adds a key of the state that the agent has before it meets any member.
+    /// Adds a key and its value to the agent's initial state, which is in place before the agent meets any member.
     pub fn state(mut self, key: impl Into<String>, value: impl AsRef<[u8]>) -> Self {
         self.extras.state.insert(key.into(), Some(Bytes::copy_from_slice(value.as_ref())));
         self
     }
 
-    /// Names the member that may begin the cluster although no seed responds. See [`Config::first_member`].
+    /// Names the member that may found the cluster even if no seed responds. See [`Config::first_member`].
     pub fn first_member(mut self, name: impl Into<String>) -> Self {
         self.config.first_member = Some(name.into());
         self
@@ -129,27 +132,28 @@ impl Builder {
         self
     }
 
-    /// Runs the agent on a thread of its own, so that a blocked runtime does not get it declared dead. A
-    /// [`transport`](Self::transport) must then not depend on that runtime, as a socket that was made in it does. The
-    /// thread has the real clock, also in a test that pauses tokio's.
+    /// Runs the agent on a thread of its own, so that a blocked runtime does not get the agent declared dead.
+    ///
+    /// A [`transport`](Self::transport) must then not depend on the caller's runtime, as a socket created in that
+    /// runtime would. The thread uses the real clock, even in a test that pauses tokio's clock.
     pub const fn own_thread(mut self, has_own: bool) -> Self {
         self.own_thread = has_own;
         self
     }
 
-    /// Sets the most bytes of this agent's own keys and values.
+    /// Limits the total size of the keys and values in this agent's own state, in bytes.
     pub const fn state_max(mut self, bytes: usize) -> Self {
         self.config.state_max = Some(bytes);
         self
     }
 
-    /// Sets the most memory for the state of all other members.
+    /// Limits the memory that holds the state of all other members, in bytes.
     pub const fn state_memory(mut self, bytes: usize) -> Self {
         self.config.state_memory = Some(bytes);
         self
     }
 
-    /// Accepts long messages, at the TCP port with the number of the UDP port.
+    /// Sets whether the agent accepts long messages. They arrive over TCP, at the same port number as its UDP traffic.
     #[cfg(feature = "long-messages")]
     pub const fn long_messages(mut self, accepts: bool) -> Self {
         self.config.long_messages = accepts;
@@ -162,14 +166,14 @@ impl Builder {
         self
     }
 
-    /// Passes the agent's inputs and outputs through a hook.
+    /// Installs a hook, which observes the agent's inputs and outputs and can intercept its datagrams.
     pub fn hook(mut self, hook: impl Hook + 'static) -> Self {
         self.extras.hook = Box::new(hook);
         self
     }
 
-    /// Starts the agent. Returns at once, whether or not a seed responds: the log says if none does, and
-    /// [`Agent::wait_until_synced`] waits for the cluster.
+    /// Starts the agent, and returns without waiting for a seed to respond. The agent logs it if no seed does. Use
+    /// [`Agent::wait_until_synced`] to wait for the cluster.
     ///
     /// # Errors
     /// If the configuration or the address cannot be used.

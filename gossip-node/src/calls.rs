@@ -1,4 +1,7 @@
-//! Calls between agents: one datagram each way, repeated until the response arrives. Applications do not see them.
+//! Internal remote procedure calls between agents, which applications do not see.
+//!
+//! A call is one datagram in each direction, and the caller repeats its request until the response arrives. Requests
+//! and responses have the same layout:
 //!
 //! ```text
 //!   service u8 (0: this is a response) | call id u64 | payload
@@ -16,32 +19,36 @@ use tokio::time::timeout;
 use crate::handle::WeakHandle;
 use crate::{Agent, Driver, Error, keys, tags};
 
-/// Milliseconds to wait after each transmission: 3 s in all.
+/// The time to wait for a response after each transmission of a request, in milliseconds. The total is 3 s.
 const PAUSES_MS: [u64; 8] = [200, 200, 300, 300, 500, 500, 500, 500];
 
-/// Most requests that wait to be served, and most responses that are remembered for repeated requests.
+/// The maximum number of requests that wait to be served, and also of responses that are cached for repeated requests.
 const REQUESTS_MAX: usize = 256;
 
+/// The value of the service byte that marks a message as a response.
 const RESPONSE: u8 = 0;
 
-/// Bits in the response to [`Service::Hello`]: the agent takes queries to its address although it has a name, and it
-/// has the services from [`Service::Inventory`] to [`Service::Forget`].
+/// A capability bit in the response to [`Service::Hello`]: the agent accepts queries that are sent to its address even
+/// though it has a name.
 pub(crate) const QUERIES_BY_ADDRESS: u8 = 1;
+/// A capability bit in the response to `Service::Hello`: the agent offers the services `Inventory`, `Response` and
+/// `Forget`.
 pub(crate) const INVENTORY: u8 = 2;
 
-/// What an agent offers to others.
+/// A service that an agent offers to other agents. The discriminant is the service byte on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Service {
     /// Responds with a byte of capabilities, a byte of length, and the version number as text. Release 0.1.3 sends and
     /// reads only the first byte, and release 0.1.2 responds with nothing.
     Hello = 1,
-    /// Tags that do not fit into the metadata.
+    /// Returns a part of the agent's tags, if they are too long to fit into its gossiped metadata.
     Tags = 2,
-    /// Changes and lists of the keys.
+    /// Lists or changes the agent's encryption keys.
     Keys = 3,
-    /// The members and states that the agent knows, in pages. 4 belongs to state.
+    /// Returns one page of the members and states that the agent knows. Number 4 is skipped because state replication
+    /// uses it.
     Inventory = 5,
-    /// A part of a long response to a request, or of an error.
+    /// Receives a part of a long response, or of an error, for a request that was made with `Agent::request`.
     Response = 6,
     /// Forgets a member that is dead or has left.
     Forget = 7,
@@ -51,9 +58,10 @@ impl Service {
     const ALL: [Self; 6] = [Self::Hello, Self::Tags, Self::Keys, Self::Inventory, Self::Response, Self::Forget];
 }
 
-/// Bytes of a call before its payload.
+/// The length of a call's header: the service byte and the call id.
 const HEAD_LEN: usize = 9;
 
+/// A received request that waits to be served.
 #[derive(Debug)]
 struct Incoming {
     from: SocketAddr,
@@ -62,21 +70,28 @@ struct Incoming {
     payload: Bytes,
 }
 
-/// Calls in progress.
+/// The driver's record of the calls in progress, both outgoing and incoming.
 #[derive(Debug, Default)]
 pub(crate) struct Calls {
     last_id: u64,
+    /// The callers that wait for a response, by the called address and the call id.
     waiting: HashMap<(SocketAddr, u64), oneshot::Sender<Bytes>>,
+    /// The queue of the task that serves requests. It is `None` until that task has started.
     requests: Option<mpsc::Sender<Incoming>>,
-    /// Requests that were unknown or found no room. Their callers repeat them.
+    /// The number of messages that were dropped because they were malformed, named an unknown service or could not be
+    /// queued. Callers repeat such requests.
     pub(crate) dropped: u64,
 }
 
 impl Calls {
+    /// Registers an outgoing call. Returns its id and the channel on which the response will arrive.
     fn begin(&mut self, to: SocketAddr, unix_ms: u64) -> (u64, oneshot::Receiver<Bytes>) {
         self.waiting.retain(|_, caller| !caller.is_closed());
-        // A restarted agent must not get a response that was remembered for its former life.
+
+        // Ids follow the wall clock, so that a restarted agent never gets a response that was cached for its previous
+        // run.
         self.last_id = (self.last_id + 1).max(unix_ms << 16);
+
         let (caller, response) = oneshot::channel();
         self.waiting.insert((to, self.last_id), caller);
         (self.last_id, response)
@@ -86,6 +101,7 @@ impl Calls {
         self.dropped += u64::from(self.dispatch(from, message).is_none());
     }
 
+    /// Passes a response to the waiting caller, or queues a request. Returns `None` if the message had to be dropped.
     fn dispatch(&mut self, from: SocketAddr, mut payload: Bytes) -> Option<()> {
         let (kind, id) = (payload.try_get_u8().ok()?, payload.try_get_u64().ok()?);
         if kind == RESPONSE {
@@ -94,24 +110,27 @@ impl Calls {
             }
             return Some(());
         }
+
         let service = Service::ALL.into_iter().find(|&known| known as u8 == kind)?;
         self.requests.as_ref()?.try_send(Incoming { from, id, service, payload }).ok()
     }
 }
 
 impl Driver {
-    /// Returns the most bytes in the payload of a call.
+    /// Returns the maximum length of a call's payload, in bytes.
     pub(crate) fn call_room(&self) -> usize {
         event_payload_max::<SocketAddr>(self.node.config()) - HEAD_LEN
     }
 
-    /// A repetition also goes through a third member.
+    /// Sends a request or a response. If `again` is true, the message is a repetition, and a copy also goes through a
+    /// third member. A message to this agent itself bypasses the network.
     fn send_call(&mut self, to: SocketAddr, (kind, id): (u8, u64), payload: &[u8], again: bool) -> Result<(), Error> {
         let payload = Bytes::from([&[kind], &id.to_be_bytes()[..], payload].concat());
         if to == self.node.local() {
             self.calls.receive(to, payload);
             return Ok(());
         }
+
         Ok(self.request(if again {
             Request::RepeatService { to, payload }
         } else {
@@ -121,15 +140,17 @@ impl Driver {
 }
 
 impl Agent {
-    /// Calls a live member or this agent. Fails with [`Error::OldMember`] or [`Error::NoResponse`]; after the latter,
-    /// the request may have been served.
+    /// Calls a service of a live member or of this agent, and returns the response.
+    ///
+    /// Fails with [`Error::OldMember`] if the member's release does not support calls, or with [`Error::NoResponse`].
+    /// In the latter case, the request may still have been served.
     pub(crate) async fn call(&self, to: SocketAddr, service: Service, payload: Bytes) -> Result<Bytes, Error> {
         self.handle.downgrade().call(to, service, payload).await
     }
 }
 
 impl WeakHandle {
-    /// Returns true if a member has a capability.
+    /// Asks a member whether it has a capability bit. A member that is too old for calls has none.
     pub(crate) async fn has(&self, member: SocketAddr, capability: u8) -> Result<bool, Error> {
         match self.call(member, Service::Hello, Bytes::new()).await {
             Err(Error::OldMember(_)) => Ok(false),
@@ -137,26 +158,29 @@ impl WeakHandle {
         }
     }
 
-    /// See [`Agent::call`].
+    /// Does the work of [`Agent::call`]: repeats the request until the response arrives or the attempts are used up.
     pub(crate) async fn call(&self, to: SocketAddr, service: Service, payload: Bytes) -> Result<Bytes, Error> {
         let begin = move |driver: &mut Driver| (driver.calls.begin(to, driver.wall.now_ms()), driver.who(to));
         let ((id, mut response), name) = self.with(begin).await?;
+
         for (attempt, pause) in PAUSES_MS.into_iter().enumerate() {
             let payload = payload.clone();
             self.with(move |driver| driver.send_call(to, (service as u8, id), &payload, attempt > 0)).await??;
             if let Ok(response) = timeout(Duration::from_millis(pause), &mut response).await {
                 return response.map_err(|_| Error::Ended);
             }
-            // Not at once: the member may have been upgraded since its last datagram.
+
+            // The first attempts skip this check, because the member may have been upgraded since its last datagram.
             if attempt >= 2 && self.with(move |driver| driver.node.lacks_extensions(&to)).await? {
                 return Err(Error::OldMember(name));
             }
         }
+
         Err(Error::NoResponse(name))
     }
 }
 
-/// Serves calls and makes those that the agent needs by itself, until it ends.
+/// Serves incoming calls and fetches the long tags of other members, until the agent ends.
 pub(crate) async fn run(agent: WeakHandle) {
     let _ = tokio::try_join!(serve(&agent), tags::keep_fetching(&agent));
 }
@@ -169,14 +193,16 @@ fn hello_response() -> Bytes {
     [&[QUERIES_BY_ADDRESS | INVENTORY, length][..], version].concat().into()
 }
 
-/// Serves one request at a time. A repeated request gets the same response and has no second effect.
+/// Serves one request at a time. A repeated request gets the cached response, so it has no second effect.
 async fn serve(agent: &WeakHandle) -> Result<(), Error> {
     let (sender, mut requests) = mpsc::channel(REQUESTS_MAX);
     agent.with(|driver| driver.calls.requests = Some(sender)).await?;
+
     let mut served: VecDeque<((SocketAddr, u64), Bytes)> = VecDeque::new();
     while let Some(Incoming { from, id, service, payload }) = requests.recv().await {
         let known = served.iter().find(|(call, _)| *call == (from, id)).map(|(_, response)| response.clone());
         let again = known.is_some();
+
         let response = match (known, service) {
             (Some(response), _) => response,
             (None, Service::Hello) => hello_response(),
@@ -186,12 +212,15 @@ async fn serve(agent: &WeakHandle) -> Result<(), Error> {
             (None, Service::Keys) => keys::serve(agent.clone(), from, payload).await,
             (None, Service::Tags) => agent.with(move |driver| driver.serve_tags(&payload)).await?,
         };
-        // A remembered secret could be repeated after encryption was turned off. Key requests are idempotent.
+
+        // Responses about keys are not cached, because a cached secret could be sent again after encryption was turned
+        // off. Key requests are idempotent, so serving them twice is safe.
         if service != Service::Keys {
             served.truncate(REQUESTS_MAX - 1);
             served.push_front(((from, id), response.clone()));
         }
-        // The caller may be gone.
+
+        // A failure to send is ignored, because the caller may no longer be a member.
         let _ = agent.with(move |driver| driver.send_call(from, (RESPONSE, id), &response, again)).await?;
     }
     Ok(())

@@ -1,4 +1,5 @@
-//! Support for programs of release 0.1.0.
+//! Keeps programs that were written for release 0.1.0 working. It has a deprecated module path, and a way to start an
+//! agent with the settings of the deprecated `gossip-node` program.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -17,14 +18,14 @@ pub mod keyring {
 pub struct Overrides {
     /// Raw metadata, in place of name and tags.
     pub metadata: Option<Bytes>,
-    /// Path of the snapshot and the time between two writes, in place of the data folder.
+    /// The path of the snapshot file and the interval between writes, in place of the data folder.
     pub snapshot: Option<(PathBuf, Duration)>,
 }
 
-/// Starts an agent like [`Agent::start_with`].
+/// Starts an agent like [`Agent::start_with`], and applies `overrides` on top of the configuration.
 ///
 /// # Errors
-/// As [`Agent::start`].
+/// The same as for [`Agent::start`].
 pub async fn start(config: Config, hook: impl Hook + 'static, overrides: Overrides) -> Result<(Agent, Events), Error> {
     crate::start::start(config, crate::start::Extras::new(Box::new(hook), overrides)).await
 }

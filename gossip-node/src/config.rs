@@ -1,4 +1,5 @@
-//! The configuration of an agent.
+//! The configuration of an agent: its settings, how they are parsed from flags and environment variables, and how they
+//! become the configuration of the protocol in `gossip-core`.
 
 mod size;
 
@@ -15,20 +16,23 @@ use serde::de::value::Error as ValueError;
 
 use crate::{Error, Tags};
 
-/// Port of agents that name no other.
+/// The default port, which is used wherever an address has no port.
 pub const PORT: u16 = 7400;
 
-/// A key of the configuration.
+/// The name and the description of one setting of the configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Key {
-    /// Its name.
+    /// The setting's name, which is also the name of its field.
     pub name: &'static str,
-    /// Its description, a sentence or more.
+    /// The setting's description, in one or more sentences.
     pub about: &'static str,
 }
 
-/// Makes the struct, the list of its keys with the same comments, and a comparison by key.
+/// Generates three things from one list of fields: the `Config` struct, `Config::KEYS` with each field's doc comment as
+/// its description, and `Config::differences`.
+///
+/// `=> "path"` after a field's type names a custom function that deserialises the field.
 macro_rules! keys {
     ($($(#[doc = $about:literal])+ $name:ident: $type:ty $(=> $read:literal)?,)+) => {
         /// The configuration of an agent. Every value is optional. In a file the keys are the names of the fields.
@@ -111,11 +115,13 @@ impl Config {
         self
     }
 
-    /// Sets a value from the text of a flag or environment variable. For the protocol this is the name of a preset: a
-    /// program that accepts more reads it into [`protocol`](Self::protocol) itself.
+    /// Sets the setting `key` from the text of a flag or environment variable.
+    ///
+    /// For `protocol`, the text is the name of a preset. A program that accepts more detailed protocol settings has to
+    /// write them to [`protocol`](Self::protocol) itself.
     ///
     /// # Errors
-    /// [`Error::Config`] if the text cannot be read.
+    /// [`Error::Config`] if the key is unknown or the text cannot be parsed.
     pub fn set(&mut self, key: &'static str, text: &str) -> Result<(), Error> {
         let wrong = |reason: String| Error::config(key, reason);
         let bytes = || size::parse(text).map_err(wrong);
@@ -125,6 +131,7 @@ impl Config {
             Ok((key.to_owned(), value.to_owned()))
         };
         let pairs = || parts(text).map(pair).collect::<Result<_, Error>>();
+
         match key {
             "name" => self.name = Some(text.to_owned()),
             "bind" => self.bind = Some(text.to_owned()),
@@ -148,19 +155,23 @@ impl Config {
             "long_messages" => self.long_messages = switch()?,
             _ => return Err(wrong("there is no such key".to_owned())),
         }
+
         Ok(())
     }
 
-    /// Returns the configuration of the core: the preset, what an agent needs beside it, and what was set.
+    /// Builds the configuration for `gossip-core`. It starts from the preset, adds the defaults that an agent needs,
+    /// and lets explicit settings override both.
     pub(crate) fn core(&self) -> Result<gossip_core::Config, Error> {
         if self.long_messages && !cfg!(feature = "long-messages") {
             return Err(Error::config("long_messages", "this program lacks the feature long-messages of gossip-node"));
         }
+
         let mut protocol = self.protocol.clone();
         protocol.name_index.get_or_insert(true);
         protocol.coordinates_max.get_or_insert(1024);
-        // After the preset's minute a dead host would vanish from the list before anybody looks.
+        // With the preset's one minute, a dead host would vanish from the member list before anybody has seen it.
         protocol.tombstone_lifetime.get_or_insert(Duration::from_secs(3600));
+
         let mut config = protocol.config().map_err(|reason| Error::config("protocol", reason))?;
         if let Some(network) = &self.network {
             config.cluster = ClusterTag::from_name(network);
@@ -169,11 +180,12 @@ impl Config {
     }
 }
 
+/// Splits a comma-separated list into its trimmed, non-empty items.
 fn parts(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|part| !part.is_empty())
 }
 
-/// Reads IP or IP:PORT. An IPv6 address with a port stands in brackets.
+/// Parses `IP` or `IP:PORT`, using the default port if none is given. An IPv6 address with a port must be in brackets.
 pub(crate) fn parse_address(text: &str) -> Option<SocketAddr> {
     let ip = || text.trim_matches(['[', ']']).parse::<IpAddr>().ok();
     text.parse().ok().or_else(|| Some(SocketAddr::new(ip()?, PORT)))
@@ -193,11 +205,13 @@ mod tests {
                 "long_messages" | "keep_departed_state" => "true",
                 _ => "a,b",
             };
+
             let mut config = Config::default();
             config.set(key.name, text).unwrap();
             assert_eq!(config.differences(&Config::default()), [key.name]);
             assert!(key.about.ends_with('.'), "{key:?}");
         }
+
         let mut config = Config::default();
         for (key, text, part) in [
             ("tags", "rack", "tags: \"rack\" is not KEY=VALUE"),
@@ -231,10 +245,12 @@ mod tests {
         let mut config = Config::default();
         let core = config.core().unwrap();
         assert_eq!((core.name_index, core.coordinates_max, core.tombstone_lifetime.as_secs()), (true, 1024, 3600));
+
         config.protocol.coordinates_max = Some(0);
         config.network = Some("blue".to_owned());
         let core = config.core().unwrap();
         assert_eq!((core.coordinates_max, core.cluster), (0, ClusterTag::from_name("blue")));
+
         config.protocol.fanout = Some(gossip_core::protocol::FanoutLaw(gossip_core::Fanout::Fixed(0)));
         assert!(config.core().unwrap_err().to_string().starts_with("protocol: fanout must be"));
     }

@@ -1,11 +1,15 @@
-//! The names of former members. Their addresses are still called, so another cluster that reuses one merges with this.
+//! Remembers the names of members that have died or left, so that the agent can warn when an address is reused.
+//!
+//! An agent keeps contacting the addresses of former members. If another cluster reuses such an address, the two
+//! clusters merge, and a different name at the address is a sign of that.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
-/// Most names that are kept. The oldest goes first.
+/// The maximum number of names that are kept. The oldest one is dropped first.
 const NAMES_MAX: usize = 1024;
 
+/// The addresses and names of former members, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct Departed(VecDeque<(SocketAddr, String)>);
 

@@ -1,5 +1,8 @@
-//! The loop around the protocol. It takes no decisions: datagrams, the time and the functions of callers go in,
-//! datagrams and events come out.
+//! The agent's event loop, which does the IO for the protocol's state machine (`Node` of `gossip-core`, "the core").
+//!
+//! The loop takes no protocol decisions. It gives the core datagrams and the time, and runs the closures that `Agent`
+//! handles send to it. It then sends the core's datagrams, and turns the core's events into lines (entries) of the
+//! history that applications read.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -27,54 +30,63 @@ use crate::timer::{Time, Timer};
 use crate::wall::Wall;
 use crate::warnings::{Trouble, Warnings};
 
-/// Most datagrams that are read before everything else gets its turn.
+/// The maximum number of datagrams that are read in one go, before timers and callers get their turn.
 const READS_MAX: usize = 64;
 
-/// Lines of the history after which readers on the same thread get their turn.
+/// The number of new history lines after which the driver yields, so that readers on the same thread can run.
 const LINES_PER_TURN: usize = 64;
 
-/// Longest sleep. The protocol has a deadline long before.
+/// The time to sleep if nothing has a deadline. In practice, the protocol always has a much earlier one.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 
-/// Counts since the start, by name: those of the protocol and those of the socket.
+/// The counters of the protocol and of the socket, by name. They count from the agent's start.
 pub type Counters = BTreeMap<&'static str, u64>;
 
-/// The protocol, its socket, and everything that follows from its events. [`Agent::with`](crate::Agent::with) gives
-/// access to it.
+/// The owner of the protocol's node, its socket, and all state that is derived from its events.
+/// [`Agent::with`](crate::Agent::with) gives access to the driver.
 pub struct Driver {
     pub(crate) node: Node<SocketAddr>,
     pub(crate) network: Network,
     pub(crate) hook: Box<dyn Hook>,
-    /// The datagram that is being sent.
+    /// The buffer into which each outgoing datagram is encoded.
     pub(crate) buffer: Vec<u8>,
     pub(crate) phase: Phase,
-    /// The configuration and the keys as they were given last.
+    /// The configuration that was applied last.
     pub(crate) config: Config,
+    /// The encryption keys in use, if any.
     pub(crate) keyring: Option<Keyring>,
     /// True if the keys come from the program, and not from a file.
     pub(crate) has_own_keys: bool,
     pub(crate) key_locks: std::sync::Arc<crate::keys::Locks>,
     pub(crate) history: History,
+    /// Changes that have not been reported in the history or the log yet.
     pub(crate) shown: Shown,
     pub(crate) queries: Queries,
     pub(crate) calls: Calls,
+    /// Tags that do not fit into a member's gossiped metadata, and are fetched separately.
     pub(crate) long_tags: LongTags,
+    /// The replicated key-value state of all members.
     pub(crate) state: Replication,
     #[cfg(feature = "long-messages")]
     pub(crate) long: crate::long::LongMessages,
+    /// The agent's progress in catching up with the cluster.
     pub(crate) sync: Progress,
+    /// The monotonic clock.
     time: Time,
+    /// The wall clock.
     pub(crate) wall: Wall,
+    /// The Lamport clock that stamps events and queries.
     pub(crate) clock: Clock,
+    /// Set once the agent has begun to hand its last events, answers and state over before it leaves.
     pub(crate) handover: Option<Handover>,
     pub(crate) warnings: Warnings,
-    /// Members to join through, as they were named.
+    /// The seeds (members to join through), as the user wrote them.
     pub(crate) seeds: Vec<String>,
-    /// Tasks that end with the driver.
+    /// Background tasks, which are aborted when the driver is dropped.
     pub(crate) _tasks: JoinSet<()>,
 }
 
-/// The parts of a driver, beside its node and its network.
+/// The arguments of `Driver::new`, apart from the node and the network.
 pub(crate) struct Parts {
     pub(crate) hook: Box<dyn Hook>,
     pub(crate) time: Time,
@@ -87,13 +99,13 @@ pub(crate) struct Parts {
     pub(crate) tasks: JoinSet<()>,
 }
 
-/// Phase of an agent.
+/// The stage of an agent's lifecycle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Phase {
     Running,
-    /// It has said goodbye.
+    /// The agent has announced to the cluster that it leaves.
     Left,
-    /// It ends without a goodbye.
+    /// The agent ends without announcing it.
     Stopped,
 }
 
@@ -104,6 +116,7 @@ impl Driver {
         if let Some(me) = node.member(&node.local()) {
             long_tags.set(me.addr, me.metadata, config.tags.clone());
         }
+
         let driver = Self {
             node,
             warnings: network.warnings.clone(),
@@ -131,6 +144,8 @@ impl Driver {
             handover: None,
             _tasks: tasks,
         };
+
+        // The history's member list includes this agent from the start.
         let me = driver.record_of(driver.node.local()).map(|record| (driver.node.local(), record));
         driver.history.with_members(|members| members.extend(me));
         driver
@@ -141,16 +156,17 @@ impl Driver {
         let mut datagram = vec![0; DATAGRAM_MAX];
         let mut has_callers = true;
         timer.set(Duration::ZERO);
+
         while self.phase == Phase::Running {
             tokio::select! {
-                // Datagrams first: one that waits may be the answer whose deadline has just passed.
+                // Datagrams come first, because a waiting one may be the answer whose deadline has just passed.
                 biased;
                 result = self.network.socket.readable() => {
                     match result {
                         Ok(()) => self.receive(&mut datagram),
                         Err(error) => self.warnings.note(Trouble::ReceiveFailed(error.to_string())),
                     }
-                    // In a flood there is always a datagram. Callers get their turn all the same.
+                    // During a flood this branch is always ready, so callers would starve without this.
                     if let Ok(call) = calls.try_recv() {
                         call(&mut self);
                     }
@@ -159,21 +175,25 @@ impl Driver {
                 call = calls.recv(), if has_callers => match call {
                     Some(call) => call(&mut self),
                     None => {
+                        // All handles have been dropped, so the agent leaves.
                         has_callers = false;
                         self.begin_handover();
                     }
                 }
             }
+
             timer.set(self.on_time());
             if self.shown.lines_since_yield >= LINES_PER_TURN {
                 self.shown.lines_since_yield = 0;
                 tokio::task::yield_now().await;
             }
         }
+
         self.snapshot()
     }
 
-    /// Reads the datagrams that wait.
+    /// Reads and processes a batch of waiting datagrams. Stops early if they have produced many history lines, so that
+    /// readers can catch up.
     fn receive(&mut self, buffer: &mut [u8]) {
         for _ in 0..READS_MAX {
             let Some((len, from)) = self.network.socket.receive(buffer) else { return };
@@ -185,6 +205,7 @@ impl Driver {
         }
     }
 
+    /// Gives the core a received datagram, and records whether the core accepted or refused it.
     pub(crate) fn on_datagram(&mut self, at: Instant, from: SocketAddr, bytes: &[u8]) {
         match self.handle(at, Input::Datagram { from, bytes }) {
             Err(InputError::Datagram(error)) => self.on_refused(at, from, bytes, error),
@@ -193,7 +214,7 @@ impl Driver {
         self.close_queries();
     }
 
-    /// Does what is due, and returns the time until something else is.
+    /// Does all work that is due, and returns the time until the next deadline.
     fn on_time(&mut self) -> Duration {
         let now = self.now();
         while let Some((way, peer, bytes)) = self.hook.release(now) {
@@ -205,24 +226,27 @@ impl Driver {
                 Way::Out => self.network.send(now, &self.node, peer, &bytes),
             }
         }
+
         if self.node.poll_timeout().is_some_and(|due| due <= now) {
-            // The time is never refused.
             let at = self.now();
+            // A timeout input never fails, so its result is ignored.
             let _ = self.handle(at, Input::Timeout);
         }
+
         self.answer_pings();
         self.close_queries();
         self.continue_handover(now);
         self.warn_of_missed(now);
         self.introduce_late(now);
         self.note_solitude(now);
+
         let state_due = self.serve_state(now);
         let due = [state_due, self.node.poll_timeout(), self.hook.poll_timeout(), self.introduction_due()];
         let due = due.into_iter().flatten().min();
         due.map_or(SLEEP_MAX, |due| due.since(self.now()))
     }
 
-    /// Gives the node an input, and takes everything that follows from it.
+    /// Gives the node an input, shows it to the hook, and processes all resulting datagrams and events.
     fn handle(&mut self, at: Instant, input: Input<'_, SocketAddr>) -> Result<Outcome<SocketAddr>, InputError> {
         self.hook.observe(at, Step::Input(&input));
         let result = self.node.handle(at, input);
@@ -231,6 +255,7 @@ impl Driver {
         result
     }
 
+    /// Sends all datagrams and processes all events that the node has queued.
     fn drain(&mut self, at: Instant) {
         while let Some(Transmit { to, len }) = self.node.poll_transmit(at, &mut self.buffer) {
             let bytes = &self.buffer[..len];
@@ -238,12 +263,14 @@ impl Driver {
                 self.network.send(at, &self.node, to, bytes);
             }
         }
+
         while let Some(event) = self.node.poll_event() {
             self.hook.observe(at, Step::Event(&event));
             self.update_paths(at, &event);
             self.update_state(at, &event);
             self.on_event(at, event);
         }
+
         self.hook.observe(at, Step::Drained);
     }
 
@@ -259,7 +286,7 @@ impl Driver {
         })
     }
 
-    /// Gives the protocol a request.
+    /// Gives the protocol a request, and processes the resulting datagrams and events.
     pub(crate) fn request(&mut self, request: Request<SocketAddr>) -> Result<(), CommandError> {
         let at = self.now();
         self.hook.observe(at, Step::Request(&request));
@@ -268,13 +295,13 @@ impl Driver {
         result
     }
 
-    /// Returns the protocol's node, for questions.
+    /// Returns the protocol's node, for read-only inspection.
     #[must_use]
     pub fn node(&self) -> &Node<SocketAddr> {
         &self.node
     }
 
-    /// Returns the counts of the protocol and of the socket.
+    /// Returns the counters of the protocol, the socket and the agent's other parts.
     pub(crate) fn counters(&self) -> Counters {
         let traffic = self.network.socket.traffic;
         let socket = [
@@ -287,6 +314,7 @@ impl Driver {
             ("answers_lost", self.queries.lost),
             ("calls_dropped", self.calls.dropped),
         ];
+
         let core = self.node.counters();
         let all = core.iter().chain(socket).chain(self.network.counters()).chain(self.state.counters());
         #[cfg(feature = "long-messages")]
@@ -294,7 +322,7 @@ impl Driver {
         all.collect()
     }
 
-    /// Returns what the agent needs after a restart.
+    /// Returns the encoded snapshot from which the node can be restored after a restart.
     pub(crate) fn snapshot(&mut self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let now = self.now();
@@ -302,20 +330,24 @@ impl Driver {
         bytes
     }
 
+    /// Returns the current monotonic time, as adjusted by the hook.
     pub(crate) fn now(&mut self) -> Instant {
         self.hook.clock(self.time.now())
     }
 }
 
-/// Without a regular end, because the program or its runtime ends, nobody waits for the goodbye. So it is said once.
+/// Reports the final counters to the hook. If the driver is dropped while it is still running, because the program or
+/// its runtime ends, it first announces the leave. It does so only once, because nobody waits for repetitions.
 impl Drop for Driver {
     fn drop(&mut self) {
         if std::thread::panicking() {
             return;
         }
+
         if self.phase == Phase::Running {
             let _ = self.command(Command::Leave);
         }
+
         let mut counters = self.counters();
         counters.extend(
             self.network.socket.bound().map(|bound| ("receive_buffer_overflows", receive_buffer_overflows(bound))),

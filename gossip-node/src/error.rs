@@ -1,4 +1,4 @@
-//! Errors that callers see. Each text names the remedy.
+//! The error type of the agent's public API. Each message also tells the user what to do about the error.
 
 use std::io;
 use std::net::SocketAddr;
@@ -6,14 +6,14 @@ use std::net::SocketAddr;
 use gossip_core::CommandError;
 use thiserror::Error;
 
-/// Reason why an agent cannot start, or did not do what it was asked for.
+/// The reason why an agent cannot start, or why an operation failed.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum Error {
     /// A value of the configuration cannot be used.
     #[error("{key}: {reason}")]
     Config {
-        /// Its name, one of [`Config::KEYS`](crate::Config::KEYS).
+        /// The name of the setting, one of [`Config::KEYS`](crate::Config::KEYS).
         key: &'static str,
         /// The problem and its remedy.
         reason: String,
@@ -25,7 +25,7 @@ pub enum Error {
     Bind {
         /// The address.
         address: SocketAddr,
-        /// Cause.
+        /// The error from the operating system.
         source: io::Error,
     },
     /// No member has this name or address.
@@ -34,52 +34,52 @@ pub enum Error {
     /// Several members have this name.
     #[error("{0} is the name of several members: take the address")]
     SeveralMembers(String),
-    /// No seed has answered in time. The agent goes on asking.
+    /// No seed has answered in time. The agent keeps trying.
     #[error(
         "no seed has answered so far: is an agent there, with the same network and keyring, and is the UDP port open? \
          Behind address translation, the seed needs release 0.1.2 or later: if it prints 0.1.0, \
          docs/compatibility.md tells which it is"
     )]
     NoAnswer,
-    /// The agent has not joined, for the causes in the text. It goes on trying.
+    /// The agent has not joined a cluster. The string lists the causes. The agent keeps trying.
     #[error("not joined: {0}")]
     NotJoined(String),
-    /// The query has this agent's answer already.
+    /// This agent has already answered the query.
     #[error("this query was answered before, and only the first answer counts")]
     Answered,
-    /// The protocol refused it.
+    /// The protocol refused the command.
     #[error(transparent)]
     Refused(#[from] CommandError),
     /// The agent has left or was stopped.
     #[error("the agent has ended: start another one")]
     Ended,
-    /// There was no room for the event in time. It was not sent.
+    /// The event was not sent, because earlier events did not spread in time to make room for it.
     #[error("earlier events have not reached all members yet, so this one was not sent: try again later")]
     Overloaded,
-    /// The agent has left, and no member has confirmed so many of its events.
+    /// The agent has left, but no member confirmed some of its events. The value is the number of these events.
     #[error("the agent has left, but no member confirmed {0} of its events: they may or may not arrive")]
     NotHandedOver(u64),
     /// The agent has left, and no member has confirmed its last state.
     #[error("the agent has left, but no member confirmed its last state: it may or may not arrive")]
     StateNotHandedOver,
-    /// The agent did not catch up with the cluster in time, for the cause in the text.
+    /// The agent did not catch up with the cluster in time. The string gives the cause.
     #[error("not synced yet: {0}")]
     NotSynced(String),
-    /// The member has answered a request with an error, or has ended meanwhile.
+    /// The member answered a request with an error, or it left or died before it responded.
     #[error("the request failed at {member}: {reason}")]
     RequestFailed {
         /// Name of the member.
         member: String,
-        /// Its application's text, or the cause.
+        /// The error text from the member's application, or another cause of the failure.
         reason: String,
     },
     /// The member with this name has received a request, but its response has not arrived in time.
     #[error("{0} received the request, but did not respond in time: check that a handler runs there, or wait longer")]
     Unanswered(String),
-    /// The member with this name does not know the feature.
+    /// The member with this name runs an older release that lacks the feature.
     #[error("{0} runs an older release that does not support this: upgrade it first")]
     OldMember(String),
-    /// The member with this name did not respond to a call.
+    /// The member with this name did not respond to a request or to an internal call between agents.
     #[error("{0} did not respond: try again when it is reachable or has been declared dead")]
     NoResponse(String),
     /// The member with this name or address is dead or has left.
@@ -88,7 +88,7 @@ pub enum Error {
     /// The change would make this agent's state too large. Nothing has changed.
     #[error("keys and values would take {len} bytes, at most {max} are allowed: delete some, or raise state_max")]
     StateTooLarge {
-        /// Bytes of all keys and values after the change.
+        /// The total size that the keys and values would have after the change, in bytes.
         len: usize,
         /// The limit.
         max: usize,
@@ -104,7 +104,7 @@ pub enum Error {
         /// The cause and its remedy.
         reason: String,
     },
-    /// A long message was sent whole, but its receipt is missing.
+    /// A long message was sent completely, but the receiver's acknowledgement did not arrive.
     #[error("the message to {member} may or may not have been delivered: {reason}")]
     Unconfirmed {
         /// Name of the receiver.

@@ -1,4 +1,5 @@
-//! Reads and replaces files that a user names, and preserves those that cannot be read.
+//! Safe operations on files that a user names, such as key files: opening them, replacing their contents, and moving a
+//! file aside so that it is not lost when it is unreadable or about to be replaced.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
@@ -18,27 +19,35 @@ pub(crate) fn open(path: &Path) -> io::Result<File> {
     if file.metadata()?.is_file() {
         return Ok(file);
     }
+
     Err(io::Error::other("this is a folder, a pipe or a device, not a file"))
 }
 
-/// Checks the permissions for [`replace`]. A file without any write permission is read-only for root too.
+/// Checks that the permissions allow [`replace`] to write the file. A file without any write permission counts as
+/// read-only even for root.
 pub(crate) fn check_writable(path: &Path) -> io::Result<()> {
     if is_missing(path) {
         return os::check_write_access(folder_of(path));
     }
+
     if open(path)?.metadata()?.permissions().readonly() {
         return Err(io::Error::other("it is read-only"));
     }
+
     os::check_write_access(path)
 }
 
-/// Durably replaces the contents of a small text file, and keeps its owner, its mode and links to it. A new file is
-/// private. This is atomic, unless the file is a mount point or only the file itself may be written.
+/// Durably replaces the contents of a small text file, and preserves its owner, its mode and symbolic links to it. A
+/// new file is accessible only to its owner.
+///
+/// The replacement is atomic, unless the file is a mount point, or the file is writable but its folder is not.
 pub(crate) fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
     check_writable(path)?;
+
     if is_missing(path) {
         return swap(path, text);
     }
+
     let path = path.canonicalize()?;
     swap(&path, text).or_else(|error| match error.kind() {
         ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem | ErrorKind::ResourceBusy => overwrite(&path, text),
@@ -46,23 +55,28 @@ pub(crate) fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
     })
 }
 
+/// Writes a temporary file with the owner and mode of `path`, and renames it to `path`.
 fn swap(path: &Path, text: &[u8]) -> io::Result<()> {
-    // Several agents may share the file.
+    // The temporary name is random, because several agents may share the file.
     let new = path.with_added_extension(format!("new-{:x}", SysRng.try_next_u64().map_err(io::Error::other)?));
     let draft = Draft::named(new, path)?;
+
     if let Ok(old) = path.metadata() {
         os::copy_owner(&old, draft.file())?;
         draft.file().set_permissions(old.permissions())?;
     }
+
     draft.file().write_all(text)?;
     draft.commit()
 }
 
-/// One write covers all of the old text, so the file is valid even if the process dies before it is truncated.
+/// Overwrites a file in place. The text is padded with newlines so that one write covers all of the old contents. The
+/// file is therefore valid even if the process dies before truncating it.
 fn overwrite(path: &Path, text: &[u8]) -> io::Result<()> {
     let mut file = File::options().write(true).open(path)?;
     let mut padded = text.to_vec();
     padded.resize(text.len().max(file.metadata()?.len() as usize), b'\n');
+
     file.write_all(&padded)?;
     file.sync_all()?;
     file.set_len(text.len() as u64)
@@ -71,20 +85,21 @@ fn overwrite(path: &Path, text: &[u8]) -> io::Result<()> {
 /// Renames an unreadable file to `NAME.unreadable-N`, with the first unused N, and returns that path.
 ///
 /// # Errors
-/// Those of the system. The file then stays in place.
+/// Any error of the file system. The file then stays in place.
 pub fn set_aside(path: &Path) -> io::Result<PathBuf> {
     rename_numbered(path, "unreadable")
 }
 
-/// Like [`set_aside`], for a file that is about to be replaced. It becomes `NAME.replaced-N`.
+/// Renames a file that is about to be replaced to `NAME.replaced-N`, in the same way as [`set_aside`].
 ///
 /// # Errors
-/// Those of the system. The file then stays in place.
+/// Any error of the file system. The file then stays in place.
 pub fn keep_replaced(path: &Path) -> io::Result<PathBuf> {
     rename_numbered(path, "replaced")
 }
 
-/// Like [`keep_replaced`], but the file stays in place, with its owner and the links to it. The copy is private.
+/// Like [`keep_replaced`], but copies the file, so that the original keeps its owner and the links to it. The copy is
+/// accessible only to its owner.
 #[cfg(feature = "serf")]
 pub(crate) fn copy_replaced(path: &Path) -> io::Result<PathBuf> {
     let (target, mut bytes) = (unused_name(path, "replaced")?, Vec::new());
@@ -97,6 +112,7 @@ fn rename_numbered(path: &Path, reason: &str) -> io::Result<PathBuf> {
     fs::rename(path, &target).map(|()| target)
 }
 
+/// Returns the path `NAME.REASON-N` with the lowest N that does not exist yet.
 fn unused_name(path: &Path, reason: &str) -> io::Result<PathBuf> {
     let mut number = 1_u64;
     loop {

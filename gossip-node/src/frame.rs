@@ -1,12 +1,15 @@
-//! Bytes that agents write into the payloads and metadata of the core. `len` is one byte.
+//! Encodes and decodes names, tags and addressees. The protocol in `gossip-core` treats metadata and payloads as opaque
+//! bytes, and agents give them the following layouts, in which `len` is one byte:
 //!
 //! ```text
 //!   metadata   len name | len key | len value | len key | len value | …     a length of 0: no name
 //!   event      len name | payload
 //!   query      len name | count | len addressee | … | payload               a count of 0: to all
 //! ```
-//! An addressee is a name or an address; see `queries::addressees`. Metadata that leave tags out end with `len marker`,
-//! a key without a value, which older agents ignore. The marker identifies the whole set of tags.
+//! An addressee is a name or an address; see `queries::addressees`.
+//!
+//! If not all tags fit, the metadata leave some out and end with `len marker`. The marker is a hash that identifies the
+//! whole set of tags. It looks like a key without a value, which older agents ignore.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -21,10 +24,10 @@ use crate::Error;
 /// Tags of a member by key.
 pub type Tags = BTreeMap<String, String>;
 
-/// Most bytes of all keys and values, with two more for each tag.
+/// The maximum total size of a member's tags in bytes: all keys and values, plus two bytes for each tag.
 const TAGS_MAX: usize = 512;
 
-/// First character of a marker.
+/// The first character of the marker that ends metadata with incomplete tags.
 const MARKER_START: char = '\0';
 
 /// Name and tags of a member.
@@ -35,16 +38,21 @@ pub(crate) struct Metadata {
 }
 
 impl Metadata {
-    /// Writes at most `max` bytes. Longer tags are left out and marked, unless the configuration has lowered `max`.
+    /// Encodes the name and the tags in at most `max` bytes.
+    ///
+    /// Tags that do not fit are left out, and a marker is appended. If the configuration has lowered `max` below
+    /// `METADATA_MAX`, tags that do not fit are an error instead.
     pub(crate) fn write(&self, max: usize) -> Result<Bytes, Error> {
         let name = self.name.as_deref().unwrap_or_default();
         if self.name.is_some() && (name.is_empty() || name.len() > NAME_LEN_MAX || name.contains(char::is_control)) {
             return Err(Error::config("name", format!("{name:?} must be 1 to {NAME_LEN_MAX} printable bytes")));
         }
+
         let mut bytes = BytesMut::new();
         if self.name.is_none() && self.tags.is_empty() {
             return Ok(bytes.freeze());
         }
+
         put(&mut bytes, "name", name)?;
         if self.tags.contains_key("") {
             return Err(Error::config("tags", "a tag needs a key, as in rack=7"));
@@ -52,6 +60,7 @@ impl Metadata {
         if max == METADATA_MAX && bytes.len() + tags_len(&self.tags) > max {
             return self.write_marked(bytes);
         }
+
         for (key, value) in &self.tags {
             put(&mut bytes, "tags", key)?;
             put(&mut bytes, "tags", value)?;
@@ -60,10 +69,12 @@ impl Metadata {
             let reason = format!("name and tags take {} bytes, and all members store them: at most {max}", bytes.len());
             return Err(Error::config("tags", reason));
         }
+
         Ok(bytes.freeze())
     }
 
-    /// Appends Serf's role and the shortest tags that fit, and the marker.
+    /// Appends as many tags as fit, and then the marker. Serf's `role` tag has precedence, followed by the shortest
+    /// tags.
     fn write_marked(&self, mut bytes: BytesMut) -> Result<Bytes, Error> {
         let len = tags_len(&self.tags);
         if len > TAGS_MAX {
@@ -72,9 +83,11 @@ impl Metadata {
                 format!("they take {len} bytes, and all members store them: at most {TAGS_MAX}"),
             ));
         }
+
         let mut hasher = DefaultHasher::new();
         self.tags.hash(&mut hasher);
         let marker = format!("{MARKER_START}{:016x}", hasher.finish());
+
         let mut tags: Vec<_> = self.tags.iter().collect();
         tags.sort_by_key(|&tag| (tag.0 != "role", tag_len(tag)));
         for (key, value) in tags {
@@ -83,17 +96,18 @@ impl Metadata {
                 put(&mut bytes, "tags", value)?;
             }
         }
+
         put(&mut bytes, "tags", &marker)?;
         Ok(bytes.freeze())
     }
 
-    /// Adds tags that the metadata left out.
+    /// Adds the tags that the metadata left out. If both have a key, the value from the metadata wins.
     pub(crate) fn with(mut self, mut further: Tags) -> Self {
         further.append(&mut self.tags);
         Self { tags: further, ..self }
     }
 
-    /// Reads name and tags. Bytes of another form have neither.
+    /// Decodes a name and tags. Malformed bytes yield no name and no tags.
     pub(crate) fn read(bytes: &[u8]) -> Self {
         let mut texts = texts(bytes).unwrap_or_default().into_iter();
         let name = texts.next().filter(|name| !name.is_empty());
@@ -105,10 +119,12 @@ impl Metadata {
     }
 }
 
+/// Splits metadata into their length-prefixed strings. Returns `None` if they are malformed.
 fn texts(mut metadata: &[u8]) -> Option<Vec<String>> {
     std::iter::from_fn(|| (!metadata.is_empty()).then(|| take(&mut metadata))).collect()
 }
 
+/// Returns the encoded size of a tag, including its two length bytes.
 fn tag_len((key, value): (&String, &String)) -> usize {
     2 + key.len() + value.len()
 }
@@ -117,12 +133,12 @@ fn tags_len(tags: &Tags) -> usize {
     tags.iter().map(tag_len).sum()
 }
 
-/// Returns the marker of metadata that leave tags out.
+/// Returns the marker at the end of the metadata, or `None` if the metadata contain all tags.
 pub(crate) fn marker(metadata: &[u8]) -> Option<String> {
     texts(metadata).filter(|texts| texts.len().is_multiple_of(2))?.pop().filter(|last| last.starts_with(MARKER_START))
 }
 
-/// Writes a whole set of tags: keys and values in turn, each after its length as a varint.
+/// Encodes a whole set of tags as alternating keys and values, each preceded by its length as a varint.
 pub(crate) fn write_tags(tags: &Tags) -> Vec<u8> {
     let mut buffer = vec![0; 2 * tags_len(tags)];
     let mut writer = Writer::new(&mut buffer);
@@ -132,6 +148,7 @@ pub(crate) fn write_tags(tags: &Tags) -> Vec<u8> {
     writer.written().to_vec()
 }
 
+/// Decodes the output of `write_tags`. Returns `None` if the bytes are malformed.
 pub(crate) fn read_tags(bytes: &[u8]) -> Option<Tags> {
     let (mut reader, mut tags) = (Reader::new(bytes), Tags::new());
     while !reader.rest().is_empty() {
@@ -148,7 +165,7 @@ pub(crate) fn write_event(name: &str, payload: &[u8]) -> Result<Bytes, Error> {
     Ok(bytes.freeze())
 }
 
-/// Returns name and payload, or `None` for bytes of another form.
+/// Decodes an event into its name and payload. Returns `None` if the bytes are malformed.
 pub(crate) fn read_event(mut bytes: Bytes) -> Option<(String, Bytes)> {
     let name = take(&mut bytes)?;
     Some((name, bytes))
@@ -157,14 +174,16 @@ pub(crate) fn read_event(mut bytes: Bytes) -> Option<(String, Bytes)> {
 pub(crate) fn write_query(name: &str, to: &[String], payload: &[u8]) -> Result<Bytes, Error> {
     let mut bytes = BytesMut::new();
     put(&mut bytes, "name", name)?;
+
     let count = u8::try_from(to.len()).map_err(|_| Error::config("to", "more than 255 members: ask all of them"))?;
     bytes.put_u8(count);
     to.iter().try_for_each(|name| put(&mut bytes, "to", name))?;
+
     bytes.put_slice(payload);
     Ok(bytes.freeze())
 }
 
-/// Returns name, addressees and payload, or `None` for bytes of another form.
+/// Decodes a query into its name, addressees and payload. Returns `None` if the bytes are malformed.
 pub(crate) fn read_query(mut bytes: Bytes) -> Option<(String, Vec<String>, Bytes)> {
     let name = take(&mut bytes)?;
     let count = bytes.try_get_u8().ok()?;
@@ -172,6 +191,7 @@ pub(crate) fn read_query(mut bytes: Bytes) -> Option<(String, Vec<String>, Bytes
     Some((name, to, bytes))
 }
 
+/// Appends a string with a one-byte length. `key` names the setting that the error blames if the string is too long.
 fn put(bytes: &mut BytesMut, key: &'static str, text: &str) -> Result<(), Error> {
     let len = u8::try_from(text.len())
         .map_err(|_| Error::config(key, format!("{} bytes are more than the 255 that are allowed", text.len())))?;
@@ -180,6 +200,7 @@ fn put(bytes: &mut BytesMut, key: &'static str, text: &str) -> Result<(), Error>
     Ok(())
 }
 
+/// Reads a string with a one-byte length. Returns `None` if it is truncated or not UTF-8.
 fn take(bytes: &mut impl bytes::Buf) -> Option<String> {
     let len = usize::from(bytes.try_get_u8().ok()?);
     if bytes.remaining() < len {
@@ -190,7 +211,7 @@ fn take(bytes: &mut impl bytes::Buf) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    //! The bytes belong to version 1 of the wire format. They may never change once it is released.
+    //! The bytes in these tests belong to version 1 of the wire format, and must never change once it is released.
 
     use super::*;
 
@@ -209,6 +230,7 @@ mod tests {
             let metadata = Metadata { name: name.map(str::to_owned), tags: tags(pairs) };
             assert_eq!(metadata.write(256).unwrap(), bytes);
             assert_eq!(Metadata::read(bytes), metadata);
+
             let (core, _) = gossip_core::names::split_name(bytes).unzip();
             assert_eq!(core, name, "the core finds the same name");
         }
@@ -224,6 +246,7 @@ mod tests {
             assert_eq!(Metadata::read(&bytes).tags, if len > 238 { tags(&[("role", "web1")]) } else { all.clone() });
             assert_eq!(read_tags(&write_tags(&all)), Some(all));
         }
+
         let error = Metadata { name: None, tags: tags(&[("k", &"v".repeat(510))]) }.write(256).unwrap_err();
         assert!(error.to_string().contains("513 bytes"), "{error}");
     }
@@ -250,11 +273,13 @@ mod tests {
         let event = write_event("deploy", b"v2").unwrap();
         assert_eq!(event, &b"\x06deployv2"[..]);
         assert_eq!(read_event(event), Some(("deploy".to_owned(), Bytes::from("v2"))));
+
         assert_eq!(write_query("load", &[], b"?").unwrap(), &b"\x04load\x00?"[..]);
         let to = ["n2".to_owned(), "n3".to_owned()];
         let query = write_query("load", &to, b"?").unwrap();
         assert_eq!(query, &b"\x04load\x02\x02n2\x02n3?"[..]);
         assert_eq!(read_query(query.clone()), Some(("load".to_owned(), to.to_vec(), Bytes::from("?"))));
+
         assert!(write_event(&"n".repeat(256), b"").is_err());
         for bytes in [&b""[..], b"\x03ab", b"\x01\xff"] {
             assert_eq!(read_event(Bytes::from_static(bytes)), None);

@@ -1,20 +1,22 @@
-//! The one way to the driver: functions that it runs between two inputs.
+//! The channel to the driver, which is the task that owns the protocol's state.
+//!
+//! Other tasks can reach that state only by sending a closure, which the driver runs between two inputs.
 
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{Driver, Error};
 
-/// Most functions that wait for the driver. The next caller waits for room.
+/// The maximum number of closures that wait for the driver. Further callers wait for room in the queue.
 const WAITING_MAX: usize = 64;
 
-/// A function for the driver.
+/// A closure that the driver runs.
 pub(crate) type Call = Box<dyn FnOnce(&mut Driver) + Send>;
 
-/// Sends functions to the driver, and keeps the agent running.
+/// A handle that sends closures to the driver, and keeps the agent running.
 #[derive(Debug, Clone)]
 pub(crate) struct Handle(mpsc::Sender<Call>);
 
-/// The same for a task of the agent itself, which does not keep it running.
+/// A handle that does not keep the agent running. The agent's own background tasks use it.
 #[derive(Debug, Clone)]
 pub(crate) struct WeakHandle(mpsc::WeakSender<Call>);
 
@@ -34,7 +36,7 @@ impl Handle {
         self.0.closed().await;
     }
 
-    /// Runs `function` at the driver and returns its result.
+    /// Runs `function` in the driver's task and returns its result, or `Error::Ended` if the agent has ended.
     pub(crate) async fn with<R: Send + 'static>(
         &self,
         function: impl FnOnce(&mut Driver) -> R + Send + 'static,
@@ -47,7 +49,8 @@ impl Handle {
 }
 
 impl WeakHandle {
-    /// Runs `function` at the driver and returns its result.
+    /// Runs `function` in the driver's task and returns its result, or `Error::Ended` if the agent has ended or no
+    /// `Handle` is left.
     pub(crate) async fn with<R: Send + 'static>(
         &self,
         function: impl FnOnce(&mut Driver) -> R + Send + 'static,

@@ -1,7 +1,8 @@
-//! Everything that happened at an agent: a bounded list of lines with numbers, and its readers.
+//! The history: a bounded log of everything that happened at an agent, such as events, queries and changes of
+//! membership. Its numbered entries are called lines.
 //!
-//! Each reader has its own place in the list. So the driver appends a line and never waits, and a slow reader costs no
-//! memory. It finds a gap in the place of the lines that it missed.
+//! Each reader has its own cursor into the log. The driver therefore never waits when it appends a line, and a slow
+//! reader costs no memory. A reader that falls too far behind gets a gap in place of the lines that it missed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{self, Write as _};
@@ -21,21 +22,23 @@ use crate::roster::Record;
 use crate::wall::Wall;
 use crate::{Origin, Stamp, Tags};
 
-/// Most lines that are kept, and most bytes that they take.
+/// The maximum number of lines that are kept.
 const LINES_MAX: usize = 4096;
+/// The maximum memory that the kept lines take, in bytes.
 const BYTES_MAX: usize = 4 << 20;
 
-/// Lines that a start in the same millisecond as another one would have to make before two numbers meet.
+/// The first line's number is the start time in milliseconds multiplied by this factor. A restarted agent therefore
+/// reuses numbers only if its previous run averaged more than this many lines per millisecond.
 const NUMBERS_PER_MILLISECOND: u64 = 1000;
 
-/// A line of the history.
+/// A line, that is, one entry in the agent's history of events, queries, messages and changes of membership.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Event {
-    /// Its number. The next line has the next one, and a restarted agent begins with a higher one.
+    /// The line's number. Numbers are consecutive, and a restarted agent begins with a higher one.
     pub id: u64,
-    /// Its time: milliseconds since 1970.
+    /// The time at which the line was appended, in milliseconds since 1970.
     pub at: u64,
-    /// Name of the member that it comes from or is about, or its address if it has no name.
+    /// The name of the member that the line comes from or is about, or the member's address if it has no name.
     pub who: String,
     /// Kind and contents.
     pub what: EventKind,
@@ -46,29 +49,29 @@ pub struct Event {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum EventKind {
-    /// Another member changed, or the tags of this one.
+    /// Another member has changed, or this agent's own tags have.
     Member {
         /// The change.
         change: Change,
         /// Address of the member.
         address: SocketAddr,
-        /// Its tags, as far as they are known.
+        /// The member's tags, as far as they are known.
         tags: Tags,
     },
     /// A member started an event. All members receive it.
     Event {
-        /// Its name.
+        /// The event's name.
         name: String,
         /// Bytes for the application.
         payload: Bytes,
     },
-    /// A member asks. [`Agent::answer`](crate::Agent::answer) with the number of this line answers.
+    /// A member sent a query. To answer it, pass the number of this line to [`Agent::answer`](crate::Agent::answer).
     Query {
-        /// Its name.
+        /// The query's name.
         name: String,
         /// Bytes for the application.
         payload: Bytes,
-        /// Time until which an answer counts: milliseconds since 1970.
+        /// The deadline for an answer, in milliseconds since 1970.
         ends_at: u64,
     },
     /// A member sent a message to this one.
@@ -79,7 +82,7 @@ pub enum EventKind {
     /// Lines are missing here, because the reader was too slow or came too late. If [`Event::who`] is not empty,
     /// the agent itself missed events of that member.
     Gap {
-        /// Their number. `None` if the agent was restarted meanwhile.
+        /// The number of missing lines or events, or `None` if the agent was restarted in the meantime.
         missed: Option<u64>,
     },
 }
@@ -89,17 +92,17 @@ pub enum EventKind {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Change {
-    /// It is new, or has returned.
+    /// The member is new, or has returned.
     Alive,
-    /// It was declared dead.
+    /// The member was declared dead.
     Dead,
-    /// It said goodbye, or was dead and has been removed.
+    /// The member left gracefully, or was dead and has been removed.
     Left,
-    /// It was dead or had left, and is no longer listed.
+    /// The member was dead or had left, and is no longer listed.
     Forgotten,
-    /// Its process was restarted so quickly that nobody missed it.
+    /// The member's process was restarted so quickly that nobody noticed its absence.
     Restarted,
-    /// It has other tags or another name.
+    /// The member's tags or name have changed.
     Tags,
 }
 
@@ -123,7 +126,7 @@ impl EventKind {
         }
     }
 
-    /// Returns the approximate memory that it takes, in bytes.
+    /// Returns the approximate heap memory of the contents, in bytes.
     fn bytes(&self) -> usize {
         match self {
             Self::Member { tags, .. } => tags.iter().map(|(key, value)| 64 + key.len() + value.len()).sum(),
@@ -134,13 +137,14 @@ impl EventKind {
     }
 }
 
-/// Writes a line for people: time of day (UTC), member, kind, contents. Control characters are escaped.
+/// Formats the line for people: time of day (UTC), member, kind and contents. Control characters are escaped.
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.at / 1000;
         write!(f, "{:02}:{:02}:{:02}  ", seconds / 3600 % 24, seconds / 60 % 60, seconds % 60)?;
         escape(f, &self.who)?;
         write!(f, "  {}", self.what.kind())?;
+
         match &self.what {
             EventKind::Member { address, .. } => write!(f, "  {address}"),
             EventKind::Event { name, payload } | EventKind::Query { name, payload, .. } => {
@@ -164,32 +168,36 @@ impl fmt::Display for Event {
     }
 }
 
+/// Writes `text` with its control characters escaped.
 fn escape(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
     text.chars().try_for_each(|c| if c.is_control() { write!(f, "{}", c.escape_default()) } else { f.write_char(c) })
 }
 
-/// The parts of a line beside its [`Event`].
+/// The data of a line that its [`Event`] does not hold: the Lamport stamp and the originating member.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Details {
     pub(crate) stamp: Stamp,
     pub(crate) origin: Option<Origin>,
 }
 
-/// Writing end of the history. It belongs to the driver; readers end with it.
+/// The writing end of the history, which the driver owns. When it is dropped, readers end after the last line.
 #[derive(Debug)]
 pub(crate) struct History {
     lines: Arc<Mutex<Lines>>,
+    /// Wakes the readers after each new line.
     news: watch::Sender<()>,
 }
 
+/// The log itself, which the writer and all readers share.
 #[derive(Debug)]
 struct Lines {
     kept: VecDeque<(Arc<Event>, Details)>,
-    /// The members as the lines so far have shown them.
+    /// The member list that results from all lines so far.
     members: BTreeMap<SocketAddr, Record>,
     wall: Wall,
+    /// The approximate memory of the lines in `kept`.
     bytes: usize,
-    /// Number of the first line of this life.
+    /// The number of the first line since the agent's start.
     first: u64,
     /// Number of the next line.
     next: u64,
@@ -202,7 +210,7 @@ impl History {
         Self { lines: Arc::new(Mutex::new(lines)), news: watch::Sender::new(()) }
     }
 
-    /// Appends a line and returns its number. The oldest lines go if there is no room.
+    /// Appends a line and returns its number. The oldest lines are dropped if the history is full.
     pub(crate) fn push(&self, who: String, what: EventKind, details: Details) -> u64 {
         self.append(lock(&self.lines), who, what, details)
     }
@@ -210,16 +218,18 @@ impl History {
     /// Appends a line about a member. Readers see it and the member's new record at the same time.
     pub(crate) fn push_member(&self, address: SocketAddr, change: Change, record: Record) {
         let (member, origin) = (record.member(address), Origin { address, generation: record.life });
+
         let mut lines = lock(&self.lines);
         let _ = match change {
             Change::Forgotten => lines.members.remove(&address),
             _ => lines.members.insert(address, record),
         };
+
         let details = Details { origin: Some(origin), ..Details::default() };
         self.append(lines, member.name, EventKind::Member { change, address, tags: member.tags }, details);
     }
 
-    /// Gives access to the members' records, without a line.
+    /// Runs `function` on the members' records, without appending a line.
     pub(crate) fn with_members<R>(&self, function: impl FnOnce(&mut BTreeMap<SocketAddr, Record>) -> R) -> R {
         function(&mut lock(&self.lines).members)
     }
@@ -230,10 +240,12 @@ impl History {
         lines.next += 1;
         lines.bytes += size(&event);
         lines.kept.push_back((Arc::new(event), details));
+
         while lines.kept.len() > LINES_MAX || lines.bytes > BYTES_MAX {
             let Some((oldest, _)) = lines.kept.pop_front() else { break };
             lines.bytes -= size(&oldest);
         }
+
         drop(lines);
         self.news.send_replace(());
         id
@@ -244,7 +256,7 @@ impl History {
     }
 }
 
-/// Access to the lines for readers.
+/// Read access to the history. It has no cursor of its own; `Events` adds one.
 #[derive(Debug, Clone)]
 pub(crate) struct Reader {
     lines: Arc<Mutex<Lines>>,
@@ -252,8 +264,8 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    /// Returns the number of the next line for a reader that begins after line `after`: `None` now, `Some(0)` with the
-    /// oldest line.
+    /// Returns the initial cursor for a reader that begins after line `after`. With `None` the reader sees only future
+    /// lines, and with `Some(0)` it begins at the oldest line that is kept.
     pub(crate) fn start(&self, after: Option<u64>) -> u64 {
         let lines = lock(&self.lines);
         match after {
@@ -263,24 +275,27 @@ impl Reader {
         }
     }
 
-    /// Returns the members, and the number of the first line that they do not reflect.
+    /// Returns the member list, and the number of the first line that the list does not reflect yet.
     pub(crate) fn members(&self) -> (BTreeMap<SocketAddr, Record>, u64) {
         let lines = lock(&self.lines);
         (lines.members.clone(), lines.next)
     }
 
-    /// Returns the line `next`, or the gap that stands in its place, and moves on. Returns `None` if there is no such
-    /// line yet.
+    /// Returns the line at the cursor `next`, or a gap if that line is not kept, and advances the cursor. Returns
+    /// `None` if the line has not been written yet.
     fn read(&self, next: &mut u64) -> Option<(Event, Details)> {
         let lines = lock(&self.lines);
         let oldest = lines.oldest();
-        // A number of the future is one of an earlier life, whose clock was ahead.
+
         if (oldest..=lines.next).contains(next) {
             let (event, details) = lines.kept.get(usize::try_from(*next - oldest).ok()?)?.clone();
             drop(lines);
             *next += 1;
             return Some((Arc::unwrap_or_clone(event), details));
         }
+
+        // A cursor outside the numbers of this run comes from an earlier run, so the size of the gap is unknown. That
+        // includes a cursor in the future, if the clock of the earlier run was ahead.
         let missed = (lines.first..oldest).contains(next).then(|| oldest - *next);
         *next = oldest;
         let (at, what) = (lines.wall.now_ms(), EventKind::Gap { missed });
@@ -289,7 +304,7 @@ impl Reader {
 }
 
 impl Lines {
-    /// Returns the number of the oldest line that is kept, or of the next one.
+    /// Returns the number of the oldest line that is kept, or the next line's number if none is kept.
     fn oldest(&self) -> u64 {
         self.next - self.kept.len() as u64
     }
@@ -299,9 +314,11 @@ impl Lines {
 #[derive(Debug)]
 pub struct Events {
     reader: Reader,
+    /// The cursor: the number of the next line to return.
     next: u64,
+    /// The details of the line that was returned last.
     details: Details,
-    /// Ends with false when the agent has ended.
+    /// The wait for a new line in `poll_next`. It resolves to false when the agent has ended.
     waiting: Pending<bool>,
     _handle: Handle,
 }
@@ -324,25 +341,27 @@ impl Events {
         Some(event)
     }
 
-    /// Skips all lines so far, and returns the members as they have shown them.
+    /// Skips all lines so far, and returns the member list that results from them.
     pub(crate) fn skip_to_members(&mut self) -> BTreeMap<SocketAddr, Record> {
         let members;
         (members, self.next) = self.reader.members();
         members
     }
 
+    /// Returns the details of the line that was returned last.
     #[cfg(feature = "http")]
     pub(crate) fn details(&self) -> Details {
         self.details
     }
 
-    /// Returns the member that the last line came from or was about. A gap of this reader has none.
+    /// Returns the member that the last line came from or was about. Returns `None` for a gap that stands for lines
+    /// which this reader missed.
     #[must_use]
     pub fn origin(&self) -> Option<Origin> {
         self.details.origin
     }
 
-    /// Returns the stamp of the event or query that was returned last. Other lines have the default.
+    /// Returns the stamp of the event or query that was returned last. Other kinds of line have the default stamp.
     #[must_use]
     pub fn stamp(&self) -> Stamp {
         self.details.stamp
@@ -368,10 +387,12 @@ impl Stream for Events {
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Event>> {
         let this = self.get_mut();
         loop {
+            // This precedes the read, so that a line which arrives after the read still ends the wait.
             this.reader.news.mark_unchanged();
             if let Some(event) = this.try_next() {
                 return Poll::Ready(Some(event));
             }
+
             let start = || {
                 let mut news = this.reader.news.clone();
                 async move { news.changed().await.is_ok() }
@@ -383,6 +404,7 @@ impl Stream for Events {
     }
 }
 
+/// Returns the approximate memory of a line, in bytes.
 fn size(event: &Event) -> usize {
     size_of::<Event>() + event.who.len() + event.what.bytes()
 }
@@ -399,7 +421,8 @@ mod tests {
         history.push("n1".to_owned(), EventKind::Message { payload: payload.into() }, Details::default())
     }
 
-    /// Reads all that there is, as numbers from the first line of this life on.
+    /// Reads all available lines. A line becomes `Ok` with its number relative to the first line, and a gap becomes
+    /// `Err` with the number of missed lines.
     fn read(reader: &Reader, after: Option<u64>) -> Vec<Result<u64, Option<u64>>> {
         let mut next = reader.start(after);
         let first = lock(&reader.lines).first;
@@ -416,8 +439,10 @@ mod tests {
         let history = History::new(Wall::System);
         let reader = history.reader();
         assert_eq!(read(&reader, Some(0)), []);
+
         let first = push(&history, "a");
         push(&history, "b");
+
         assert_eq!(read(&reader, None), []);
         assert_eq!(read(&reader, Some(0)), [Ok(0), Ok(1)]);
         assert_eq!(read(&reader, Some(first)), [Ok(1)]);
@@ -434,6 +459,7 @@ mod tests {
         for _ in 0..=LINES_MAX {
             push(&history, "");
         }
+
         let lines = read(&reader, Some(first));
         assert_eq!((lines[0], lines[1], lines.len()), (Err(Some(1)), Ok(2), 1 + LINES_MAX));
         assert_eq!(read(&reader, Some(0))[0], Ok(2), "who asks for what is kept misses nothing");
@@ -445,6 +471,7 @@ mod tests {
         for _ in 0..100 {
             push(&history, vec![0; 100_000]);
         }
+
         let lines = lock(&history.lines);
         assert_eq!(lines.kept.len(), BYTES_MAX / (100_000 + size_of::<Event>() + 2));
         assert!(lines.bytes <= BYTES_MAX);
@@ -457,6 +484,7 @@ mod tests {
         let (name, payload) = ("deploy".to_owned(), Bytes::from("v2\n\u{1b}[2J"));
         let query = EventKind::Query { name: "load".to_owned(), payload: Bytes::new(), ends_at: 0 };
         let address = "127.0.0.3:7400".parse().unwrap();
+
         for (line, text) in [
             (line("n\t1", EventKind::Event { name, payload }), "n\\t1  event  deploy v2\\n\\u{1b}[2J"),
             (line("n1", query), "n1  query  load"),

@@ -1,4 +1,7 @@
-//! The place between node and socket, for programs that measure or disturb an agent.
+//! The `Hook` trait, through which a program observes an agent or injects faults such as loss and delay.
+//!
+//! A hook sits between the node (the protocol's state machine) and the socket. The driver, which is the agent's event
+//! loop, calls it. The laboratory attaches to agents in this way.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -8,38 +11,40 @@ use gossip_core::{Input, InputError, Instant, Outcome, Request, Setup};
 
 use crate::Counters;
 
-/// Observer between a node and its socket. The driver calls it and waits, so it must be quick.
+/// An observer between a node and its socket. The agent's event loop calls it synchronously, so it must be quick.
 ///
 /// All methods have a default that changes nothing. With a UDP socket on Linux, times are readings of `CLOCK_BOOTTIME`,
-/// so those of several processes on one machine can be compared. Otherwise they count from the agent's start.
+/// so the times of several processes on one machine can be compared. Otherwise times count from the agent's start.
 /// [`clock`](Self::clock) can change them.
 pub trait Hook: Send {
-    /// Receives all that the node is given and gives back, in order.
+    /// Observes every input and output of the node, in order.
     fn observe(&mut self, _at: Instant, _step: Step<'_>) {}
 
-    /// Receives each datagram before the socket (`Way::Out`) or the node (`Way::In`) does. With true the hook takes it.
-    /// Then it is lost, unless [`release`](Self::release) returns it.
+    /// Sees each datagram before the socket (`Way::Out`) or the node (`Way::In`) does. Returns true to take the
+    /// datagram, which is then lost unless [`release`](Self::release) returns it later.
     fn intercept(&mut self, _at: Instant, _way: Way, _peer: SocketAddr, _bytes: &[u8]) -> bool {
         false
     }
 
-    /// Returns a datagram whose time has come. The driver asks again until it gets `None`, whenever it is awake.
+    /// Returns an intercepted datagram that is now due, with its direction and peer. Each time the driver wakes up, it
+    /// calls this method until the result is `None`.
     fn release(&mut self, _at: Instant) -> Option<(Way, SocketAddr, Bytes)> {
         None
     }
 
-    /// Returns the time at which to call [`release`](Self::release), unless something else happens before.
+    /// Returns the latest time at which the driver is to call [`release`](Self::release) again, or `None` if there is
+    /// no such deadline.
     fn poll_timeout(&self) -> Option<Instant> {
         None
     }
 
-    /// Returns the time that the agent takes for `now`. It must not run backwards.
+    /// Maps the real time `now` to the time that the agent uses. The result must never run backwards.
     fn clock(&mut self, now: Instant) -> Instant {
         now
     }
 }
 
-/// The hook of an agent that nobody observes.
+/// The hook that does nothing, for an agent that nobody observes.
 impl Hook for () {}
 
 /// Direction of a datagram.
@@ -51,11 +56,11 @@ pub enum Way {
     Out,
 }
 
-/// Something between driver and node.
+/// One step in the interaction between the driver and the node, as a hook observes it.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub enum Step<'a> {
-    /// The node is made: the first step. The values make it again, for a replay.
+    /// The node is created. This is always the first step. Its values suffice to recreate the node for a replay.
     Start {
         /// Configuration of the protocol.
         config: &'a gossip_core::Config,
@@ -63,21 +68,21 @@ pub enum Step<'a> {
         setup: &'a Setup<'a, SocketAddr>,
         /// Snapshot and its age, if the node was restored from one.
         snapshot: Option<(&'a [u8], Duration)>,
-        /// Size of the socket's receive buffer that the kernel granted, bytes.
+        /// The size of the socket's receive buffer that the kernel granted, in bytes.
         receive_buffer: u64,
     },
     /// The node is about to get an input.
     Input(&'a Input<'a, SocketAddr>),
-    /// Its result. For an event that was started here, it has the identity.
+    /// The result of the preceding input. If the input started an event, the result has that event's id.
     Result(&'a Result<Outcome<SocketAddr>, InputError>),
-    /// The node reports an event. The time is that at which the datagram was read that caused it.
+    /// The node reports an event. If a datagram caused it, the step's time is when that datagram was read.
     Event(&'a gossip_core::Event<SocketAddr>),
     /// The driver has taken all events and datagrams that followed from an input. Each datagram has passed
     /// [`Hook::intercept`].
     Drained,
-    /// The agent ends: the last step.
+    /// The agent ends. This is always the last step.
     End {
-        /// The last counts.
+        /// The final values of the counters.
         counters: &'a Counters,
     },
     /// The node is about to get a request. No result follows.

@@ -1,4 +1,4 @@
-//! Members as applications see them.
+//! The public view of the cluster's members, and the lookup of a member by its name or address.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,15 +13,15 @@ use crate::{Driver, Error, Tags};
 /// A member of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its name, or its address if it has none.
+    /// The member's name, or its address if it has no name.
     pub name: String,
-    /// Its address.
+    /// The address that the member advertises.
     pub address: SocketAddr,
-    /// Its state.
+    /// Whether the member is alive, dead or has left.
     pub state: State,
-    /// Its tags.
+    /// The member's tags.
     pub tags: Tags,
-    /// Round trip to it, if it was measured.
+    /// The round-trip time to the member, if it has been measured.
     pub rtt: Option<Duration>,
 }
 
@@ -29,21 +29,21 @@ pub struct Member {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum State {
-    /// It answers.
+    /// The member is alive, or is suspected but has not been declared dead.
     Alive,
-    /// It was declared dead.
+    /// The member was declared dead.
     Dead,
-    /// It said goodbye, or was dead and has been removed.
+    /// The member left gracefully, or was dead and has been removed.
     Left,
 }
 
-/// The member behind a line or an answer, as this agent knew it when that arrived.
+/// The member that a history entry or an answer comes from or is about, as this agent knew it at that time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Origin {
-    /// Its address. Unlike a name, it is unique.
+    /// The member's address. Unlike a name, it is unique.
     pub address: SocketAddr,
-    /// Its [generation](crate::Agent::generation).
+    /// The member's [generation](crate::Agent::generation), which rises with each restart that the cluster notices.
     pub generation: u32,
 }
 
@@ -57,18 +57,20 @@ impl State {
     }
 }
 
-/// A member as it is copied from the driver, which has better things to do than to read its metadata.
+/// A raw copy of a member's data. The caller decodes the metadata, so that the agent's event loop spends no time on it.
 #[derive(Debug)]
 pub(crate) struct Row {
     address: SocketAddr,
     state: State,
     generation: u32,
     metadata: Box<[u8]>,
+    /// The tags that did not fit into the metadata.
     long_tags: Tags,
     rtt: Option<Duration>,
 }
 
 impl Driver {
+    /// Copies the data of all members, for `list` to decode.
     pub(crate) fn rows(&self) -> Vec<Row> {
         let row = |member: gossip_core::Member<'_, SocketAddr>| Row {
             address: member.addr,
@@ -81,17 +83,21 @@ impl Driver {
         self.node().members().map(row).collect()
     }
 
+    /// Returns the address with the current generation of its member, or with generation 0 if the member is unknown.
     pub(crate) fn origin(&self, address: SocketAddr) -> Origin {
         Origin { address, generation: self.node.member(&address).map_or(0, |member| member.life()) }
     }
 
-    /// Returns the address of the member with this name or address. Of several with the name, those that are live or
-    /// not, as asked, go first.
+    /// Returns the address of the member with this name or address.
+    ///
+    /// If several members have the name, `live` says whether to prefer the live ones or those that are dead or have
+    /// left. Fails if more than one candidate remains.
     pub(crate) fn find(&self, member: &str, live: bool) -> Result<SocketAddr, Error> {
         let mut named: Vec<_> = self.node().members_named(member).collect();
         if named.iter().any(|member| member.state.is_live() == live) {
             named.retain(|member| member.state.is_live() == live);
         }
+
         match named[..] {
             [one] => Ok(one.addr),
             [] => parse_address(member)
@@ -101,7 +107,7 @@ impl Driver {
         }
     }
 
-    /// Like [`find`](Self::find), but only for a live member.
+    /// Like [`find`](Self::find), but fails unless the member is live.
     pub(crate) fn find_live(&self, member: &str) -> Result<SocketAddr, Error> {
         let address = self.find(member, true)?;
         let is_live = self.node().member(&address).is_some_and(|member| member.state.is_live());
@@ -109,12 +115,13 @@ impl Driver {
     }
 }
 
-/// Returns the members by name, then address, each with its generation.
+/// Decodes the rows into members, each with its generation. They are sorted by name, and then by address.
 pub(crate) fn list(rows: Vec<Row>) -> Vec<(Member, u32)> {
     let read = |Row { address, state, generation, metadata, long_tags, rtt }: Row| {
         let Metadata { name, tags } = Metadata::read(&metadata).with(long_tags);
         (Member { name: name.unwrap_or_else(|| address.to_string()), address, state, tags, rtt }, generation)
     };
+
     let mut members: Vec<_> = rows.into_iter().map(read).collect();
     members.sort_by(|(a, _), (b, _)| (&a.name, a.address).cmp(&(&b.name, b.address)));
     members

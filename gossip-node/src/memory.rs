@@ -1,4 +1,4 @@
-//! A network within one process, for tests.
+//! A simulated network within one process, on which tests run agents with latency, loss and partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -16,7 +16,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use crate::Transport;
 use crate::wall::Wall;
 
-/// Most datagrams on their way to one address. Further ones are lost.
+/// The maximum number of datagrams in flight to one address. Further ones are lost.
 const QUEUE_MAX: usize = 4096;
 
 /// A network without sockets. Clones are handles of the same network.
@@ -24,8 +24,8 @@ const QUEUE_MAX: usize = 4096;
 /// Its agents follow tokio's clock, so under `tokio::time::pause` minutes pass in milliseconds. On a
 /// [`seeded`](Self::seeded) network such a test runs the same way each time.
 ///
-/// Latency and loss apply only to datagrams. A partition or cut also fails the long messages that begin during it. For
-/// an unconfirmed one, stop its receiver before it takes the message.
+/// Latency and loss apply only to datagrams. A partition or cut also fails the long messages that begin during it. To
+/// test an unconfirmed long message, stop its receiver before it takes the message.
 ///
 /// ```
 /// use gossip_node::{Agent, Change, EventKind, MemoryNetwork};
@@ -47,14 +47,18 @@ const QUEUE_MAX: usize = 4096;
 #[derive(Debug, Clone)]
 pub struct MemoryNetwork(Arc<Mutex<Links>>);
 
+/// The state of the network, which all its handles share.
 #[derive(Debug)]
 struct Links {
+    /// The receive queue of each bound address.
     ports: BTreeMap<SocketAddr, mpsc::Sender<Datagram>>,
     #[cfg(feature = "long-messages")]
     listeners: BTreeMap<SocketAddr, mpsc::Sender<tokio::io::DuplexStream>>,
+    /// One side of each partition. Its addresses cannot reach those outside the set.
     partitions: Vec<BTreeSet<SocketAddr>>,
+    /// The links that are cut, each listed in both directions.
     cuts: BTreeSet<(SocketAddr, SocketAddr)>,
-    /// It is virtual on a seeded network.
+    /// The agents' wall clock, which is virtual on a seeded network.
     wall: Wall,
     latency: Duration,
     loss: f64,
@@ -68,18 +72,20 @@ struct Datagram {
     bytes: Vec<u8>,
 }
 
-/// An address in a [`MemoryNetwork`]. It is free again when this is dropped, as when its agent ends.
+/// A bound address in a [`MemoryNetwork`]. The address is free again when this value is dropped, as happens when its
+/// agent ends.
 #[derive(Debug)]
 pub struct MemoryTransport {
     network: MemoryNetwork,
     address: SocketAddr,
     queue: mpsc::Receiver<Datagram>,
+    /// The datagram that was taken from the queue, with the timer for its arrival.
     next: Option<(Pin<Box<Sleep>>, Datagram)>,
 }
 
 impl MemoryNetwork {
-    /// Returns a network with a latency of 1 ms and without loss. Its agents have the machine's time of day, and random
-    /// numbers too unless they have a [`seed`](crate::Config::seed).
+    /// Returns a network with a latency of 1 ms and without loss. Its agents use the machine's time of day. They also
+    /// use the machine's random numbers, unless they have a [`seed`](crate::Config::seed).
     #[must_use]
     pub fn new() -> Self {
         Self::with(Wall::System, 0)
@@ -106,7 +112,7 @@ impl MemoryNetwork {
         })))
     }
 
-    /// Takes an address. For port 0 it chooses a free one.
+    /// Binds an address, and returns the transport for an agent there. Port 0 chooses a free port.
     ///
     /// # Errors
     /// If the address is in use.
@@ -116,6 +122,7 @@ impl MemoryNetwork {
         let is_free = |address: &SocketAddr| links.ports.get(address).is_none_or(mpsc::Sender::is_closed);
         let address =
             ports.map(|port| SocketAddr::new(address.ip(), port)).find(is_free).ok_or(ErrorKind::AddrInUse)?;
+
         let (sender, queue) = mpsc::channel(QUEUE_MAX);
         links.ports.insert(address, sender);
         Ok(MemoryTransport { network: self.clone(), address, queue, next: None })
@@ -129,13 +136,13 @@ impl MemoryNetwork {
     /// Sets the probability that a datagram is lost.
     ///
     /// # Panics
-    /// If it is not from 0 to 1.
+    /// If the probability is not between 0 and 1.
     pub fn set_loss(&self, probability: f64) {
         assert!((0.0..=1.0).contains(&probability), "a probability is from 0 to 1, not {probability}");
         self.lock().loss = probability;
     }
 
-    /// Cuts these addresses off from all others, until [`heal`](Self::heal). Partitions add up.
+    /// Cuts these addresses off from all others, until [`heal`](Self::heal). Earlier partitions stay in effect.
     pub fn partition(&self, side: impl IntoIterator<Item = SocketAddr>) {
         let side = side.into_iter().collect();
         self.lock().partitions.push(side);
@@ -157,7 +164,8 @@ impl MemoryNetwork {
         self.lock().wall
     }
 
-    /// Returns the source of an agent's random numbers, if they are to repeat. Each start gets another one.
+    /// Returns a deterministic random generator for a starting agent, or `None` if neither the agent nor the network
+    /// has a seed. Each call returns a different generator.
     pub(crate) fn random_numbers(&self, seed: Option<u64>) -> Option<Xoshiro256PlusPlus> {
         let mut links = self.lock();
         let seed = seed.or(matches!(links.wall, Wall::Virtual(_)).then_some(0))?;
@@ -171,17 +179,20 @@ impl MemoryNetwork {
 
 #[cfg(feature = "long-messages")]
 impl MemoryNetwork {
+    /// Listens for the connections of long messages, in place of a TCP listener.
     pub(crate) fn listen(&self, address: SocketAddr) -> mpsc::Receiver<tokio::io::DuplexStream> {
         let (sender, streams) = mpsc::channel(QUEUE_MAX);
         self.lock().listeners.insert(address, sender);
         streams
     }
 
+    /// Opens a connection for a long message, in place of a TCP connection.
     pub(crate) fn connect(&self, from: SocketAddr, to: SocketAddr) -> io::Result<tokio::io::DuplexStream> {
         let links = self.lock();
         if links.is_cut(from, to) {
             return Err(ErrorKind::HostUnreachable.into());
         }
+
         let (ours, theirs) = tokio::io::duplex(1 << 17);
         let accepted = links.listeners.get(&to).and_then(|listener| listener.try_send(theirs).ok());
         accepted.map(|()| ours).ok_or_else(|| ErrorKind::ConnectionRefused.into())
@@ -212,6 +223,7 @@ impl Transport for MemoryTransport {
             && let Some(port) = links.ports.get(&to)
         {
             let due = Instant::now() + links.latency;
+            // A full or closed queue loses the datagram, as UDP would.
             let _ = port.try_send(Datagram { due, from: self.address, bytes: datagram.to_vec() });
         }
         Ok(())
@@ -225,6 +237,7 @@ impl Transport for MemoryTransport {
                 none.insert((Box::pin(sleep_until(datagram.due)), datagram))
             }
         };
+
         ready!(arrival.as_mut().poll(context));
         let (len, from) = (bytes.len().min(buffer.len()), *from);
         buffer[..len].copy_from_slice(&bytes[..len]);

@@ -1,4 +1,7 @@
-//! Connects the state machines for paths and seeds to the socket and the core.
+//! Moves datagrams between the socket and the core, which is the protocol's state machine.
+//!
+//! On the way they pass through `Paths`, which hides address translation from the core. This file also carries out the
+//! work that `Paths` asks for, and links it to the book of seeds (the addresses to join through).
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,22 +18,24 @@ use crate::seeds::Book;
 use crate::socket::Socket;
 use crate::warnings::{Trouble, Warnings};
 
-/// The socket, and what the agent knows about the ways to others.
+/// The socket, and what the agent knows about how to reach other agents.
 pub(crate) struct Network {
     pub(crate) socket: Socket,
     pub(crate) paths: Paths,
+    /// The seeds, and the addresses to which they resolve.
     pub(crate) book: Book,
     pub(crate) warnings: Warnings,
-    /// Running lookups of names, and their way back to the driver.
+    /// The running lookups of the seeds' host names.
     pub(crate) lookups: JoinSet<()>,
+    /// The handle through which lookups return their results to the driver.
     pub(crate) agent: WeakHandle,
 }
 
 impl Network {
-    /// Sends a datagram of the core.
+    /// Sends a datagram of the core. A failure to send to a live member or a seed causes a warning.
     pub(crate) fn send(&mut self, now: Instant, node: &Node<SocketAddr>, to: SocketAddr, datagram: &[u8]) {
         let (route, bytes) = self.paths.wrap(node.local(), to, datagram);
-        // A full send buffer is ordinary loss, and the address of a stranger may be spoofed.
+        // Other failures are ignored: a full send buffer is ordinary loss, and a non-member's address may be spoofed.
         if let Err(error) = self.socket.send(route, to, bytes)
             && error.kind() != io::ErrorKind::WouldBlock
             && (node.member(&to).is_some_and(|member| member.state.is_live()) || node.seeds().contains(&to))
@@ -47,14 +52,17 @@ impl Network {
 }
 
 impl Driver {
+    /// Borrows the network mutably, together with the read-only view of the agent that `Paths` needs.
     pub(crate) fn network_at(&mut self, now: Instant) -> (&mut Network, View<'_>) {
         (&mut self.network, View { now, node: &self.node, keyring: self.keyring.as_ref() })
     }
 
-    /// Takes bytes from the socket.
+    /// Processes a packet from the socket.
     pub(crate) fn on_received(&mut self, at: Instant, source: SocketAddr, bytes: &[u8]) {
         let (network, view) = self.network_at(at);
         if let Some(Inbound { from, bytes, is_stale }) = network.paths.receive(view, source, bytes) {
+            // If the core accepts the datagram, it is authentic. Only then are out-of-date tickets for the path
+            // renewed.
             let before = is_stale.then(|| self.node.counters().datagrams_accepted);
             self.deliver(at, from, bytes);
             if before.is_some_and(|before| self.node.counters().datagrams_accepted > before) {
@@ -62,15 +70,18 @@ impl Driver {
                 network.paths.renew(view, from);
             }
         }
+
         self.serve_paths();
     }
 
+    /// Gives the core a datagram, unless the hook intercepts it.
     fn deliver(&mut self, at: Instant, from: SocketAddr, bytes: &[u8]) {
         if !self.hook.intercept(at, Way::In, from, bytes) {
             self.on_datagram(at, from, bytes);
         }
     }
 
+    /// Passes a datagram that the core refused to `Paths`, which diagnoses the cause.
     pub(crate) fn on_refused(&mut self, at: Instant, from: SocketAddr, bytes: &[u8], error: DecodeError) {
         let (network, view) = self.network_at(at);
         network.paths.on_refused(view, from, bytes, error);
@@ -81,11 +92,12 @@ impl Driver {
         network.paths.on_event(view, event);
     }
 
-    /// Does what the paths ask for.
+    /// Carries out all work that `Paths` has queued.
     pub(crate) fn serve_paths(&mut self) {
         while let Some(output) = self.network.paths.poll() {
             match output {
-                // The socket counts a failure, and the core's datagrams to that address report it.
+                // A failure is ignored here. The socket counts it, and sending the core's datagrams to that address
+                // reports it.
                 Output::Send(route, to, bytes) => drop(self.network.socket.send(route, to, &bytes)),
                 Output::Deliver(from, bytes) => {
                     let now = self.now();

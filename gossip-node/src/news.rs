@@ -1,4 +1,7 @@
-//! Consequences of the events of the core: lines of the history, answers, warnings.
+//! Reacts to the events of the core, which is the protocol's state machine.
+//!
+//! Most events become lines (entries) of the history that applications read. Others are passed to the open queries and
+//! calls, or cause warnings.
 
 mod members;
 
@@ -17,24 +20,29 @@ use crate::{Driver, Stamp, frame};
 use members::Arrivals;
 pub(crate) use members::{INTRODUCTION_MAX, SUCCESSION_MAX};
 
-/// Least time between two warnings about missed events.
+/// The minimum interval between two warnings about missed events.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Pending lines and warnings.
+/// The driver's record of what it still has to report in the history or the log.
 #[derive(Debug, Default)]
 pub(crate) struct Shown {
     arrivals: Arrivals,
-    /// Events and queries that no agent has written.
+    /// The number of events and queries that were dropped because their payload was not in the format that agents
+    /// write.
     pub(crate) refused: u64,
-    /// Missed events by origin since the last warning, and its time.
+    /// The number of missed events from each origin since the last warning.
     missed: BTreeMap<SocketAddr, u64>,
+    /// The time of the last warning about missed events.
     warned: Option<Instant>,
+    /// The number of lines appended since the driver last yielded to their readers.
     pub(crate) lines_since_yield: usize,
 }
 
 impl Driver {
     pub(crate) fn on_event(&mut self, at: Instant, event: Event<SocketAddr>) {
+        // If the previous event reported a member's return, a restart of that member needs no line of its own.
         let returned = self.shown.arrivals.returned.take();
+
         match event {
             Event::MemberChanged { addr, state, .. } => self.on_state(at, addr, state),
             Event::MemberRestarted { addr } if returned != Some(addr) => self.on_restart(at, addr),
@@ -64,6 +72,7 @@ impl Driver {
                 self.on_query(at, id, payload, respond_within);
             }
             Event::QueryReceipt { id, from, .. } => self.queries.on_receipt(id.sequence, from, self.who(from)),
+            // State replication handles its own service messages. All others are calls between agents.
             Event::ServiceMessage { from, payload, .. } if payload.first() != Some(&crate::state::SERVICE) => {
                 self.calls.receive(from, payload);
             }
@@ -82,34 +91,36 @@ impl Driver {
         }
     }
 
-    /// Warns of an event or query that this agent's `datagram_max` would not allow.
+    /// Warns if a received event or query is longer than this agent's own `datagram_max` allows.
     fn check_length(&self, origin: SocketAddr, payload: &[u8]) {
         if payload.len() > event_payload_max::<SocketAddr>(self.node.config()) {
             self.warnings.note(Trouble::EventTooLong(self.who(origin)));
         }
     }
 
-    /// Appends a line that comes from a member, and returns its number.
+    /// Appends a line that comes from a member to the history, and returns the line's number.
     pub(crate) fn tell(&mut self, from: SocketAddr, what: EventKind) -> u64 {
         self.tell_stamped(from, what, Stamp::default())
     }
 
+    /// Like `tell`, with the Lamport stamp of an event or query.
     pub(crate) fn tell_stamped(&mut self, from: SocketAddr, what: EventKind, stamp: Stamp) -> u64 {
         self.introduce_sender(from);
         self.shown.lines_since_yield += 1;
         self.history.push(self.who(from), what, Details { stamp, origin: Some(self.origin(from)) })
     }
 
-    /// Returns the name of a member, or its address.
+    /// Returns the name of a member, or its address if it has no name.
     pub(crate) fn who(&self, address: SocketAddr) -> String {
         label(address, self.node.member(&address).map(|member| member.metadata).unwrap_or_default())
     }
 
-    /// Logs the events that were missed since the last warning.
+    /// Logs how many events were missed since the last warning, at most once per `WARNING_INTERVAL`.
     pub(crate) fn warn_of_missed(&mut self, now: Instant) {
         if self.shown.missed.is_empty() || self.shown.warned.is_some_and(|at| now.since(at) < WARNING_INTERVAL) {
             return;
         }
+
         self.shown.warned = Some(now);
         for (origin, count) in std::mem::take(&mut self.shown.missed) {
             warn!(

@@ -1,4 +1,4 @@
-//! The running future of a stream.
+//! A helper for implementing `Stream` on top of a future: it keeps the future alive between calls of `poll_next`.
 
 use std::fmt;
 use std::pin::Pin;
@@ -7,11 +7,12 @@ use std::task::{Context, Poll, ready};
 
 type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// The mutex is never locked. It keeps the owner `Sync` and unwind-safe.
+/// The future that a stream is waiting for, if any. The mutex is never locked; it only keeps the owning type `Sync` and
+/// unwind-safe.
 pub(crate) struct Pending<T>(Mutex<Option<Boxed<T>>>);
 
 impl<T> Pending<T> {
-    /// Polls the running future, or a new one.
+    /// Polls the running future, after creating one with `start` if there is none. A completed future is dropped.
     pub(crate) fn poll<F>(&mut self, context: &mut Context<'_>, start: impl FnOnce() -> F) -> Poll<T>
     where
         F: Future<Output = T> + Send + 'static,

@@ -1,4 +1,5 @@
-//! Serf's `force-leave -prune`: all members forget one that is gone, without waiting for `tombstone_lifetime`.
+//! Implements Serf's `force-leave -prune`: all members forget a member that is dead or has left, without waiting for
+//! `tombstone_lifetime` to pass.
 
 use std::net::SocketAddr;
 
@@ -10,14 +11,16 @@ use crate::Driver;
 
 #[cfg(feature = "serf")]
 impl crate::Agent {
-    /// Tells all live members. Returns the names of those that may still list the member. If there are any, this agent
-    /// keeps it too, so that the command can be repeated.
+    /// Asks all live members to forget `member`. Returns the names of those that may still list it. If there are any,
+    /// this agent keeps listing it too, so that the command can be repeated.
     pub(crate) async fn prune(&self, member: SocketAddr) -> Result<Vec<String>, crate::Error> {
         const CALLS_MAX: usize = 64;
+
         let mut buffer = [0; 32];
         let mut writer = gossip_core::wire::Writer::new(&mut buffer);
         writer.address(&member).expect("an address is shorter");
         let request = Bytes::copy_from_slice(writer.written());
+
         let is_other = |member: &crate::Member| member.state == crate::State::Alive && member.address != self.address();
         let mut live = self.members().await?.into_iter().filter(is_other);
         let (mut calls, mut failed) = (tokio::task::JoinSet::new(), Vec::new());
@@ -29,20 +32,25 @@ impl crate::Agent {
                     (!response.is_ok_and(|response| response == FORGOTTEN)).then_some(member.name)
                 });
             }
+
             let Some(result) = calls.join_next().await else { break };
             failed.extend(result.map_err(|_| crate::Error::Ended)?);
         }
+
         if failed.is_empty() && self.with(move |driver| driver.serve_forget(&request)).await? != FORGOTTEN {
             return Err(gossip_core::CommandError::NotDead.into());
         }
+
         Ok(failed)
     }
 }
 
+/// The response of an agent that no longer lists the member.
 const FORGOTTEN: &[u8] = &[1];
 
 impl Driver {
-    /// The request is the member's address. The response is empty if it is alive.
+    /// Serves a call to forget a member. The request is the member's address. The response is `FORGOTTEN`, or empty if
+    /// the member is alive or the request is malformed.
     pub(crate) fn serve_forget(&mut self, request: &[u8]) -> Bytes {
         let is_gone = |member: SocketAddr| {
             self.node.member(&member).is_none() || self.request(Request::Forget { member }).is_ok()
@@ -68,11 +76,14 @@ mod tests {
         let (n1, n2, n3) = (start(1).await, start(2).await, start(3).await);
         tokio::time::sleep(Duration::from_secs(3)).await;
         n3.leave().await.unwrap();
+
         network.partition([address(2)]);
         assert_eq!(n1.prune(address(3)).await.unwrap().len(), 1);
+
         network.heal();
         tokio::time::sleep(Duration::from_secs(30)).await;
         assert_eq!([&n1, &n2].map(|agent| agent.members_now().len()), [3, 3]);
+
         assert_eq!(n1.prune(address(3)).await.unwrap(), [""; 0]);
         assert_eq!([&n1, &n2].map(|agent| agent.members_now().len()), [2, 2]);
     }

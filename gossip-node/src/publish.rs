@@ -1,4 +1,7 @@
-//! Events of this agent: waiting for room, and handing them, its answers and its state over before it leaves.
+//! Publishes this agent's events, and makes it leave the cluster gracefully.
+//!
+//! An event waits while too many earlier ones have not spread yet. A leave begins with a *handover*, in which the agent
+//! waits for other members to confirm its events, its answers and its key-value state.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -17,24 +20,27 @@ use crate::queries::without_frame;
 use crate::warnings::Trouble;
 use crate::{Agent, Driver, Error, Stamp, frame};
 
-/// Time between two attempts of the first waiting event.
+/// The pause before the first waiting event tries again to find room.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Longest time that a client of HTTP or Serf's RPC waits for room, with a margin for the response.
+/// The longest time that a client of HTTP or Serf's RPC waits for room for its event. It is just under 5 s, to leave a
+/// margin for the response.
 #[cfg(any(feature = "http", feature = "serf"))]
 const OFFER_TIMEOUT: Duration = Duration::from_millis(4_900);
 
-/// Longest time that a leaving agent waits for any member to confirm its events, and for all members.
+/// The longest time that a leaving agent waits for at least one member to confirm its events and state, and for its
+/// answers to be confirmed.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest time that a leaving agent waits for all members to confirm its events and state.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Most members that a warning names.
+/// The maximum number of members that a warning names.
 const NAMES_MAX: usize = 8;
 
-/// Time between two checks for members that are out of contact.
+/// The interval between two checks for members that are out of contact.
 const CONTACT_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Choices for [`Agent::leave_with`]. The default is that of [`Agent::leave`].
+/// Options for [`Agent::leave_with`]. The default behaves like [`Agent::leave`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LeaveOptions {
@@ -51,21 +57,25 @@ impl LeaveOptions {
     }
 }
 
-/// The time between the wish to leave and the goodbye.
+/// A handover in progress: the phase between the request to leave and the announcement to the cluster.
 #[derive(Debug)]
 pub(crate) struct Handover {
     began: Instant,
-    /// At the end, what no member took.
+    /// Publishes what no member has confirmed. It holds `None` until the handover is over.
     lost: watch::Sender<Option<Lost>>,
 }
 
+/// What a leaving agent could not hand over to any member.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Lost {
+    /// The number of events that no member has confirmed.
     events: u64,
+    /// True if no member has confirmed the last state.
     state: bool,
 }
 
 impl Lost {
+    /// Returns the error with which the leave fails, if any. Lost events take precedence over lost state.
     const fn error(self) -> Option<Error> {
         match self {
             Self { events: 0, state: false } => None,
@@ -76,10 +86,10 @@ impl Lost {
 }
 
 impl Agent {
-    /// Starts an event. Each member receives it, or reports that it missed it. Returns the number of its line in the
-    /// history.
+    /// Starts an event. Each member receives it, or reports that it missed it. Returns the id of the event's entry in
+    /// this agent's history.
     ///
-    /// While earlier events have not spread yet, this waits. Waiting callers are served in order.
+    /// This waits while too many earlier events have not spread yet. Waiting callers are served in order.
     ///
     /// # Errors
     /// If the name is empty, the payload too long, or the agent is leaving.
@@ -98,12 +108,13 @@ impl Agent {
     /// ```
     ///
     /// # Errors
-    /// Those of [`event`](Self::event), and a lifetime above the protocol's `event_lifetime`.
+    /// The same as for [`event`](Self::event), and also if the lifetime exceeds the protocol's `event_lifetime`.
     pub async fn event_with(&self, name: &str, payload: impl AsRef<[u8]>, options: EventOptions) -> Result<u64, Error> {
         self.publish(name, Bytes::copy_from_slice(payload.as_ref()), (options, false), None).await
     }
 
-    /// Like [`event`](Self::event), but gives up with [`Error::Overloaded`]. A refused event is never sent.
+    /// Like [`event`](Self::event), but gives up with [`Error::Overloaded`] after `OFFER_TIMEOUT`. A refused event is
+    /// never sent.
     #[cfg(any(feature = "http", feature = "serf"))]
     pub(crate) async fn offer_event(
         &self,
@@ -121,6 +132,7 @@ impl Agent {
         .await
     }
 
+    /// Starts an event, and retries until there is room for it or the deadline has passed.
     async fn publish(
         &self,
         name: &str,
@@ -129,11 +141,14 @@ impl Agent {
         deadline: Option<tokio::time::Instant>,
     ) -> Result<u64, Error> {
         check_name(name)?;
+
+        // Each priority has a fair lock, which serves as the queue of its waiting callers.
         let queue = &self.publishing[options.priority as usize];
         let _turn = match deadline {
             Some(deadline) => timeout_at(deadline, queue.lock()).await.map_err(|_| Error::Overloaded)?,
             None => queue.lock().await,
         };
+
         while deadline.is_none_or(|deadline| tokio::time::Instant::now() < deadline) {
             let (name, payload) = (name.to_owned(), payload.clone());
             match self.with(move |driver| driver.start_event(name, payload, options, coalesce)).await? {
@@ -141,15 +156,16 @@ impl Agent {
                 result => return result,
             }
         }
+
         Err(Error::Overloaded)
     }
 
-    /// Hands the accepted events and answers and the last state over, says goodbye and ends the agent, with all its
-    /// handles.
+    /// Leaves the cluster gracefully. It hands the accepted events and answers and the last state over to other
+    /// members, announces the leave, and ends the agent for all its handles.
     ///
     /// # Errors
-    /// [`Error::NotHandedOver`] or [`Error::StateNotHandedOver`] if no member has confirmed them within 5 s; the agent
-    /// has left all the same. [`Error::Ended`] if it has ended before.
+    /// [`Error::NotHandedOver`] or [`Error::StateNotHandedOver`] if no member has confirmed the events or the state
+    /// within 5 s; the agent has left all the same. [`Error::Ended`] if the agent had already ended.
     pub async fn leave(self) -> Result<(), Error> {
         self.leave_with(LeaveOptions::default()).await
     }
@@ -164,7 +180,7 @@ impl Agent {
     /// ```
     ///
     /// # Errors
-    /// Those of [`leave`](Self::leave) that the options do not allow.
+    /// The same as for [`leave`](Self::leave), except for those that the options allow.
     pub async fn leave_with(self, options: LeaveOptions) -> Result<(), Error> {
         let mut lost = self.with(Driver::begin_handover).await?;
         let lost = *lost.wait_for(Option::is_some).await.map_err(|_| Error::Ended)?;
@@ -182,7 +198,7 @@ impl Driver {
     /// Starts an event without waiting. See [`Agent::event`].
     ///
     /// # Errors
-    /// Those of [`Agent::event`], and [`CommandError::NoRoom`] where that would wait.
+    /// The same as for [`Agent::event`], and [`CommandError::NoRoom`] where that method would wait.
     pub fn event(&mut self, name: String, payload: Bytes) -> Result<u64, Error> {
         self.start_event(name, payload, EventOptions::default(), false)
     }
@@ -197,9 +213,12 @@ impl Driver {
         if self.handover.is_some() {
             return Err(CommandError::Left.into());
         }
+
         let framed = frame::write_event(&name, &payload)?;
         let overhead = framed.len() - payload.len();
-        // The core holds a window for the first member only once the names of the seeds are resolved.
+
+        // The core limits the unconfirmed events of an agent that has met no member yet, but only once it has the
+        // seeds' addresses. This applies the same limit while the seeds' names are still being resolved.
         let now = self.now();
         if self.node.events_not_handed_over() >= self.node.config().events_max as u64
             && self.node.seeds().is_empty()
@@ -208,13 +227,15 @@ impl Driver {
         {
             return Err(CommandError::NoRoom.into());
         }
+
         let stamp = self.clock.tick(self.wall.now_ms(), coalesce);
         let command = Command::StartEvent { payload: framed, options };
         self.stamped(command, stamp).map_err(|error| without_frame(error, overhead))?;
+
         Ok(self.tell_stamped(self.node.local(), EventKind::Event { name, payload }, stamp))
     }
 
-    /// Gives the protocol a command that starts an event or query.
+    /// Gives the protocol a command that starts an event or query, and attaches a Lamport stamp to it.
     pub(crate) fn stamped(
         &mut self,
         command: Command<SocketAddr>,
@@ -224,31 +245,38 @@ impl Driver {
         self.command(command)
     }
 
-    /// Begins to leave. The channel tells what was not handed over.
+    /// Begins the handover, unless it is already running. The returned channel reports at the end what was not handed
+    /// over.
     pub(crate) fn begin_handover(&mut self) -> watch::Receiver<Option<Lost>> {
         if self.node.events_unconfirmed() + self.node.events_not_handed_over() > 0 {
-            // A refusal means that it is leaving already.
+            // The request fails only if the node is already leaving.
             let _ = self.request(Request::Flush);
         }
+
         let began = self.now();
         self.begin_state_handover(began);
         self.handover.get_or_insert_with(|| Handover { began, lost: watch::Sender::new(None) }).lost.subscribe()
     }
 
-    /// Says goodbye when the handover is over. Gossip rounds wake the driver often enough for its timeouts.
+    /// Checks the handover, and announces the leave once everything is confirmed or the timeout has passed. The
+    /// timeouts need no timer, because gossip rounds wake the driver often enough.
     pub(crate) fn continue_handover(&mut self, now: Instant) {
         let Some(handover) = self.handover.as_ref().filter(|handover| handover.lost.borrow().is_none()) else { return };
+
         let lost = Lost { events: self.node.events_not_handed_over(), state: self.is_state_at_risk() };
         let lost = if self.expects_members(now) { lost } else { Lost::default() };
+
         let timeout = match lost.error() {
             Some(_) => HANDOVER_TIMEOUT,
-            // An unconfirmed answer fails no leave: a member that has it and has closed its query confirms no more.
+            // An unconfirmed answer does not fail the leave, because an asker that has received it and closed its query
+            // sends no more confirmations.
             None if self.answers_unconfirmed().next().is_some() => HANDOVER_TIMEOUT,
             None if self.node.events_unconfirmed() > 0 || self.state_unconfirmed(now).next().is_some() => {
                 CONFIRM_TIMEOUT
             }
             None => Duration::ZERO,
         };
+
         if now.since(handover.began) >= timeout {
             if let Some(error) = lost.error() {
                 warn!("{error}");
@@ -256,6 +284,7 @@ impl Driver {
                 self.warn_of_unconfirmed(self.node.members_unconfirmed(), "all events, and may miss some");
                 self.warn_of_unconfirmed(self.state_unconfirmed(now), "the last state, and may miss it");
             }
+
             let askers: BTreeSet<SocketAddr> = self.answers_unconfirmed().collect();
             self.warn_of_unconfirmed(askers.into_iter(), "an answer, and may miss it");
             let unanswered = self.queries.unanswered_requests(now);
@@ -268,7 +297,7 @@ impl Driver {
         }
     }
 
-    /// Returns the asker of each answer, short or long, that has not arrived for sure.
+    /// Returns the asker of each answer, short or long, whose arrival has not been confirmed.
     fn answers_unconfirmed(&self) -> impl Iterator<Item = SocketAddr> {
         self.node.answers_unconfirmed().chain(self.queries.receiving_long_responses())
     }
@@ -290,7 +319,8 @@ impl Driver {
     }
 }
 
-/// Warns of members that are alive for others, but do not get the events of this agent, and of state that lags.
+/// Periodically warns of members that are alive for others but do not get this agent's events, and of state that lags
+/// behind. It also refreshes the metadata versions in the history's member list. Runs until the agent ends.
 pub(crate) async fn watch_contact(agent: WeakHandle) {
     let check = |driver: &mut Driver| {
         let now = driver.now();
@@ -300,6 +330,7 @@ pub(crate) async fn watch_contact(agent: WeakHandle) {
         driver.warn_of_lag();
         driver.follow_versions();
     };
+
     while agent.with(check).await.is_ok() {
         sleep(CONTACT_INTERVAL).await;
     }

@@ -1,4 +1,8 @@
-//! Queries of this agent that are open, and those of others that it may answer.
+//! Tracks this agent's open queries, and the queries of other members that it may still answer.
+//!
+//! A query collects one answer from each member that it asks. A *request* is a query to one member whose response may
+//! be long or an error. A *receipt* confirms that a member has received a query. Applications see a query as a line (an
+//! entry) of the agent's history, and answer it by that line's number.
 
 mod addressees;
 mod request;
@@ -25,30 +29,32 @@ pub use request::RESPONSE_MAX;
 #[cfg(feature = "serf")]
 pub(crate) use start::Wanted;
 
-/// Most answers that wait for a reader. Further ones are lost and counted.
+/// The maximum number of answers to one query that wait for the reader. Further ones are lost and counted.
 const ANSWERS_MAX: usize = 1024;
 
-/// Most queries of others that wait for an answer. The one that ends first goes first.
+/// The maximum number of other members' queries that are remembered. Beyond it, answered queries are dropped first, and
+/// then the query with the earliest deadline.
 pub(crate) const ASKED_MAX: u16 = 1024;
 
-/// Name of the query with which Serf's `reachability` counts the members that it reaches. Each agent answers it by itself.
+/// The name of the query with which Serf's `reachability` counts the members that it reaches. Each agent answers it
+/// without involving the application.
 pub(crate) const PING: &str = "_serf_ping";
 
-/// A question to some members or all, this one included.
+/// A question to some or all members, which may include this agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Query {
-    /// Its name.
+    /// The query's name.
     pub name: String,
     /// Bytes for the applications.
     pub payload: Bytes,
-    /// Names or addresses of the members that shall answer. Nobody: all members.
+    /// The names or addresses of the members that are to answer. An empty list asks all members.
     pub to: Vec<String>,
-    /// Longest time to wait for answers.
+    /// The longest time to wait for answers.
     pub timeout: Duration,
 }
 
 impl Query {
-    /// Returns a query to all members without a payload, that waits for 5 s.
+    /// Returns a query to all members, with no payload and a timeout of 5 s.
     #[must_use]
     pub fn new(name: impl Into<String>) -> Self {
         Self { name: name.into(), payload: Bytes::new(), to: Vec::new(), timeout: Duration::from_secs(5) }
@@ -60,17 +66,17 @@ impl Query {
 pub struct Answer {
     /// Name of the member that answered, or its address if it has no name.
     pub who: String,
-    /// Bytes of its application.
+    /// The bytes that the member's application answered with.
     pub payload: Bytes,
 }
 
 /// The payload of an answer, or the error with which a request has failed.
 type Outcome = Result<Bytes, String>;
 
-/// What a member sends for a query.
+/// A message that a member sends in reaction to a query.
 #[derive(Debug)]
 pub(crate) enum Reply {
-    /// The member with this name has received it. If receipts were asked for, one precedes each answer.
+    /// The member with this name has received the query. If receipts were asked for, one precedes each answer.
     Receipt(#[cfg_attr(not(feature = "serf"), allow(dead_code))] String),
     Answer(Answer, Origin),
     /// The member has answered a request with an error.
@@ -86,7 +92,7 @@ pub struct Answers {
 }
 
 impl Answers {
-    /// Waits for the next answer. Returns `None` when all members have answered or the time is over.
+    /// Waits for the next answer. Returns `None` when all members have answered or the query has timed out.
     pub async fn next(&mut self) -> Option<Answer> {
         std::future::poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
     }
@@ -123,33 +129,36 @@ impl Stream for Answers {
     }
 }
 
+/// The queries in progress, both this agent's own and those of other members.
 #[derive(Debug, Default)]
 pub(crate) struct Queries {
-    /// Queries of this agent, by their sequence numbers in the core.
+    /// This agent's open queries, by their sequence numbers in `gossip-core`.
     open: BTreeMap<u64, Open>,
-    /// Queries of others, by their lines in the history.
+    /// The queries of other members, by the numbers of their lines in the history.
     asked: BTreeMap<u64, Asked>,
     /// Queries named [`PING`] that wait for this agent's answer.
     pings: Vec<EventId<SocketAddr>>,
     /// Queries whose slots in the core are to be freed.
     finished: Vec<EventId<SocketAddr>>,
-    /// The askers of long responses. Each is listed for as long as the task that sends its parts holds the `Arc`.
+    /// The members to which long responses are being sent. Each is listed for as long as the task that sends the
+    /// response's parts holds the `Arc`.
     sending: Vec<Weak<SocketAddr>>,
-    /// Answers that found no room.
+    /// The number of answers and receipts that were lost because the reader's queue was full or closed.
     pub(crate) lost: u64,
 }
 
+/// An open query of this agent.
 #[derive(Debug)]
 struct Open {
     id: EventId<SocketAddr>,
-    /// Its line in the history, if this agent is asked as well.
+    /// The number of the query's line in the history, if this agent is asked as well.
     line: Option<u64>,
     /// Members that have not answered.
     expected: BTreeSet<SocketAddr>,
     /// Members whose receipts are awaited.
     receipts: BTreeSet<SocketAddr>,
     answers: mpsc::Sender<Reply>,
-    /// For a request, the parts of its response so far.
+    /// The parts of the response that have arrived so far. It is `Some` only for a request.
     response: Option<Assembly>,
 }
 
@@ -163,19 +172,20 @@ pub(crate) struct Asked {
 }
 
 impl Queries {
-    /// Remembers a query that may be answered. Returns true if that displaces one without an answer.
+    /// Remembers a query that may be answered. Returns true if an unanswered query had to be dropped to make room.
     fn asked(&mut self, now: Instant, line: u64, query: Asked) -> bool {
         self.asked.retain(|_, query| query.ends_at > now);
         self.asked.insert(line, query);
         if self.asked.len() <= ASKED_MAX.into() {
             return false;
         }
+
         let first = self.asked.iter().min_by_key(|(_, query)| (!query.is_answered, query.ends_at));
         let dropped = first.map(|(&line, _)| line).and_then(|line| self.asked.remove(&line));
         dropped.is_some_and(|query| !query.is_answered)
     }
 
-    /// Notes that a long response is on its way to `asker`, until the result is dropped.
+    /// Records that a long response is being sent to `asker`. The record lasts until the returned `Arc` is dropped.
     fn begin_sending(&mut self, asker: SocketAddr) -> Arc<SocketAddr> {
         let token = Arc::new(asker);
         self.sending.retain(|other| other.strong_count() > 0);
@@ -193,7 +203,7 @@ impl Queries {
         self.asked.values().filter(|query| query.is_request && !query.is_answered && query.ends_at > now).count()
     }
 
-    /// Passes a receipt on, if it is the first sign of a member that was asked.
+    /// Passes a member's receipt to the query's reader, if a receipt from that member is still awaited.
     pub(crate) fn on_receipt(&mut self, sequence: u64, from: SocketAddr, who: String) {
         if let Some(open) = self.open.get_mut(&sequence)
             && open.receipts.remove(&from)
@@ -202,14 +212,18 @@ impl Queries {
         }
     }
 
-    /// Passes an answer on, if it is the first of a member that was asked.
+    /// Passes a member's answer to the query's reader, if the member was asked and has not answered before. Closes the
+    /// query once all members have answered or the reader is gone.
     fn on_answer(&mut self, sequence: u64, origin: Origin, who: String, result: Outcome) {
+        // An answer implies a receipt.
         self.on_receipt(sequence, origin.address, who.clone());
+
         let Some(open) = self.open.get_mut(&sequence) else { return };
         if open.expected.remove(&origin.address) {
             let reply = result.map_or_else(Reply::Failure, |payload| Reply::Answer(Answer { who, payload }, origin));
             self.lost += u64::from(open.answers.try_send(reply).is_err());
         }
+
         if open.expected.is_empty() || open.answers.is_closed() {
             self.finished.push(open.id);
             self.open.remove(&sequence);
@@ -222,11 +236,12 @@ impl Queries {
 }
 
 impl Driver {
-    /// Receives a query of another member.
+    /// Handles a query of another member. If it is addressed to this agent, it becomes a line of the history.
     pub(crate) fn on_query(&mut self, now: Instant, id: EventId<SocketAddr>, payload: Bytes, respond_within: Duration) {
         let stamp = self.clock.receive(self.wall.now_ms());
         let query = frame::read_query(payload);
         self.shown.refused += u64::from(query.is_none());
+
         let me = self.node.local();
         match query.filter(|(_, to, _)| addressees::include(to, &self.who(me), me)) {
             Some((name, ..)) if name == PING => self.queries.pings.push(id),
@@ -235,6 +250,7 @@ impl Driver {
                 let stamp = Stamp { request: is_request, ..stamp };
                 let ends_at = self.wall.now_ms() + respond_within.as_millis() as u64;
                 let line = self.tell_stamped(id.origin, EventKind::Query { name, payload, ends_at }, stamp);
+
                 if self.queries.asked(
                     now,
                     line,
@@ -247,18 +263,18 @@ impl Driver {
         }
     }
 
-    /// Frees the slots of the queries that are finished or not for this agent.
+    /// Frees the core's slots for the queries that are finished or not addressed to this agent.
     pub(crate) fn close_queries(&mut self) {
         for id in std::mem::take(&mut self.queries.finished) {
-            // A node that leaves closes all of them.
+            // A failure is harmless, because a node that leaves closes all its queries anyway.
             let _ = self.request(Request::CloseQuery { id });
         }
     }
 
-    /// Answers the pings that have arrived.
+    /// Answers the `PING` queries that have arrived.
     pub(crate) fn answer_pings(&mut self) {
         for id in std::mem::take(&mut self.queries.pings) {
-            // A query that is over needs no answer.
+            // A failure is ignored, because a query that has ended needs no answer.
             let _ = self.command(Command::Respond { id, payload: Bytes::new() });
         }
     }
@@ -267,8 +283,12 @@ impl Driver {
         self.queries.on_answer(sequence, self.origin(from), self.who(from), result);
     }
 
-    /// Answers a query by the number of its line. Returns its identity if the answer is still to be sent in parts.
+    /// Answers a query, given the number of its line.
+    ///
+    /// Returns `None` if that is all there is to do. Returns the query's id if the response is an error or too long for
+    /// one datagram, in which case the caller has to send it in parts.
     fn answer(&mut self, line: u64, result: Outcome) -> Result<Option<EventId<SocketAddr>>, Error> {
+        // This agent's answer to its own query is delivered locally.
         let me = self.node.local();
         let own = self.queries.open.iter().find(|(_, open)| open.line == Some(line));
         if let Some((&sequence, open)) = own {
@@ -279,6 +299,7 @@ impl Driver {
             self.on_answer(sequence, me, result);
             return Ok(None);
         }
+
         let now = self.now();
         let query = self.queries.asked.get(&line).filter(|query| query.ends_at > now);
         let &Asked { id, is_answered, is_request, .. } = query.ok_or(CommandError::NoSuchQuery)?;
@@ -286,10 +307,12 @@ impl Driver {
             return Err(Error::Answered);
         }
         request::check(&result, is_request)?;
+
         let is_sent = match result.ok().map(|payload| self.command(Command::Respond { id, payload })) {
             Some(Err(CommandError::PayloadTooLong { .. })) if is_request => false,
             sent => sent.transpose()?.is_some(),
         };
+
         if let Some(query) = self.queries.asked.get_mut(&line) {
             query.is_answered = true;
         }
@@ -297,7 +320,8 @@ impl Driver {
     }
 }
 
-/// Corrects an error of the core for a caller, who did not write the frame around the payload.
+/// Subtracts the agent's framing of `overhead` bytes from a `PayloadTooLong` error, so that its figures refer to the
+/// caller's own payload.
 pub(crate) fn without_frame(error: CommandError, overhead: usize) -> CommandError {
     match error {
         CommandError::PayloadTooLong { len, max } => {

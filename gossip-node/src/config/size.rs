@@ -1,9 +1,11 @@
-//! Numbers of bytes, with or without a unit.
+//! Parses sizes in bytes, with or without a unit, as in `65536` or `128KiB`. The settings `state_max` and
+//! `state_memory` use this form.
 
 use std::fmt;
 
 use serde::de::{Deserializer, Error, Visitor};
 
+/// Each unit in lower case, with the number of bytes that it stands for.
 const UNITS: [(&str, usize); 8] = [
     ("", 1),
     ("b", 1),
@@ -22,10 +24,12 @@ pub(super) fn parse(text: &str) -> Result<usize, String> {
     bytes.ok_or_else(|| format!("{text:?} is not a number of bytes, such as 65536, 128KiB or 2MB"))
 }
 
+/// Deserialises an optional size from either a number or a string with a unit.
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<usize>, D::Error> {
     deserializer.deserialize_option(Size)
 }
 
+/// The serde visitor for an optional size.
 struct Size;
 
 impl<'de> Visitor<'de> for Size {
@@ -75,6 +79,7 @@ mod tests {
         for text in ["", "KiB", "-1", "1.5MiB", "1K", "99999999999999999999", "18446744073709551615kB"] {
             assert!(parse(text).unwrap_err().contains("such as 65536"), "{text}");
         }
+
         let read = |value| serde_json::from_str::<Config>(&format!("{{\"state_max\":{value}}}")).unwrap().state_max;
         assert_eq!(["null", "7", "\"1KiB\""].map(read), [None, Some(7), Some(1024)]);
     }

@@ -1,4 +1,4 @@
-//! The JSON of requests and answers.
+//! The JSON forms of the HTTP API's requests and responses, and axum extractors that reject bad input with a `Problem`.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,8 +16,8 @@ use super::Problem;
 use crate::history::Details;
 use crate::{Event, EventKind, Member, State, Tags};
 
-/// A body that is read as JSON whatever its content type is, so that `curl -d` works. If it is not valid, the answer is
-/// a [`Problem`].
+/// Extracts a JSON body whatever its content type is, so that `curl -d` works. An invalid body is rejected with a
+/// [`Problem`].
 #[derive(Debug)]
 pub struct Body<T>(pub T);
 
@@ -32,17 +32,19 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
                 format!("{}: send less", error.body_text()),
             )
         })?;
+
         let mut json = serde_json::Deserializer::from_slice(&bytes);
         let value = serde_path_to_error::deserialize(&mut json).map_err(|error| {
             let path = error.path().to_string();
             not_valid(Some(path).filter(|path| path != "."), &error.into_inner().to_string())
         })?;
         json.end().map_err(|error| not_valid(None, &error.to_string()))?;
+
         Ok(Self(value))
     }
 }
 
-/// The parameters behind the question mark. If they are not valid, the answer is a [`Problem`].
+/// Extracts the parameters of the query string. Invalid parameters are rejected with a [`Problem`].
 #[derive(Debug)]
 pub struct Parameters<T>(pub T);
 
@@ -60,7 +62,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Parameters<T> 
     }
 }
 
-/// The variable part of a path.
+/// Extracts the single variable segment of a route's path.
 #[derive(Debug)]
 pub struct Segment(pub String);
 
@@ -73,14 +75,14 @@ impl<S: Send + Sync> FromRequestParts<S> for Segment {
     }
 }
 
-/// Returns the error for a text that cannot be read. If the path does not name the field, the reason does: ``missing
-/// field `name` ``.
+/// Builds the error for input that cannot be parsed. If `field` is `None`, the field's name is taken from a reason such
+/// as ``missing field `name` ``.
 fn not_valid(field: Option<String>, reason: &str) -> Problem {
     let quoted = || reason.contains("field `").then(|| reason.split('`').nth(1).map(str::to_owned)).flatten();
     Problem { field: field.or_else(quoted), ..Problem::new(400, "not valid", reason) }
 }
 
-/// Bytes of an application: text if they are text.
+/// An application's payload in JSON: text if it is valid UTF-8, and Base64 otherwise.
 #[derive(Serialize)]
 pub(super) enum Payload<'a> {
     #[serde(rename = "payload")]
@@ -95,7 +97,8 @@ impl<'a> Payload<'a> {
     }
 }
 
-/// Returns the bytes of a payload that a request has in one of the two forms, or in none.
+/// Decodes a request's payload from its field `payload` or `payload_base64`. With neither field the payload is empty,
+/// and sending both is an error.
 pub(super) fn payload(text: Option<String>, base64: Option<String>) -> Result<Bytes, Problem> {
     match (text, base64) {
         (Some(_), Some(_)) => Err(Problem::wrong("payload_base64", "there is a payload as well: send one of them")),
@@ -107,18 +110,20 @@ pub(super) fn payload(text: Option<String>, base64: Option<String>) -> Result<By
     }
 }
 
-/// Reads the field `timeout`.
+/// Parses the field `timeout`.
 pub(super) fn timeout(text: &str) -> Result<Duration, Problem> {
     humantime::parse_duration(text).map_err(|error| Problem::wrong("timeout", format!("{text:?}: {error}, as in 5s")))
 }
 
-/// The same for a response in one piece. No byte moves meanwhile, and an idle connection ends.
+/// Parses the field `timeout` of a request whose response is not streamed. The limit is low because the connection is
+/// idle during the wait, and the server closes idle connections after a minute.
 pub(super) fn short_timeout(text: &str) -> Result<Duration, Problem> {
     const MAX: Duration = Duration::from_secs(55);
     let time = Some(timeout(text)?).filter(|time| *time <= MAX);
     time.ok_or_else(|| Problem::wrong("timeout", format!("it must be at most {MAX:?}")))
 }
 
+/// An entry ("line") of the agent's history as JSON.
 #[derive(Serialize)]
 struct Line<'a> {
     id: u64,
@@ -127,19 +132,22 @@ struct Line<'a> {
     what: &'static str,
     #[serde(flatten)]
     contents: Contents<'a>,
+    /// The Lamport time of an event or query.
     #[serde(skip_serializing_if = "Option::is_none")]
     ltime: Option<u64>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     coalesce: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     request: bool,
-    /// Not `address`, by which released programs recognise a line about a member.
+    /// The sender's address. The field is not called `address`, because released clients recognise a line about a
+    /// member by that name.
     #[serde(skip_serializing_if = "Option::is_none")]
     from: Option<SocketAddr>,
     #[serde(skip_serializing_if = "Option::is_none")]
     generation: Option<u32>,
 }
 
+/// The fields of a line that depend on its kind.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Contents<'a> {
@@ -147,6 +155,7 @@ enum Contents<'a> {
         address: SocketAddr,
         tags: &'a Tags,
     },
+    /// An event, a query or a message.
     News {
         #[serde(skip_serializing_if = "Option::is_none")]
         name: Option<&'a str>,
@@ -170,9 +179,11 @@ pub(super) fn line(event: &Event, Details { stamp, origin }: Details) -> impl Se
         EventKind::Message { payload } => news(None, payload, None),
         EventKind::Gap { missed } => Contents::Gap { missed: *missed },
     };
+
     let (ltime, coalesce) = (Some(stamp.time).filter(|&time| time > 0), stamp.coalesce);
     let from = origin.filter(|_| !matches!(contents, Contents::Member { .. })).map(|origin| origin.address);
     let (Event { id, at, who, what }, generation) = (event, origin.map(|origin| origin.generation));
+
     Line {
         id: *id,
         at: *at,
@@ -214,7 +225,7 @@ impl From<(Member, u32)> for MemberRow {
     }
 }
 
-/// Returns a state as the API writes it.
+/// Returns the name of a member's state in the API.
 pub(super) const fn word(state: State) -> &'static str {
     match state {
         State::Alive => "alive",

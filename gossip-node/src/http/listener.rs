@@ -1,4 +1,4 @@
-//! Sockets of the API: a bounded number of connections, of which idle ones end.
+//! Wraps the listeners of the HTTP API, so that they limit the number of connections and close idle ones.
 
 use std::io;
 use std::pin::Pin;
@@ -13,15 +13,16 @@ use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep, sleep};
 
-/// Most connections at a socket. Further ones wait.
+/// The maximum number of open connections per listener. Further clients wait to be accepted.
 const CONNECTIONS_MAX: usize = 256;
 
-/// Time after which a connection ends if no byte moves.
+/// The time without any read or write after which a connection is closed.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// A listener with a bounded number of connections.
 pub(super) struct Bounded<L> {
     listener: L,
+    /// One permit for each connection that may still be accepted.
     room: Arc<Semaphore>,
 }
 
@@ -46,23 +47,23 @@ impl<L: Listener> Listener for Bounded<L> {
     }
 }
 
-/// Caller on TCP.
+/// What the server knows about a client on TCP.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Peer {
-    /// True if it is a program of this machine.
+    /// True if the client runs on this machine.
     pub(super) is_here: bool,
 }
 
 impl Connected<IncomingStream<'_, Bounded<TcpListener>>> for Peer {
     fn connect_info(stream: IncomingStream<'_, Bounded<TcpListener>>) -> Self {
         let peer = stream.remote_addr().ip();
-        // A program that calls its machine by an address of the network has that address itself.
+        // A local client that connects to one of the machine's network addresses has that address as its source.
         let is_own = stream.io().io.local_addr().is_ok_and(|local| local.ip() == peer);
         Self { is_here: is_own || peer.to_canonical().is_loopback() }
     }
 }
 
-/// A connection that fails when no byte has moved for a while.
+/// A connection that fails with a timeout once it has been idle for `IDLE_MAX`.
 pub(super) struct Connection<T> {
     io: T,
     idle: Pin<Box<Sleep>>,
@@ -70,7 +71,8 @@ pub(super) struct Connection<T> {
 }
 
 impl<T: Unpin> Connection<T> {
-    /// Passes a result on, unless the connection waits for too long.
+    /// Restarts the idle timer if a read or write is ready. Turns a pending one into a timeout error once the timer
+    /// expires.
     fn check<R>(&mut self, context: &mut Context<'_>, result: Poll<io::Result<R>>) -> Poll<io::Result<R>> {
         if result.is_ready() {
             self.idle.as_mut().reset(Instant::now() + IDLE_MAX);

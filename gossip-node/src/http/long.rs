@@ -1,4 +1,5 @@
-//! Long messages, whose bytes are the body.
+//! The HTTP routes that send and receive long messages, which travel reliably to one member over TCP. The payload is
+//! the raw body of the request or response, not JSON.
 
 use std::time::Duration;
 
@@ -14,17 +15,20 @@ use super::json::Parameters;
 use super::{App, Problem};
 use crate::{Error, LONG_MESSAGE_MAX, LongMessage};
 
-/// Longest time to send and to wait for a message. No byte moves meanwhile, and an idle connection ends.
+/// The timeout for sending a message. The client's connection is idle meanwhile, and the server closes idle connections
+/// after a minute.
 const SEND_TIMEOUT: Duration = Duration::from_secs(55);
+/// The time for which a request waits for a message to arrive.
 const TAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The query string that names the receiving member.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Receiver {
     to: String,
 }
 
-/// `POST /api/long-messages`
+/// Handles `POST /api/long-messages`: sends the body to a member, and waits until its application has taken it.
 pub(super) async fn send(
     State(app): State<App>,
     Parameters(Receiver { to }): Parameters<Receiver>,
@@ -36,12 +40,13 @@ pub(super) async fn send(
         }
         status => Problem::new(status.as_u16(), "the body cannot be read", error.body_text()),
     })?;
+
     let too_slow = |_| Error::Unconfirmed { member: to.clone(), reason: format!("it took more than {SEND_TIMEOUT:?}") };
     let result = timeout(SEND_TIMEOUT, app.agent.send_long(&to, payload)).await.map_err(too_slow)?;
     result.map(|()| StatusCode::NO_CONTENT).map_err(|error| Problem::from(error).at_member("to"))
 }
 
-/// `POST /api/long-messages/take`
+/// Handles `POST /api/long-messages/take`: returns the next long message, or status 204 if none arrives in time.
 pub(super) async fn take(State(app): State<App>) -> Result<Response, Problem> {
     let message = tokio::select! {
         message = timeout(TAKE_TIMEOUT, app.agent.receive_long()) => message.ok(),
@@ -50,9 +55,11 @@ pub(super) async fn take(State(app): State<App>) -> Result<Response, Problem> {
     let Some(LongMessage { who, address, payload }) = message.transpose()? else {
         return Ok(StatusCode::NO_CONTENT.into_response());
     };
+
     Ok(([("hearsay-who", percent_encode(&who)), ("hearsay-address", address.to_string())], payload).into_response())
 }
 
+/// Percent-encodes a member's name, so that it is a valid header value.
 fn percent_encode(name: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'%';
     name.bytes().map(|byte| if is_plain(byte) { char::from(byte).into() } else { format!("%{byte:02X}") }).collect()

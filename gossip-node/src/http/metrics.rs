@@ -1,4 +1,4 @@
-//! Metrics in the text format of Prometheus.
+//! Serves the agent's metrics in the text format of Prometheus.
 
 use std::fmt::Write as _;
 
@@ -10,7 +10,7 @@ use super::json::word;
 use super::{App, Problem, STREAMS_MAX};
 use crate::State::{Alive, Dead, Left};
 
-/// `GET /metrics`
+/// Handles `GET /metrics`.
 pub(super) async fn metrics(State(app): State<App>) -> Result<impl IntoResponse, Problem> {
     let (address, members) = (app.agent.address(), app.agent.members().await?);
     let health = app.agent.with(|driver| driver.node().health_score()).await?;
@@ -19,25 +19,30 @@ pub(super) async fn metrics(State(app): State<App>) -> Result<impl IntoResponse,
     let mut text = String::new();
     let info = format!("version=\"{}\",name=\"{}\",address=\"{address}\"", env!("CARGO_PKG_VERSION"), escape(name));
     gauge(&mut text, "info", "This agent.", [(info.as_str(), 1)]);
+
     let states = [Alive, Dead, Left].map(|state| {
         let count = members.iter().filter(|member| member.state == state).count();
         (format!("state=\"{}\"", word(state)), count)
     });
     gauge(&mut text, "members", "Members by state.", states);
+
     gauge(&mut text, "health_score", "Local health score of Lifeguard: 0 is healthy.", [("", health.into())]);
     let streams = STREAMS_MAX - app.streams.available_permits();
     gauge(&mut text, "streams", "Open streams of the API.", [("", streams)]);
+
     let lags = app.agent.state_lag().await?;
     gauge(&mut text, "state_owners_behind", "Members whose newest known state has not arrived.", [("", lags.len())]);
     let lag = lags.first().map_or(0.0, |owner| owner.lag.as_secs_f64());
     let (name, about) = ("hearsay_state_lag_seconds", "Age of the oldest known change of state that has not arrived.");
     let _ = writeln!(text, "# HELP {name} {about}\n# TYPE {name} gauge\n{name} {lag:.3}");
+
     for (name, count) in app.agent.counters().await? {
         let _ = writeln!(
             text,
             "# HELP hearsay_{name}_total Count since the start.\n# TYPE hearsay_{name}_total counter\nhearsay_{name}_total {count}"
         );
     }
+
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text))
 }
 
@@ -51,6 +56,7 @@ pub fn gauge(text: &mut String, name: &str, about: &str, values: impl IntoIterat
     }
 }
 
+/// Escapes the value of a Prometheus label.
 fn escape(label: &str) -> String {
     label.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }

@@ -16,8 +16,9 @@
 //! # }
 //! ```
 //!
-//! A program that may open the socket may do everything. On TCP the API needs a token, and serves this machine only:
-//! others get the metrics. `GET /api/openapi.json` describes all routes. An error is a [`Problem`].
+//! Any program that can open the Unix socket has full access. On TCP, the API needs a token and serves only the local
+//! machine; other machines get just the metrics and the health checks. `GET /api/openapi.json` describes all routes.
+//! Errors are returned as a [`Problem`].
 
 mod json;
 mod listener;
@@ -55,48 +56,49 @@ pub use page::{PageFile, page_routes};
 pub use problem::Problem;
 use token::Token;
 
-/// Most streams at a time.
+/// The maximum number of server-sent event streams that are open at a time.
 const STREAMS_MAX: usize = 64;
 
-/// Longest time that the last answers get at the end.
+/// The time that responses in progress get to complete when the server shuts down.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Places where the API is served.
+/// The socket and the address at which the API is served.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Listen {
-    /// File of the Unix socket. Its folder must exist. Windows has only the TCP address.
+    /// The path of the Unix socket. Its folder must exist. On Windows, only the TCP address is used.
     pub socket: PathBuf,
     /// TCP address, if wanted.
     pub http: Option<SocketAddr>,
-    /// Token for TCP. Without one the start draws it.
+    /// The bearer token that clients on TCP must send. If it is `None`, a random one is generated at the start.
     pub token: Option<String>,
 }
 
 impl Listen {
-    /// Returns a Unix socket without TCP.
+    /// Returns settings that serve the API on a Unix socket only.
     #[must_use]
     pub fn new(socket: impl Into<PathBuf>) -> Self {
         Self { socket: socket.into(), http: None, token: None }
     }
 }
 
-/// A running API. It ends when this is dropped. The agent goes on.
+/// A running API server. Dropping it stops the API, but not the agent.
 #[derive(Debug)]
 pub struct Server {
     page: Option<String>,
+    /// Dropping this sender starts the graceful shutdown.
     ending: watch::Sender<()>,
     servers: JoinSet<()>,
 }
 
 impl Server {
-    /// Returns the address of the page with its token, if the API is served on TCP.
+    /// Returns the URL of the agent's web page, including the token, or `None` if the API is not served on TCP.
     #[must_use]
     pub fn page(&self) -> Option<&str> {
         self.page.as_deref()
     }
 
-    /// Ends all streams, waits for the answers that are being written, at most 2 s, and removes the socket.
+    /// Closes all streams, waits up to 2 s for the responses that are being written, and removes the socket file.
     pub async fn end(self) {
         let Self { ending, mut servers, .. } = self;
         drop(ending);
@@ -104,13 +106,15 @@ impl Server {
     }
 }
 
-/// State of the routes.
+/// The state that all request handlers share.
 #[derive(Debug, Clone)]
 struct App {
     agent: Agent,
+    /// The URL of the agent's web page, including the token.
     page: Option<Arc<str>>,
+    /// One permit for each stream that may still be opened.
     streams: Arc<Semaphore>,
-    /// Closes when the server ends.
+    /// A channel that closes when the server shuts down.
     ending: watch::Receiver<()>,
 }
 
@@ -122,10 +126,10 @@ impl App {
     }
 }
 
-/// Serves the API of an agent, and the routes that a program adds. These obey the same token.
+/// Serves the API of an agent, together with the program's own `routes`. The same token protects both.
 ///
 /// # Errors
-/// If another agent serves this socket already, or if a place cannot be used.
+/// If another agent already serves the socket, or if the socket path, the TCP address or the token cannot be used.
 pub async fn serve(agent: &Agent, listen: Listen, routes: Router) -> Result<Server, Error> {
     #[cfg(unix)]
     let socket = unix_socket::UnixSocket::bind(listen.socket).await?;
@@ -136,8 +140,10 @@ pub async fn serve(agent: &Agent, listen: Listen, routes: Router) -> Result<Serv
         Some(address) => Some(bind(address).await?),
         None => None,
     };
+
     let token = Token::new(listen.token)?;
     let page = tcp.as_ref().map(|(_, address)| token.page(*address));
+
     let (ending, ended) = watch::channel(());
     let app = App {
         agent: agent.clone(),
@@ -146,21 +152,25 @@ pub async fn serve(agent: &Agent, listen: Listen, routes: Router) -> Result<Serv
         ending: ended,
     };
     let router = routes::router(app.clone(), routes);
+
     let mut servers = JoinSet::new();
     #[cfg(unix)]
     {
         let local = axum::serve(Bounded::new(socket), router.clone()).with_graceful_shutdown(app.ended());
         servers.spawn(async { drop(local.await) });
     }
+
     if let Some((listener, _)) = tcp {
         let guarded = router.layer(middleware::from_fn_with_state(token, token::check));
         let service = guarded.into_make_service_with_connect_info::<Peer>();
         let remote = axum::serve(Bounded::new(listener), service).with_graceful_shutdown(app.ended());
         servers.spawn(async { drop(remote.await) });
     }
+
     Ok(Server { page, ending, servers })
 }
 
+/// Binds a TCP listener, and returns it with its actual address.
 async fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), Error> {
     let listener = TcpListener::bind(address).await;
     let bound = listener.and_then(|listener| listener.local_addr().map(|address| (listener, address)));

@@ -1,16 +1,20 @@
-//! The page in the browser. Its files are a part of the program, and need no build step.
+//! Serves the agent's web page. Its files are embedded in the program, and need no build step.
+//!
+//! The pages of the control server and of the smart home are served with `page_routes` too.
 
 use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use axum::response::IntoResponse;
 use axum::routing::{MethodRouter, get};
 
-/// Vue compiles the templates of the page, which needs `unsafe-eval`. Nothing comes from elsewhere.
+/// The content security policy of all pages. It allows nothing from other origins. It needs `unsafe-eval`, because Vue
+/// compiles the templates in the browser.
 const POLICY: &str = "default-src 'self'; script-src 'self' 'unsafe-eval'; img-src data:; base-uri 'none'; form-action 'none'; \
                       frame-ancestors 'none'";
 
-/// Path, type and text of a file.
+/// A static file of a web page: its URL path, its media type and its contents.
 pub type PageFile = (&'static str, &'static str, &'static str);
 
+/// The files of the agent's own page.
 const FILES: [PageFile; 2] =
     [("/", "text/html", include_str!("page/index.html")), ("/app.js", "text/javascript", include_str!("page/app.js"))];
 
@@ -21,18 +25,19 @@ const SHARED: [PageFile; 3] = [
     ("/vendor/vue.js", "text/javascript", include_str!("page/vendor/vue.js")),
 ];
 
-/// Returns the routes of a page that has these files, and `parts.js`, `style.css` and `vendor/vue.js`.
+/// Returns the routes that serve `files`, and the shared files `parts.js`, `style.css` and `vendor/vue.js`.
 pub fn page_routes<S: Clone + Send + Sync + 'static>(
     files: &[PageFile],
 ) -> impl Iterator<Item = (&'static str, MethodRouter<S>)> {
     files.iter().copied().chain(SHARED).map(|(path, kind, text)| (path, get(async move || file(kind, text))))
 }
 
+/// Returns the routes of the agent's own page.
 pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> impl Iterator<Item = (&'static str, MethodRouter<S>)> {
     page_routes(&FILES)
 }
 
-/// Returns true for the path of a file. These have no secrets.
+/// Returns true if `path` is a file of the agent's page. These files contain no secrets, so they need no token.
 pub(super) fn has(path: &str) -> bool {
     FILES.iter().chain(&SHARED).any(|&(file, ..)| file == path)
 }

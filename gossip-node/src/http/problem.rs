@@ -1,4 +1,4 @@
-//! Errors as callers get them.
+//! The error responses of the HTTP API, and the status that each error of the agent maps to.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ use crate::{CommandError, Error};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Problem {
-    /// Its kind in a few words.
+    /// The kind of error, in a few words.
     pub title: &'static str,
     /// The HTTP status.
     pub status: u16,
@@ -37,11 +37,12 @@ impl Problem {
         self
     }
 
-    /// Names the field that has the member, if the error is about a member.
+    /// Names `field` as the wrong one if the error is about an unknown or ambiguous member, which its title shows.
     pub(super) fn at_member(self, field: &str) -> Self {
         if self.title.ends_with("member") || self.title.ends_with("members") { self.at(field) } else { self }
     }
 
+    /// Returns a 400 error for an invalid field.
     pub(super) fn wrong(field: impl Into<String>, detail: impl fmt::Display) -> Self {
         Self::new(400, "not valid", detail).at(field)
     }

@@ -1,4 +1,7 @@
-//! Queries and their answers.
+//! The HTTP routes that start queries and requests, and answer those of other members.
+//!
+//! A query goes to many members and collects their short answers. A request goes to one member, and its response may be
+//! long or an error.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,10 +19,11 @@ use super::stream::{message, number, wants_stream};
 use super::{App, Problem};
 use crate::{Answer, Member, Origin, Query, RESPONSE_MAX, Tags};
 
-/// Longest body of an answer: the longest response, as control characters.
+/// The size limit for the body of an answer. It fits the longest response even if JSON escapes every byte as six.
 pub(super) const BODY_MAX: usize = 6 * RESPONSE_MAX + 1024;
 
-/// Longest time for an answer in one piece. Until then no byte moves, and an idle connection ends.
+/// The longest timeout of a query whose answers are not streamed. The connection is idle until the query ends, and the
+/// server closes idle connections.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Deserialize)]
@@ -35,12 +39,15 @@ pub(super) struct NewQuery {
     timeout: Option<String>,
 }
 
+/// The response to a query whose answers are not streamed.
 #[derive(Serialize)]
 struct Answered<'a> {
+    /// The number of members that were asked.
     members: usize,
     answers: Vec<Row<'a>>,
 }
 
+/// One member's answer as JSON.
 #[derive(Serialize)]
 struct Row<'a> {
     who: &'a str,
@@ -57,7 +64,8 @@ impl<'a> From<&'a (Answer, Option<Origin>)> for Row<'a> {
     }
 }
 
-/// `POST /api/queries`. A stream begins with the number of members that were asked.
+/// Handles `POST /api/queries`: starts a query, and returns the answers as one list or as a stream. A stream begins
+/// with the number of members that were asked.
 pub(super) async fn ask(
     State(app): State<App>,
     headers: HeaderMap,
@@ -69,11 +77,13 @@ pub(super) async fn ask(
     if let Some(text) = new.timeout {
         query.timeout = timeout(&text)?;
     }
+
     let permit = if wants_stream(&headers) { Some(app.permit()?) } else { None };
     if permit.is_none() && query.timeout > SILENCE_MAX {
         let detail = format!("at most {SILENCE_MAX:?}, or ask for a stream: Accept: text/event-stream");
         return Err(Problem::wrong("timeout", detail));
     }
+
     let answers = if new.tags.is_empty() {
         app.agent.query(query).await
     } else {
@@ -82,6 +92,7 @@ pub(super) async fn ask(
     };
     let mut answers = answers.map_err(|error| Problem::from(error).at_member("to"))?;
     let members = answers.members();
+
     if let Some(permit) = permit {
         let first = message(&serde_json::json!({ "members": members }));
         let rest = unfold(answers, async |mut answers| {
@@ -90,6 +101,7 @@ pub(super) async fn ask(
         });
         return Ok(app.stream(permit, iter([first]).chain(rest)));
     }
+
     let mut list = Vec::new();
     while let Some(answer) = answers.next().await {
         list.push((answer, answers.origin()));
@@ -107,13 +119,14 @@ pub(super) struct NewRequest {
     timeout: Option<String>,
 }
 
-/// `POST /api/requests`
+/// Handles `POST /api/requests`: sends a request to one member, and waits for its response.
 pub(super) async fn request(State(app): State<App>, Body(new): Body<NewRequest>) -> Result<Response, Problem> {
     let (payload, timeout) = (payload(new.payload, new.payload_base64)?, new.timeout.as_deref().unwrap_or("5s"));
     let response = app.agent.request(&new.to, &new.name, payload, short_timeout(timeout)?).await;
     Ok(Json(Payload::new(&response.map_err(|error| Problem::from(error).at_member("to"))?)).into_response())
 }
 
+/// The body of an answer: either a payload or, for a request, an error.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Reply {
@@ -122,7 +135,7 @@ pub(super) struct Reply {
     error: Option<String>,
 }
 
-/// `POST /api/queries/{id}/answer`
+/// Handles `POST /api/queries/{id}/answer`. The id is that of the query's entry in the agent's history.
 pub(super) async fn answer(
     State(app): State<App>,
     Segment(id): Segment,
@@ -136,5 +149,6 @@ pub(super) async fn answer(
         }
         Reply { payload: text, payload_base64, .. } => app.agent.answer(id, payload(text, payload_base64)?).await?,
     }
+
     Ok(StatusCode::NO_CONTENT)
 }

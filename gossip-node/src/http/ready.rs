@@ -1,4 +1,5 @@
-//! Readiness, and the wait until the agent is synced.
+//! The HTTP routes that report whether the agent is ready, and wait until it is synced. An agent is synced once it has
+//! caught up with the cluster's members, tags and state.
 
 use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
@@ -7,11 +8,15 @@ use serde::Deserialize;
 use super::json::{Parameters, short_timeout};
 use super::{App, Problem};
 
-/// `GET /readyz`. It ignores unknown parameters, so it takes the command line's `sync` for `synced`.
+/// Handles `GET /readyz`: checks that the agent has joined or, with `?synced=true`, that it is synced.
+///
+/// The command line's spelling `sync` is accepted too, because it would otherwise be ignored like any unknown
+/// parameter.
 pub(super) async fn ready(State(app): State<App>, RawQuery(query): RawQuery) -> Result<&'static str, Problem> {
     let parameters = query.iter().flat_map(|query| query.split('&'));
     let mut pairs = parameters.map(|parameter| parameter.split_once('=').unwrap_or((parameter, "true")));
     let synced = pairs.find_map(|(name, value)| ["synced", "sync"].contains(&name).then_some(value));
+
     let checked = match synced {
         None | Some("false") => app.agent.check_joined().await,
         Some("true") => app.agent.check_synced().await,
@@ -26,7 +31,7 @@ pub(super) struct Wait {
     timeout: Option<String>,
 }
 
-/// `POST /api/sync`
+/// Handles `POST /api/sync`: waits until the agent is synced.
 pub(super) async fn sync(State(app): State<App>, Parameters(wait): Parameters<Wait>) -> Result<StatusCode, Problem> {
     app.agent.wait_until_synced(short_timeout(wait.timeout.as_deref().unwrap_or("30s"))?).await?;
     Ok(StatusCode::NO_CONTENT)

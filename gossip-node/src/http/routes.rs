@@ -1,4 +1,4 @@
-//! The routes, except for streams.
+//! The route table of the agent's HTTP API, and the handlers that have no module of their own.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,10 +16,10 @@ use super::json::{Body, MemberRow, Parameters, Segment, payload, word};
 use super::{App, Problem, metrics, page, queries, ready, state, stream, versions};
 use crate::{CommandError, Counters, Driver, LeaveOptions, Tags};
 
-/// Longest body. A payload of control characters takes six times its length.
+/// The default size limit for a request body. In JSON, a payload of control characters takes six times its length.
 const BODY_MAX: usize = 64 << 10;
 
-/// The routes of every agent. `openapi.json` describes them.
+/// Returns the routes that every agent has. `openapi.json` describes them.
 fn table() -> Vec<(&'static str, MethodRouter<App>)> {
     let document = async || ([(CONTENT_TYPE, "application/json")], include_str!("openapi.json"));
     let limit = DefaultBodyLimit::max;
@@ -49,10 +49,11 @@ fn table() -> Vec<(&'static str, MethodRouter<App>)> {
     ]
 }
 
-/// Returns all routes: these, and those that a program adds.
+/// Builds the router from the API's routes, the web page, and the routes `others` that the program adds.
 pub(super) fn router(app: App, others: Router) -> Router {
     let routes = table().into_iter().chain(page::routes());
     let router = routes.fold(Router::new(), |router, (path, methods)| router.route(path, methods));
+
     let no_route = async || Problem::new(404, "no such route", "GET /api/openapi.json lists them");
     let no_method = async || Problem::new(405, "no such method", "the header Allow has those of this route");
     let router = router.with_state(app).merge(others).fallback(no_route).method_not_allowed_fallback(no_method);
@@ -73,17 +74,20 @@ struct Myself {
     page: Option<String>,
 }
 
+/// Handles `GET /api/self`: describes this agent.
 async fn this(State(app): State<App>) -> Result<Json<Myself>, Problem> {
     let read = |driver: &mut Driver| {
         let keys = driver.keyring.iter().flat_map(Keyring::ids).collect();
         (driver.node().health_score(), driver.config.network.clone().unwrap_or_default(), keys)
     };
     let (health_score, network, key_ids) = app.agent.with(read).await?;
+
     let (address, list) = (app.agent.address(), app.agent.members().await?);
     let mut members = BTreeMap::from([("alive", 0), ("dead", 0), ("left", 0)]);
     for member in &list {
         *members.entry(word(member.state)).or_default() += 1;
     }
+
     let me = list.into_iter().find(|member| member.address == address);
     let (name, tags) = me.map_or_else(|| (address.to_string(), Tags::new()), |me| (me.name, me.tags));
     let page = app.page.as_deref().map(str::to_owned);
@@ -91,26 +95,31 @@ async fn this(State(app): State<App>) -> Result<Json<Myself>, Problem> {
     Ok(Json(Myself { name, address, version, network, tags, members, health_score, key_ids, page }))
 }
 
+/// The body of `PATCH /api/self`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Changes {
     tags: BTreeMap<String, Option<String>>,
 }
 
-/// Sets tags, and deletes those that are null. Others stay.
+/// Handles `PATCH /api/self`: sets the given tags, deletes those whose value is null, and keeps all others.
 async fn change(app: State<App>, Body(Changes { tags }): Body<Changes>) -> Result<Json<Myself>, Problem> {
     app.agent.change_tags(tags.into_iter().collect()).await?;
     this(app).await
 }
 
+/// The query string of `GET /api/members`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Listed {
+    /// A comma-separated list of the states to include. By default, all members are listed.
     state: Option<String>,
+    /// Whether to ask each live member for its release.
     #[serde(default)]
     versions: bool,
 }
 
+/// Handles `GET /api/members`. The header `last-event-id` tells the client where to start following the changes.
 async fn members(
     State(app): State<App>,
     Parameters(Listed { state, versions: wants_versions }): Parameters<Listed>,
@@ -119,7 +128,8 @@ async fn members(
     if let Some(unknown) = wanted.iter().find(|state| !["alive", "dead", "left"].contains(state)) {
         return Err(Problem::wrong("state", format!("{unknown:?} is none of alive, dead, left")));
     }
-    // Before the list: so a stream that begins here misses nothing.
+
+    // The id is read before the list, so that a stream which starts after this id misses no change.
     let last = app.agent.last_event();
     let mut members = app.agent.members_with_generations().await?;
     members.retain(|(member, _)| wanted.is_empty() || wanted.contains(&word(member.state)));
@@ -148,11 +158,13 @@ struct NewEvent {
     coalesce: bool,
 }
 
+/// The response to a new event, with the id of its entry in the agent's history.
 #[derive(Serialize)]
 struct Started {
     id: u64,
 }
 
+/// Handles `POST /api/events`: starts an event for all members.
 async fn event(State(app): State<App>, Body(event): Body<NewEvent>) -> Result<impl IntoResponse, Problem> {
     let payload = payload(event.payload, event.payload_base64)?;
     let id = app.agent.offer_event(&event.name, payload, event.coalesce).await?;
@@ -167,12 +179,14 @@ struct Message {
     payload_base64: Option<String>,
 }
 
+/// Handles `POST /api/messages`: sends a message to one member.
 async fn send(State(app): State<App>, Body(message): Body<Message>) -> Result<StatusCode, Problem> {
     let payload = payload(message.payload, message.payload_base64)?;
     app.agent.send(&message.to, payload).await.map_err(|error| Problem::from(error).at_member("to"))?;
     Ok(StatusCode::ACCEPTED)
 }
 
+/// Handles `DELETE /api/members/{member}`.
 async fn remove(State(app): State<App>, Segment(member): Segment) -> Result<StatusCode, Problem> {
     app.agent.remove(&member).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -186,9 +200,12 @@ struct Seeds {
 
 #[derive(Serialize)]
 struct Joined {
+    /// The cause of the failure for each seed that did not respond as a member.
     not_joined: Vec<String>,
 }
 
+/// Handles `POST /api/join`. With `Prefer: return=representation`, it waits for all seeds and reports those that
+/// failed.
 async fn join(
     State(app): State<App>,
     headers: HeaderMap,
@@ -200,16 +217,19 @@ async fn join(
     if seeds.len() > SEEDS_MAX {
         return Err(CommandError::TooManySeeds { count: seeds.len(), max: SEEDS_MAX }.into());
     }
-    // RFC 7240. Older agents ignore this header, whereas they would refuse an unknown field.
+
+    // The option is a `Prefer` header (RFC 7240), because older agents ignore that, but would refuse an unknown field.
     let preferences = headers.get_all("prefer").into_iter().flat_map(HeaderValue::to_str);
     if preferences.flat_map(|list| list.split(',')).any(|preference| preference.trim() == "return=representation") {
         return Ok(Json(Joined { not_joined: app.agent.join_all(&seeds).await? }).into_response());
     }
+
     app.agent.join_with_causes(&seeds).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// Unknown parameters are ignored, since released agents accepted any on this route.
+/// The query string of `POST /api/leave`. Unknown parameters are ignored, because released agents accepted any on this
+/// route.
 #[derive(Deserialize)]
 struct LeaveQuery {
     #[serde(default)]
@@ -230,15 +250,17 @@ async fn counters(State(app): State<App>) -> Result<Json<Counters>, Problem> {
 mod tests {
     use super::*;
 
-    /// The document has one more route, which a program adds. Another test compares the methods.
+    /// `openapi.json` also describes `/api/reload`, which the program adds. Another test compares the methods.
     #[test]
     fn the_document_describes_all_routes() {
         let document: serde_json::Value = serde_json::from_str(include_str!("openapi.json")).unwrap();
         let described = document["paths"].as_object().unwrap().keys().map(String::as_str);
         let described = described.filter(|path| cfg!(feature = "long-messages") || !path.contains("long-messages"));
+
         let routes = table().into_iter().map(|(path, _)| path).chain(["/api/reload"]);
         let mut routes: Vec<String> = routes.map(|path| path.replace('*', "")).collect();
         routes.sort_unstable();
+
         assert_eq!(described.collect::<Vec<_>>(), routes);
         assert_eq!(document["info"]["version"], env!("CARGO_PKG_VERSION"));
     }

@@ -1,4 +1,5 @@
-//! The state of the members: lists, a stream of changes, and this agent's own keys.
+//! The HTTP routes for the key-value state that each member publishes. They list the state of all members, stream its
+//! changes, and write this agent's own keys.
 
 use std::net::SocketAddr;
 
@@ -16,10 +17,10 @@ use super::stream::{message, wants_stream};
 use super::{App, Problem};
 use crate::{Error, StateList};
 
-/// Longest body: the greatest state, as control characters.
+/// The size limit for a request body. It fits the largest allowed state even if JSON escapes every byte as six.
 pub(super) const BODY_MAX: usize = 6 * crate::state::OWN_MAX + 1024;
 
-/// An entry, or without a value its deletion.
+/// One entry of a member's state as JSON. In a stream, a row without a value stands for a deletion.
 #[derive(Serialize)]
 struct Row<'a> {
     who: &'a str,
@@ -27,11 +28,12 @@ struct Row<'a> {
     key: &'a str,
     #[serde(flatten)]
     value: Value,
+    /// True if the entry's owner is dead or has left.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     departed: bool,
 }
 
-/// Text if the bytes are text.
+/// A value in JSON: text if it is valid UTF-8, and Base64 otherwise.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Value {
@@ -56,6 +58,7 @@ impl Value {
     }
 }
 
+/// The query string of `GET /api/state`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Selection {
@@ -64,18 +67,20 @@ pub(super) struct Selection {
     prefix: String,
 }
 
+/// The query string that restricts a lookup to one member's state.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Owner {
     member: Option<String>,
 }
 
-/// A write goes to this agent. It must not ignore a parameter that names another.
+/// An empty query string, which rejects all parameters. A write always goes to this agent's own state, so a parameter
+/// that names another member must not be silently ignored.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NoParameters {}
 
-/// `GET /api/state`
+/// Handles `GET /api/state`: lists the entries whose keys have a prefix, or streams their changes.
 pub(super) async fn list(
     State(app): State<App>,
     Parameters(Selection { member, prefix }): Parameters<Selection>,
@@ -84,9 +89,11 @@ pub(super) async fn list(
     if !wants_stream(&headers) {
         return Ok(respond(&read(&app, member, &prefix).await?));
     }
+
     if member.is_some() {
         return Err(Problem::wrong("member", "a stream has the changes of all members: leave it out"));
     }
+
     let changes = app.agent.watch_state(prefix).map(|change| {
         let value = change.value.as_ref().map(Value::new).unwrap_or_default();
         message(&Row { who: &change.who, address: change.address, key: &change.key, value, departed: false })
@@ -94,7 +101,7 @@ pub(super) async fn list(
     Ok(app.stream(app.permit()?, changes))
 }
 
-/// `GET /api/state/{key}`
+/// Handles `GET /api/state/{key}`: lists the entries with exactly this key, from one member or from all.
 pub(super) async fn get(
     State(app): State<App>,
     Segment(key): Segment,
@@ -103,6 +110,7 @@ pub(super) async fn get(
     let nobody = member.as_ref().map_or("no live member has the".to_owned(), |member| format!("{member} has no"));
     let mut list = read(&app, member, &key).await?;
     list.entries.retain(|entry| entry.key == key);
+
     match (list.entries.is_empty(), list.missing.first()) {
         (true, Some(member)) => Err(Error::StateMissing(member.clone()).into()),
         (true, None) => Err(Problem::new(404, "no such key", format!("{nobody} key {key:?}")).at("key")),
@@ -110,7 +118,7 @@ pub(super) async fn get(
     }
 }
 
-/// `PUT /api/state/{key}`
+/// Handles `PUT /api/state/{key}`: sets a key in this agent's own state.
 pub(super) async fn set(
     State(app): State<App>,
     Segment(key): Segment,
@@ -121,7 +129,7 @@ pub(super) async fn set(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// `DELETE /api/state/{key}`
+/// Handles `DELETE /api/state/{key}`: deletes a key from this agent's own state.
 pub(super) async fn remove(
     State(app): State<App>,
     Segment(key): Segment,
@@ -130,6 +138,7 @@ pub(super) async fn remove(
     if app.agent.remove_state(&key).await? {
         return Ok(StatusCode::NO_CONTENT);
     }
+
     let detail = format!("this agent has no key {key:?}, and only its owner can delete a key");
     Err(Problem::new(404, "no such key", detail).at("key"))
 }
@@ -138,12 +147,14 @@ async fn read(app: &App, member: Option<String>, prefix: &str) -> Result<StateLi
     app.agent.state_of(member.as_deref(), prefix).await.map_err(|error| Problem::from(error).at_member("member"))
 }
 
+/// Renders a list of entries as JSON, with the names of the members whose state is missing.
 fn respond(list: &StateList) -> Response {
     #[derive(Serialize)]
     struct List<'a> {
         entries: Vec<Row<'a>>,
         missing: &'a [String],
     }
+
     let rows = list.entries.iter().map(|it| Row {
         who: &it.who,
         address: it.address,

@@ -1,4 +1,7 @@
-//! The history over HTTP: as a list, and as a stream of server-sent events.
+//! Serves the agent's history over HTTP, as a list or as a stream of server-sent events. The history is the log of
+//! events, queries, messages and changes of membership, and its numbered entries are called lines.
+//!
+//! The helpers for streams are also used by the routes for queries and state.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -19,21 +22,25 @@ use super::json::{Parameters, line};
 use super::{App, Problem, STREAMS_MAX};
 use crate::{Event, EventKind};
 
-/// Most lines of a list.
+/// The maximum number of lines in a list, which is also the default.
 const LIMIT_MAX: usize = 1000;
 
-/// Time between two comments that keep a quiet stream open.
+/// The interval between the keep-alive comments of a quiet stream.
 const PULSE: Duration = Duration::from_secs(15);
 
+/// The query string of `GET /api/events`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Selection {
+    /// The kinds of line to include, in the syntax of `Filter::parse`.
     what: Option<String>,
+    /// The number of the line after which to begin.
     after: Option<String>,
     limit: Option<String>,
 }
 
-/// `GET /api/events`
+/// Handles `GET /api/events`. A list has the first `limit` lines that follow `after`, or the last `limit` lines if
+/// `after` is not given.
 pub(super) async fn events(
     State(app): State<App>,
     Parameters(selection): Parameters<Selection>,
@@ -41,17 +48,21 @@ pub(super) async fn events(
 ) -> Result<Response, Problem> {
     let filter = Filter::parse(selection.what.as_deref())?;
     let after = selection.after.map(|after| number("after", &after)).transpose()?;
+
     if wants_stream(&headers) {
         if selection.limit.is_some() {
             return Err(Problem::wrong("limit", "a stream has no limit: leave it out, and close the stream"));
         }
+
         let last =
             headers.get("last-event-id").map(|id| number("Last-Event-ID", &String::from_utf8_lossy(id.as_bytes())));
         return follow(&app, last.transpose()?.or(after), filter);
     }
+
     let limit = selection.limit.map_or(Ok(LIMIT_MAX as u64), |limit| number("limit", &limit))?;
     let limit = usize::try_from(limit).ok().filter(|limit| (1..=LIMIT_MAX).contains(limit));
     let limit = limit.ok_or_else(|| Problem::wrong("limit", format!("it must be 1 to {LIMIT_MAX}")))?;
+
     let mut events = app.agent.events(after.or(Some(0)));
     let mut lines = VecDeque::new();
     while let Some(event) = events.try_next() {
@@ -66,13 +77,15 @@ pub(super) async fn events(
         }
         lines.push_back((event, events.details()));
     }
+
     Ok(Json(lines.iter().map(|(event, details)| line(event, *details)).collect::<Vec<_>>()).into_response())
 }
 
-/// Returns a stream of the lines after one, or from now on.
+/// Streams the lines that follow line `after`, or all future lines if it is `None`.
 fn follow(app: &App, after: Option<u64>, filter: Filter) -> Result<Response, Problem> {
     let permit = app.permit()?;
     let events = app.agent.events(after);
+
     let lines = unfold((events, filter), async |(mut events, filter)| {
         loop {
             let event = events.next().await?;
@@ -81,11 +94,12 @@ fn follow(app: &App, after: Option<u64>, filter: Filter) -> Result<Response, Pro
             }
         }
     });
+
     Ok(app.stream(permit, lines))
 }
 
 impl App {
-    /// Returns the right to open a stream.
+    /// Reserves a slot for a stream. Fails with status 503 if too many streams are open.
     pub(super) fn permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
         let too_many = |_| {
             let detail = format!(
@@ -97,22 +111,24 @@ impl App {
         Arc::clone(&self.streams).try_acquire_owned().map_err(too_many)
     }
 
-    /// Returns a stream that ends with the server.
+    /// Responds with a stream of server-sent events, which ends when the server shuts down.
     pub(super) fn stream(
         &self,
         permit: OwnedSemaphorePermit,
         messages: impl Stream<Item = sse::Event> + Send + 'static,
     ) -> Response {
         let messages = messages.take_until(self.ended()).map(move |message| {
+            // The closure captures the permit, so that the slot stays reserved until the stream is dropped.
             let _open = &permit;
             Ok::<_, Infallible>(message)
         });
+
         // nginx holds back a response until its buffer is full, unless this header is present.
         ([("x-accel-buffering", "no")], Sse::new(messages).keep_alive(KeepAlive::new().interval(PULSE))).into_response()
     }
 }
 
-/// Returns a message with JSON.
+/// Returns a server-sent event whose data are `contents` as JSON.
 pub(super) fn message(contents: &impl Serialize) -> sse::Event {
     sse::Event::default().data(serde_json::to_string(contents).unwrap_or_default())
 }
@@ -122,20 +138,22 @@ pub(super) fn wants_stream(headers: &HeaderMap) -> bool {
     accept.is_some_and(|accept| accept.contains("text/event-stream"))
 }
 
+/// Parses a non-negative integer. An error names `field`.
 pub(super) fn number(field: &'static str, text: &str) -> Result<u64, Problem> {
     text.parse().map_err(|_| Problem::wrong(field, format!("{text:?} is not a whole number from 0 on")))
 }
 
-/// Kinds of lines that a reader wants. Nothing: all. A gap is always among them.
+/// The kinds of line that a client wants. An empty filter accepts all lines, and gaps are always accepted.
 struct Filter(Vec<Pattern>);
 
+/// One item of a filter: a kind of line, and optionally the name of an event or query.
 struct Pattern {
     kind: String,
     name: Option<String>,
 }
 
 impl Filter {
-    /// Reads a list such as `member,event:deploy`.
+    /// Parses a list such as `member,event:deploy`.
     fn parse(text: Option<&str>) -> Result<Self, Problem> {
         const KINDS: [&str; 11] = [
             "member",
@@ -150,6 +168,7 @@ impl Filter {
             "message",
             "gap",
         ];
+
         let pattern = |part: &str| {
             let (kind, name) = part.split_once(':').map_or((part, None), |(kind, name)| (kind, Some(name.to_owned())));
             if !KINDS.contains(&kind) || (name.is_some() && !["event", "query"].contains(&kind)) {
@@ -158,6 +177,7 @@ impl Filter {
             }
             Ok(Pattern { kind: kind.to_owned(), name })
         };
+
         text.unwrap_or_default()
             .split(',')
             .filter(|part| !part.is_empty())
@@ -166,6 +186,7 @@ impl Filter {
             .map(Self)
     }
 
+    /// Returns true if the filter accepts a line. The kind `member` matches all kinds that begin with `member.`.
     fn takes(&self, event: &Event) -> bool {
         let kind = event.what.kind();
         let name = match &event.what {
@@ -173,6 +194,7 @@ impl Filter {
             EventKind::Gap { .. } => return true,
             _ => None,
         };
+
         let fits = |pattern: &Pattern| {
             (pattern.kind == kind || kind.split('.').next() == Some(&pattern.kind))
                 && (pattern.name.is_none() || pattern.name.as_ref() == name)

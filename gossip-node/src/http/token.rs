@@ -1,7 +1,8 @@
-//! Protection of the API on TCP.
+//! Access control for the agent's HTTP API on TCP.
 //!
-//! Everybody gets the metrics, and other machines nothing else. A browser on this machine may run a page of anybody: that
-//! page has no token, and a name of its own that leads here (DNS rebinding) is refused.
+//! The metrics and health checks are open to everybody, and other machines get nothing else. Local clients need a
+//! bearer token, because a browser on this machine may run anybody's web page. A host name that such a page has pointed
+//! at this machine (DNS rebinding) is refused as well.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use super::listener::Peer;
 use super::{Problem, page};
 use crate::Error;
 
-/// Beginning of the header with the token. Its case does not matter.
+/// The prefix of the `Authorization` header's value. It is matched case-insensitively.
 const SCHEME: &str = "Bearer ";
 
 /// The secret that callers on TCP send.
@@ -26,7 +27,7 @@ const SCHEME: &str = "Bearer ";
 pub(super) struct Token(Arc<str>);
 
 impl Token {
-    /// Takes the given token, or draws one.
+    /// Validates the given token, or generates a random one.
     pub(super) fn new(given: Option<String>) -> Result<Self, Error> {
         let drawn = || -> Result<String, Error> {
             let mut bytes = [0; 16];
@@ -34,16 +35,19 @@ impl Token {
             Ok(format!("{:032x}", u128::from_ne_bytes(bytes)))
         };
         let token = given.map_or_else(drawn, Ok)?;
+
         if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(Error::config(
                 "token",
                 "it must be printable ASCII without spaces, as from openssl rand -hex 16",
             ));
         }
+
         Ok(Self(token.into()))
     }
 
-    /// Returns the address of the page. What stands behind `#` reaches no log.
+    /// Returns the URL of the agent's web page. The token is in the fragment, which browsers do not send, so it reaches
+    /// no log.
     pub(super) fn page(&self, mut address: SocketAddr) -> String {
         if address.ip().is_unspecified() {
             address.set_ip(if address.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
@@ -51,7 +55,7 @@ impl Token {
         format!("http://{address}/#{}", self.0)
     }
 
-    /// Compares in a time that does not depend on the first difference.
+    /// Returns true if the headers carry this token. The comparison takes constant time.
     fn is_in(&self, headers: &HeaderMap) -> bool {
         let given = headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
         let Some((scheme, given)) = given.and_then(|value| value.split_at_checked(SCHEME.len())) else { return false };
@@ -59,7 +63,7 @@ impl Token {
     }
 }
 
-/// Lets a request pass, or answers 401 or 403.
+/// The middleware that lets a request pass, or responds with 401 or 403.
 pub(super) async fn check(
     State(token): State<Token>,
     ConnectInfo(Peer { is_here }): ConnectInfo<Peer>,
@@ -74,27 +78,33 @@ pub(super) async fn check(
 }
 
 impl Token {
-    /// Returns the reason why a request may not pass.
+    /// Returns the reason for refusing a request, or `None` if it may pass. `is_here` is true for a client on this
+    /// machine.
     fn refuse(&self, is_here: bool, path: &str, headers: &HeaderMap) -> Option<Problem> {
         if ["/metrics", "/healthz", "/readyz"].contains(&path) {
             return None;
         }
+
         if !is_here {
             let detail = "other machines get /metrics, /healthz and /readyz only: ask on the agent's own machine";
             return Some(Problem::new(403, "another machine", detail));
         }
+
         if !is_address(headers) {
             return Some(Problem::new(403, "another host", "name the agent by its address or localhost").at("Host"));
         }
+
         if !page::has(path) && !self.is_in(headers) {
             let detail = "send the header \"Authorization: Bearer TOKEN\": `hearsay page` prints the token behind #";
             return Some(Problem::new(401, "no valid token", detail).at("Authorization"));
         }
+
         None
     }
 }
 
-/// Returns true if the caller names the agent by an address or `localhost`. No foreign page can do that in its own name.
+/// Returns true if the `Host` header is an IP address or `localhost`. A foreign web page that uses DNS rebinding sends
+/// its own host name instead.
 fn is_address(headers: &HeaderMap) -> bool {
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let name = host
@@ -138,6 +148,7 @@ mod tests {
             let mut headers = HeaderMap::new();
             headers.insert(header::HOST, host.parse().unwrap());
             headers.insert(header::AUTHORIZATION, authorization.parse().unwrap());
+
             let refused = token.refuse(is_here, path, &headers).map(|problem| problem.status);
             assert_eq!(refused, status, "{is_here} {host} {authorization:?} {path}");
         }
@@ -148,9 +159,11 @@ mod tests {
         let draw = || Token::new(None).unwrap().0;
         assert_eq!(draw().len(), 32);
         assert_ne!(draw(), draw());
+
         for text in ["", "a b", "a\nb", "ä"] {
             assert!(Token::new(Some(text.to_owned())).is_err(), "{text:?}");
         }
+
         let page = Token::new(Some("secret".to_owned())).unwrap().page("0.0.0.0:7402".parse().unwrap());
         assert_eq!(page, "http://127.0.0.1:7402/#secret");
     }

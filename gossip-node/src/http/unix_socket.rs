@@ -1,4 +1,4 @@
-//! The Unix socket of the API.
+//! Creates the Unix socket of the agent's HTTP API, sets who may access it, and removes it at the end.
 
 use std::io;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _, chown};
@@ -13,27 +13,30 @@ use crate::Error;
 /// Group whose members may use the socket.
 const GROUP: &str = "hearsay";
 
-/// A Unix socket that removes its file at the end.
+/// A listening Unix socket that removes its file when it is dropped.
 pub(super) struct UnixSocket {
     path: PathBuf,
-    /// Another agent may have made a new file at this path.
+    /// The inode of the socket file. It is checked before the removal, because another agent may have created a new
+    /// file at this path.
     inode: Option<u64>,
     listener: UnixListener,
 }
 
 impl UnixSocket {
-    /// Binds the socket. It takes the place of one that nobody serves any more.
+    /// Binds the socket, replacing a stale socket file at which nobody listens any more.
     pub(super) async fn bind(path: PathBuf) -> Result<Self, Error> {
         let wrong = |problem: String| Error::config("api", format!("{}: {problem}", path.display()));
+
         if std::fs::symlink_metadata(&path).is_ok_and(|file| file.file_type().is_socket()) {
             match UnixStream::connect(&path).await {
                 Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
                     std::fs::remove_file(&path).map_err(|error| wrong(error.to_string()))?;
                 }
-                // A full queue is an error as well, and means that somebody is there.
+                // Other errors count as in use too, because a full accept queue also makes the connection fail.
                 _ => return Err(wrong("another agent serves this socket: stop it, or name another one".to_owned())),
             }
         }
+
         let listener = listen(&path).map_err(|error| wrong(format!("cannot listen: {error}")))?;
         Ok(Self { inode: inode(&path), path, listener })
     }
@@ -43,21 +46,23 @@ fn inode(path: &Path) -> Option<u64> {
     path.symlink_metadata().ok().map(|file| file.ino())
 }
 
-/// Binds and listens. The file has its rights before anybody can connect.
+/// Binds and listens. The file's permissions are set before anybody can connect.
 fn listen(path: &Path) -> io::Result<UnixListener> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.bind(&SockAddr::unix(path)?)?;
+
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o660))?;
     if let Some(group) = group_id(&std::fs::read_to_string("/etc/group").unwrap_or_default()) {
-        // Only root and members of the group may do this. Others keep their own group.
+        // Only root and members of the group may do this. For other users, the socket keeps their own group.
         let _ = chown(path, None, Some(group));
     }
+
     socket.listen(1024)?;
     socket.set_nonblocking(true)?;
     UnixListener::from_std(socket.into())
 }
 
-/// Returns the number of the group from the text of `/etc/group`.
+/// Finds the id of the group `hearsay` in the contents of `/etc/group`.
 fn group_id(groups: &str) -> Option<u32> {
     let fields = groups.lines().map(|line| line.split(':').collect::<Vec<_>>());
     fields.filter(|fields| fields[0] == GROUP).find_map(|fields| fields.get(2)?.parse().ok())

@@ -1,4 +1,5 @@
-//! The releases that members run. They are asked on demand, so the number takes no room in tags or gossip.
+//! Finds out which release each member runs, for `GET /api/members`. Members are asked on demand, so that the version
+//! number takes no room in tags or gossip.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -11,13 +12,13 @@ use tokio::time::{Instant, timeout_at};
 use crate::calls::Service;
 use crate::{Agent, Error};
 
-/// Most members that are asked at a time. Their responses fit into Linux's default receive buffer.
+/// The maximum number of members that are asked at a time. That many responses fit into Linux's default receive buffer.
 const CALLS_MAX: usize = 64;
 
-/// Longest time for all members together. Each silent one occupies a call for 3 s.
+/// The timeout for asking all members. Each silent member occupies one of the concurrent calls for 3 s.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Longest version number that is accepted from a member.
+/// The maximum length of a version number that is accepted from a member, in bytes.
 const VERSION_LEN_MAX: usize = 32;
 
 /// Asks members for their release. Those that do not respond in time are missing from the result.

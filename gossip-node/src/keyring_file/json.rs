@@ -1,15 +1,17 @@
-//! Serf's key file: a JSON list of keys in Base64, the primary key first.
+//! Reads and writes key files in Serf's format: a JSON list of keys in Base64, with the primary key first.
 
 use gossip_core::Keyring;
 
 use super::Problem;
 use crate::keys::secret;
 
+/// Parses the list, skipping duplicate keys. A syntax error comes with its line number.
 pub(super) fn parse(text: &str) -> Result<Keyring, (Option<usize>, Problem)> {
-    // The parser's message could quote a secret.
+    // A fixed message replaces the parser's own, which could quote a secret.
     let syntax = "Serf's key file is a JSON list as in [\"KEY\", \"KEY\"], without comments or a trailing comma";
     let texts: Vec<String> =
         serde_json::from_str(text).map_err(|error| (Some(error.line()), Problem::Syntax(syntax)))?;
+
     let mut keys = Vec::new();
     for (number, text) in (1..).zip(&texts) {
         let key = secret::decode(text).map_err(|reason| (None, Problem::Key(number, reason)))?;
@@ -17,6 +19,7 @@ pub(super) fn parse(text: &str) -> Result<Keyring, (Option<usize>, Problem)> {
             keys.push(key);
         }
     }
+
     Keyring::with_shared_ids(&keys).map_err(|error| (None, error.into()))
 }
 

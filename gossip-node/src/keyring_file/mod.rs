@@ -1,7 +1,7 @@
-//! Reads the file with the keys that seal datagrams.
+//! Reads and rewrites the file with the keys that encrypt an agent's datagrams.
 //!
-//! Each line has the id of a key (0 to 255) and 64 hexadecimal digits. The first key seals, all of them open. `#`
-//! begins a comment. A line `plain accepted` or `plain sent` allows unsealed datagrams while encryption is
+//! Each line has the id of a key (0 to 255) and 64 hexadecimal digits. The first key encrypts, and all of them decrypt.
+//! `#` begins a comment. A line `plain accepted` or `plain sent` allows unencrypted datagrams while encryption is
 //! introduced; see [`gossip_core::Plain`].
 //!
 //! ```text
@@ -28,10 +28,10 @@ use thiserror::Error;
 
 use crate::file;
 
-/// Longest file that is read, bytes. A full keyring is far shorter.
+/// The maximum size of a key file, in bytes. A full keyring is far shorter.
 const FILE_MAX: u64 = 64 << 10;
 
-/// An error in a file of keys. No variant contains a part of a secret.
+/// An error in reading a key file. It never contains any part of a secret.
 #[derive(Debug, Error)]
 #[error("{}{}: {problem}", file.display(), line.map(|line| format!(":{line}")).unwrap_or_default())]
 pub struct KeyringFileError {
@@ -65,34 +65,37 @@ enum Problem {
     Keys(#[from] KeyringError),
 }
 
-/// Name of a user whose files an agent trusts that runs as root.
+/// The user whose key files an agent also trusts when it runs as root.
 #[cfg(unix)]
 const USER: &str = "hearsay";
 
-/// Reads a keyring from a private file. Its owner is root, the user of this process, or, if that is root, the user
-/// `hearsay`. A file of root may also be readable by its group, and on a read-only mount by everybody, as Kubernetes
-/// mounts a Secret. On Windows, access rights are not checked.
+/// Reads a keyring from a file that other users cannot access.
+///
+/// The file must belong to root or to the user of this process. If the process runs as root, the file may also belong
+/// to the user `hearsay`. A file that belongs to root may be readable by its group. On a read-only mount, which is how
+/// Kubernetes mounts a Secret, it may be readable by everybody. On Windows, access rights are not checked.
 ///
 /// # Errors
-/// The problem and its line.
+/// If the file is unreadable, not private or malformed. The error names the line where there is one.
 pub fn read(path: &Path) -> Result<Keyring, KeyringFileError> {
     KeyFile::read(path, Readers::Trusted).map(|file| file.keyring)
 }
 
-/// Who may have access to a key file.
+/// The policy for the permissions of a key file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Readers {
-    /// As [`read`] describes.
+    /// The file must be private, as [`read`] describes.
     Trusted,
-    /// Anybody may read it, and its group may write it.
+    /// Anybody may read the file, and its group may write it.
     Anybody,
 }
 
 /// The contents of a key file.
 pub(crate) struct KeyFile {
     pub(crate) keyring: Keyring,
-    /// Whether all users may read it.
+    /// Whether all users may read the file.
     pub(crate) is_exposed: bool,
+    /// The original text, which determines the format and the comments of a rewritten file.
     text: String,
 }
 
@@ -104,28 +107,33 @@ impl KeyFile {
         Ok(Self { keyring, is_exposed: mode & 0o004 != 0, text })
     }
 
-    /// Returns a file in Serf's format that does not exist yet.
+    /// Returns a placeholder with one key, for a file in Serf's format that has not been written yet.
     pub(crate) fn unsaved(key: Key) -> Self {
         let keyring = Keyring::new(&[key]).expect("one key is a keyring");
         Self { keyring, is_exposed: false, text: "[]".to_owned() }
     }
 
+    /// Returns true if the file's format stores the ids of keys. Serf's format does not.
     pub(crate) fn stores_ids(&self) -> bool {
         !is_json(&self.text)
     }
 
-    /// Returns the text with other keys, or `None` if its format cannot hold them.
+    /// Returns the file's text with its keys replaced by `keyring`, or `None` if the format cannot represent that
+    /// keyring.
     pub(crate) fn rewrite(&self, keyring: &Keyring) -> Option<String> {
         let text = match &self.text {
             #[cfg(feature = "serf")]
             text if is_json(text) => json::write(keyring),
             text => rewrite_lines(text, keyring),
         };
+
+        // Parsing the text again reveals anything that the format loses, such as an id.
         (text.len() as u64 <= FILE_MAX && parse(&text).is_ok_and(|read| read == *keyring)).then_some(text)
     }
 }
 
-/// Keeps all lines without a key, and the comment behind each remaining key.
+/// Replaces the keys in a text of the line-based format. All lines without a key are kept and come first. A key that
+/// stays keeps its line, including the comment.
 fn rewrite_lines(text: &str, keyring: &Keyring) -> String {
     let lines: Vec<_> = text.lines().map(|line| (line, parse(line).ok())).collect();
     let line_of = |key: &Key| {
@@ -133,6 +141,7 @@ fn rewrite_lines(text: &str, keyring: &Keyring) -> String {
         let digits: String = key.secret().iter().map(|byte| format!("{byte:02x}")).collect();
         old.map_or_else(|| format!("{} {digits}\n", key.id()), |(line, _)| format!("{line}\n"))
     };
+
     let others = lines.iter().filter(|(_, held)| held.is_none()).map(|(line, _)| format!("{line}\n"));
     others.chain(keyring.keys().iter().map(line_of)).collect()
 }
@@ -145,13 +154,16 @@ fn read_private(path: &Path, readers: Readers) -> Result<(String, u32), Problem>
         io::ErrorKind::PermissionDenied => Problem::Denied(user),
         _ => error.into(),
     })?;
+
     let metadata = file.metadata()?;
     if !may_own(metadata.uid(), user, || std::fs::read_to_string("/etc/passwd").unwrap_or_default()) {
         return Err(Problem::Foreign(metadata.uid()));
     }
+
     let mode = metadata.mode() & 0o777;
     let is_read_only = fstatvfs(&file).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY));
     check_mode(mode, metadata.uid(), is_read_only, readers)?;
+
     Ok((base::text::read(file, FILE_MAX)?, mode))
 }
 
@@ -160,6 +172,7 @@ fn read_private(path: &Path, _readers: Readers) -> Result<(String, u32), Problem
     Ok((base::text::read(file::open(path)?, FILE_MAX)?, 0))
 }
 
+/// Checks that a file's mode grants no more access than `readers` allows for its owner.
 #[cfg(unix)]
 fn check_mode(mode: u32, owner: u32, is_mounted_read_only: bool, readers: Readers) -> Result<(), Problem> {
     let allowed = match (readers, owner) {
@@ -168,6 +181,7 @@ fn check_mode(mode: u32, owner: u32, is_mounted_read_only: bool, readers: Reader
         (Readers::Trusted, 0) => 0o750,
         (Readers::Trusted, _) => 0o700,
     };
+
     match mode & !allowed {
         0 => Ok(()),
         excess if excess & 0o055 == 0 => Err(Problem::Writable(mode)),
@@ -175,7 +189,8 @@ fn check_mode(mode: u32, owner: u32, is_mounted_read_only: bool, readers: Reader
     }
 }
 
-/// Returns true if an agent of `user` accepts a file of `owner`. `users` returns the contents of `/etc/passwd`.
+/// Returns true if an agent that runs as `user` accepts a file that belongs to `owner`. `users` returns the contents of
+/// `/etc/passwd`.
 #[cfg(unix)]
 fn may_own(owner: u32, user: u32, users: impl FnOnce() -> String) -> bool {
     let is_ours = |line: &str| {
@@ -189,6 +204,7 @@ fn is_json(text: &str) -> bool {
     text.lines().any(|line| line.trim_start().starts_with(['[', '{']))
 }
 
+/// Parses a key file of either format. An error has the line number, if it concerns a single line.
 fn parse(text: &str) -> Result<Keyring, (Option<usize>, Problem)> {
     if is_json(text) {
         #[cfg(feature = "serf")]
@@ -196,6 +212,7 @@ fn parse(text: &str) -> Result<Keyring, (Option<usize>, Problem)> {
         #[cfg(not(feature = "serf"))]
         return Err((None, Problem::Syntax("Serf's JSON needs the feature `serf` of gossip-node")));
     }
+
     let mut keys = Vec::new();
     let mut plain = None;
     for (number, line) in (1..).zip(text.lines()) {
@@ -203,14 +220,17 @@ fn parse(text: &str) -> Result<Keyring, (Option<usize>, Problem)> {
         if !text.contains('\n') && line.trim().contains('\r') {
             return Err(syntax("lines end with CR alone: save the file with LF or CRLF"));
         }
+
         let line = line.split('#').next().unwrap_or_default().trim();
         if line.is_empty() {
             continue;
         }
+
         let Some((first, second)) = line.split_once(char::is_whitespace) else {
             return Err(syntax("a line is an id and a key, or `plain` and a word; a key of Serf is written [\"KEY\"]"));
         };
         let second = second.trim_start();
+
         if first == "plain" {
             let rule = match second {
                 "refused" => Plain::Refused,
@@ -223,6 +243,7 @@ fn parse(text: &str) -> Result<Keyring, (Option<usize>, Problem)> {
             }
             continue;
         }
+
         let id = first.parse().map_err(|_| syntax("the id of a key is a number from 0 to 255"))?;
         let secret = secret(second).ok_or_else(|| syntax("a key is 64 hexadecimal digits"))?;
         if keys.iter().any(|key: &Key| key.id() == id) {
@@ -230,15 +251,18 @@ fn parse(text: &str) -> Result<Keyring, (Option<usize>, Problem)> {
         }
         keys.push(Key::new(id, secret));
     }
+
     let keyring = Keyring::new(&keys).map_err(|error| (None, error.into()))?;
     Ok(keyring.with_plain(plain.unwrap_or_default()))
 }
 
+/// Decodes a secret from exactly 64 hexadecimal digits.
 fn secret(digits: &str) -> Option<[u8; KEY_LEN]> {
     let mut secret = [0; KEY_LEN];
     if digits.len() != 2 * KEY_LEN {
         return None;
     }
+
     for (byte, pair) in secret.iter_mut().zip(digits.as_bytes().chunks_exact(2)) {
         let digit = |digit: u8| char::from(digit).to_digit(16);
         *byte = (digit(pair[0])? << 4 | digit(pair[1])?) as u8;
@@ -261,10 +285,12 @@ mod tests {
         let text = format!("# ours\n\n7 {}\n 200\t{}  # former\nplain accepted\n", "aB".repeat(32), "01".repeat(32));
         let expected = Keyring::new(&[key(7, 0xab), key(200, 1)]).unwrap().with_plain(Plain::Accepted);
         assert_eq!(parse(&text).unwrap(), expected);
+
         for (word, plain) in [("refused", Plain::Refused), ("sent", Plain::Sent)] {
             let text = format!("plain {word}\n7 {}", "ab".repeat(32));
             assert_eq!(parse(&text).unwrap(), Keyring::new(&[key(7, 0xab)]).unwrap().with_plain(plain));
         }
+
         let text = format!("0 {}", "00".repeat(32));
         assert_eq!(parse(&text).unwrap(), Keyring::new(&[key(0, 0)]).unwrap(), "plain is refused unless it is said");
     }
@@ -308,10 +334,13 @@ mod tests {
         ] {
             assert_eq!(may_own(owner, user, users), expected, "a file of {owner} for {user}");
         }
+
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("keys");
         std::fs::write(&path, format!("1 {}\n", "5a".repeat(32))).unwrap();
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).unwrap();
+
+        // Changing the owner needs privileges, so this part is skipped without them.
         if std::os::unix::fs::chown(&path, Some(54_321), None).is_ok() {
             let error = read(&path).unwrap_err().to_string();
             assert!(error.contains("keys: belongs to user 54321"), "{error}");
@@ -331,6 +360,7 @@ mod tests {
         ] {
             assert_eq!(check_mode(mode, owner, is_read_only, Readers::Trusted).is_ok(), expected, "{mode:o} {owner}");
         }
+
         assert!(check_mode(0o644, 1000, false, Readers::Anybody).is_ok());
         assert!(check_mode(0o666, 1000, false, Readers::Anybody).is_err());
     }
@@ -348,6 +378,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("keys");
         std::fs::write(&path, format!("1 {}\n", "5a".repeat(32))).unwrap();
+
         for (mode, refused) in [(0o644, true), (0o604, true), (0o600, false), (0o400, false)] {
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
             match read(&path) {
@@ -361,6 +392,7 @@ mod tests {
                 }
             }
         }
+
         let error = read(&dir.path().join("none")).unwrap_err().to_string();
         assert!(error.contains("none: cannot be read"), "{error}");
     }

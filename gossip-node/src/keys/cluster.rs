@@ -1,4 +1,7 @@
-//! The coordinator's part in listing and changing the keys of all live members.
+//! Lists and changes the encryption keys of all live members, on behalf of Serf's RPC.
+//!
+//! This is the side of the coordinator, the agent that starts the operation. A change first reserves every member under
+//! a random ticket. It is applied only if all members respond and none objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,22 +20,24 @@ use super::secret::fingerprint;
 use crate::calls::Service;
 use crate::{Agent, Error, Member, State};
 
-/// Most calls in flight.
+/// The maximum number of members that are called at a time.
 const CALLS_MAX: usize = 32;
 
-/// Attempts to reserve the members while other changes compete, and the longest pause between two, in milliseconds.
+/// The maximum number of attempts to reserve the members while other changes compete for them.
 const ATTEMPTS: usize = 6;
+/// The upper bound of the random pause between two attempts, in milliseconds.
 const BACKOFF_MAX_MS: u64 = 500;
 
 const BUSY: &str = "another key change is in progress: try again";
 
-/// The outcome at all live members.
+/// The outcome of listing or changing the keys of all live members.
 #[derive(Debug, Default)]
 pub(crate) struct Report {
+    /// The number of members that the report covers.
     pub(crate) members: usize,
     /// Number of members that sent no response.
     pub(crate) silent: usize,
-    /// Names of members, each with the reason.
+    /// The name of each member at which the operation failed, with the reason.
     pub(crate) failures: Vec<(String, String)>,
     /// Whether any member was told to change its keys.
     pub(crate) is_applied: bool,
@@ -40,9 +45,12 @@ pub(crate) struct Report {
     pub(crate) keys: BTreeMap<(u8, u64), Listed>,
 }
 
+/// One key in a listing.
 #[derive(Debug, Default)]
 pub(crate) struct Listed {
+    /// The number of members that hold the key.
     pub(crate) holders: usize,
+    /// The key itself, if secrets were listed.
     pub(crate) secret: Option<Key>,
 }
 
@@ -50,6 +58,7 @@ pub(crate) struct Listed {
 pub(crate) async fn list(agent: &Agent, with_secrets: bool) -> Result<Report, Error> {
     let with_secrets = check_encrypted(&own_keys(agent).await?).is_ok() && with_secrets;
     let request = if with_secrets { Request::ListSecrets } else { Request::List };
+
     let members = live_members(agent).await?;
     let mut report = Report { members: members.len(), ..Report::default() };
     for (member, response) in call_all(agent, &members, &request).await {
@@ -63,18 +72,22 @@ pub(crate) async fn list(agent: &Agent, with_secrets: bool) -> Result<Report, Er
                 continue;
             }
         };
+
         for (name, secret) in keys {
             report.keys.entry(name).or_insert(Listed { holders: 0, secret }).holders += 1;
         }
     }
+
     Ok(report)
 }
 
-/// Changes the keys of all live members, unless one of them cannot follow.
+/// Changes the keys of all live members. If any member cannot make the change, no member is told to. Retries after a
+/// random pause if the only obstacle is a competing change.
 pub(crate) async fn change(agent: &Agent, action: Action, key: &Key) -> Result<Report, Error> {
     let locks = agent.with(|driver| Arc::clone(&driver.key_locks)).await?;
     let _coordinating = locks.coordinator.lock().await;
     check_encrypted(&own_keys(agent).await?).map_err(|reason| Error::config("keyring", reason))?;
+
     let mut attempts = 1;
     loop {
         let ticket = SysRng.try_next_u64().map_err(|error| Error::config("keyring", error.to_string()))?;
@@ -82,14 +95,17 @@ pub(crate) async fn change(agent: &Agent, action: Action, key: &Key) -> Result<R
         if report.is_applied || attempts == ATTEMPTS || report.failures.iter().any(|(_, reason)| reason != BUSY) {
             return Ok(report);
         }
+
         attempts += 1;
         sleep(Duration::from_millis(ticket % BACKOFF_MAX_MS)).await;
     }
 }
 
+/// Makes one attempt: reserves all live members, and then either applies the change or releases them again.
 async fn attempt(agent: &Agent, ticket: u64, action: Action, key: &Key) -> Result<Report, Error> {
     let members = live_members(agent).await?;
     let mut report = Report { members: members.len(), ..Report::default() };
+
     let (mut reserved, mut inventories) = (Vec::new(), Vec::new());
     for (member, response) in call_all(agent, &members, &Request::Reserve(ticket)).await {
         if let Ok(Response::Inventory(inventory)) = response {
@@ -100,6 +116,7 @@ async fn attempt(agent: &Agent, ticket: u64, action: Action, key: &Key) -> Resul
         }
     }
     report.fail_newcomers(&members, live_members(agent).await?);
+
     match plan(action, key, &inventories) {
         Ok(edit) if report.failures.is_empty() => return apply(agent, &members, ticket, edit).await,
         Ok(_) => {}
@@ -108,10 +125,12 @@ async fn attempt(agent: &Agent, ticket: u64, action: Action, key: &Key) -> Resul
             report.failures.extend(named);
         }
     }
+
     call_all(agent, &reserved, &Request::Release(ticket)).await;
     Ok(report)
 }
 
+/// Runs the second round, in which the reserved members save and apply the edit.
 async fn apply(agent: &Agent, members: &[Member], ticket: u64, edit: Edit) -> Result<Report, Error> {
     let mut report = Report { members: members.len(), is_applied: true, ..Report::default() };
     for (member, response) in call_all(agent, members, &Request::Apply(ticket, edit)).await {
@@ -119,11 +138,13 @@ async fn apply(agent: &Agent, members: &[Member], ticket: u64, edit: Edit) -> Re
             report.fail(member, response);
         }
     }
+
     report.fail_newcomers(members, live_members(agent).await?);
     Ok(report)
 }
 
 impl Report {
+    /// Records a member's error, refusal or unexpected response as a failure.
     fn fail(&mut self, member: &Member, response: Result<Response, Error>) {
         self.silent += usize::from(response.is_err());
         let reason = match response {
@@ -135,6 +156,7 @@ impl Report {
         self.failures.push((member.name.clone(), reason));
     }
 
+    /// Records a failure for each live member that was not asked, because it joined during the change.
     fn fail_newcomers(&mut self, asked: &[Member], live: Vec<Member>) {
         let asked: BTreeSet<_> = asked.iter().map(|member| member.address).collect();
         for member in live.into_iter().filter(|member| !asked.contains(&member.address)) {
@@ -153,7 +175,7 @@ async fn live_members(agent: &Agent) -> Result<Vec<Member>, Error> {
     Ok(agent.members().await?.into_iter().filter(|member| member.state == State::Alive).collect())
 }
 
-/// Returns each member with its response, in the given order.
+/// Sends a request to all `members` concurrently. Returns each member with its response, in the given order.
 async fn call_all<'a>(
     agent: &Agent,
     members: &'a [Member],
@@ -161,11 +183,13 @@ async fn call_all<'a>(
 ) -> Vec<(&'a Member, Result<Response, Error>)> {
     let mut responses: Vec<_> = members.iter().map(|member| (member, Err(Error::Ended))).collect();
     let (mut waiting, mut calls) = (members.iter().enumerate(), JoinSet::new());
+
     loop {
         for (at, member) in waiting.by_ref().take(CALLS_MAX - calls.len()) {
             let (agent, to, request) = (agent.clone(), member.address, request.write());
             calls.spawn(async move { (at, agent.call(to, Service::Keys, request).await) });
         }
+
         let Some(Ok((at, response))) = calls.join_next().await else { return responses };
         let unreadable = || Response::Refused("its response cannot be read".to_owned());
         responses[at].1 = response.map(|bytes| Response::read(&bytes).unwrap_or_else(unreadable));

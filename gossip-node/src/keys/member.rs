@@ -1,4 +1,6 @@
-//! A member's part in listing and changing keys.
+//! Serves the calls with which another agent, the coordinator, lists or changes this agent's encryption keys.
+//!
+//! A change first reserves this agent under a ticket, and a second call then applies it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,11 +16,12 @@ use super::store::Store;
 use crate::handle::WeakHandle;
 use crate::{Driver, Error};
 
+/// The reason for refusing a request. Its text is sent to the coordinator.
 type Refusal = Box<dyn std::error::Error + Send + Sync>;
 
 pub(super) const NO_KEYRING: &str = "the agent has no keyring, so nothing is encrypted";
 
-/// Responds to a call. Every request may be repeated.
+/// Serves one encoded request and returns the encoded response. Every request is safe to repeat.
 pub(crate) async fn serve(agent: WeakHandle, from: SocketAddr, request: Bytes) -> Bytes {
     respond(&agent, from, &request).await.unwrap_or_else(|reason| Response::Refused(reason.to_string())).write()
 }
@@ -33,16 +36,20 @@ pub(super) fn check_encrypted(keyring: &Keyring) -> Result<(), &'static str> {
     }
 }
 
+/// Decodes a request and carries it out, while holding the lock on this agent's keys.
 async fn respond(agent: &WeakHandle, from: SocketAddr, request: &[u8]) -> Result<Response, Refusal> {
     let request = Request::read(request).ok_or("it does not know this request: upgrade it")?;
+
     let locks = agent.with(|driver| Arc::clone(&driver.key_locks)).await?;
     let mut reservation = locks.member.lock().await;
     let (keyring, store) = agent.with(|driver| (driver.keyring.clone(), Store::of(&driver.config))).await?;
     let keyring = keyring.ok_or(NO_KEYRING)?;
+    // A missing store fails only `Reserve` and `Apply`, so keys that the program supplies can still be listed.
     let store = store.ok_or("its program gives it its keys: change them there");
     if request != Request::List {
         check_encrypted(&keyring)?;
     }
+
     Ok(match request {
         Request::List => Response::Inventory(Inventory::new(&keyring, false)),
         Request::ListSecrets => Response::Secrets(keyring.keys().to_vec()),
@@ -65,7 +72,7 @@ async fn respond(agent: &WeakHandle, from: SocketAddr, request: &[u8]) -> Result
     })
 }
 
-/// Saves a change, then puts it to use.
+/// Saves the edited keyring to the store, and only then starts to use it.
 async fn apply(agent: &WeakHandle, from: SocketAddr, edit: &Edit, old: Keyring, store: Store) -> Result<(), Refusal> {
     let new = edit.apply(&old)?;
     if new != old {
@@ -78,6 +85,7 @@ async fn apply(agent: &WeakHandle, from: SocketAddr, edit: &Edit, old: Keyring, 
 }
 
 impl Driver {
+    /// Switches the protocol to other keys, or turns encryption off with `None`.
     pub(crate) fn set_keyring(&mut self, keyring: Option<Keyring>) -> Result<(), Error> {
         self.command(Command::SetKeyring { keyring: keyring.clone() })?;
         self.keyring = keyring;

@@ -1,4 +1,7 @@
-//! Calls about keys. Tickets and fingerprints have eight bytes, big-endian; secrets have 32.
+//! The wire format of the calls that list and change encryption keys.
+//!
+//! A ticket is a random number that identifies one change, and a fingerprint identifies a secret without revealing it.
+//! Both have eight bytes and are big-endian. A secret has 32 bytes.
 //!
 //! ```text
 //!   request    0                           list
@@ -19,22 +22,27 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use gossip_core::Key;
 use gossip_core::keyring::KEY_LEN;
 
-/// Longest reason for a refusal, in bytes. It fits into the smallest datagram.
+/// The maximum length of the reason for a refusal, in bytes. It fits into the smallest datagram.
 const REASON_MAX: usize = 320;
 
+/// A request from the agent that coordinates the operation to a member.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Request {
     List,
     ListSecrets,
+    /// Reserves the member for the change with this ticket, and asks which keys it holds.
     Reserve(u64),
+    /// Ends the reservation with this ticket, without a change.
     Release(u64),
+    /// Applies the edit, provided that the member is still reserved under this ticket.
     Apply(u64, Edit),
 }
 
-/// A change of one keyring. Keys that it holds already are named by their fingerprints.
+/// A change to one keyring. Keys that the keyring already holds are named by their fingerprints.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Edit {
     Install(Key),
+    /// Makes a key the primary one, which encrypts.
     Use(u64),
     Remove(u64),
 }
@@ -43,15 +51,17 @@ pub(super) enum Edit {
 pub(super) enum Response {
     Done,
     Refused(String),
+    /// The member is reserved for another change.
     Busy,
     Inventory(Inventory),
     Secrets(Vec<Key>),
 }
 
-/// What a member holds.
+/// The keys that a member holds, without their secrets.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Inventory {
-    /// Whether its file stores ids, which must then differ. Serf's format does not. Only `Reserve` finds this out.
+    /// Whether the member's key file stores ids, which must then be unique. Serf's format does not store them. Only the
+    /// response to `Reserve` reports this; in a listing it is always false.
     pub(super) stores_ids: bool,
     /// Ids and fingerprints, the primary key first.
     pub(super) keys: Vec<(u8, u64)>,
@@ -62,6 +72,7 @@ impl Request {
         let numbers = |kind: u8, numbers: &[u64]| -> Vec<u8> {
             std::iter::once(kind).chain(numbers.iter().flat_map(|number| number.to_be_bytes())).collect()
         };
+
         Bytes::from(match *self {
             Self::List => vec![0],
             Self::ListSecrets => vec![1],
@@ -85,6 +96,7 @@ impl Request {
             6 => Self::Apply(number(rest)?, Edit::Remove(number(rest)?)),
             _ => return None,
         };
+
         rest.is_empty().then_some(request)
     }
 }
@@ -124,17 +136,20 @@ impl Response {
     }
 }
 
+/// Appends a key's id and secret to `bytes`.
 fn with_key(mut bytes: Vec<u8>, key: &Key) -> Vec<u8> {
     bytes.put_u8(key.id());
     bytes.put_slice(key.secret());
     bytes
 }
 
+/// Reads a ticket or a fingerprint.
 fn number(rest: &mut &[u8]) -> Option<u64> {
     rest.try_get_u64().ok()
 }
 
-/// Takes a key. The protocol cannot use one that consists of zeros.
+/// Reads a key's id and secret. Returns `None` if they are truncated or the secret is all zeros, which the protocol
+/// cannot use.
 fn key(rest: &mut &[u8]) -> Option<Key> {
     let (id, mut secret) = (rest.try_get_u8().ok()?, [0; KEY_LEN]);
     rest.try_copy_to_slice(&mut secret).ok()?;
@@ -150,12 +165,14 @@ mod tests {
         let key = Key::new(7, [1; KEY_LEN]);
         let edits = [Edit::Install(key.clone()), Edit::Use(2), Edit::Remove(3)].map(|edit| Request::Apply(1, edit));
         assert_eq!(edits[1].write()[..], [5, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2]);
+
         let others = [Request::List, Request::ListSecrets, Request::Reserve(1), Request::Release(1)];
         for request in others.into_iter().chain(edits) {
             let bytes = request.write();
             assert!((0..bytes.len()).all(|len| Request::read(&bytes[..len]).is_none()));
             assert_eq!(Request::read(&bytes), Some(request));
         }
+
         let inventory = Response::Inventory(Inventory { stores_ids: true, keys: vec![(1, 2), (3, 4)] });
         let refused = Response::Refused("no".to_owned());
         for response in [Response::Done, refused, Response::Busy, inventory, Response::Secrets(vec![key])] {

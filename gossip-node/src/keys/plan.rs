@@ -1,4 +1,7 @@
-//! Decides whether a key change is safe, and what it makes of a keyring.
+//! Decides whether a change of encryption keys is safe for all members, and applies a change to one keyring.
+//!
+//! The decision is based on each member's inventory, which lists the ids and fingerprints of its keys. This module does
+//! no IO.
 
 use gossip_core::keyring::KEYS_MAX;
 use gossip_core::{Key, Keyring};
@@ -13,15 +16,18 @@ const IS_PRIMARY: &str = "this is its primary key: use another one first";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
     Install,
+    /// Makes the key the primary one, which encrypts.
     Use,
     Remove,
 }
 
-/// Returns the edit for all members, or the indices of those that prevent it, with their reasons.
+/// Returns the edit to send to all members. If some members prevent the change, returns their indices in `members`
+/// instead, each with its reason.
 pub(super) fn plan(action: Action, key: &Key, members: &[Inventory]) -> Result<Edit, Vec<(usize, &'static str)>> {
     let key = Key::new(choose_id(key, members), *key.secret());
     let objections = members.iter().enumerate().filter_map(|(at, member)| Some((at, objection(action, &key, member)?)));
     let objections: Vec<_> = objections.collect();
+
     match action {
         _ if !objections.is_empty() => Err(objections),
         Action::Install => Ok(Edit::Install(key)),
@@ -30,7 +36,8 @@ pub(super) fn plan(action: Action, key: &Key, members: &[Inventory]) -> Result<E
     }
 }
 
-/// Prefers the id that the key has somewhere, then the derived one, then the next that is free in all files.
+/// Chooses the id for a key. The first choice is the id under which some member already holds the key. The next is the
+/// id derived from the secret, or the first one after it that no key file has taken.
 fn choose_id(key: &Key, members: &[Inventory]) -> u8 {
     let derived = derived_id(key);
     let mut candidates = (0..=u8::MAX).map(|step| derived.wrapping_add(step));
@@ -38,6 +45,7 @@ fn choose_id(key: &Key, members: &[Inventory]) -> u8 {
     members.iter().find_map(|member| member.id_of(key)).or(free).unwrap_or(derived)
 }
 
+/// Returns the reason why a member cannot carry out an action, or `None` if it can.
 fn objection(action: Action, key: &Key, member: &Inventory) -> Option<&'static str> {
     match (action, member.id_of(key)) {
         (Action::Remove, _) => (member.keys.first()?.1 == fingerprint(key)).then_some(IS_PRIMARY),
@@ -45,6 +53,7 @@ fn objection(action: Action, key: &Key, member: &Inventory) -> Option<&'static s
         (Action::Use, None) => Some(NOT_INSTALLED),
         (Action::Install, None) if member.keys.len() >= KEYS_MAX => Some("its keyring is full: remove a key first"),
         (Action::Install, None) => {
+            // A file without ids can hold a key only under the id that is derived from its secret.
             let fits = if member.stores_ids { !member.has_taken(key.id()) } else { key.id() == derived_id(key) };
             (!fits).then_some("its key file cannot hold the id that other members need for this key: take another key")
         }
@@ -56,11 +65,13 @@ impl Inventory {
         Self { stores_ids, keys: keyring.keys().iter().map(|key| (key.id(), fingerprint(key))).collect() }
     }
 
+    /// Returns the id under which the member holds this key's secret.
     fn id_of(&self, key: &Key) -> Option<u8> {
         let wanted = fingerprint(key);
         self.keys.iter().find(|(_, held)| *held == wanted).map(|&(id, _)| id)
     }
 
+    /// Returns true if an id is unavailable for a new key. In a file that stores no ids, keys may share one.
     fn has_taken(&self, id: u8) -> bool {
         self.stores_ids && self.keys.iter().any(|&(held, _)| held == id)
     }
@@ -80,6 +91,7 @@ impl Edit {
             Self::Remove(unwanted) if fingerprint(&keys[0]) == unwanted => return Err(IS_PRIMARY.to_owned()),
             Self::Remove(unwanted) => keys.retain(|key| fingerprint(key) != unwanted),
         }
+
         Ok(Keyring::with_shared_ids(&keys).map_err(|error| error.to_string())?.with_plain(keyring.plain()))
     }
 }
@@ -97,9 +109,11 @@ mod tests {
     fn one_member_that_would_be_cut_off_prevents_a_change() {
         let [old, new] = [1, 2].map(|byte| from_bytes(&[byte; 16]).unwrap());
         let members = [member(false, &[&new, &old]), member(false, &[&old])];
+
         assert_eq!(plan(Action::Use, &new, &members), Err(vec![(1, NOT_INSTALLED)]));
         assert_eq!(plan(Action::Remove, &old, &members), Err(vec![(1, IS_PRIMARY)]));
         assert_eq!(plan(Action::Use, &old, &members), Ok(Edit::Use(fingerprint(&old))));
+
         let renumbered = Key::new(new.id().wrapping_add(1), *new.secret());
         assert!(plan(Action::Use, &new, &[member(true, &[&old, &new]), member(true, &[&old, &renumbered])]).is_err());
         assert!(plan(Action::Install, &new, &[member(false, &[&old; KEYS_MAX])]).is_err());
@@ -111,8 +125,10 @@ mod tests {
         let rival = Key::new(new.id(), [1; 32]);
         let later = |step| Key::new(new.id().wrapping_add(step), *new.secret());
         let install = |members: &[Inventory]| plan(Action::Install, &new, members);
+
         assert_eq!(install(&[member(false, &[&rival])]), Ok(Edit::Install(later(0))));
         assert_eq!(install(&[member(true, &[&rival])]), Ok(Edit::Install(later(1))));
+
         let partly = [member(true, &[&rival]), member(true, &[&rival, &later(9)])];
         assert_eq!(install(&partly), Ok(Edit::Install(later(9))));
         assert!(install(&[member(true, &[&rival]), member(false, &[&rival])]).is_err());

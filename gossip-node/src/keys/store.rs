@@ -1,4 +1,5 @@
-//! The place where an agent keeps its keys. All methods block.
+//! Loads and saves an agent's encryption keys, in the place that its configuration names. The methods do blocking file
+//! IO.
 
 use std::path::{Path, PathBuf};
 
@@ -10,29 +11,33 @@ use super::secret::fingerprint;
 use crate::keyring_file::{KeyFile, Readers};
 use crate::{Config, file};
 
+/// The place where an agent keeps its keys.
 #[derive(Debug, Clone)]
 pub(super) enum Store {
+    /// A key file, and the policy for its permissions.
     File(PathBuf, Readers),
-    /// Serf's `encrypt_key`, and the file in the data folder that supersedes it after a change. The file is named after
-    /// the key, so that another `encrypt_key` takes effect.
+    /// The key from Serf's setting `encrypt_key`, and the file in the data folder that supersedes it after a change.
+    /// The file is named after the key's fingerprint, so that a different `encrypt_key` takes effect again.
     Setting(Key, Option<PathBuf>),
 }
 
 impl Store {
-    /// Returns `None` for an agent without keys.
+    /// Returns the store that the configuration names, or `None` if it names no keys.
     pub(super) fn of(config: &Config) -> Option<Self> {
         let serf = &config.serf;
         if let Some(key) = &serf.encrypt_key {
             let saved = config.data.as_ref().map(|data| data.join(format!("keys-{:016x}.json", fingerprint(key))));
             return Some(Self::Setting(key.clone(), saved));
         }
+
         let of_serf = serf.keyring_file.clone().map(|path| Self::File(path, Readers::Anybody));
         of_serf.or_else(|| config.keyring.clone().map(|path| Self::File(path, Readers::Trusted)))
     }
 
-    /// Returns the keys, and logs what an operator should know about them.
+    /// Reads the keys. Logs a warning if other users can read them, or if a saved file supersedes `encrypt_key`.
     pub(super) fn load(&self) -> Result<Keyring, String> {
         let file = self.read()?;
+
         match self {
             Self::File(path, _) if file.is_exposed => {
                 warn!(
@@ -45,10 +50,12 @@ impl Store {
             }
             _ => {}
         }
+
         Ok(file.keyring)
     }
 
-    /// Checks that a change of the keys in use can be saved. Returns whether the file stores ids.
+    /// Checks that a change could be saved: the file must be writable and still hold the keys in use. Returns whether
+    /// the file's format stores ids.
     pub(super) fn check(&self, in_use: &Keyring) -> Result<bool, String> {
         let (path, file) = (self.path()?, self.read()?);
         file::check_writable(path).map_err(|error| unwritable(path, &error))?;
@@ -62,6 +69,7 @@ impl Store {
         if file.keyring != *in_use && file.keyring != *new {
             return Err(edited(path));
         }
+
         let text = file.rewrite(new).ok_or_else(|| format!("{} cannot hold this key: take another", path.display()))?;
         file::replace(path, text.as_bytes()).map_err(|error| unwritable(path, &error))
     }
@@ -75,13 +83,14 @@ impl Store {
                 return Err("this looks like a key: save it in a file, and name that file".to_owned());
             }
             Self::File(path, readers) => KeyFile::read(path, *readers),
-            // Kubernetes opens the files of a data volume to the pod's group.
+            // Kubernetes makes the files of a data volume accessible to the pod's group.
             Self::Setting(_, Some(path)) if !is_missing(path) => KeyFile::read(path, Readers::Anybody),
             Self::Setting(key, _) => return Ok(KeyFile::unsaved(key.clone())),
         };
         read.map_err(|error| error.to_string())
     }
 
+    /// Returns the file to which changed keys are saved.
     fn path(&self) -> Result<&Path, &'static str> {
         match self {
             Self::File(path, _) | Self::Setting(_, Some(path)) => Ok(path),
@@ -92,7 +101,8 @@ impl Store {
     }
 }
 
-/// Recognises hexadecimal and padded Base64 keys, which an error must not repeat.
+/// Returns true if a supposed path looks like a hexadecimal or padded Base64 key, which an error message must not
+/// repeat.
 fn looks_like_key(text: &str) -> bool {
     let last = text.rsplit(' ').next().unwrap_or(text);
     match last.len() {
@@ -105,6 +115,7 @@ fn unwritable(path: &Path, error: &std::io::Error) -> String {
     format!("cannot write {}: {error}. Make it writable, or change it at its source and reload", path.display())
 }
 
+/// Returns the error message for a key file that was edited after the agent read it.
 fn edited(path: &Path) -> String {
     format!("{} differs from the keys in use: reload that agent first", path.display())
 }

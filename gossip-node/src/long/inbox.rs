@@ -1,4 +1,7 @@
-//! Messages that wait for the application. Each is either taken or withdrawn, so its sender can be told which.
+//! The queue of received long messages that wait for the application.
+//!
+//! Each message is either taken or withdrawn after a timeout, never both, so its sender can be told whether it was
+//! delivered.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,6 +12,7 @@ use tokio::time::timeout;
 
 use super::LongMessage;
 
+/// The queued messages, each with the channel that reports when it is taken.
 type Waiting = VecDeque<(LongMessage, oneshot::Sender<()>)>;
 
 #[derive(Debug, Default)]
@@ -18,19 +22,25 @@ pub(super) struct Inbox {
 }
 
 impl Inbox {
-    /// Returns true if the application takes the message within `limit`. Otherwise it never will.
+    /// Queues a message, and returns true if the application takes it within `limit`. Otherwise the message is
+    /// withdrawn, and the application never sees it.
     pub(super) async fn offer(&self, message: LongMessage, limit: Duration) -> bool {
         let (taker, mut taken) = oneshot::channel();
         self.lock().push_back((message, taker));
         self.arrived.send_replace(());
+
         if let Ok(result) = timeout(limit, &mut taken).await {
             return result.is_ok();
         }
+
+        // The application may take the message just as the time runs out. Closing the channel before the last check
+        // settles that race.
         taken.close();
         self.lock().retain(|(_, taker)| !taker.is_closed());
         taken.try_recv().is_ok()
     }
 
+    /// Waits for the oldest message that has not been withdrawn, and marks it as taken.
     pub(super) async fn take(&self) -> LongMessage {
         let mut arrived = self.arrived.subscribe();
         loop {

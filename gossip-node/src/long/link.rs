@@ -1,4 +1,5 @@
-//! Streams between agents: TCP, or those of a memory network.
+//! The connections that carry long messages between agents, as frames with a two-byte length. They use TCP, or the
+//! in-process streams of a `MemoryNetwork` in tests.
 
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
@@ -12,14 +13,15 @@ use tokio::time::timeout;
 
 use crate::MemoryNetwork;
 
-/// Longest time to connect, and to write a frame.
+/// The timeout for establishing a TCP connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for writing one frame.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// A stream of frames.
+/// A connection that carries length-prefixed frames.
 pub(super) struct Link(Box<dyn Stream>);
 
 impl Link {
@@ -35,18 +37,20 @@ impl Link {
         Ok(Self(Box::new(stream)))
     }
 
-    /// After an error, the other side has not received the whole frame.
+    /// Writes one frame. After an error, the other side has not received the whole frame.
     pub(super) async fn write(&mut self, frame: &[u8]) -> io::Result<()> {
         let bytes = [&(frame.len() as u16).to_be_bytes(), frame].concat();
         timeout(WRITE_TIMEOUT, self.0.write_all(&bytes)).await?
     }
 
+    /// Reads one frame of at most `max` bytes, within the timeout `limit`.
     pub(super) async fn read(&mut self, max: usize, limit: Duration) -> io::Result<Vec<u8>> {
         let read = async {
             let len = usize::from(self.0.read_u16().await?);
             if len > max {
                 return Err(io::ErrorKind::InvalidData.into());
             }
+
             let mut frame = vec![0; len];
             self.0.read_exact(&mut frame).await.map(|_| frame)
         };
@@ -64,13 +68,16 @@ impl Listener {
         if let Some(network) = memory {
             return Ok(Self::Memory(network.listen(address)));
         }
+
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
         socket.set_nonblocking(true)?;
-        // A restart must not wait for old connections. On Windows this option would let others take the port.
+        // This lets a restarted agent bind while old connections linger. On Windows, the option would let other
+        // programs take the port.
         socket.set_reuse_address(cfg!(unix))?;
         if address.ip() == Ipv6Addr::UNSPECIFIED {
             socket.set_only_v6(false)?;
         }
+
         socket.bind(&address.into())?;
         socket.listen(1024)?;
         TcpListener::from_std(socket.into()).map(Self::Tcp)

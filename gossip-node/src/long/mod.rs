@@ -1,4 +1,7 @@
-//! Long, reliable messages to one member: a connection for each, encrypted with Noise (feature `long-messages`).
+//! Long, reliable messages to one member (feature `long-messages`).
+//!
+//! Each message has its own TCP connection, which is encrypted with the Noise protocol. This file has the public
+//! methods and the sending side; `serve` has the receiving side.
 
 mod inbox;
 mod link;
@@ -24,10 +27,12 @@ use link::{Link, Listener};
 pub use protocol::LONG_MESSAGE_MAX;
 use protocol::{Greeting, Identity, Refusal, SHORT_FRAME_MAX, Sending};
 
-/// Longest time to wait for a frame, for the application to take a message, and for the receipt. Before the receipt,
-/// the data in the kernel's buffers still has to travel.
+/// The timeout for reading one frame.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time that the receiving application has to take a message.
 const TAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout for the receiver's acknowledgement. It is long because the data in the kernel's buffers still has to
+/// travel first.
 const RECEIPT_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// A message from [`Agent::send_long`].
@@ -42,18 +47,21 @@ pub struct LongMessage {
     pub payload: Bytes,
 }
 
-/// The driver's part.
+/// The state that the agent's event loop keeps for long messages.
 #[derive(Debug)]
 pub(crate) struct LongMessages {
+    /// The in-process network that replaces TCP in tests.
     memory: Option<MemoryNetwork>,
-    /// `None` if this agent accepts none.
+    /// The received messages that wait for the application, or `None` if this agent accepts no long messages.
     inbox: Option<Arc<Inbox>>,
+    /// The number of messages that the application has taken.
     received: u64,
+    /// The number of incoming connections that ended without a delivery.
     refused: u64,
 }
 
 impl LongMessages {
-    /// Listens at `address` in one of `tasks`, if the configuration says so.
+    /// Creates the state. If the configuration enables long messages, also spawns a listener at `address` in `tasks`.
     pub(crate) fn new(
         config: &Config,
         (address, memory): (SocketAddr, Option<MemoryNetwork>),
@@ -68,6 +76,7 @@ impl LongMessages {
             })?;
             tasks.spawn(serve::run(listener, agent, Arc::clone(inbox)));
         }
+
         Ok(Self { memory, inbox, received: 0, refused: 0 })
     }
 
@@ -77,27 +86,32 @@ impl LongMessages {
 }
 
 impl Agent {
-    /// Sends up to [`LONG_MESSAGE_MAX`] bytes to a member, by name or address, that has set
-    /// [`long_messages`](Config::long_messages). It succeeds when [`receive_long`](Self::receive_long) has returned the
-    /// message there, so the two calls must run at the same time. A message is delivered whole and at most once.
+    /// Sends up to [`LONG_MESSAGE_MAX`] bytes to a member, given by name or address, that has set
+    /// [`long_messages`](Config::long_messages).
+    ///
+    /// This succeeds once [`receive_long`](Self::receive_long) has returned the message at that member, so the two
+    /// calls must run at the same time. A message is delivered whole and at most once.
     ///
     /// # Errors
-    /// After [`Error::Unconfirmed`] the message may have been delivered. After all others it was not:
+    /// After [`Error::Unconfirmed`], the message may have been delivered. After any other error it was not: that is
     /// [`Error::NotDelivered`], a member that is unknown or not alive, or a payload that is too long.
     pub async fn send_long(&self, to: &str, payload: impl Into<Bytes>) -> Result<(), Error> {
         let (to, payload) = (to.to_owned(), payload.into());
         if payload.len() > LONG_MESSAGE_MAX {
             return Err(CommandError::PayloadTooLong { len: payload.len(), max: LONG_MESSAGE_MAX }.into());
         }
+
         let prepare = move |driver: &mut Driver| {
             let to = driver.find_live(&to)?;
             Ok::<_, Error>((to, driver.who(to), driver.identity(), driver.long.memory.clone()))
         };
         let (to, member, own, memory) = self.with(prepare).await??;
+
         let (mut link, sending) = match transmit(&own, memory, to, payload).await {
             Ok(sent) => sent,
             Err(reason) => return Err(Error::NotDelivered { member, reason }),
         };
+
         let receipt = link.read(SHORT_FRAME_MAX, RECEIPT_TIMEOUT).await;
         match receipt.map(|frame| sending.on_receipt(&frame)) {
             Ok(Some(Ok(()))) => Ok(()),
@@ -107,8 +121,8 @@ impl Agent {
         }
     }
 
-    /// Waits for the next long message, and acknowledges it. Each goes to one caller. One that nobody takes within
-    /// 10 s fails at its sender. Nothing is lost if the wait is cancelled.
+    /// Waits for the next long message, and acknowledges it. Each message goes to only one caller. If nobody takes a
+    /// message within 10 s, its sender gets an error. Nothing is lost if the wait is cancelled.
     ///
     /// # Errors
     /// [`Error::Config`] unless [`long_messages`](Config::long_messages) is set, or [`Error::Ended`].
@@ -117,6 +131,7 @@ impl Agent {
         let inbox = inbox.ok_or_else(|| {
             Error::config("long_messages", "this agent accepts none: restart it with long_messages = true")
         })?;
+
         tokio::select! {
             message = inbox.take() => Ok(message),
             () = self.handle.closed() => Err(Error::Ended),
@@ -124,7 +139,8 @@ impl Agent {
     }
 }
 
-/// Writes a whole message. After an error, the receiver cannot have all of it.
+/// Connects, does the handshake and writes the whole message. Returns the connection and the state that are needed to
+/// read the receipt. After an error, the receiver cannot have the whole message.
 async fn transmit(
     own: &Identity,
     memory: Option<MemoryNetwork>,
@@ -133,16 +149,20 @@ async fn transmit(
 ) -> Result<(Link, Sending), String> {
     let (broken, refused) = (|error| explain(&error, to), |refusal: Refusal| refusal.reason().to_owned());
     let mut link = Link::connect(memory, own.address, to).await.map_err(broken)?;
+
     let (greeting, hello) = Greeting::new(own, to, payload).map_err(refused)?;
     link.write(&hello).await.map_err(broken)?;
     let reply = link.read(SHORT_FRAME_MAX, FRAME_TIMEOUT).await.map_err(broken)?;
     let mut sending = greeting.on_reply(&reply).map_err(refused)?;
+
     while let Some(frame) = sending.next_frame() {
         link.write(&frame.map_err(refused)?).await.map_err(broken)?;
     }
+
     Ok((link, sending))
 }
 
+/// Describes an error of the connection for the user, with a remedy where one is known.
 fn explain(error: &io::Error, to: SocketAddr) -> String {
     match error.kind() {
         ErrorKind::ConnectionRefused => {

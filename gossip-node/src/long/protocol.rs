@@ -1,4 +1,7 @@
-//! One long message, as state machines without IO. Each frame follows its length, a u16.
+//! The protocol that transfers one long message, as state machines without IO.
+//!
+//! The sender goes from `Greeting` to `Sending`, and the receiver from `Greeted` to `Receiving`. On the wire, each of
+//! these frames is preceded by its length as a u16:
 //!
 //! ```text
 //!   sender     hello     "HL", version 1, cluster tag u16, has a key u8, key id u8,
@@ -7,7 +10,8 @@
 //!   sender     data      Noise messages, at least one
 //!   receiver   receipt   a Noise message: 0, or a refusal u8
 //! ```
-//! The first seven bytes are the prologue. The pre-shared key is that of the cluster, or zeros.
+//! The first seven bytes of the hello are the Noise prologue. The pre-shared key is one of the cluster's keys, or all
+//! zeros if there is none. The contents of the first Noise message are called the envelope.
 
 use std::net::SocketAddr;
 
@@ -16,20 +20,23 @@ use gossip_core::wire::{Reader, Writer};
 use gossip_core::{ClusterTag, Key, Keyring, Plain};
 use snow::{Builder, HandshakeState, TransportState};
 
-/// Most bytes of a long message: 16 MiB.
+/// The maximum size of a long message: 16 MiB.
 pub const LONG_MESSAGE_MAX: usize = 16 << 20;
 
 const PATTERN: &str = "Noise_NNpsk0_25519_ChaChaPoly_SHA256";
+/// The first bytes of a hello: the magic bytes and the version.
 const START: [u8; 3] = [b'H', b'L', 1];
 const PROLOGUE_LEN: usize = 7;
 const NO_KEY: [u8; 32] = [0; 32];
 
-/// Longest frame: of data, and of any other kind.
+/// The maximum length of a data frame.
 pub(super) const FRAME_MAX: usize = u16::MAX as usize;
+/// The maximum length of a hello, a reply or a receipt.
 pub(super) const SHORT_FRAME_MAX: usize = 256;
+/// The length of the authentication tag that Noise adds to each message.
 const TAG_LEN: usize = 16;
 
-/// The reason for which a message was not delivered. The numbers are those on the wire.
+/// The reason why a message was not delivered. The discriminants are the codes on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Refusal {
     Unreadable = 1,
@@ -54,6 +61,7 @@ impl Refusal {
         Self::NotTaken,
     ];
 
+    /// Decodes a verdict: 0 is success, and an unknown code counts as `Unreadable`.
     fn read(code: &[u8]) -> Result<(), Self> {
         if code == [0] {
             return Ok(());
@@ -61,15 +69,18 @@ impl Refusal {
         Err(Self::ALL.into_iter().find(|&known| code == [known as u8]).unwrap_or(Self::Unreadable))
     }
 
+    /// Encodes a verdict: 0 for success, or the refusal's code.
     fn code(verdict: Result<(), Self>) -> [u8; 1] {
         [verdict.map_or_else(|refusal| refusal as u8, |()| 0)]
     }
 
-    /// Returns the reply to a hello that cannot be decrypted.
+    /// Encodes the refusal as an unencrypted reply, for a hello that was rejected before the handshake could be
+    /// completed.
     pub(super) fn in_cleartext(self) -> Vec<u8> {
         vec![0, self as u8]
     }
 
+    /// Returns the explanation that the sender's error message gives, with a remedy where there is one.
     pub(super) const fn reason(self) -> &'static str {
         match self {
             Self::Unreadable => "another program or release responds at its TCP port",
@@ -92,11 +103,12 @@ pub(super) struct Identity {
     pub(super) keyring: Option<Keyring>,
 }
 
+/// Prepares a Noise handshake with a prologue and a pre-shared key.
 fn noise<'a>(prologue: &'a [u8], key: &'a [u8; 32]) -> Result<Builder<'a>, snow::Error> {
     Builder::new(PATTERN.parse()?).prologue(prologue)?.psk(0, key)
 }
 
-/// Runs a step of Noise that writes at most `len` bytes.
+/// Runs a Noise operation that writes at most `len` bytes, and returns these bytes.
 fn output(len: usize, step: impl FnOnce(&mut [u8]) -> Result<usize, snow::Error>) -> Result<Vec<u8>, Refusal> {
     let mut bytes = vec![0; len];
     let len = step(&mut bytes).map_err(|_| Refusal::Unreadable)?;
@@ -104,42 +116,49 @@ fn output(len: usize, step: impl FnOnce(&mut [u8]) -> Result<usize, snow::Error>
     Ok(bytes)
 }
 
-/// A sender that waits for the reply.
+/// The state of a sender that has written its hello, and waits for the reply.
 pub(super) struct Greeting {
     noise: HandshakeState,
     payload: Bytes,
 }
 
-/// A sender whose message is welcome.
+/// The state of a sender whose hello the receiver has accepted.
 pub(super) struct Sending {
     noise: TransportState,
-    /// `None` after the last frame.
+    /// The part of the payload that is still to be sent, or `None` after the last frame.
     rest: Option<Bytes>,
 }
 
 impl Greeting {
-    /// Returns the hello too.
+    /// Begins the handshake. Returns the sender's state and the hello frame to send.
     pub(super) fn new(own: &Identity, to: SocketAddr, payload: Bytes) -> Result<(Self, Vec<u8>), Refusal> {
+        // An agent that sends its datagrams unencrypted uses no key here either, because the receiver may not have one
+        // yet.
         let keyring = own.keyring.as_ref().filter(|keyring| keyring.plain() != Plain::Sent);
         let key = keyring.and_then(|keyring| keyring.keys().first());
         let choice = key.map_or([0, 0], |key| [1, key.id()]);
         let prologue = [&START[..], &own.cluster.0.to_be_bytes(), &choice].concat();
+
         let noise = noise(&prologue, key.map_or(&NO_KEY, Key::secret)).and_then(Builder::build_initiator);
         let mut noise = noise.map_err(|_| Refusal::Unreadable)?;
+
         let mut envelope = [0; 64];
         let mut writer = Writer::new(&mut envelope);
         let len = u32::try_from(payload.len()).map_err(|_| Refusal::TooLong)?;
         writer.address(&own.address).and(writer.address(&to)).and(writer.u32(len)).expect("they take 42 bytes");
+
         let first = output(SHORT_FRAME_MAX, |out| noise.write_message(writer.written(), out))?;
         Ok((Self { noise, payload }, [prologue, first].concat()))
     }
 
+    /// Completes the handshake with the receiver's reply. Fails if the receiver refuses the message.
     pub(super) fn on_reply(mut self, frame: &[u8]) -> Result<Sending, Refusal> {
         let second = match frame {
             [1, second @ ..] => second,
             [0, code @ ..] => return Err(Refusal::read(code).err().unwrap_or(Refusal::Unreadable)),
             _ => return Err(Refusal::Unreadable),
         };
+
         Refusal::read(&output(SHORT_FRAME_MAX, |out| self.noise.read_message(second, out))?)?;
         let noise = self.noise.into_transport_mode().map_err(|_| Refusal::Unreadable)?;
         Ok(Sending { noise, rest: Some(self.payload) })
@@ -147,6 +166,7 @@ impl Greeting {
 }
 
 impl Sending {
+    /// Returns the next encrypted data frame, or `None` after the last one. An empty message has one frame.
     pub(super) fn next_frame(&mut self) -> Option<Result<Vec<u8>, Refusal>> {
         let mut rest = self.rest.take()?;
         let chunk = rest.split_to(rest.len().min(FRAME_MAX - TAG_LEN));
@@ -154,20 +174,21 @@ impl Sending {
         Some(output(chunk.len() + TAG_LEN, |out| self.noise.write_message(&chunk, out)))
     }
 
-    /// Returns the receiver's verdict, or `None` if the frame is not from it.
+    /// Returns the receiver's verdict, or `None` if the frame cannot be authenticated as coming from the receiver.
     pub(super) fn on_receipt(mut self, frame: &[u8]) -> Option<Result<(), Refusal>> {
         output(SHORT_FRAME_MAX, |out| self.noise.read_message(frame, out)).ok().map(|code| Refusal::read(&code))
     }
 }
 
-/// A receiver that has read a hello. A recorded hello gets this far, but cannot be followed by data.
+/// The state of a receiver that has read a hello. A replayed hello gets this far, but cannot be followed by valid data.
 pub(super) struct Greeted {
     noise: HandshakeState,
     pub(super) from: SocketAddr,
+    /// The announced length of the message.
     pub(super) len: usize,
 }
 
-/// A receiver that has welcomed a message.
+/// The state of a receiver that has accepted a hello, and collects the data frames.
 pub(super) struct Receiving {
     noise: TransportState,
     len: usize,
@@ -175,6 +196,7 @@ pub(super) struct Receiving {
 }
 
 impl Greeted {
+    /// Checks and decrypts a hello.
     pub(super) fn new(own: &Identity, hello: &[u8]) -> Result<Self, Refusal> {
         let (prologue, first) = hello.split_first_chunk::<PROLOGUE_LEN>().ok_or(Refusal::Unreadable)?;
         let [start @ .., high, low, has_key, id] = *prologue;
@@ -184,7 +206,9 @@ impl Greeted {
         if ClusterTag(u16::from_be_bytes([high, low])) != own.cluster {
             return Err(Refusal::OtherNetwork);
         }
+
         let accepts_plain = own.keyring.as_ref().is_none_or(|keyring| keyring.plain() != Plain::Refused);
+        // Several keys may share an id, so each of them is tried.
         let keys = own.keyring.iter().flat_map(Keyring::keys).filter(|key| has_key == 1 && key.id() == id);
         let mut keys = keys.map(Key::secret).chain((has_key == 0 && accepts_plain).then_some(&NO_KEY));
         let open = |key| {
@@ -192,6 +216,7 @@ impl Greeted {
             Some((output(SHORT_FRAME_MAX, |out| noise.read_message(first, out)).ok()?, noise))
         };
         let (envelope, noise) = keys.find_map(open).ok_or(Refusal::OtherKeys)?;
+
         let reader = &mut Reader::new(&envelope);
         let mut read = || Some((reader.address()?, reader.address::<SocketAddr>()?, reader.u32()? as usize));
         match read().ok_or(Refusal::Unreadable)? {
@@ -201,33 +226,37 @@ impl Greeted {
         }
     }
 
-    /// Returns the reply, and the next state unless the verdict is a refusal.
+    /// Answers the hello with a verdict. Returns the reply frame, and the next state unless the verdict is a refusal.
     pub(super) fn reply(mut self, verdict: Result<(), Refusal>) -> (Vec<u8>, Option<Receiving>) {
         let second = output(SHORT_FRAME_MAX, |out| self.noise.write_message(&Refusal::code(verdict), out));
         let frame = second.map_or_else(Refusal::in_cleartext, |second| [&[1], &second[..]].concat());
+
         let noise = verdict.ok().and_then(|()| self.noise.into_transport_mode().ok());
         (frame, noise.map(|noise| Receiving { noise, len: self.len, payload: BytesMut::with_capacity(self.len) }))
     }
 }
 
 impl Receiving {
-    /// Returns the message after its last frame.
+    /// Decrypts a data frame. Returns the whole message after its last frame, and `None` before.
     pub(super) fn on_frame(&mut self, frame: &[u8]) -> Result<Option<Bytes>, Refusal> {
         let chunk = output(frame.len(), |out| self.noise.read_message(frame, out))?;
-        // Short frames could keep a connection busy for ever.
+        // Every frame but the last must be full, because short frames could keep a connection busy for ever.
         if chunk.len() != (self.len - self.payload.len()).min(FRAME_MAX - TAG_LEN) {
             return Err(Refusal::Unreadable);
         }
+
         self.payload.extend_from_slice(&chunk);
         Ok((self.payload.len() == self.len).then(|| self.payload.split().freeze()))
     }
 
+    /// Returns the encrypted frame that tells the sender whether the message was delivered.
     pub(super) fn receipt(mut self, verdict: Result<(), Refusal>) -> Result<Vec<u8>, Refusal> {
         output(SHORT_FRAME_MAX, |out| self.noise.write_message(&Refusal::code(verdict), out))
     }
 }
 
-/// Gives any bytes to each state, in place of a frame and of an envelope. Only a hello without a key can be valid.
+/// The fuzz target: feeds arbitrary bytes to each state, both as a frame and as an envelope. The only input that may be
+/// accepted is a hello without a key.
 #[cfg(any(test, fuzzing))]
 pub(super) fn check(bytes: &[u8]) {
     let own = Identity { address: ([10, 0, 0, 1], 7400).into(), cluster: ClusterTag(0), keyring: None };

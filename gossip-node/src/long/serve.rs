@@ -1,4 +1,5 @@
-//! The receiving side: connections, and the bounds on them.
+//! The receiving side of long messages. It accepts connections, limits their number and memory, and passes each message
+//! to the inbox from which the application takes it.
 
 use std::io;
 use std::sync::Arc;
@@ -15,20 +16,23 @@ use super::{FRAME_TIMEOUT, LongMessage, TAKE_TIMEOUT};
 use crate::Driver;
 use crate::handle::WeakHandle;
 
-/// Most connections at a time. Further ones wait.
+/// The maximum number of open connections. Further senders wait to be accepted.
 const CONNECTIONS_MAX: usize = 256;
 
-/// Most bytes of all messages that are being received or wait for the application.
+/// The maximum total size of the messages that are being received or wait for the application, in bytes.
 const MEMORY_MAX: usize = 4 * LONG_MESSAGE_MAX;
 
-/// Longest time to wait for the hello, for the news that its sender is a member, and for memory.
+/// The timeout for the hello, which is the sender's first frame.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time to wait for gossip to confirm that the sender is a live member.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time to wait until enough memory for a message is free.
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time between two checks of a sender, and after a failure to accept.
+/// The pause between two checks of a sender's membership, and after a failure to accept a connection.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
+/// Accepts connections until the task is aborted, and serves each one in a task of its own.
 pub(super) async fn run(mut listener: Listener, agent: WeakHandle, inbox: Arc<Inbox>) {
     let (mut connections, memory) = (JoinSet::new(), Arc::new(Semaphore::new(MEMORY_MAX)));
     loop {
@@ -38,22 +42,25 @@ pub(super) async fn run(mut listener: Listener, agent: WeakHandle, inbox: Arc<In
                 Ok(link) => {
                     connections.spawn(serve(link, agent.clone(), Arc::clone(&inbox), Arc::clone(&memory)));
                 }
-                // File descriptors may be used up.
+                // The process may have run out of file descriptors, so it pauses before the next attempt.
                 Err(_) => sleep(RETRY_INTERVAL).await,
             }
         }
     }
 }
 
+/// Serves one connection, and counts its message as received or refused.
 async fn serve(mut link: Link, agent: WeakHandle, inbox: Arc<Inbox>, memory: Arc<Semaphore>) {
     let is_taken = receive(&mut link, &agent, &inbox, &memory).await.unwrap_or(false);
+
     let count =
         move |driver: &mut Driver| *if is_taken { &mut driver.long.received } else { &mut driver.long.refused } += 1;
-    // It fails only if the agent has ended.
+    // This fails only if the agent has ended.
     let _ = agent.with(count).await;
 }
 
-/// Returns true if the application has taken a message. The sender reports all failures.
+/// Receives one message, and returns true if the application has taken it. Failures are not logged here, because the
+/// sender reports them.
 async fn receive(link: &mut Link, agent: &WeakHandle, inbox: &Inbox, memory: &Semaphore) -> io::Result<bool> {
     let unreadable = |refusal: Refusal| io::Error::other(refusal.reason());
     let hello = link.read(SHORT_FRAME_MAX, HELLO_TIMEOUT).await?;
@@ -61,23 +68,30 @@ async fn receive(link: &mut Link, agent: &WeakHandle, inbox: &Inbox, memory: &Se
         Ok(greeted) => greeted,
         Err(refusal) => return link.write(&refusal.in_cleartext()).await.map(|()| false),
     };
+
+    // `room` holds the memory for the message until this function returns.
     let (address, room) = (greeted.from, admit(&greeted, agent, memory).await);
     let (reply, receiving) = greeted.reply(room.as_ref().map(drop).map_err(|&refusal| refusal));
     link.write(&reply).await?;
     let Some(mut receiving) = receiving else { return Ok(false) };
+
     let payload = loop {
         if let Some(payload) = receiving.on_frame(&link.read(FRAME_MAX, FRAME_TIMEOUT).await?).map_err(unreadable)? {
             break payload;
         }
     };
+
     let who = agent.with(move |driver| driver.who(address)).await.map_err(io::Error::other)?;
     let is_taken = inbox.offer(LongMessage { who, address, payload }, TAKE_TIMEOUT).await;
+
     let receipt = receiving.receipt(if is_taken { Ok(()) } else { Err(Refusal::NotTaken) }).map_err(unreadable)?;
+    // The application's verdict stands even if the receipt cannot be sent.
     let _ = link.write(&receipt).await;
     Ok(is_taken)
 }
 
-/// A member that has just joined can be quicker than the news of it.
+/// Checks that the sender is a live member, and reserves memory for its message. The check waits for a while, because a
+/// member that has just joined can connect before the gossip about it arrives.
 async fn admit<'a>(hello: &Greeted, agent: &WeakHandle, memory: &'a Semaphore) -> Result<SemaphorePermit<'a>, Refusal> {
     let (from, deadline) = (hello.from, Instant::now() + MEMBER_TIMEOUT);
     let is_live = move |driver: &mut Driver| driver.node.member(&from).is_some_and(|member| member.state.is_live());
@@ -87,6 +101,7 @@ async fn admit<'a>(hello: &Greeted, agent: &WeakHandle, memory: &'a Semaphore) -
         }
         sleep(RETRY_INTERVAL).await;
     }
+
     let room = timeout(MEMORY_TIMEOUT, memory.acquire_many(hello.len as u32)).await;
     room.ok().and_then(Result::ok).ok_or(Refusal::Busy)
 }

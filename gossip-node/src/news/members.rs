@@ -1,4 +1,9 @@
-//! Lines about members. The core says that a member changed; this tells what the change is for a reader.
+//! Translates the protocol's membership events into lines (entries) of the history that applications read.
+//!
+//! A life is one run of a member's process, and its name and tags (the metadata) may arrive after the news that it is
+//! alive. Such a life is a *newcomer*: its line is held back until the metadata arrive or a timeout expires, and is
+//! then *introduced*. What the lines so far have said about a member is its *shown* record. If another name appears at
+//! an address, the former member is reported as gone, and the new one as a different member.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -14,28 +19,32 @@ use crate::roster::Record;
 use crate::warnings::Trouble;
 use crate::{Driver, State};
 
-/// Time for which the line about a new member waits for its name and tags. They come with one of its first datagrams.
+/// The longest time that the line about a new member waits for its name and tags. They come with one of its first
+/// datagrams.
 pub(crate) const INTRODUCTION_MAX: Duration = Duration::from_secs(1);
 
-/// The same for a new life at the address of a name. Without a name it counts as another member.
+/// The longest time that the line about a new life waits for its metadata, if the previous life at that address had
+/// any. If the new life still has no name by then, it does not count as the same member.
 pub(crate) const SUCCESSION_MAX: Duration = Duration::from_secs(5);
 
+/// The state that is needed to report new, returned and restarted members.
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
-    /// New lives without a line, each with the time at which it gets one without a name. The earliest comes first.
+    /// The newcomers, each with the deadline at which it gets its line even without a name. The earliest comes first.
     waiting: VecDeque<(Instant, SocketAddr)>,
-    /// The member that the last event brought back.
+    /// The member that the previous event of the core reported as new or returned.
     pub(super) returned: Option<SocketAddr>,
     departed: Departed,
 }
 
 impl Driver {
-    /// A suspect counts as alive, so only some changes of the state have a line.
+    /// Handles a change of a member's state. A suspect counts as alive, so only some changes get a line.
     pub(super) fn on_state(&mut self, at: Instant, address: SocketAddr, state: MemberState) {
         self.end_former(address, false);
         let was_live = self.is_newcomer(address) || self.shown_of(address).is_some_and(|it| it.state == State::Alive);
+
         match state {
-            // The core reports no change of the metadata that comes with a change of the state.
+            // The core sends no separate event for metadata that change together with the state.
             MemberState::Alive if was_live && !self.is_newcomer(address) => self.on_metadata(at, address),
             MemberState::Alive | MemberState::Suspect if was_live => drop(self.refresh_tags(address)),
             MemberState::Alive | MemberState::Suspect => {
@@ -51,10 +60,12 @@ impl Driver {
         }
     }
 
+    /// Handles the restart of a member's process.
     pub(super) fn on_restart(&mut self, at: Instant, address: SocketAddr) {
         if self.on_takeover(at, address) {
             return;
         }
+
         let awaits_tags = self.refresh_tags(address);
         if self.has_lost_metadata(address) {
             self.await_name(at, address);
@@ -65,10 +76,12 @@ impl Driver {
         }
     }
 
+    /// Handles a change of a member's metadata. The line is postponed while its name or tags are still to arrive.
     pub(super) fn on_metadata(&mut self, at: Instant, address: SocketAddr) {
         if self.on_takeover(at, address) || self.refresh_tags(address) || self.has_lost_metadata(address) {
             return;
         }
+
         self.introduce(address);
         let now = self.node.member(&address).map(|member| member.metadata);
         if now != self.shown_of(address).as_ref().map(|shown| &*shown.metadata) {
@@ -76,11 +89,13 @@ impl Driver {
         }
     }
 
+    /// Appends the postponed line once a member's long tags, which do not fit into its metadata, have been fetched.
     pub(crate) fn on_tags_fetched(&mut self, address: SocketAddr) {
         if self.is_newcomer(address) { self.introduce(address) } else { self.tell_member(address, Change::Tags) }
     }
 
-    /// Returns true if another name has taken the address. Then it counts as a new member.
+    /// Returns true if another name has taken over the address. In that case, the former member is reported as gone,
+    /// and the new name as a new member.
     fn on_takeover(&mut self, at: Instant, address: SocketAddr) -> bool {
         let is_taken = self.end_former(address, false);
         if is_taken && let Some(state) = self.node.member(&address).map(|member| member.state) {
@@ -89,13 +104,15 @@ impl Driver {
         is_taken
     }
 
-    /// Appends the last lines about the member that was shown at an address, if another name has it now. Missing
-    /// metadata count as another name only if `is_final`.
+    /// Reports the member that was shown at an address as dead and forgotten, if a different member has the address
+    /// now. Returns true if it did so. Missing metadata count as a different name only if `is_final` is true.
     fn end_former(&mut self, address: SocketAddr, is_final: bool) -> bool {
         let (Some(old), Some(new)) = (self.shown_of(address), self.node.member(&address)) else { return false };
         let is_same_life = old.life == new.life();
         let is_renamed =
             is_same_life && old.state == State::Alive && is_same_process(old.version, new.metadata_version);
+        // Nothing ends if the new name is not known yet, the old name was never known in this life, the same process
+        // has renamed itself, or the name is unchanged.
         if (new.metadata_version == 0 && !is_final)
             || (old.version == 0 && is_same_life)
             || is_renamed
@@ -103,8 +120,10 @@ impl Driver {
         {
             return false;
         }
+
         self.shown.arrivals.waiting.retain(|&(_, newcomer)| newcomer != address);
         self.long_tags.forget(address);
+
         if old.state == State::Alive {
             self.show(address, Change::Dead, Record { state: State::Dead, ..old.clone() });
         }
@@ -112,6 +131,7 @@ impl Driver {
         true
     }
 
+    /// Returns the record of a member as the lines so far have shown it.
     fn shown_of(&self, address: SocketAddr) -> Option<Record> {
         self.history.with_members(|members| members.get(&address).cloned())
     }
@@ -125,6 +145,7 @@ impl Driver {
         self.lacks_metadata(address) && self.shown_of(address).is_some_and(|shown| shown.version > 0)
     }
 
+    /// Makes a live member a newcomer, so that its line and its key-value state are held back until its name arrives.
     fn await_name(&mut self, at: Instant, address: SocketAddr) {
         let is_live = self.node.member(&address).is_some_and(|member| member.state.is_live());
         if is_live && !self.is_newcomer(address) {
@@ -140,7 +161,7 @@ impl Driver {
         self.shown.arrivals.waiting.front().map(|&(due, _)| due)
     }
 
-    /// Appends the lines about new members that turned out to have no name.
+    /// Appends the lines of the newcomers whose deadline has passed without their name or tags arriving.
     pub(crate) fn introduce_late(&mut self, now: Instant) {
         while let Some(&(due, address)) = self.shown.arrivals.waiting.front()
             && due <= now
@@ -149,14 +170,14 @@ impl Driver {
         }
     }
 
-    /// Lets the line about a new member precede one that comes from it, unless its name or tags are on their way.
+    /// Introduces a newcomer before a line that comes from it, unless its name or tags are still on their way.
     pub(super) fn introduce_sender(&mut self, from: SocketAddr) {
         if self.is_newcomer(from) && !self.is_incomplete(from) {
             self.introduce(from);
         }
     }
 
-    /// Appends the line about a new life, if it is still to be written.
+    /// Appends the line that was held back for a newcomer. Does nothing if the member is no newcomer.
     pub(crate) fn introduce(&mut self, address: SocketAddr) {
         if self.take_newcomer(address) {
             self.end_former(address, true);
@@ -165,6 +186,7 @@ impl Driver {
         }
     }
 
+    /// Removes a member from the newcomers, and returns true if it was one.
     fn take_newcomer(&mut self, address: SocketAddr) -> bool {
         let waiting = &mut self.shown.arrivals.waiting;
         waiting.iter().position(|&(_, newcomer)| newcomer == address).and_then(|place| waiting.remove(place)).is_some()
@@ -174,6 +196,7 @@ impl Driver {
         self.shown.arrivals.waiting.iter().any(|&(_, newcomer)| newcomer == address)
     }
 
+    /// Returns true if a member's long tags, or the metadata of its new life, have not arrived yet.
     fn is_incomplete(&self, address: SocketAddr) -> bool {
         self.missing_tags(address).is_some() || self.has_lost_metadata(address)
     }
@@ -183,7 +206,9 @@ impl Driver {
         self.shown.arrivals.waiting.iter().any(|&(_, newcomer)| self.is_incomplete(newcomer))
     }
 
-    /// Follows the versions of unchanged metadata, for which the core has no event. So a renaming is a small step.
+    /// Updates the shown version of metadata whose bytes have not changed, because the core sends no event for that.
+    ///
+    /// This keeps a later renaming a small step in versions, which is how `end_former` tells it from a takeover.
     pub(crate) fn follow_versions(&self) {
         self.history.with_members(|members| {
             for (address, shown) in members {
@@ -193,6 +218,7 @@ impl Driver {
         });
     }
 
+    /// Returns a member's current record according to the core, which may be ahead of what was shown.
     pub(crate) fn record_of(&self, address: SocketAddr) -> Option<Record> {
         self.node.member(&address).map(|member| Record {
             state: State::of(member.state),
@@ -203,14 +229,16 @@ impl Driver {
         })
     }
 
-    /// Appends a line about a member.
+    /// Appends a line about a member, after any line that was held back for it. A restart with different metadata also
+    /// gets a line about the tags.
     pub(crate) fn tell_member(&mut self, address: SocketAddr, change: Change) {
-        // A life that ends before its name is known leaves the last name as it is.
+        // If a life ends before its name is known, the line keeps the name that was shown last.
         let is_nameless = self.has_lost_metadata(address) && !matches!(change, Change::Alive | Change::Restarted);
         if is_nameless {
             self.take_newcomer(address);
         }
         self.introduce(address);
+
         let old = self.shown_of(address);
         let Some(new) = self.record_of(address).filter(|_| !is_nameless).or_else(|| old.clone()) else { return };
         let state = match change {
@@ -222,18 +250,23 @@ impl Driver {
         let has_other_tags =
             old.is_some_and(|old| old.metadata != new.metadata) && self.missing_tags(address).is_none();
         let new = Record { state, ..new };
+
         self.show(address, change, new.clone());
         if change == Change::Restarted && has_other_tags {
             self.show(address, Change::Tags, new);
         }
     }
 
+    /// Appends one line, and makes `record` the member's shown record.
     fn show(&mut self, address: SocketAddr, change: Change, record: Record) {
         let name = split_name(&record.metadata).map(|(name, _)| name.to_owned());
         self.history.push_member(address, change, record);
+
         let Some(name) = name else { return };
         self.warn_of_reuse(address, change, &name);
-        // A name that has moved to another address: for readers that go by names, its last line must say alive.
+
+        // If the name has moved to another address, that member (the heir) is reported as alive again. Readers that
+        // identify members by name would otherwise take the name for gone.
         if matches!(change, Change::Dead | Change::Left | Change::Forgotten) {
             let is_heir = |member: &gossip_core::Member<'_, SocketAddr>| {
                 let is_shown =
@@ -243,6 +276,7 @@ impl Driver {
                     && !self.is_newcomer(member.addr)
                     && self.shown_of(member.addr).is_some_and(is_shown)
             };
+
             let heir = self.node.members_named(&name).find(is_heir).map(|member| member.addr);
             if let Some(heir) = heir {
                 self.tell_member(heir, Change::Alive);
@@ -250,7 +284,8 @@ impl Driver {
         }
     }
 
-    /// Keys or a network name keep other clusters out, so only an agent without both warns.
+    /// Warns if another name appears at the address of a former member, because two clusters may be merging. Keys or a
+    /// network name keep other clusters out, so only an agent that has neither warns.
     fn warn_of_reuse(&mut self, address: SocketAddr, change: Change, name: &str) {
         let departed = &mut self.shown.arrivals.departed;
         match change {

@@ -1,4 +1,4 @@
-//! File operations and names that differ between Unix and Windows.
+//! The file operations and the lookup of the host name, which differ between Unix and Windows.
 
 #[cfg(unix)]
 mod unix;

@@ -1,4 +1,6 @@
-//! New files inherit the access control list of their folder, and nothing here reads or changes it.
+//! The Windows versions of the file operations and of the lookup of the host name.
+//!
+//! New files inherit the access control list of their folder, and nothing here reads or changes that list.
 
 use std::fs::{File, Metadata};
 use std::io;
@@ -8,11 +10,12 @@ pub(crate) fn open_without_waiting(path: &Path) -> io::Result<File> {
     File::open(path)
 }
 
-/// Checks only that the path exists. The write reports a lack of rights.
+/// Checks only that the path exists. Missing permissions are reported later, by the write itself.
 pub(crate) fn check_write_access(path: &Path) -> io::Result<()> {
     path.metadata().map(drop)
 }
 
+/// Does nothing, because access is governed by the folder's access control list.
 pub(crate) fn copy_owner(_from: &Metadata, _to: &File) -> io::Result<()> {
     Ok(())
 }

@@ -1,8 +1,9 @@
-//! Keeps a virtual address from becoming a member.
+//! Keeps a virtual address, such as that of a load balancer, from becoming a member.
 //!
-//! The core admits the source of a `Prove` that responds to its `Join`. Without encryption nothing in that datagram
-//! shows that the source was rewritten. So it is held back until the sender has stated its address: in the handshake,
-//! or, for a node without the handshake, in its member list.
+//! An agent answers a `Join` with a `Prove`, and the core (the protocol's state machine) then admits the source address
+//! of that `Prove` as a member. Without encryption, nothing in the datagram shows whether its source was rewritten. So
+//! the `Prove` is held back until its sender has stated its own address, either in the handshake or, for a node without
+//! the handshake, in its member list.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,34 +16,38 @@ use super::{IDENTITY_LIFETIME, Output, Paths, REORDERING, VERSION_MIN, View};
 use crate::socket::Route;
 use crate::warnings::Trouble;
 
-/// No `Prove` is longer. Longer datagrams are not decoded twice.
+/// An upper bound on the length of a `Prove`. Longer datagrams skip the check here, so that they are not decoded twice.
 const PROVE_MAX: usize = 128;
 
-/// Time without a `Welcome` after which the sender may be a core with another driver.
+/// The time to wait for a `Welcome`, the response in the handshake. After that, the sender may be a program that uses
+/// `gossip-core` without the handshake, so it is asked for its member list.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// A `Prove` that waits for the address of its sender.
+/// A `Prove` that is held back until its sender has stated its own address.
 #[derive(Debug)]
 pub(super) struct Held {
     pub(super) prove: Vec<u8>,
-    /// Time of the sender's first one.
+    /// The time at which the first `Prove` from this sender was held back.
     since: Instant,
 }
 
+/// Decodes an unencrypted datagram of this agent's cluster.
 pub(super) fn decode<'b>(view: View<'_>, bytes: &'b [u8]) -> Option<Datagram<'b, SocketAddr>> {
     wire::decode(bytes, view.node.config().cluster).ok()
 }
 
 impl Paths {
-    /// Returns true if the core may see a plain datagram that came without an envelope.
+    /// Decides on an unencrypted datagram that came without an envelope. Returns true if the core may see it now.
     pub(super) fn admits(&mut self, view: View<'_>, from: SocketAddr, bytes: &[u8]) -> bool {
         let is_held = self.held.recent(view.now, from, 2 * REORDERING).is_some();
         if bytes.len() > PROVE_MAX && !is_held {
             return true;
         }
+
         let Some(datagram) = decode(view, bytes) else { return true };
         let is_old = datagram.version < VERSION_MIN;
         let is_proof = || view.node.is_proof(view.now, &from, &datagram.message);
+
         match datagram.message {
             Message::Prove { to, .. } if to != view.node.local() => {
                 if is_proof() || view.is_live(from) {
@@ -50,6 +55,7 @@ impl Paths {
                 }
                 true
             }
+
             Message::Prove { seq, .. } if view.node.member(&from).is_none() && is_proof() => {
                 let is_checked = self.identities.recent(view.now, from, REORDERING) == Some(&from);
                 if !is_checked {
@@ -57,6 +63,7 @@ impl Paths {
                 }
                 is_checked
             }
+
             Message::Members if is_held && !view.is_live(from) => {
                 self.on_list(view, from, datagram);
                 false
@@ -65,6 +72,8 @@ impl Paths {
         }
     }
 
+    /// Handles a `Prove` in which the node `by` sees this agent at the address `seen` instead of its advertised one.
+    /// Starts a handshake, or warns if that node is too old for one.
     fn on_other_address(&mut self, view: View<'_>, by: SocketAddr, seen: SocketAddr, is_old: bool, received: usize) {
         if is_old {
             let trouble = Trouble::OldSeesOther { by, seen };
@@ -75,14 +84,18 @@ impl Paths {
         }
     }
 
+    /// Holds a `Prove` back, and asks its sender for its address: by the handshake, or by requesting its member list.
     fn hold(&mut self, view: View<'_>, from: SocketAddr, seq: u32, is_old: bool, prove: &[u8]) {
         let now = view.now;
-        // Each attempt costs the sender a whole list.
+        // An old node that was just found to be behind a virtual address is not asked again at once, because each
+        // attempt makes it send its whole member list.
         if is_old && matches!(self.failures.recent(now, from, REORDERING), Some(Trouble::OldBehind { .. })) {
             return;
         }
+
         let since = self.held.recent(now, from, IDENTITY_LIFETIME).map_or(now, |held| held.since);
         self.held.insert(now, from, Held { prove: prove.to_vec(), since });
+
         if !is_old {
             self.greet(view, from, Route::Advertised);
         }
@@ -91,14 +104,17 @@ impl Paths {
         }
     }
 
-    /// A node lists itself first. That datagram may be lost or overtaken, so one without the sender is only a hint: the
-    /// `Prove` stays held, and the next one starts another attempt.
+    /// Looks for the sender's own address in its member list, and releases the held `Prove` if the address is there.
+    ///
+    /// A node lists itself first, but that datagram may be lost or overtaken. A list without the sender is therefore
+    /// only a hint: the `Prove` stays held, and the next `Prove` starts another attempt.
     fn on_list(&mut self, view: View<'_>, from: SocketAddr, list: Datagram<'_, SocketAddr>) {
         let mut live = list.items.filter_map(|item| match item {
             Item::Update(update) if update.claim.state.is_live() => Some(update.addr),
             _ => None,
         });
         let Some(member) = live.find(|&member| member != view.node.local()) else { return };
+
         if member == from || live.any(|member| member == from) {
             self.failures.remove(from);
             self.outputs.extend(self.held.remove(from).map(|held| Output::Deliver(from, held.prove)));
@@ -110,10 +126,12 @@ impl Paths {
     }
 }
 
-/// Returns the `Ack` that makes the sender of a `Prove` list its members, in datagrams that pass any path.
+/// Encodes the `Ack` that makes the sender of a `Prove` send its member list. It asks for short datagrams, which pass
+/// any path.
 fn acknowledgement(view: View<'_>, seq: u32) -> Option<Vec<u8>> {
     let node = view.node;
     let sender = Sender { incarnation: node.member(&node.local())?.incarnation, digest: node.digest() };
+
     let mut buffer = [0; PROVE_MAX];
     let mut encoder = Encoder::new::<SocketAddr>(&mut buffer, node.config().cluster, sender, &Message::Ack { seq })?;
     encoder.want_short();

@@ -1,4 +1,8 @@
-//! The handshake that finds out who is at an address, and whether the path translates addresses.
+//! The handshake that finds out which agent is at an address, and whether the path to it translates addresses.
+//!
+//! The caller sends a `Hello`. The called agent responds with a `Welcome` to the caller's advertised address and, if an
+//! address was rewritten, with a `Seen` to the packet's source. The `Welcome` has a ticket, with which the caller can
+//! later prove its address. On a translated path, the caller returns a ticket of its own in a `Grant`.
 //!
 //! Nonces and tickets are keyed hashes of an address. So nothing is stored, and nothing is repeated, for an address
 //! that has not responded.
@@ -14,19 +18,21 @@ use super::{Output, Paths, REORDERING, View};
 use crate::socket::Route;
 use crate::warnings::Trouble;
 
-/// Most bytes sent for each byte from an address that was not validated.
+/// The maximum number of bytes that are sent for each byte received from an address that has not been validated.
 const AMPLIFICATION_MAX: usize = 3;
 
-/// A nonce is valid in its epoch of 4.3 s and in the next.
+/// Returns the number of the current epoch, which lasts 4.3 s. A nonce is valid in its own epoch and in the next.
 const fn epoch(now: Instant) -> u64 {
     now.as_nanos() >> 32
 }
 
+/// Chooses the source of a handshake message. A translated path uses the agent's second port.
 const fn route_for(flags: u8) -> Route {
     if flags & TRANSLATED == 0 { Route::Advertised } else { Route::SecondPort }
 }
 
 impl Paths {
+    /// Returns the keyed hash of an address: a nonce if `epoch` is given, and a ticket otherwise.
     fn hash(&self, address: SocketAddr, epoch: Option<u64>) -> u64 {
         let mut hasher = SipHasher24::new_with_keys(self.secret[0], self.secret[1]);
         (epoch, address.ip(), address.port()).hash(&mut hasher);
@@ -38,47 +44,57 @@ impl Paths {
         self.hash(address, None)
     }
 
+    /// Returns true if a message repeats the nonce of a `Hello` that this agent sent recently.
     fn has_own_nonce(&self, now: Instant, message: &Handshake) -> bool {
         let epochs = [epoch(now), epoch(now).saturating_sub(1)];
         epochs.into_iter().any(|epoch| self.hash(message.called, Some(epoch)) == message.nonce)
     }
 
-    /// Asks who is at an address.
+    /// Sends a `Hello` to ask which agent is at an address.
     pub(crate) fn greet(&mut self, view: View<'_>, to: SocketAddr, route: Route) {
         self.hello(view, to, 0, route, usize::MAX);
     }
 
-    /// The same because of a datagram of `received` bytes, which may be spoofed.
+    /// Sends a `Hello` in reaction to a datagram of `received` bytes. Because that datagram may be spoofed, nothing is
+    /// sent if the `Hello` would exceed the amplification limit.
     pub(super) fn greet_in_response(&mut self, view: View<'_>, to: SocketAddr, flags: u8, received: usize) {
         self.hello(view, to, flags, route_for(flags), AMPLIFICATION_MAX * received);
     }
 
+    /// Sends a `Hello`, unless it is longer than `len_max` or `called` is this agent's own address.
     pub(super) fn hello(&mut self, view: View<'_>, called: SocketAddr, flags: u8, route: Route, len_max: usize) {
         let (from, cluster) = (view.node.local(), view.node.config().cluster);
         let flags = flags | self.flags_for(called) | if route == Route::Advertised { 0 } else { INDIRECT };
         let nonce = self.hash(called, Some(epoch(view.now)));
         let hello = Handshake { kind: Kind::Hello, flags, cluster, from, called, seen: from, nonce, ticket: 0 };
+
         if called != from {
             self.send(view, route, called, hello, len_max);
         }
     }
 
+    /// Returns the flag `TRANSLATED` if the path to `peer` is already known to be translated, and otherwise no flags.
     fn flags_for(&self, peer: SocketAddr) -> u8 {
         if self.is_mapped || self.tickets.get(peer).is_some() { TRANSLATED } else { 0 }
     }
 
+    /// Encodes a message and queues it, unless it is longer than `len_max`. If this agent encrypts, every message but a
+    /// refusal gets an authentication code.
     fn send(&mut self, view: View<'_>, route: Route, to: SocketAddr, message: Handshake, len_max: usize) {
         let mut bytes = Vec::new();
         Packet::Handshake(message, &[]).write(&mut bytes);
         if let Some(keyring) = view.keyring.filter(|keys| keys.plain() != Plain::Sent && !message.kind.is_refusal()) {
             bytes.extend(keyring.authenticate(&bytes));
         }
+
         if bytes.len() <= len_max {
             self.counts.handshakes_sent += 1;
             self.outputs.push_back(Output::Send(route, to, bytes));
         }
     }
 
+    /// Handles a received handshake message. `code` is its authentication code, and `bytes` is the packet without that
+    /// code.
     pub(super) fn on_handshake(
         &mut self,
         view: View<'_>,
@@ -89,9 +105,11 @@ impl Paths {
     ) {
         let (now, called) = (view.now, message.called);
         let is_own = self.has_own_nonce(now, &message);
+
         match (message.kind, refusal(view, &message, bytes, code)) {
             (Kind::Hello, Some(Kind::SameAddress)) if is_own => {
-                // A balanced address leads to others as well, and they matter more.
+                // This agent has received its own `Hello`. A load-balanced address also leads to other agents, so this
+                // does not replace another agent that is known to be there.
                 if [called, message.from].contains(&self.target(view, called)) {
                     self.identities.insert(now, called, message.from);
                 }
@@ -99,7 +117,8 @@ impl Paths {
             (Kind::Hello, Some(kind)) => self.refuse(view, source, Handshake { kind, ..message }),
             (Kind::Hello, None) => self.on_hello(view, source, message, bytes.len() + code.len()),
             (Kind::Welcome | Kind::Seen, None) if is_own => self.on_response(view, source, message),
-            // For example after a key rotation: it accepts this agent's key, but responds with a newer one.
+            // This happens after a key rotation, for example: the peer accepts this agent's key, but responds with a
+            // newer one.
             (Kind::Welcome | Kind::Seen, Some(reason)) if is_own => {
                 self.counts.handshakes_refused += 1;
                 if let Some(trouble) = trouble_of(reason, called) {
@@ -107,6 +126,7 @@ impl Paths {
                 }
             }
             (Kind::Grant, None) if message.nonce == self.ticket_for(message.from) => self.take_ticket(view, &message),
+            // Anything else is a refusal of this agent's own `Hello`, or is invalid.
             (kind, _) => match trouble_of(kind, called).filter(|_| is_own) {
                 Some(trouble) => self.fail(now, called, trouble),
                 None => self.counts.handshakes_refused += 1,
@@ -114,7 +134,8 @@ impl Paths {
         }
     }
 
-    /// A refusal repeats the fields of the `Hello`, so it tells a caller without the key nothing else.
+    /// Sends a refusal. It only repeats the fields of the `Hello`, so it reveals nothing else to a caller without the
+    /// key.
     fn refuse(&mut self, view: View<'_>, source: SocketAddr, refusal: Handshake) {
         self.counts.handshakes_refused += 1;
         self.send(view, Route::Routed, source, refusal, usize::MAX);
@@ -123,13 +144,17 @@ impl Paths {
         }
     }
 
+    /// Responds to an acceptable `Hello` of `received` bytes.
     fn on_hello(&mut self, view: View<'_>, source: SocketAddr, hello: Handshake, received: usize) {
         let local = view.node.local();
         let is_rewritten = source != hello.from || hello.called != local;
         let found = if is_rewritten && hello.flags & INDIRECT == 0 { TRANSLATED } else { 0 };
         let flags = hello.flags | found | self.flags_for(hello.from);
+
         let seen = Handshake { kind: Kind::Seen, flags, from: local, seen: source, ticket: 0, ..hello };
         let welcome = Handshake { kind: Kind::Welcome, ticket: self.ticket_for(hello.from), ..seen };
+
+        // The two responses share the amplification limit.
         let len_max = AMPLIFICATION_MAX * received / 2;
         self.send(view, route_for(flags), hello.from, welcome, len_max);
         if is_rewritten {
@@ -137,20 +162,25 @@ impl Paths {
         }
     }
 
+    /// Handles the `Welcome` or `Seen` that responds to a `Hello` of this agent.
     fn on_response(&mut self, view: View<'_>, source: SocketAddr, response: Handshake) {
         let (now, local) = (view.now, view.node.local());
         let Handshake { kind, flags, from, called, seen, ticket, .. } = response;
         let is_repeated = self.identities.recent(now, called, REORDERING) == Some(&from);
+
+        // A `Seen` without the `Welcome` suggests that the peer cannot reach this agent's advertised address.
         if kind == Kind::Seen && from == called {
             if !is_repeated {
                 self.fail(now, called, Trouble::NotReached { by: called, advertised: local, seen });
             }
             return;
         }
+
         self.failures.remove(called);
         let held = self.held.remove(called);
         if from != called {
-            // Only the called address has responded. The advertised one has to do so itself.
+            // The agent advertises a different address than the called one. That address has to respond to a `Hello`
+            // too.
             if !is_repeated {
                 self.identities.insert(now, called, from);
                 if flags & REDIRECTED == 0 {
@@ -159,6 +189,7 @@ impl Paths {
             }
             return;
         }
+
         self.identities.insert(now, called, from);
         if flags & TRANSLATED != 0 || source != from {
             let (nonce, ticket) = (ticket, self.ticket_for(from));
@@ -166,9 +197,11 @@ impl Paths {
             self.send(view, Route::SecondPort, from, grant, usize::MAX);
             self.take_ticket(view, &response);
         }
+
         self.outputs.extend(held.map(|held| Output::Deliver(called, held.prove)));
     }
 
+    /// Stores the ticket that the sender of a message has issued to this agent.
     fn take_ticket(&mut self, view: View<'_>, message: &Handshake) {
         if self.tickets.get(message.from) != Some(&message.ticket) && !view.is_live(message.from) {
             self.outputs.push_back(Output::Opened(message.from));
@@ -177,12 +210,13 @@ impl Paths {
     }
 }
 
-/// Returns the reason why the sender of a message cannot be in a cluster with this agent.
+/// Returns the reason why the sender of a message cannot be in a cluster with this agent, or `None` if it can.
 fn refusal(view: View<'_>, message: &Handshake, bytes: &[u8], code: &[u8]) -> Option<Kind> {
     let is_authentic = match code {
         [] => view.accepts_plain(),
         _ => view.keyring.is_some_and(|keyring| keyring.is_authentic(bytes, code)),
     };
+
     let reasons = [
         (message.cluster != view.node.config().cluster, Kind::OtherNetwork),
         (!is_authentic, Kind::OtherKeys),
@@ -192,6 +226,7 @@ fn refusal(view: View<'_>, message: &Handshake, bytes: &[u8], code: &[u8]) -> Op
     reasons.into_iter().find_map(|(applies, kind)| applies.then_some(kind))
 }
 
+/// Converts a kind of refusal into the warning for the user. Returns `None` for the kinds that are no refusals.
 fn trouble_of(refusal: Kind, peer: SocketAddr) -> Option<Trouble> {
     match refusal {
         Kind::OtherNetwork => Some(Trouble::OtherNetwork(peer)),

@@ -1,8 +1,12 @@
-//! Paths with address translation: a state machine without IO between the socket and the core.
+//! Hides network address translation from the core, which is the protocol's state machine. `Paths` sits between the
+//! socket and the core, and does no IO itself.
 //!
-//! The core identifies a sender by its address. Where the network rewrites addresses, agents exchange tickets
-//! (`handshake`) and put each datagram into an envelope with their advertised address. `admission` keeps a virtual
-//! address from becoming a member. So the core sees a network without translation.
+//! The core identifies a sender by its address. Where the network rewrites addresses, an agent therefore wraps each
+//! datagram in an *envelope* that states its advertised address. The envelope also has a *ticket*, which proves that
+//! the sender receives datagrams at that address. Agents exchange tickets in `handshake`.
+//!
+//! A *called* address is one that this agent contacts, such as a seed. It may be a virtual address that leads to an
+//! agent with another address, and `admission` keeps such an address from becoming a member.
 
 mod admission;
 mod handshake;
@@ -24,10 +28,10 @@ use admission::Held;
 use table::Table;
 use wire::{Packet, TRANSLATED};
 
-/// First wire version whose agents know the handshake.
+/// The first wire version whose agents support the handshake.
 const VERSION_MIN: u8 = 2;
 
-/// Most called addresses about which something is remembered.
+/// The maximum number of entries in each table of called addresses.
 const CALLED_MAX: usize = 256;
 
 /// Time for which a called address is assumed to lead to the same agent.
@@ -36,10 +40,10 @@ const IDENTITY_LIFETIME: Duration = Duration::from_secs(70);
 /// Time for which a failure explains why an address does not respond.
 const FAILURE_LIFETIME: Duration = Duration::from_secs(10);
 
-/// Time after a handshake in which datagrams from before it may still arrive.
+/// The time after a handshake during which datagrams that were sent before it may still arrive.
 const REORDERING: Duration = Duration::from_secs(2);
 
-/// State of the agent at the time of an input.
+/// A read-only view of the agent at the time of an input.
 #[derive(Clone, Copy)]
 pub(crate) struct View<'a> {
     pub(crate) now: Instant,
@@ -52,27 +56,29 @@ impl View<'_> {
         self.node.member(&address).is_some_and(|member| member.state.is_live())
     }
 
+    /// Returns true if this agent accepts unencrypted datagrams.
     fn accepts_plain(self) -> bool {
         self.keyring.is_none_or(|keyring| keyring.plain() != Plain::Refused)
     }
 }
 
-/// Work for the driver.
+/// Work that `Paths` asks the agent's event loop to do.
 #[derive(Debug)]
 pub(crate) enum Output {
     Send(Route, SocketAddr, Vec<u8>),
     /// Gives the core a datagram that was held back.
     Deliver(SocketAddr, Vec<u8>),
-    /// Envelopes now reach this non-member, so a `Join` that failed may succeed.
+    /// This non-member can now be reached with envelopes, so a `Join` that failed before may succeed.
     Opened(SocketAddr),
     Warn(Trouble),
 }
 
-/// A datagram for the core.
+/// A received datagram to pass to the core, without its envelope.
 pub(crate) struct Inbound<'b> {
     pub(crate) from: SocketAddr,
     pub(crate) bytes: &'b [u8],
-    /// The tickets are out of date, provided that the core can decrypt the datagram: call [`Paths::renew`] then.
+    /// True if the tickets for this sender seem out of date. The caller then calls [`Paths::renew`], but only if the
+    /// core can decrypt the datagram.
     pub(crate) is_stale: bool,
 }
 
@@ -84,17 +90,22 @@ struct Counts {
     handshakes_refused: u64,
 }
 
+/// What this agent knows about the paths to other agents.
 pub(crate) struct Paths {
+    /// The random key from which tickets and nonces are derived.
     secret: [u64; 2],
     /// True if the advertised address is not that of the socket.
     is_mapped: bool,
-    /// Tickets that others gave this agent. Datagrams to them travel in envelopes.
+    /// The tickets that other agents have issued to this one. Datagrams to these agents travel in envelopes.
     tickets: Table<u64>,
-    /// Advertised address of the agent that responded at a called address.
+    /// For each called address, the advertised address of the agent that responded there.
     identities: Table<SocketAddr>,
+    /// For each called address, the last reason why it could not be joined.
     failures: Table<Trouble>,
+    /// The `Prove` messages that `admission` holds back from the core, by their source address.
     held: Table<Held>,
     outputs: VecDeque<Output>,
+    /// The reusable buffer for an outgoing envelope.
     envelope: Vec<u8>,
     counts: Counts,
 }
@@ -118,7 +129,8 @@ impl Paths {
         self.outputs.pop_front()
     }
 
-    /// Returns the bytes to send for a datagram of the core.
+    /// Returns the route and the bytes with which to send a datagram of the core. The datagram is wrapped in an
+    /// envelope if this agent holds a ticket from the receiver.
     pub(crate) fn wrap<'b>(&'b mut self, from: SocketAddr, to: SocketAddr, datagram: &'b [u8]) -> (Route, &'b [u8]) {
         let Some(&ticket) = self.tickets.get(to) else { return (Route::Advertised, datagram) };
         self.counts.envelopes_sent += 1;
@@ -126,23 +138,27 @@ impl Paths {
         (Route::SecondPort, &self.envelope)
     }
 
-    /// Takes bytes from the socket. Returns what the core is to see of them.
+    /// Processes a packet from the socket. Returns the datagram for the core, or `None` if the packet is a handshake
+    /// message, is refused or is held back.
     pub(crate) fn receive<'b>(&mut self, view: View<'_>, source: SocketAddr, bytes: &'b [u8]) -> Option<Inbound<'b>> {
         match Packet::read(bytes) {
             None => self.on_bare(view, source, bytes),
             Some(Packet::Envelope { from, ticket, datagram }) => {
                 let is_valid = ticket == self.ticket_for(from);
                 let is_stale = !is_valid || self.tickets.get(from).is_none();
+
                 // Encryption binds a datagram to its sender's address, so it needs no ticket.
                 if view.keyring.is_some() && datagram.first() == Some(&MAGIC_SEALED) {
                     return Some(Inbound { from, bytes: datagram, is_stale });
                 }
+
                 if is_stale && view.accepts_plain() && admission::decode(view, datagram).is_some() {
                     self.greet_in_response(view, from, TRANSLATED, bytes.len());
                 }
                 self.counts.envelopes_refused += u64::from(!is_valid);
                 is_valid.then_some(Inbound { from, bytes: datagram, is_stale: false })
             }
+
             Some(Packet::Handshake(message, code)) => {
                 self.on_handshake(view, source, message, &bytes[..bytes.len() - code.len()], code);
                 None
@@ -150,30 +166,36 @@ impl Paths {
         }
     }
 
-    /// A sender that stops using envelopes was restarted, perhaps as a release that cannot read them.
+    /// Processes a datagram that came without an envelope.
+    ///
+    /// If its sender used envelopes before, it has been restarted, perhaps with a release that cannot read them. Its
+    /// ticket is then out of date.
     fn on_bare<'b>(&mut self, view: View<'_>, from: SocketAddr, bytes: &'b [u8]) -> Option<Inbound<'b>> {
         let is_stale = self.tickets.get(from).is_some() && self.tickets.recent(view.now, from, REORDERING).is_none();
         if bytes.first() != Some(&MAGIC) || !view.accepts_plain() {
             return Some(Inbound { from, bytes, is_stale });
         }
+
         if is_stale {
             self.tickets.remove(from);
         }
+
         self.admits(view, from, bytes).then_some(Inbound { from, bytes, is_stale: false })
     }
 
-    /// Replaces the tickets for an agent.
+    /// Drops the ticket from `peer`, and starts a handshake to exchange new tickets.
     pub(crate) fn renew(&mut self, view: View<'_>, peer: SocketAddr) {
         self.tickets.remove(peer);
         self.hello(view, peer, TRANSLATED, Route::SecondPort, usize::MAX);
     }
 
-    /// Takes a datagram that the core refused. Another secret and a rewritten address both make decryption fail, and
-    /// the handshake tells them apart.
+    /// Diagnoses a datagram that the core refused. Decryption fails both with a different secret and with a rewritten
+    /// address, so a handshake is started to tell these causes apart.
     pub(crate) fn on_refused(&mut self, view: View<'_>, from: SocketAddr, bytes: &[u8], error: DecodeError) {
         let trouble = match error {
             DecodeError::Cluster(_) => Trouble::OtherNetwork(from),
             DecodeError::Sealed | DecodeError::Plain | DecodeError::UnknownKey(_) => Trouble::OtherKeys(from),
+            // The second byte of a datagram is its wire version.
             DecodeError::Forged if bytes.get(1) < Some(&VERSION_MIN) => Trouble::OldUndecryptable(from),
             DecodeError::Forged => return self.greet_in_response(view, from, 0, bytes.len()),
             _ => return,
@@ -181,7 +203,8 @@ impl Paths {
         self.outputs.push_back(Output::Warn(trouble));
     }
 
-    /// An agent behind a port mapping gets a ticket from each member before it needs one.
+    /// Starts a handshake with a member that has become alive or has restarted, if this agent is behind a port mapping
+    /// or already holds a ticket from it. The agent thus has a ticket before it needs one.
     pub(crate) fn on_event(&mut self, view: View<'_>, event: &Event<SocketAddr>) {
         if let Event::MemberChanged { addr, state: MemberState::Alive, .. } | Event::MemberRestarted { addr } = *event
             && (self.is_mapped || self.tickets.get(addr).is_some())
@@ -195,11 +218,13 @@ impl Paths {
         self.failures.insert(now, called, trouble);
     }
 
+    /// Returns the reason why a called address could not be joined, if it is recent.
     pub(crate) fn failure(&self, now: Instant, called: SocketAddr) -> Option<&Trouble> {
         self.failures.recent(now, called, FAILURE_LIFETIME)
     }
 
-    /// Returns the advertised address of the agent at a called address, as far as it is known.
+    /// Returns the advertised address of the agent at a called address. Returns the called address itself if it is a
+    /// live member, or if nothing recent is known about it.
     pub(crate) fn target(&self, view: View<'_>, called: SocketAddr) -> SocketAddr {
         let identity = self.identities.recent(view.now, called, IDENTITY_LIFETIME);
         identity.copied().filter(|_| !view.is_live(called)).unwrap_or(called)

@@ -1,4 +1,5 @@
-//! A bounded map from addresses to values with an age.
+//! A bounded map from addresses to values, which records when each value was inserted. `Paths` keeps what it knows
+//! about other addresses in such tables.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -6,7 +7,7 @@ use std::time::Duration;
 
 use gossip_core::Instant;
 
-/// At the bound the oldest entry is evicted and counted.
+/// A map with at most `max` entries. When it is full, an insertion evicts the oldest entry and counts it in `evicted`.
 #[derive(Debug)]
 pub(super) struct Table<T> {
     entries: BTreeMap<SocketAddr, (Instant, T)>,
@@ -27,6 +28,7 @@ impl<T> Table<T> {
             self.remove(oldest);
             self.evicted += 1;
         }
+
         self.entries.insert(address, (now, value));
     }
 
@@ -34,7 +36,7 @@ impl<T> Table<T> {
         self.entries.get(&address).map(|(_, value)| value)
     }
 
-    /// Returns a value that is younger than `age`.
+    /// Returns the value for an address, if it was inserted less than `age` ago.
     pub(super) fn recent(&self, now: Instant, address: SocketAddr, age: Duration) -> Option<&T> {
         self.entries.get(&address).filter(|(at, _)| now.since(*at) < age).map(|(_, value)| value)
     }

@@ -1,11 +1,14 @@
-//! Bytes of envelopes and handshake messages. `docs/networks.md` draws them.
+//! The wire format of the packets with which agents cross address translation. `docs/networks.md` shows the layout.
+//!
+//! An envelope carries a datagram of the protocol together with its sender's advertised address. A handshake finds out
+//! which agent is at an address, and issues the tickets with which envelopes prove that address.
 
 use std::net::SocketAddr;
 
 use gossip_core::wire::Reader;
 use gossip_core::{Address, ClusterTag};
 
-/// First byte of these packets. No datagram of the core begins with it.
+/// The first byte of these packets. No datagram of `gossip-core` begins with it.
 pub(crate) const MAGIC: u8 = b'p';
 
 const KIND_ENVELOPE: u8 = 0;
@@ -14,7 +17,7 @@ const KIND_ENVELOPE: u8 = 0;
 pub(crate) const TRANSLATED: u8 = 1;
 /// Flag: the `Hello` was deliberately not sent from the advertised address, so its source shows no translation.
 pub(crate) const INDIRECT: u8 = 2;
-/// Flag: the `Hello` follows a redirection. Its response causes no further one.
+/// Flag: the `Hello` goes to an address that an earlier response named. Its own response causes no further redirection.
 pub(crate) const REDIRECTED: u8 = 4;
 
 /// Kind of a handshake message.
@@ -22,15 +25,19 @@ pub(crate) const REDIRECTED: u8 = 4;
 pub(crate) enum Kind {
     /// Asks who is at the called address.
     Hello = 1,
-    /// Response to the caller's advertised address, with a ticket.
+    /// The response that goes to the caller's advertised address. It has a ticket.
     Welcome,
-    /// Response to the source of the `Hello`, without a ticket.
+    /// The response that goes to the source address of the `Hello`. It has no ticket.
     Seen,
-    /// Gives the called agent a ticket. The nonce is the ticket of its `Welcome`.
+    /// Gives the called agent a ticket. Its nonce is the ticket from that agent's `Welcome`.
     Grant,
+    /// Refusal: the agents have different network names.
     OtherNetwork,
+    /// Refusal: the agents have different encryption keys.
     OtherKeys,
+    /// Refusal: one agent uses IPv4, and the other IPv6.
     OtherFamily,
+    /// Refusal: both agents advertise the same address.
     SameAddress,
 }
 
@@ -58,7 +65,9 @@ pub(crate) struct Handshake {
     pub(crate) called: SocketAddr,
     /// Source address with which the `Hello` arrived.
     pub(crate) seen: SocketAddr,
+    /// The value that a response repeats, to show which message it answers.
     pub(crate) nonce: u64,
+    /// The ticket that a `Welcome` or `Grant` issues to its receiver. It is 0 in the other kinds.
     pub(crate) ticket: u64,
 }
 
@@ -71,28 +80,32 @@ pub(crate) enum Packet<'a> {
 }
 
 impl<'a> Packet<'a> {
+    /// Decodes a packet. Returns `None` for anything else, such as a datagram without an envelope.
     pub(crate) fn read(bytes: &'a [u8]) -> Option<Self> {
         let mut reader = Reader::new(bytes.strip_prefix(&[MAGIC])?);
         let (kind, from, ticket) = (reader.u8()?, reader.address()?, reader.u64()?);
         if kind == KIND_ENVELOPE {
             return Some(Self::Envelope { from, ticket, datagram: reader.rest() });
         }
+
         let (kind, flags) = (Kind::from_byte(kind)?, reader.u8()?);
         let cluster = ClusterTag(u16::from_be_bytes([reader.u8()?, reader.u8()?]));
         let (called, seen, nonce) = (reader.address()?, reader.address()?, reader.u64()?);
         Some(Self::Handshake(Handshake { kind, flags, cluster, from, called, seen, nonce, ticket }, reader.rest()))
     }
 
-    /// Replaces the contents of `out`.
+    /// Encodes the packet into `out`, replacing its contents.
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
         let (kind, from, ticket, rest) = match *self {
             Self::Envelope { from, ticket, datagram } => (KIND_ENVELOPE, from, ticket, datagram),
             Self::Handshake(message, code) => (message.kind as u8, message.from, message.ticket, code),
         };
+
         out.clear();
         out.extend([MAGIC, kind]);
         write_address(from, out);
         out.extend(ticket.to_be_bytes());
+
         if let Self::Handshake(message, _) = self {
             out.push(message.flags);
             out.extend(message.cluster.0.to_be_bytes());
@@ -100,6 +113,7 @@ impl<'a> Packet<'a> {
             write_address(message.seen, out);
             out.extend(message.nonce.to_be_bytes());
         }
+
         out.extend_from_slice(rest);
     }
 }

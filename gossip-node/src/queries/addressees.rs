@@ -1,16 +1,18 @@
-//! The list of addressees in a query: `LABEL…`, or `LABEL… "" ADDRESS…`.
+//! Builds and matches the list of members that a query addresses. The list is either `LABEL…` or `LABEL… "" ADDRESS…`.
 //!
-//! A label is a member's name, or its address if the name is missing or ambiguous. Where the addresses follow, both
-//! must match. That excludes a namesake, and a successor at the address, of which the origin does not know yet. Agents
-//! up to release 0.1.2 only look for their name, or for their address if they have none.
+//! A label is a member's name, or its address if the name is missing or ambiguous. If the addresses follow, a member
+//! must match both a label and an address. This excludes two kinds of member that the query's origin may not know of
+//! yet: one with the same name, and one that has taken over the address. Agents up to release 0.1.2 only look for their
+//! name, or for their address if they have no name.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-/// First label of a request. No member has such a name.
+/// The first label of a request, which is a query to one member whose response may be long. No member can have this
+/// name.
 pub(super) const REQUEST: &str = "\x01";
 
-/// Appends the addresses to the labels, if all fits into `room` bytes.
+/// Appends the addresses to the labels if the whole list fits into `room` bytes. Otherwise returns only the labels.
 pub(super) fn with_addresses(labels: Vec<String>, addresses: &BTreeSet<SocketAddr>, room: usize) -> Vec<String> {
     let addresses = addresses.iter().map(SocketAddr::to_string);
     let all: Vec<String> = labels.iter().cloned().chain([String::new()]).chain(addresses).collect();
@@ -20,9 +22,10 @@ pub(super) fn with_addresses(labels: Vec<String>, addresses: &BTreeSet<SocketAdd
 
 /// Returns true if a query is for the member with this name and address.
 pub(super) fn include(to: &[String], name: &str, address: SocketAddr) -> bool {
-    // The scope of an IPv6 address differs between machines.
+    // Only the IP address and the port are compared, because the scope of an IPv6 address differs between machines.
     let is_own =
         |text: &String| text.parse().is_ok_and(|it: SocketAddr| (it.ip(), it.port()) == (address.ip(), address.port()));
+
     let (labels, addresses) = to.split_at(to.iter().position(String::is_empty).unwrap_or(to.len()));
     let is_labelled = to.is_empty() || labels.iter().any(|label| label == name || is_own(label));
     is_labelled && (addresses.is_empty() || addresses.iter().any(is_own))
@@ -36,12 +39,14 @@ mod tests {
     fn addresses_exclude_an_unknown_namesake_and_never_cost_payload() {
         let [one, other] = [1, 2].map(|last| SocketAddr::from(([10, 0, 0, last], 7)));
         let list = |room| with_addresses(vec!["db".to_owned()], &[one].into(), room);
+
         assert_eq!(
             crate::frame::write_query("q", &list(15), b"?").unwrap(),
             &b"\x01q\x03\x02db\x00\x0a10.0.0.1:7?"[..]
         );
         assert_eq!(list(14), ["db"]);
         assert!(!include(&list(15), "web", one), "another name has taken the address");
+
         for (to, expected) in
             [(list(15), [true, false]), (list(14), [true; 2]), (vec![other.to_string()], [false, true])]
         {

@@ -1,7 +1,9 @@
-//! Answers, and requests: queries to one member whose response may be long or an error.
+//! Answers queries, and implements requests. A request is a query to one member whose response may be long or an error.
+//! Applications see a query as a line (an entry) of the agent's history, and answer it by that line's number.
 //!
-//! A short response is an ordinary answer. Otherwise the member sends it in calls to the origin, which responds with
-//! [`TAKEN`], with [`COMPLETE`], or with nothing if the request is over.
+//! A short response is sent as an ordinary answer. A long response or an error is split into parts, each of which is an
+//! internal call to the asking agent. That agent responds with [`TAKEN`], with [`COMPLETE`], or with an empty response
+//! if the request has ended. A part has this layout:
 //!
 //! ```text
 //!   sequence u64 | 1 if it is an error u8 | length of the whole u32 | offset u32 | bytes
@@ -21,22 +23,25 @@ use super::{Outcome, Query, Reply};
 use crate::calls::Service;
 use crate::{Agent, Change, Driver, Error, Event, EventKind};
 
-/// Most bytes in the response to a [request](Agent::request).
+/// The maximum size of the response to a [request](Agent::request), in bytes.
 pub const RESPONSE_MAX: usize = 1 << 20;
 
-/// Bytes of a part before its payload, and most parts that are on their way.
+/// The length of a part's header.
 const HEAD_LEN: usize = 17;
+/// The maximum number of parts in flight.
 const WINDOW: usize = 32;
 
-/// Most parts of a response. The shortest datagram needs half as many.
+/// The maximum number of parts of one response. Even with the shortest datagrams, a response needs only half as many.
 const PARTS_MAX: usize = RESPONSE_MAX / 128;
 
-/// Time that a response gets after the news that its member has ended.
+/// The time to keep waiting for a response after learning that the asked member has died or left.
 const LATE_MAX: Duration = Duration::from_millis(500);
 
 const ENDED: &str = "it has ended without a response, and may have acted";
 
+/// The response to a part that was stored, while other parts are still missing.
 const TAKEN: &[u8] = &[1];
+/// The response to the part that completed the whole.
 const COMPLETE: &[u8] = &[2];
 
 impl Agent {
@@ -44,9 +49,10 @@ impl Agent {
     /// a query, at most once, and calls [`answer`](Self::answer) or [`fail`](Self::fail).
     ///
     /// # Errors
-    /// [`Error::RequestFailed`] with the member's error, or if it leaves or is declared dead. After `timeout`,
-    /// [`Error::Unanswered`] if it has confirmed the receipt, and otherwise [`Error::NoResponse`]; in both cases it may
-    /// have acted. Also those of [`query`](Self::query).
+    /// [`Error::RequestFailed`] if the member responds with an error, leaves or is declared dead. After `timeout`,
+    /// [`Error::Unanswered`] if the member has confirmed that it received the request, and otherwise
+    /// [`Error::NoResponse`]. In both cases it may have acted on the request. The errors of [`query`](Self::query)
+    /// apply too.
     pub async fn request(
         &self,
         to: &str,
@@ -57,12 +63,15 @@ impl Agent {
         let (member, payload) = (to.to_owned(), Bytes::copy_from_slice(payload.as_ref()));
         let (mut events, wanted) = (self.events(None), member.clone());
         let address = self.with(move |driver| driver.find(&wanted, true)).await??;
+
         let query = Query { name: name.to_owned(), payload, to: vec![member.clone()], timeout };
         let (mut replies, mut is_received) = (self.ask(query, None, Wanted::Response).await?, false);
+
         let mut ended = std::pin::pin!(async {
             while events.next().await.is_some_and(|event| !ends(&event, address)) {}
             sleep(LATE_MAX).await;
         });
+
         loop {
             let reply = tokio::select! {
                 biased;
@@ -76,35 +85,38 @@ impl Agent {
                 None => break,
             }
         }
+
+        // The replies also end when the agent does. This empty call turns that case into `Error::Ended`.
         self.with(|_| ()).await?;
         Err(if is_received { Error::Unanswered(member) } else { Error::NoResponse(member) })
     }
 
-    /// Answers a query or request by the number of its line. A response that exceeds a datagram has arrived when this
-    /// returns.
+    /// Answers a query or request, given the number of its line in the history. If the response exceeds one datagram,
+    /// this returns only when all of it has arrived.
     ///
     /// # Errors
-    /// If it is unknown, over or answered, or the payload too long.
+    /// If the query is unknown, has ended or is already answered, or if the payload is too long.
     pub async fn answer(&self, query: u64, payload: impl AsRef<[u8]>) -> Result<(), Error> {
         self.respond(query, Ok(Bytes::copy_from_slice(payload.as_ref()))).await
     }
 
-    /// Answers a request with an error, by the number of its line. [`Stamp::request`](crate::Stamp::request) tells
-    /// requests from other queries.
+    /// Answers a request with an error, given the number of its line in the history.
+    /// [`Stamp::request`](crate::Stamp::request) distinguishes requests from other queries.
     ///
     /// # Errors
-    /// As [`answer`](Self::answer), and if the query is no request.
+    /// The same as for [`answer`](Self::answer), and also if the query is not a request.
     pub async fn fail(&self, request: u64, reason: impl Into<String>) -> Result<(), Error> {
         self.respond(request, Err(reason.into())).await
     }
 
+    /// Sends an answer, in parts if it is an error or does not fit into one datagram.
     async fn respond(&self, line: u64, result: Outcome) -> Result<(), Error> {
         let first = result.clone();
         let accept = move |driver: &mut Driver| -> Result<_, Error> {
             let id = driver.answer(line, first)?;
             Ok(id.map(|id| (id, driver.call_room(), driver.queries.begin_sending(id.origin))))
         };
-        // A leave waits for as long as `_sending` exists.
+        // A leaving agent waits, up to its timeout, for as long as `_sending` exists.
         let Some((EventId { origin, sequence }, room, _sending)) = self.with(accept).await?? else { return Ok(()) };
 
         let (is_error, whole) = (result.is_err(), result.unwrap_or_else(Bytes::from));
@@ -120,7 +132,9 @@ impl Agent {
                 let agent = self.clone();
                 calls.spawn(async move { agent.call(origin, Service::Response, part.into()).await });
             }
-            // A repeated part may find the request over because another has completed it.
+
+            // A failure stops new parts, but the calls in flight are awaited: a repeated part may find the request
+            // ended only because another part has completed it.
             match calls.join_next().await.map(|result| result.unwrap_or(Err(Error::Ended))) {
                 Some(Ok(response)) if response == COMPLETE => return Ok(()),
                 Some(Ok(response)) if response == TAKEN => {}
@@ -131,12 +145,13 @@ impl Agent {
     }
 }
 
-/// Returns true if a line says that the process at an address is gone, or has said goodbye.
+/// Returns true if a line says that the member at this address has died or left.
 fn ends(event: &Event, member: SocketAddr) -> bool {
     matches!(event.what, EventKind::Member { change: Change::Dead | Change::Left, address, .. } if address == member)
 }
 
-/// Checks what the core does not: only a request can fail, and its response has a limit.
+/// Checks two rules that `gossip-core` does not know: only a request can be answered with an error, and a request's
+/// response is at most `RESPONSE_MAX` bytes long.
 pub(super) fn check(result: &Outcome, is_request: bool) -> Result<(), Error> {
     let len = result.as_ref().map_or_else(String::len, Bytes::len);
     match result {
@@ -149,49 +164,60 @@ pub(super) fn check(result: &Outcome, is_request: bool) -> Result<(), Error> {
 }
 
 impl Driver {
+    /// Stores a received part of a response. Returns `TAKEN` or `COMPLETE`, or nothing if the part is invalid or no
+    /// open request expects it.
     pub(crate) fn on_response_part(&mut self, from: SocketAddr, mut part: Bytes) -> Bytes {
         let Ok(sequence) = part.try_get_u64() else { return Bytes::new() };
         let open = self.queries.open.get_mut(&sequence);
         let open = open.filter(|open| open.expected.contains(&from) && !open.answers.is_closed());
         let Some(assembly) = open.and_then(|open| open.response.as_mut()) else { return Bytes::new() };
+
         if assembly.add(part).is_none() {
             return Bytes::new();
         }
+
         let Some(result) = assembly.finish() else { return Bytes::from_static(TAKEN) };
         self.on_answer(sequence, from, result);
         Bytes::from_static(COMPLETE)
     }
 }
 
-/// The parts of a response.
+/// The reassembly of a response from its parts.
 #[derive(Debug, Default)]
 pub(super) struct Assembly {
-    /// True for an error, and the length of the whole.
+    /// Whether the response is an error, and its total length. All parts must agree on both.
     shape: Option<(bool, usize)>,
+    /// The bytes of each part, by offset.
     parts: BTreeMap<usize, Bytes>,
+    /// The total length of the parts so far.
     received: usize,
 }
 
 impl Assembly {
-    /// Returns `None` for a part that does not match the others.
+    /// Stores a part. Returns `None` if it is malformed, exceeds a limit, or contradicts or overlaps the other parts.
+    /// An exact duplicate is accepted without effect.
     fn add(&mut self, mut part: Bytes) -> Option<()> {
         let shape @ (_, len) = (part.try_get_u8().ok()? == 1, part.try_get_u32().ok()? as usize);
         let offset = part.try_get_u32().ok()? as usize;
         let end = offset.checked_add(part.len()).filter(|&end| end <= len && len <= RESPONSE_MAX)?;
+
         if *self.shape.get_or_insert(shape) != shape || self.parts.len() >= PARTS_MAX {
             return None;
         }
+
         if self.parts.get(&offset) == Some(&part) {
             return Some(());
         }
         if self.parts.range(..end.max(offset + 1)).next_back().is_some_and(|(at, other)| at + other.len() > offset) {
             return None;
         }
+
         self.received += part.len();
         self.parts.insert(offset, part);
         Some(())
     }
 
+    /// Returns the whole response, or `None` while parts are missing.
     fn finish(&self) -> Option<Outcome> {
         let (is_error, _) = self.shape.filter(|&(_, len)| len == self.received)?;
         let whole = self.parts.values().map(|part| &part[..]).collect::<Vec<_>>().concat();
@@ -216,8 +242,10 @@ mod tests {
                 let bytes = &whole[offset..rng.random_range(offset..=8)];
                 assembly.add([&[0, 0, 0, 0, 8, 0, 0, 0, offset as u8], bytes].concat().into());
             }
+
             complete += assembly.finish().inspect(|result| assert_eq!(*result, Ok(whole[..].into()))).iter().count();
         }
+
         assert!(complete > 100, "{complete}");
         assert_eq!(Assembly::default().add(Bytes::from_static(b"\0\0\x10\0\x01\0\0\0\0a")), None, "above the limit");
     }

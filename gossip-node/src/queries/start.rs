@@ -1,4 +1,7 @@
-//! Start of a query. The origin resolves filters to names, so members of any release run only what is meant for them.
+//! Starts a query: chooses the members to ask, and splits the query if their names do not fit into one datagram.
+//!
+//! The asking agent resolves filters to names itself, so that members of any release act only on the queries that are
+//! meant for them.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -17,31 +20,34 @@ use crate::calls::QUERIES_BY_ADDRESS;
 use crate::history::EventKind;
 use crate::{Agent, Driver, Error, Member, Stamp, State, frame};
 
-/// Backlog of events from which on a query goes ahead of them.
+/// The backlog of events above which a query gets a high priority, so that it overtakes them.
 const BACKLOG_MAX: usize = 32;
 
-/// Longest time to wait for the long tags of a member, and the time between two checks.
+/// The longest time that a filtered query waits for tags which are still being fetched from a member.
 const TAGS_TIMEOUT: Duration = Duration::from_secs(3);
+/// The interval at which that wait checks whether all tags have arrived.
 const TAGS_INTERVAL: Duration = Duration::from_millis(20);
 
 type Filter = Arc<dyn Fn(&Member) -> bool + Send + Sync>;
 
-/// One query of the core: its frame, and the members that it asks.
+/// One of the protocol's queries into which a query is split: its encoded payload, and the members that it asks.
 type Part = (Bytes, BTreeSet<SocketAddr>);
 
-/// The replies that the origin waits for.
+/// The replies that the asking agent waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Wanted {
     Answers,
+    /// The answers, and a receipt from each member that has received the query.
     #[cfg_attr(not(feature = "serf"), allow(dead_code))]
     ReceiptsToo,
     /// A receipt, and a response that may be long or an error.
     Response,
 }
 
+/// The result of one attempt to start a query.
 enum Attempt {
     Started(Answers),
-    /// Nothing was sent, since this member's name would address another one too.
+    /// Nothing was sent, because the name of this member would also address a member that is not asked.
     Ambiguous(String, SocketAddr),
 }
 
@@ -49,17 +55,17 @@ impl Agent {
     /// Asks members, and returns their answers as they arrive. A query for up to 16 chosen members goes only to them.
     ///
     /// # Errors
-    /// If a member is unknown or not alive, the payload too long, or too many queries are open. Also if a member shares
-    /// its name with one that is not asked, and does not confirm that it can be addressed apart from it.
+    /// If a member is unknown or not alive, the payload is too long, or too many queries are open. Also if a member
+    /// shares its name with one that is not asked, and does not confirm that it accepts queries by address.
     pub async fn query(&self, query: Query) -> Result<Answers, Error> {
         self.ask(query, None, Wanted::Answers).await
     }
 
-    /// Asks those of the query's members that `filter` accepts, for example by their tags. If there are none, nothing
-    /// is sent and [`Answers::members`] is 0.
+    /// Like `query`, but asks only the members that `filter` accepts, for example by their tags. If there are none,
+    /// nothing is sent and [`Answers::members`] is 0.
     ///
     /// # Errors
-    /// As [`query`](Self::query).
+    /// The same as for [`query`](Self::query).
     pub async fn query_matching(
         &self,
         query: Query,
@@ -68,12 +74,15 @@ impl Agent {
         self.ask(query, Some(Arc::new(filter)), Wanted::Answers).await
     }
 
+    /// Starts a query or request. A member with an ambiguous name is asked by its address, after it has confirmed that
+    /// it supports this.
     pub(crate) async fn ask(&self, query: Query, filter: Option<Filter>, wanted: Wanted) -> Result<Answers, Error> {
         check_name(&query.name)?;
         let matching = match filter {
             Some(filter) => Some(self.matching(&filter).await?),
             None => None,
         };
+
         let mut confirmed = BTreeSet::new();
         loop {
             let (query, matching, by_address) = (query.clone(), matching.clone(), confirmed.clone());
@@ -81,6 +90,7 @@ impl Agent {
                 let asked = driver.asked(&query, matching.as_ref())?;
                 let is_for_all = query.to.is_empty() && matching.is_none();
                 let is_direct = !is_for_all && asked.len() <= ADDRESSEES_MAX;
+
                 let parts = if is_for_all {
                     vec![(frame::write_query(&query.name, &[], &query.payload)?, asked)]
                 } else if let Some(&member) = driver.ambiguous(&asked).difference(&by_address).next() {
@@ -90,6 +100,7 @@ impl Agent {
                 };
                 driver.query(&query, parts, wanted, is_direct).map(Attempt::Started)
             };
+
             match self.with(attempt).await?? {
                 Attempt::Started(answers) => return Ok(answers),
                 Attempt::Ambiguous(name, member) => {
@@ -100,7 +111,7 @@ impl Agent {
         }
     }
 
-    /// Checks that a member takes a query to its address.
+    /// Checks that a member accepts queries that name it by its address.
     async fn check_addressable(&self, name: &str, member: SocketAddr) -> Result<(), Error> {
         if self.handle.downgrade().has(member, QUERIES_BY_ADDRESS).await? {
             return Ok(());
@@ -114,6 +125,7 @@ impl Agent {
             let member = driver.node.members().find(|member| driver.missing_tags(member.addr).is_some())?;
             Some(driver.who(member.addr))
         };
+
         let deadline = Instant::now() + TAGS_TIMEOUT;
         while let Some(name) = self.with(incomplete).await? {
             if Instant::now() >= deadline {
@@ -121,14 +133,19 @@ impl Agent {
             }
             sleep(TAGS_INTERVAL).await;
         }
+
         let live = self.members().await?.into_iter().filter(|member| member.state == State::Alive);
         Ok(live.filter(|member| filter(member)).map(|member| member.address).collect())
     }
 }
 
 impl Driver {
+    /// Starts each part as a query of the protocol, and returns one stream with the replies to all of them. If
+    /// `is_direct` is true, the parts go straight to their members instead of being gossiped.
     fn query(&mut self, query: &Query, parts: Vec<Part>, wanted: Wanted, is_direct: bool) -> Result<Answers, Error> {
         let (receipts, request) = (wanted != Wanted::Answers, wanted == Wanted::Response);
+
+        // Queries whose reader has been dropped are closed first, to free their slots.
         let abandoned = self.queries.open.values().filter(|open| open.answers.is_closed());
         self.queries.finished.extend(abandoned.map(|open| open.id));
         self.close_queries();
@@ -136,11 +153,13 @@ impl Driver {
         if self.queries.open.len() + parts.len() > max {
             return Err(CommandError::TooManyQueries { max }.into());
         }
+
         let priority = if self.node.event_backlog() > BACKLOG_MAX { Priority::High } else { Priority::Normal };
         let (options, stamp) =
             (QueryOptions { priority, receipts }, Stamp { request, ..self.clock.tick(self.wall.now_ms(), false) });
         let (answers, receiver) = mpsc::channel(if receipts { 2 * ANSWERS_MAX } else { ANSWERS_MAX });
         let (me, members) = (self.node.local(), parts.iter().map(|(_, asked)| asked.len()).sum());
+
         for (payload, expected) in parts {
             let overhead = payload.len() - query.payload.len();
             if is_direct {
@@ -150,23 +169,29 @@ impl Driver {
             let Outcome::Started(id) = started.map_err(|error| without_frame(error, overhead))? else {
                 unreachable!("a query that was accepted has an identity");
             };
+
             let line = (expected.contains(&me) && query.name != PING).then(|| {
                 let (name, payload) = (query.name.clone(), query.payload.clone());
                 let ends_at = self.wall.now_ms() + query.timeout.as_millis() as u64;
                 self.tell_stamped(me, EventKind::Query { name, payload, ends_at }, stamp)
             });
+
             let receipts = if receipts { expected.clone() } else { BTreeSet::new() };
             let (answers, response) = (answers.clone(), request.then(Assembly::default));
             self.queries.open.insert(id.sequence, Open { id, line, expected, receipts, answers, response });
+
+            // If this agent is asked too, its own receipt and its answer to a ping need no datagram.
             self.queries.on_receipt(id.sequence, me, self.who(me));
             if query.name == PING {
                 self.on_answer(id.sequence, me, Ok(Bytes::new()));
             }
         }
+
         Ok(Answers { answers: receiver, members, origin: None })
     }
 
-    /// Finds the addressees.
+    /// Returns the live members that a query asks, restricted to `matching` if that is given. Fails if a member that
+    /// the query names is unknown or not live.
     fn asked(&self, query: &Query, matching: Option<&BTreeSet<SocketAddr>>) -> Result<BTreeSet<SocketAddr>, Error> {
         let to = query.to.iter().map(|member| self.find(member, true)).collect::<Result<BTreeSet<_>, _>>()?;
         let live = self.node.members().filter(|member| member.state.is_live()).map(|member| member.addr);
@@ -174,18 +199,20 @@ impl Driver {
         if asked.len() < to.len() {
             return Err(CommandError::NotAMember.into());
         }
+
         asked.retain(|member| matching.is_none_or(|matching| matching.contains(member)));
         Ok(asked)
     }
 
-    /// Returns the asked members that have the name of a live one that is not asked.
+    /// Returns the asked members that share their name with a live member that is not asked.
     fn ambiguous(&self, asked: &BTreeSet<SocketAddr>) -> BTreeSet<SocketAddr> {
         let others = self.node.members().filter(|member| member.state.is_live() && !asked.contains(&member.addr));
         let names: BTreeSet<&str> = others.filter_map(|member| Some(split_name(member.metadata)?.0)).collect();
         asked.iter().copied().filter(|&member| names.contains(self.who(member).as_str())).collect()
     }
 
-    /// Divides the addressees among as many queries as their names need.
+    /// Divides the addressees among as many queries as their names need. The members in `by_address` are listed by
+    /// their address instead of their name.
     fn parts(
         &self,
         query: &Query,
@@ -196,6 +223,7 @@ impl Driver {
         let mark = Vec::from_iter((wanted == Wanted::Response).then(|| addressees::REQUEST.to_owned()));
         let write = |to: &[String]| frame::write_query(&query.name, &[&mark, to].concat(), &query.payload);
         let room = event_payload_max::<SocketAddr>(self.node.config()).saturating_sub(write(&[])?.len());
+
         let label =
             |member: SocketAddr| if by_address.contains(&member) { member.to_string() } else { self.who(member) };
         let groups = divide(asked.into_iter().map(|member| (label(member), member)).collect(), room);
@@ -204,10 +232,12 @@ impl Driver {
     }
 }
 
-/// Divides members into groups whose names fit into `room` bytes. The longest name comes first: if it does not fit, the
-/// query fails before anything is sent.
+/// Divides members into groups whose names fit into `room` bytes. Returns the names and the addresses of each group.
+///
+/// The longest name comes first, so that if it does not fit, the query fails before anything is sent.
 fn divide(mut members: Vec<(String, SocketAddr)>, room: usize) -> Vec<(Vec<String>, BTreeSet<SocketAddr>)> {
     members.sort_by(|(a, _), (b, _)| (b.len(), a).cmp(&(a.len(), b)));
+
     let mut groups: Vec<(Vec<String>, BTreeSet<SocketAddr>)> = Vec::new();
     let mut used = 0;
     for namesakes in members.chunk_by(|a, b| a.0 == b.0) {
@@ -224,6 +254,7 @@ fn divide(mut members: Vec<(String, SocketAddr)>, room: usize) -> Vec<(Vec<Strin
             }
         }
     }
+
     groups
 }
 
