@@ -1,4 +1,4 @@
-//! A new configuration for a running agent.
+//! Applies a new configuration to a running agent, and reports which of the changed settings need a restart.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::keys::read_keyring;
 use crate::state::{Changes, Replication};
 use crate::{Agent, Config, Driver, Error};
 
-/// Keys that a running agent cannot change.
+/// The configuration keys whose new values take effect only after a restart.
 const FIXED: [&str; 11] = [
     "bind",
     "advertise",
@@ -23,47 +23,57 @@ const FIXED: [&str; 11] = [
     "first_member",
 ];
 
-/// Result of a reload: names of keys.
+/// The result of a reload: the names of the configuration keys whose values have changed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Reloaded {
-    /// Their new values are in use.
+    /// The keys whose new values are now in use.
     pub changed: Vec<&'static str>,
-    /// Their new values need a restart.
+    /// The keys whose new values take effect only after a restart.
     pub restart: Vec<&'static str>,
 }
 
 impl Agent {
-    /// Takes what has changed since the configuration that the agent was given last, and reads the file of keys again.
-    /// So tags that were set with [`set_tags`](Self::set_tags) stay, unless the configuration has others than before.
+    /// Applies the settings that differ from the configuration that the agent was given last, and reads the key file
+    /// again. Tags that were set with [`set_tags`](Self::set_tags) therefore stay, unless the configured tags have
+    /// changed.
     ///
     /// # Errors
-    /// If a value cannot be used. Then nothing has changed.
+    /// Fails if a value cannot be used. In that case nothing has changed.
     pub async fn reload(&self, mut config: Config) -> Result<Reloaded, Error> {
         let (old, locks) = self.with(|driver| (driver.config.clone(), Arc::clone(&driver.key_locks))).await?;
+
+        // A change of Serf's settings needs a restart. Until then, the old `keyring` setting stays in use too.
         let postponed = config.serf.differences(&old.serf);
         if !postponed.is_empty() {
             (config.serf, config.keyring) = (old.serf, old.keyring);
         }
+
         if config.name != old.name || config.tags != old.tags {
             let own = self.with(|driver| driver.own_metadata()).await?;
             self.check_tags(config.name.clone(), if config.tags == old.tags { &own.tags } else { &config.tags })
                 .await?;
         }
+
         let _no_key_change = (locks.coordinator.lock().await, locks.member.lock().await);
         let keyring = read_keyring(&Config { data: old.data, ..config.clone() }).await?;
+
         let core = config.core()?;
-        // They apply at the next start, which must not fail.
+        // The settings for state take effect only at the next start. They are checked now, so that it does not fail.
         Replication::new(&config, 0, 0)?.check_initial(&config, Changes::new())?;
+
         let reloaded = self.with(|driver| driver.reload(config, core, keyring)).await??;
         if reloaded.changed.contains(&"join") {
             self.with(Driver::serve_seeds).await?;
         }
+
         Ok(Reloaded { restart: [reloaded.restart, postponed].concat(), ..reloaded })
     }
 }
 
 impl Driver {
+    /// Applies a checked configuration. `core` is the protocol's part of it, and `keyring` has the keys that it names,
+    /// if any.
     fn reload(
         &mut self,
         config: Config,
@@ -73,6 +83,7 @@ impl Driver {
         let differences = config.differences(&self.config);
         let (restart, mut changed): (Vec<_>, Vec<_>) = differences.into_iter().partition(|key| FIXED.contains(key));
         let differs = |key| changed.contains(&key);
+
         let metadata = if differs("name") || differs("tags") {
             let (name, tags) = (config.name.clone(), config.tags.clone());
             Some(self.metadata(differs("name").then_some(name), differs("tags").then_some(tags))?)
@@ -85,6 +96,7 @@ impl Driver {
                 tracing::warn!("the changed tags of the configuration drop the tag {key:?}, which was set at run time");
             }
         }
+
         if differs("protocol") {
             core.cluster = self.node.config().cluster;
             self.command(Command::Reconfigure { config: Box::new(core) })?;
@@ -95,6 +107,8 @@ impl Driver {
         if differs("join") {
             self.seeds.clone_from(&config.join);
         }
+
+        // Keys that the program has set stay in use, unless the configuration now provides keys.
         self.has_own_keys &= keyring.is_none();
         if keyring != self.keyring && !self.has_own_keys {
             self.set_keyring(keyring)?;
@@ -102,6 +116,8 @@ impl Driver {
                 changed.push("keyring");
             }
         }
+
+        // The fixed keys keep their old values, so the next reload reports them again.
         let Config { name, join, tags, keyring, protocol, .. } = config;
         self.config = Config { name, join, tags, keyring, protocol, ..std::mem::take(&mut self.config) };
         Ok(Reloaded { changed, restart })

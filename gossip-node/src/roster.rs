@@ -1,4 +1,7 @@
-//! The members as the history has shown them: a list that needs no wait, and a watch that begins with it.
+//! Gives applications the members as the agent's history (its bounded log of events) has reported them.
+//!
+//! `Agent::members_now` lists them without waiting for the agent's task. `Agent::watch_members` begins with the same
+//! members, and then follows their changes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -11,14 +14,17 @@ use futures_core::Stream;
 use crate::frame::Metadata;
 use crate::{Agent, Change, Event, EventKind, Events, Member, State, Tags};
 
-/// A member as its last line showed it.
+/// A member as its latest entry in the history described it.
 #[derive(Debug, Clone)]
 pub(crate) struct Record {
     pub(crate) state: State,
+    /// The member's generation, which distinguishes its runs at the same address.
     pub(crate) life: u32,
-    /// Version and bytes of its metadata, and the tags that these leave out.
+    /// The version of the member's metadata.
     pub(crate) version: u32,
+    /// The encoded name and tags.
     pub(crate) metadata: Arc<[u8]>,
+    /// The tags that the metadata leave out.
     pub(crate) long_tags: Tags,
 }
 
@@ -33,26 +39,27 @@ impl Record {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemberChange {
-    /// The change.
+    /// The kind of change.
     pub change: Change,
-    /// The member after it, without a round trip.
+    /// The member after the change. Its round-trip time is not filled in.
     pub member: Member,
-    /// Its [generation](Agent::generation).
+    /// The member's [generation](Agent::generation).
     pub generation: u32,
 }
 
-/// The changes of the members, from [`Agent::watch_members`]. It is a [`Stream`], and keeps the agent running.
+/// The changes of membership, from [`Agent::watch_members`]. The watch is a [`Stream`], and keeps the agent running.
 #[derive(Debug)]
 pub struct MemberWatch {
     events: Events,
     /// The last change that was queued for each member.
     seen: BTreeMap<SocketAddr, MemberChange>,
+    /// The changes that the reader has not taken yet.
     changes: VecDeque<MemberChange>,
 }
 
 impl Agent {
-    /// Returns the members by name, then address, without waiting and without round trips. Any thread can call it.
-    /// A new member appears with its line in the history, that is with its name and tags.
+    /// Returns the members, sorted by name and then by address, without their round-trip times. It does not wait, and
+    /// any thread can call it. A new member appears once it has an entry in the history, and so with its name and tags.
     #[must_use]
     pub fn members_now(&self) -> Vec<Member> {
         let (records, _) = self.reader.members();
@@ -61,8 +68,8 @@ impl Agent {
         members
     }
 
-    /// Follows the members. [`Change::Alive`] for each live one comes first, this agent included. A slow reader may
-    /// skip changes, but always ends up with the present members.
+    /// Returns a watch that follows the members. It begins with a [`Change::Alive`] for each live member, this agent
+    /// included. A slow reader may skip changes, but always ends up with the present members.
     #[must_use]
     pub fn watch_members(&self) -> MemberWatch {
         let mut watch = MemberWatch { events: self.events(None), seen: BTreeMap::new(), changes: VecDeque::new() };
@@ -77,11 +84,14 @@ impl MemberWatch {
         std::future::poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
     }
 
-    /// Queues the changes that lead to the present members: first the ends.
+    /// Skips to the end of the history, and queues the changes that lead from the members in `seen` to the present
+    /// ones. Departures come before the changes of live members.
     fn catch_up(&mut self) {
         let records = self.events.skip_to_members();
         let present = |(&address, record): (&SocketAddr, &Record)| (address, (record.member(address), record.life));
         let present: BTreeMap<_, _> = records.iter().map(present).collect();
+
+        // A member is gone if its address is no longer listed, or now has another name.
         let is_listed = |old: &Member| present.get(&old.address).is_some_and(|(new, _)| new.name == old.name);
         let gone: Vec<_> = self.seen.values().filter(|old| !is_listed(&old.member)).cloned().collect();
         for MemberChange { mut member, generation, .. } in gone {
@@ -91,6 +101,7 @@ impl MemberWatch {
             }
             self.queue(Change::Forgotten, member, generation);
         }
+
         let mut changes = Vec::new();
         for (member, generation) in present.into_values() {
             let old = self.seen.get(&member.address);
@@ -104,26 +115,32 @@ impl MemberWatch {
             };
             changes.push((change, member, generation));
         }
+
         changes.sort_by_key(|(_, member, _)| member.state == State::Alive);
         changes.into_iter().for_each(|(change, member, generation)| self.queue(change, member, generation));
     }
 
+    /// Queues the change of membership that an entry of the history reports, if any.
     fn on_line(&mut self, Event { who, what, .. }: Event) {
+        // An entry without an origin is a gap: this reader was too slow, and has missed entries.
         let Some(origin) = self.events.origin() else { return self.catch_up() };
         let EventKind::Member { change, address, tags } = what else { return };
+
         let state = match (change, self.seen.get(&address)) {
             (Change::Alive, _) => State::Alive,
             (Change::Dead, _) => State::Dead,
             (Change::Left, _) => State::Left,
             (_, Some(old)) => old.member.state,
-            // It was gone before the watch began.
+            // The member had departed before the watch began.
             (_, None) => return,
         };
+
         self.queue(change, Member { name: who, address, state, tags, rtt: None }, origin.generation);
     }
 
     fn queue(&mut self, change: Change, member: Member, generation: u32) {
         let change = MemberChange { change, member, generation };
+
         let _ = match change.change {
             Change::Forgotten => self.seen.remove(&change.member.address),
             _ => self.seen.insert(change.member.address, change.clone()),
@@ -141,6 +158,7 @@ impl Stream for MemberWatch {
             let Some(line) = ready!(Pin::new(&mut this.events).poll_next(context)) else { return Poll::Ready(None) };
             this.on_line(line);
         }
+
         Poll::Ready(this.changes.pop_front())
     }
 }

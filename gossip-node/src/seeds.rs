@@ -1,4 +1,7 @@
-//! Joining through seeds: the task and the calls that drive the [`Book`].
+//! Joins a cluster through seeds, which are the names or addresses of possible members.
+//!
+//! The [`Book`] decides which seeds to resolve and to call, where to call means to send a `Join`. This file has the
+//! agent's methods for joining, and the background task that carries out the book's decisions.
 
 mod book;
 mod resolve;
@@ -21,35 +24,38 @@ use crate::{Agent, Driver, Error};
 pub(crate) use book::Book;
 pub(crate) use resolve::{Found, literal, resolve, split_port};
 
-/// Time between two checks of the seeds: while the agent is joining, and otherwise.
+/// The interval between two checks of the seeds while the agent is still joining.
 const TICK_JOINING: Duration = Duration::from_millis(250);
+/// The interval between two checks of the seeds at other times.
 const TICK: Duration = Duration::from_secs(1);
 
-/// Time after which a seed without a response is reported.
+/// The time after which a seed that has not responded is reported, in an error or a warning.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Time between two checks while a caller waits.
+/// The interval at which a caller that waits for a join polls its progress.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Most causes in an error.
+/// The maximum number of causes that one error message lists.
 const CAUSES_MAX: usize = 8;
 
-/// Time between two calls to a seed that is a member already, but has not responded.
+/// The interval between two calls to a seed that is already a member, but has not responded.
 const CALL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Agent {
-    /// Joins through other members as well: [`SocketAddr`](std::net::SocketAddr)s, or texts such as `HOST`, `HOST:PORT`
-    /// and `dnssrv+NAME`. Returns when one has responded; [`wait_until_synced`](Self::wait_until_synced) waits for the
-    /// rest of the cluster. The agent goes on trying after an error.
+    /// Adds seeds and joins through them. A seed is a [`SocketAddr`](std::net::SocketAddr), or a text such as `HOST`,
+    /// `HOST:PORT` or `dnssrv+NAME`. Returns when one seed has responded;
+    /// [`wait_until_synced`](Self::wait_until_synced) waits for the rest of the cluster. The agent goes on trying after
+    /// an error.
     ///
     /// # Errors
-    /// If none has responded as a member after 5 s: [`Error::NotJoined`], or [`Error::NoAnswer`] if all were silent.
+    /// Fails if no seed has responded as a member after 5 s: with [`Error::NoAnswer`] if all seeds were silent, and
+    /// otherwise with [`Error::NotJoined`].
     pub async fn join_through(&self, seeds: impl IntoIterator<Item = impl Display>) -> Result<(), Error> {
         let seeds: Vec<String> = seeds.into_iter().map(|seed| seed.to_string()).collect();
         self.join_with_causes(&seeds).await
     }
 
-    /// The first form of [`join_through`](Self::join_through).
+    /// Joins like [`join_through`](Self::join_through), but does not report why a join failed.
     ///
     /// # Errors
     /// [`Error::NoAnswer`], whatever the cause.
@@ -60,23 +66,26 @@ impl Agent {
         }
     }
 
-    /// The same as [`join_through`](Self::join_through).
+    /// Joins like [`join_through`](Self::join_through), with a slice of strings as the seeds.
     ///
     /// # Errors
-    /// As that.
+    /// Fails in the same cases as `join_through`.
     pub async fn join_with_causes(&self, seeds: &[String]) -> Result<(), Error> {
         self.join_within(seeds, PATIENCE).await.map(drop)
     }
 
-    /// Returns the time since which a seed has to have responded.
+    /// Adds the seeds, and waits up to `limit` until one of them has responded as a member. Returns the time at which
+    /// the seeds were added: only responses from then on count.
     pub(crate) async fn join_within(&self, seeds: &[String], limit: Duration) -> Result<gossip_core::Instant, Error> {
         let added = seeds.to_vec();
         let since = self.with(|driver| driver.add_seeds(added)).await??;
+
         let until = Instant::now() + limit;
         loop {
             let asked = seeds.to_vec();
             let progress = self.with(move |driver| driver.progress(&asked, Some(since))).await?;
             let Err(causes) = progress else { return Ok(since) };
+
             let is_hopeless = seeds.is_empty() || (!causes.is_empty() && causes.iter().all(has_no_address));
             if is_hopeless || Instant::now() >= until {
                 return Err(match &causes[..] {
@@ -85,16 +94,18 @@ impl Agent {
                     _ => not_joined(causes),
                 });
             }
+
             sleep(LOOK).await;
         }
     }
 
-    /// Like [`join_through`](Self::join_through), but waits for all seeds. Returns a cause for each host that has not
-    /// responded as a member at the end.
+    /// Joins like [`join_through`](Self::join_through), but waits for all seeds. Returns a cause for each host that has
+    /// still not responded as a member when the wait ends.
     #[cfg(feature = "http")]
     pub(crate) async fn join_all(&self, seeds: &[String]) -> Result<Vec<String>, Error> {
         let until = Instant::now() + PATIENCE;
         let since = self.join_within(seeds, PATIENCE).await?;
+
         loop {
             let asked = seeds.to_vec();
             let causes = self.with(move |driver| driver.causes(&asked, Some(since))).await?;
@@ -115,11 +126,12 @@ impl Agent {
     }
 }
 
-/// Returns true if waiting for a response is pointless.
+/// Returns true if the cause is that a seed has no usable address, so that waiting for a response is pointless.
 fn has_no_address(cause: &Trouble) -> bool {
     matches!(cause, Trouble::Unresolved { .. } | Trouble::OtherFamily(_))
 }
 
+/// Builds the error for a failed join. Silent seeds come last, so that the limit cuts off the least specific causes.
 fn not_joined(mut causes: Vec<Trouble>) -> Error {
     causes.sort_by_key(|cause| matches!(cause, Trouble::NoAnswer(_)));
     let texts: Vec<String> = causes.iter().take(CAUSES_MAX).map(Trouble::to_string).collect();
@@ -127,48 +139,59 @@ fn not_joined(mut causes: Vec<Trouble>) -> Error {
 }
 
 impl Driver {
-    /// Adds seeds. If there are too many, the oldest that are not configured go. Returns the time.
+    /// Adds seeds, and returns the present time. If there are too many seeds, it drops the oldest ones that are not in
+    /// the configuration.
     fn add_seeds(&mut self, seeds: Vec<String>) -> Result<gossip_core::Instant, CommandError> {
         self.check_staying()?;
+
         let now = self.now();
         self.sync.restart(now);
         self.network.book.reset(now, &seeds);
+
         self.seeds.retain(|seed| !seeds.contains(seed));
         self.seeds.extend(seeds);
+
+        // The stable sort moves the configured seeds to the end, and keeps the others in the order of their age.
         self.seeds.sort_by_key(|seed| self.config.join.contains(seed));
         let surplus = self.seeds.len().saturating_sub(SEEDS_MAX + self.config.join.len());
         self.network.book.dropped += self.seeds.drain(..surplus).count() as u64;
+
         Ok(now)
     }
 
+    /// Fails with `CommandError::Left` if this agent is leaving or has left.
     fn check_staying(&self) -> Result<(), CommandError> {
         let me = self.node.member(&self.node.local());
         me.filter(|me| me.state.is_live()).map(drop).ok_or(CommandError::Left)
     }
 
-    /// Returns true if a seed, resolved or not, is neither a live member nor this agent. A first member that has
-    /// founded the cluster waits for none.
+    /// Returns true if some seed, resolved or not, is neither a live member nor this agent. An agent that has founded
+    /// the cluster as its `first_member` waits for no seed.
     pub(crate) fn awaits_seeds(&self, now: gossip_core::Instant) -> bool {
         if self.has_founded_cluster(now) {
             return false;
         }
+
         let view = View { now, node: &self.node, keyring: self.keyring.as_ref() };
         self.network.book.named(&self.seeds).any(|seed| !seed.causes(view, &self.network.paths).is_empty())
     }
 
     pub(crate) fn check_joined(&mut self) -> Result<(), Error> {
         self.check_staying()?;
+
         let now = self.now();
         if self.node.live_members() > 1 || self.has_founded_cluster(now) {
             return Ok(());
         }
+
         match self.progress(&self.seeds.clone(), None) {
             Err(causes) if !causes.is_empty() => Err(not_joined(causes)),
             _ => Ok(()),
         }
     }
 
-    /// Succeeds if one of some seeds is a member that has responded `since`, and otherwise returns the causes.
+    /// Succeeds if one of the seeds in `texts` leads to a live member that has responded at or after `since`. Without
+    /// `since`, any live member counts. Otherwise it returns the causes.
     fn progress(&mut self, texts: &[String], since: Option<gossip_core::Instant>) -> Result<(), Vec<Trouble>> {
         let (causes, now) = (self.causes(texts, since), self.now());
         let (network, view) = self.network_at(now);
@@ -176,9 +199,12 @@ impl Driver {
         if members.any(|member| network.book.has_responded(member, since)) { Ok(()) } else { Err(causes) }
     }
 
-    /// Returns a cause for each host of some seeds that is neither this agent nor a member that has responded `since`.
+    /// Returns a cause for each host of the seeds in `texts` that is neither this agent nor a member that has responded
+    /// at or after `since`. It also starts the work on seeds that is due, and schedules another call if a member is
+    /// silent.
     fn causes(&mut self, texts: &[String], since: Option<gossip_core::Instant>) -> Vec<Trouble> {
         self.serve_seeds();
+
         let now = self.now();
         let (network, view) = self.network_at(now);
         let members = network.book.named(texts).flat_map(|seed| seed.members(view, &network.paths));
@@ -186,6 +212,7 @@ impl Driver {
         if !silent.is_empty() {
             network.book.call_again_after(now, CALL_INTERVAL);
         }
+
         let causes = network.book.named(texts).flat_map(|seed| seed.causes(view, &network.paths));
         causes.chain(silent.into_iter().map(Trouble::NoAnswer)).collect()
     }
@@ -194,52 +221,61 @@ impl Driver {
     pub(crate) fn serve_seeds(&mut self) {
         let now = self.now();
         self.network.book.set(now, &self.seeds);
+
         for name in self.network.book.take_lookups(now) {
             self.network.lookups.spawn(look_up(self.network.agent.clone(), name));
         }
         while self.network.lookups.try_join_next().is_some() {}
+
         let (network, view) = self.network_at(now);
         network.book.greet(view, &mut network.paths);
         self.call_seeds();
         self.serve_paths();
     }
 
-    /// Gives the core the addresses of the seeds, unless it is leaving: a `Join` would bring it back.
+    /// Passes the addresses of the seeds to the core if a call is due. It does not do so while the agent is leaving,
+    /// because a `Join` would bring the agent back.
     pub(crate) fn call_seeds(&mut self) {
         let now = self.now();
         let (network, view) = self.network_at(now);
         if let Some(seeds) = network.book.take_calls(view, &network.paths)
             && self.check_staying().is_ok()
         {
-            // The book keeps to the core's bound, and nothing else is refused.
+            // The core refuses a `Join` only if it has too many seeds, and the book stays within that limit.
             let _ = self.command(Command::Join { seeds });
         }
     }
 
-    /// Returns the time until the next tick.
+    /// Does the periodic work on seeds, warns of those that fail, and drops the obsolete ones. Returns the time until
+    /// the next tick.
     fn on_seed_tick(&mut self) -> Duration {
         self.serve_seeds();
+
         let (now, configured) = (self.now(), self.config.join.clone());
         let (network, view) = self.network_at(now);
         network.book.warnings(view, &network.paths).into_iter().for_each(|cause| network.warnings.note(cause));
+
         let obsolete = network.book.obsolete(view, &network.paths, &configured);
         self.seeds.retain(|seed| !obsolete.contains(seed));
+
         if self.node.live_members() < 2 && !self.node.seeds().is_empty() { TICK_JOINING } else { TICK }
     }
 }
 
+/// Resolves the name of a seed, and reports the result to the driver.
 async fn look_up(agent: WeakHandle, name: String) {
     let result = resolve(&name).await.map_err(|error| error.to_string());
+
     let report = move |driver: &mut Driver| {
         let now = driver.now();
         driver.network.book.on_resolved(now, &name, result);
         driver.on_seed_tick();
     };
-    // It fails only if the agent has ended.
+    // This fails only if the agent has stopped.
     let _ = agent.with(report).await;
 }
 
-/// Serves the seeds for as long as the agent runs. The core itself repeats its calls to their addresses.
+/// Runs the periodic work on seeds for as long as the agent runs. The core itself repeats its calls to their addresses.
 pub(crate) async fn keep_joining(agent: WeakHandle) {
     while let Ok(pause) = agent.with(Driver::on_seed_tick).await {
         sleep(pause).await;

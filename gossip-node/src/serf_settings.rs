@@ -1,4 +1,4 @@
-//! The part of Serf's configuration for which [`Config`](crate::Config) has no key.
+//! Holds the settings from Serf's configuration files for which [`Config`](crate::Config) has no key of its own.
 
 use std::path::PathBuf;
 
@@ -8,18 +8,18 @@ use gossip_core::Key;
 #[derive(Debug, Clone, Default, PartialEq)]
 #[non_exhaustive]
 pub struct SerfSettings {
-    /// A key file in place of `keyring`. As under Serf, other users may be able to read it.
+    /// A key file to use in place of `keyring`. As under Serf, it is accepted even if other users can read it.
     pub keyring_file: Option<PathBuf>,
-    /// File to which the tags are saved whenever they are changed.
+    /// The file to which the tags are saved whenever they are changed.
     pub tags_file: Option<PathBuf>,
     pub(crate) encrypt_key: Option<Key>,
 }
 
 impl SerfSettings {
-    /// Sets a key in Base64, in place of a key file.
+    /// Sets the encryption key from its Base64 form, in place of a key file.
     ///
     /// # Errors
-    /// The reason why this is no key. It contains no part of the text.
+    /// Returns the reason why `text` is not a valid key. The reason quotes no part of the text.
     #[cfg(feature = "serf")]
     pub fn set_encrypt_key(&mut self, text: &str) -> Result<(), String> {
         self.encrypt_key = Some(crate::keys::secret::decode(text)?);

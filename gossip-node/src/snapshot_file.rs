@@ -1,4 +1,4 @@
-//! The file with the snapshot that a restarted agent restores.
+//! Reads and writes the snapshot file, from which a restarted agent restores what it knew about the cluster.
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -11,14 +11,16 @@ use tracing::warn;
 use crate::handle::WeakHandle;
 use crate::{Driver, file};
 
-/// Name of the file in the agent's folder.
+/// The name of the file in the agent's data folder.
 const NAME: &str = "snapshot";
 
-/// Largest file that is read. A snapshot with the most members and event identities is smaller.
+/// The size of the largest file that is read, in bytes. Even a snapshot with the maximum number of members and event
+/// identities is smaller.
 const LEN_MAX: u64 = 1 << 28;
 
-/// Shortest and longest time between two snapshots. The first ones come sooner, since there is none yet.
+/// The time until the first snapshot. It is short because no snapshot exists yet, and doubles after each one.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// The default for the longest time between two snapshots.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// A file that is always replaced as a whole, so that a reader finds either the old or the new version, even after a
@@ -26,28 +28,29 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone)]
 pub(crate) struct SnapshotFile {
     path: PathBuf,
-    /// Longest time between two snapshots.
+    /// The longest time between two snapshots.
     interval: Duration,
-    /// Locked while a write runs. A later one waits for it.
+    /// A lock that is held during a write, so that a later write waits for the earlier one.
     writing: Arc<Mutex<()>>,
 }
 
 impl SnapshotFile {
-    /// Makes a handle for the file in `folder`. Neither need exist.
+    /// Creates a handle for the snapshot in `folder`. Neither the file nor the folder has to exist.
     pub(crate) fn new(folder: &Path) -> Self {
         Self::at(folder.join(NAME), PAUSE_MAX)
     }
 
-    /// Makes a handle for a file of any name.
+    /// Creates a handle for a snapshot at any path, which is saved at least once per `interval`.
     pub(crate) fn at(path: PathBuf, interval: Duration) -> Self {
         Self { path, interval, writing: Arc::default() }
     }
 
-    /// Renames a file that cannot be used, with a warning. Returns `None` if it stays in place: then no snapshot may
-    /// be saved.
+    /// Renames a snapshot that cannot be used, and logs a warning. Returns `None` if the file could not be renamed. No
+    /// snapshot may be saved then, because it would overwrite that file.
     pub(crate) async fn set_aside(self, reason: &str) -> Option<Self> {
         let path = self.path.clone();
         let renamed = tokio::task::spawn_blocking(move || file::set_aside(&path)).await.ok()?;
+
         let file = self.path.display();
         match &renamed {
             Ok(kept) => warn!("{file}: {reason}: set aside as {}; starting without it", kept.display()),
@@ -56,30 +59,33 @@ impl SnapshotFile {
                  restart the agent"
             ),
         }
+
         renamed.is_ok().then_some(self)
     }
 
-    /// Returns the file's contents and the time since it was written, by the system's clock. `None` if there is no
-    /// file.
+    /// Returns the file's contents and the time since it was written, by the system's clock. Returns `None` if there is
+    /// no file.
     pub(crate) fn read(&self) -> io::Result<Option<(Vec<u8>, Duration)>> {
         let file = match file::open(&self.path) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound && !self.path.is_symlink() => return Ok(None),
             Err(error) => return Err(error),
         };
+
         let about = file.metadata()?;
         let mut bytes = Vec::new();
         file.take(LEN_MAX + 1).read_to_end(&mut bytes)?;
         if bytes.len() as u64 > LEN_MAX {
             return Err(io::Error::new(io::ErrorKind::FileTooLarge, "too large for a snapshot"));
         }
+
         let ago = SystemTime::now().duration_since(about.modified()?).unwrap_or_default();
         Ok(Some((bytes, ago)))
     }
 
-    /// Replaces the file, without blocking the runtime. A failure is written to the log.
+    /// Replaces the file, without blocking the runtime. A failure is only logged.
     pub(crate) async fn save(&self, bytes: Vec<u8>) {
-        // The lock goes with the write, which runs on if this future is dropped.
+        // The blocking task owns the lock, because it keeps running if this future is dropped.
         let lock = Arc::clone(&self.writing).lock_owned().await;
         let path = self.path.clone();
         let write = move || {
@@ -88,23 +94,27 @@ impl SnapshotFile {
             }
             drop(lock);
         };
+
         let _ = tokio::task::spawn_blocking(write).await;
     }
 
-    /// Saves a snapshot now and then, until the agent ends. After an event it does so soon, since a crash would deliver
-    /// that event again.
+    /// Saves snapshots periodically, until the agent stops. After an event it saves one soon, because the agent would
+    /// otherwise deliver that event again after a crash.
     pub(crate) async fn keep_saving(self, agent: WeakHandle) {
         let (mut pause, mut waited, mut saved_events) = (PAUSE_MIN, Duration::ZERO, 0);
         let count =
             |driver: &mut Driver| driver.node.counters().events_received + driver.node.counters().events_started;
+
         loop {
             let step = PAUSE_MIN.min(pause - waited);
             tokio::time::sleep(step).await;
             waited += step;
+
             let Ok(events) = agent.with(count).await else { return };
             if waited < pause && events == saved_events {
                 continue;
             }
+
             (pause, waited, saved_events) = ((pause * 2).min(self.interval), Duration::ZERO, events);
             let Ok(bytes) = agent.with(Driver::snapshot).await else { return };
             self.save(bytes).await;
@@ -131,15 +141,18 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = SnapshotFile::new(dir.path());
         assert!(file.read().unwrap().is_none());
+
         for bytes in [b"first".to_vec(), b"second".to_vec()] {
             file.save(bytes.clone()).await;
             let (read, ago) = file.read().unwrap().unwrap();
             assert_eq!(read, bytes);
             assert!(ago < Duration::from_secs(60));
         }
+
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
         let mode = fs::metadata(dir.path().join(NAME)).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600, "only its user may read it");
+
         let nowhere = SnapshotFile::new(&dir.path().join("missing"));
         nowhere.save(Vec::new()).await;
         assert!(nowhere.read().unwrap().is_none(), "reported, and that is all");
@@ -149,6 +162,7 @@ mod tests {
     async fn the_last_of_several_writes_wins_even_if_nobody_waits_for_the_others() {
         let dir = tempfile::tempdir().unwrap();
         let file = SnapshotFile::new(dir.path());
+
         for round in 0..20_u8 {
             let early = tokio::time::timeout(Duration::from_micros(50), file.save(vec![0; 1 << 20])).await;
             drop(early);

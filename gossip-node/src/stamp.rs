@@ -1,14 +1,15 @@
-//! Lamport times of events and queries.
+//! Stamps events and queries with Lamport times, which order them consistently with cause and effect.
 
-/// Highest time that is accepted from a member. JSON readers represent all integers up to 2⁵³.
+/// The highest value to which a member's time can advance the local clock. JSON readers represent all integers up to
+/// 2⁵³.
 const TIME_MAX: u64 = 1 << 52;
 
-/// What an event or query carries beside its name and payload.
+/// The data that an event or query carries beside its name and payload.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct Stamp {
-    /// Lamport time: equal at all members, and higher than that of everything the origin had received. If a member of
-    /// wire version 1 started or relayed the event, it is the local time of receipt.
+    /// The Lamport time. It is equal at all members, and higher than the time of everything that the origin had
+    /// received. If a member of wire version 1 started or relayed the event, it is the local time of receipt.
     pub time: u64,
     /// True if the origin allows Serf's handlers to skip this event for a later one of the same name.
     pub coalesce: bool,
@@ -19,29 +20,33 @@ pub struct Stamp {
 }
 
 impl Stamp {
+    /// Packs the time and the `coalesce` flag into one integer, with the flag in the lowest bit.
     pub(crate) fn to_wire(self) -> u64 {
         self.time << 1 | u64::from(self.coalesce)
     }
 }
 
-/// A hybrid logical clock: a Lamport clock that is at least the Unix time in microseconds. So it needs neither a file
-/// nor an exchange to continue after a restart.
+/// A hybrid logical clock: a Lamport clock that is at least the Unix time in microseconds. It therefore continues after
+/// a restart without a file or an exchange with other members.
 #[derive(Debug, Default)]
 pub(crate) struct Clock {
     time: u64,
-    /// Stamp of the event that the core reports next.
+    /// The stamp, in its wire form, of the event that the core reports next.
     pub(crate) announced: Option<u64>,
 }
 
 impl Clock {
+    /// Advances the clock, and returns the stamp for a new event or query.
     pub(crate) fn tick(&mut self, unix_ms: u64, coalesce: bool) -> Stamp {
         self.time = (self.time + 1).max(unix_ms * 1000);
         Stamp { time: self.time, coalesce, request: false }
     }
 
-    /// Returns the stamp of a received event or query.
+    /// Returns the stamp of a received event or query, and advances the clock to it. If no stamp was announced, the
+    /// event gets a new local one.
     pub(crate) fn receive(&mut self, unix_ms: u64) -> Stamp {
         let Some(wire) = self.announced.take() else { return self.tick(unix_ms, false) };
+
         let time = wire >> 1;
         self.time = self.time.max(time.min(TIME_MAX));
         Stamp { time, coalesce: wire & 1 == 1, request: false }
@@ -57,6 +62,7 @@ mod tests {
         let (mut ahead, mut behind) = (Clock::default(), Clock::default());
         let cause = ahead.tick(9_000, true);
         behind.announced = Some(cause.to_wire());
+
         assert_eq!(behind.receive(1_000), cause);
         assert_eq!(behind.tick(1_000, false).time, cause.time + 1);
         assert_eq!(behind.receive(1_000), Stamp { time: cause.time + 2, ..Stamp::default() });

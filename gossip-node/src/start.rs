@@ -1,4 +1,6 @@
-//! Start of an agent: from a configuration to a running driver.
+//! Starts an agent: checks its configuration, opens its socket, restores its snapshot, and spawns its tasks.
+//!
+//! The main task is the driver, which owns the protocol's state machine (the node) and does its IO.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -29,14 +31,15 @@ use crate::wall::Wall;
 use crate::warnings::{Trouble, Warnings, watch_losses};
 use crate::{Agent, Config, Error, MemoryNetwork, Transport, address, seeds};
 
-/// Longest time to wait for a slow disk at the end.
+/// The time that a stopping agent waits for its last snapshot to be saved, in case the disk is slow.
 const SAVE_MAX: Duration = Duration::from_secs(5);
 
-/// A program's inputs to an agent beside its configuration.
+/// The inputs that a program gives to an agent beside its configuration.
 pub(crate) struct Extras {
     pub(crate) hook: Box<dyn Hook>,
     pub(crate) transport: Option<Box<dyn Transport>>,
     pub(crate) keys: Option<Keyring>,
+    /// The keys and values with which the agent's own state begins, in addition to the configured ones.
     pub(crate) state: Changes,
     pub(crate) overrides: Overrides,
 }
@@ -51,31 +54,37 @@ impl Extras {
 pub(crate) async fn start_on_thread(config: Config, extras: Extras) -> Result<(Agent, Events), Error> {
     let failed = |error: std::io::Error| Error::config("own_thread", format!("cannot start a thread: {error}"));
     let (result, started) = oneshot::channel();
+
     let run = move || match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Err(error) => drop(result.send(Err(failed(error)))),
         Ok(runtime) => runtime.block_on(async {
             let started = start(config, extras).await;
             let ended = started.as_ref().ok().map(|(agent, _)| agent.ended.clone());
             drop(result.send(started));
+            // The runtime must keep running until the agent has stopped.
             if let Some(mut ended) = ended {
                 let _ = ended.changed().await;
             }
         }),
     };
+
     std::thread::Builder::new().name("gossip".to_owned()).spawn(run).map_err(failed)?;
     started.await.map_err(|_| Error::Ended)?
 }
 
+/// Starts an agent on the current runtime. Returns its handle and a reader of its events.
 pub(crate) async fn start(config: Config, extras: Extras) -> Result<(Agent, Events), Error> {
     let Extras { mut hook, transport, keys, state: initial, overrides } = extras;
     let core = config.core()?;
     let metadata = Metadata { name: config.name.clone(), tags: config.tags.clone() }.write(core.metadata_max)?;
     let (has_own_keys, keyring) = (keys.is_some(), first_keyring(&config, keys).await?);
+
     let memory = transport.as_ref().and_then(|transport| transport.memory_network());
     let wall = memory.as_ref().map_or(Wall::System, MemoryNetwork::wall);
     let mut random = random_numbers(memory.as_ref(), config.seed);
     let state = Replication::new(&config, wall.now_ms(), random()?)?;
     let initial = state.check_initial(&config, initial)?;
+
     let ((socket, own), time) = match transport {
         Some(transport) => (address::adopt(&config, transport)?, Time::runtime()),
         None => (address::bind(&config).await?, Time::system()),
@@ -103,6 +112,7 @@ pub(crate) async fn start(config: Config, extras: Extras) -> Result<(Agent, Even
         warnings.note(Trouble::GuessedAddress(local));
     }
     info!(name = config.name, address = %local, receive_buffer = socket.receive_buffer(), "started");
+
     let network = Network {
         socket,
         paths: Paths::new([random()?, random()?], own.is_mapped(), node.config().members_max),
@@ -122,13 +132,14 @@ pub(crate) async fn start(config: Config, extras: Extras) -> Result<(Agent, Even
         long,
         tasks,
     };
+
     let mut driver = Driver::new(node, network, parts);
     driver.has_own_keys = has_own_keys;
     driver.change_state(initial)?;
     launch(driver, timer, (handle, calls), file)
 }
 
-/// Gives a new driver its first inputs, and runs it.
+/// Gives a new driver its first inputs, and spawns its task.
 fn launch(
     mut driver: Driver,
     timer: Timer,
@@ -138,12 +149,14 @@ fn launch(
     let local = driver.node.local();
     driver.request(Request::KeepQueries { max: ASKED_MAX })?;
     driver.serve_seeds();
+
     let reader = driver.history.reader();
     let events = Events::new(reader.clone(), None, handle.clone());
     Ok((Agent::new(handle, reader, local, run(driver, timer, calls, file)), events))
 }
 
-/// On a real network they are never repeatable: a restart with the same `seed` must be another life.
+/// Returns the agent's source of random numbers. They can be repeatable only on a `MemoryNetwork`: on a real network, a
+/// restart with the same `seed` must still be recognisable as a new life (run) of the node.
 fn random_numbers(memory: Option<&MemoryNetwork>, seed: Option<u64>) -> impl FnMut() -> Result<u64, Error> + use<> {
     let mut repeatable = memory.and_then(|network| network.random_numbers(seed));
     move || match &mut repeatable {
@@ -152,7 +165,7 @@ fn random_numbers(memory: Option<&MemoryNetwork>, seed: Option<u64>) -> impl FnM
     }
 }
 
-/// Starts the tasks beside the driver. Returns the way to the one that writes warnings.
+/// Spawns the background tasks that run beside the driver. Returns the sender for the task that logs warnings.
 fn spawn_tasks(tasks: &mut JoinSet<()>, handle: &Handle, file: Option<SnapshotFile>) -> Warnings {
     let (warnings, write_warnings) = Warnings::new();
     tasks.spawn(write_warnings);
@@ -163,10 +176,11 @@ fn spawn_tasks(tasks: &mut JoinSet<()>, handle: &Handle, file: Option<SnapshotFi
     if let Some(file) = file {
         tasks.spawn(file.keep_saving(handle.downgrade()));
     }
+
     warnings
 }
 
-/// Runs the driver as a task, and saves its last snapshot. The channel closes when that is done.
+/// Runs the driver as a task, and saves its last snapshot when it stops. The returned channel closes after that.
 fn run(driver: Driver, timer: Timer, calls: mpsc::Receiver<Call>, file: Option<SnapshotFile>) -> watch::Receiver<()> {
     let (running, ended) = watch::channel(());
     tokio::spawn(async move {
@@ -179,8 +193,8 @@ fn run(driver: Driver, timer: Timer, calls: mpsc::Receiver<Call>, file: Option<S
     ended
 }
 
-/// Makes the node, from a snapshot if there is a good one. An unusable one is set aside; if that fails, `file` becomes
-/// `None`, so that it is not overwritten.
+/// Creates the node, from the snapshot if there is a usable one. An unusable snapshot is set aside under another name.
+/// If that fails, `file` becomes `None`, so that the snapshot is not overwritten.
 async fn make_node(
     (hook, time): (&mut dyn Hook, Time),
     config: gossip_core::Config,
@@ -192,6 +206,7 @@ async fn make_node(
         Some(file) => spawn_blocking(move || file.read()).await.map_err(|_| Error::Ended)?,
         None => Ok(None),
     };
+
     let now = hook.clock(time.now());
     let problem = match &saved {
         Ok(None) => None,
@@ -206,27 +221,31 @@ async fn make_node(
         },
         Err(error) => Some(error.to_string()),
     };
+
     if let Some(problem) = problem
         && let Some(unusable) = file.take()
     {
         *file = unusable.set_aside(&problem).await;
     }
+
     hook.observe(now, Step::Start { config: &config, setup, snapshot: None, receive_buffer });
     Node::new(now, config, setup).map_err(|error| Error::config("protocol", error.to_string()))
 }
 
-/// Returns the handle for the snapshot: in a file that was named, or in the agent's folder, which this makes.
+/// Returns the handle for the snapshot file, or `None` if the agent keeps no snapshot. `named` is an explicit path with
+/// the interval between saves. Without it, the file is in the `data` folder, which is created if necessary.
 async fn snapshot_file(named: Option<(PathBuf, Duration)>, data: Option<&Path>) -> Result<Option<SnapshotFile>, Error> {
     let (None, Some(folder)) = (&named, data) else {
         return Ok(named.map(|(path, interval)| SnapshotFile::at(path, interval)));
     };
+
     let place = folder.to_owned();
     let created = spawn_blocking(move || std::fs::create_dir_all(&place)).await.map_err(|_| Error::Ended)?;
     created.map_err(|error| Error::config("data", format!("{}: {error}", folder.display())))?;
     Ok(Some(SnapshotFile::new(folder)))
 }
 
-/// Makes the node from a snapshot.
+/// Restores the node from the bytes of a snapshot, whose age is `ago`.
 fn restore(
     now: Instant,
     config: &gossip_core::Config,

@@ -1,6 +1,10 @@
-//! Waiting until this agent knows what the cluster knew: members, tags and state.
+//! Lets an agent wait until it is *synced*, which means that it knows the members, tags and state that the cluster
+//! knew.
 //!
-//! The agent reads another member's inventory, and waits until the usual replication has brought all of it.
+//! The agent reads another member's *inventory*, a list of the members and of the versions of their data, and waits
+//! until the usual replication has brought all of it. That member, the source, is *settled* if it has caught up itself
+//! or has run for long enough. The inventory is read in pages, where `v` is a varint and a head identifies a version of
+//! a member's state:
 //!
 //! ```text
 //!   request    nothing, or the address after which the page begins
@@ -23,26 +27,29 @@ use crate::handle::WeakHandle;
 use crate::state::{Head, put_head, read_head};
 use crate::{Agent, Driver, Error};
 
-/// Time after its own start or join from which on an agent's inventory alone is enough.
+/// The time after its own start or join at which an agent counts as settled, so that its inventory alone is enough.
 const SETTLED_AFTER: Duration = Duration::from_secs(10);
 
-/// Most members that are asked, and most inventories that are read, in one attempt.
+/// The maximum number of members that are asked for their inventory in one attempt.
 const CANDIDATES_MAX: usize = 16;
+/// The maximum number of inventories that are read in one attempt.
 const SOURCES_MAX: usize = 4;
 
-/// Time between two checks, and between two inventories. A later one drops the members that are gone.
+/// The interval at which a wait checks what is still lacking.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// The interval at which the inventory is read again, in order to stop waiting for members that are gone.
 const INVENTORY_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Time for which a cluster without a settled member must keep its size.
+/// The time for which a cluster without a settled member must keep its size before the wait ends.
 const GROWTH_INTERVAL: Duration = Duration::from_secs(1);
 
+// The first two flags are those of a page, and the other two those of an item.
 const SETTLED: u8 = 1;
 const MORE: u8 = 2;
 const HAS_HEAD: u8 = 1;
 const DEPARTED: u8 = 2;
 
-/// The extent of a wait: members with their tags, or also state.
+/// The data that a wait covers: only the members with their tags, or their state as well.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
     #[cfg_attr(not(feature = "serf"), allow(dead_code))]
@@ -50,7 +57,7 @@ pub(crate) enum Scope {
     All,
 }
 
-/// A member as a source knows it: a live one, or one whose state it keeps.
+/// One entry of an inventory: a member as the source knows it. The member is live, or the source keeps its state.
 #[derive(Debug, Clone, Copy)]
 struct Item {
     source: SocketAddr,
@@ -61,39 +68,44 @@ struct Item {
 }
 
 impl Item {
-    /// It is greater for newer knowledge.
+    /// Returns a value that is greater for an item with newer knowledge.
     fn rank(&self) -> impl Ord + use<> {
         (self.head.map(Head::order), self.incarnation, self.metadata_version)
     }
 }
 
 type Items = BTreeMap<SocketAddr, Item>;
+/// The time at which an agent's present attempt to sync began. See `Progress::began`.
 type Began = Option<gossip_core::Instant>;
 
+/// The driver's record of how far this agent has synced.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
-    /// Time of the agent's start.
+    /// The time of the agent's start.
     started: Option<gossip_core::Instant>,
-    /// The latest of three times: the agent's start, its last wait alone for its seeds, and its last order to join.
+    /// The latest of three times: the agent's start, the last moment at which it was alone and waiting for its seeds,
+    /// and the last request to join.
     began: Began,
-    /// True if a wait has succeeded since.
+    /// True if a wait has succeeded since `began`.
     is_synced: bool,
-    /// True if that wait had another member as its source. An agent that was alone may be a seed that has restarted.
+    /// True if that wait had another member as its source. A wait without other members does not count, because the
+    /// agent may be a seed that has restarted.
     has_caught_up: bool,
-    /// The wait on behalf of readiness checks, and what it lacked last.
+    /// The background wait that readiness checks have started, if any.
     task: JoinSet<()>,
+    /// The reason why the last background wait failed.
     #[cfg_attr(not(feature = "http"), allow(dead_code))]
     cause: String,
 }
 
-/// The members whose inventories were read.
+/// The kind of members whose inventories were read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Sources {
     /// There is no other member.
     None,
-    /// All have only just started or joined.
+    /// All sources have only just started or joined.
     Unsettled,
-    /// One is settled.
+    /// One source is settled.
     Settled,
 }
 
@@ -103,6 +115,7 @@ impl Progress {
         self.began.map_or(Duration::ZERO, |began| now.since(began))
     }
 
+    /// Marks the agent as not synced from `now` on, and cancels the background wait.
     pub(crate) fn restart(&mut self, now: gossip_core::Instant) {
         self.began = Some(now);
         self.is_synced = false;
@@ -117,17 +130,20 @@ impl Agent {
     /// members have only just started, the wait takes 4.5 protocol periods, since their cluster may be about to return.
     ///
     /// # Errors
-    /// [`Error::NotSynced`] with what is lacking after `timeout`. [`Error::StateMissing`] if a state finds no room, and
-    /// [`Error::OldMember`] if the members run release 0.1.2 or an earlier one.
+    /// [`Error::NotSynced`] if the wait takes longer than `timeout`; the error names what is lacking.
+    /// [`Error::StateMissing`] if a state does not fit into memory, and [`Error::OldMember`] if the members run release
+    /// 0.1.2 or an earlier one.
     pub async fn wait_until_synced(&self, timeout: Duration) -> Result<(), Error> {
         self.handle.downgrade().sync(timeout, Scope::All).await
     }
 
-    /// Checks that the agent has been synced since it joined. Otherwise that begins, and goes on after the call.
+    /// Checks that the agent has been synced since it joined. If it has not, this starts a wait in the background,
+    /// which goes on after the call.
     #[cfg(feature = "http")]
     pub(crate) async fn check_synced(&self) -> Result<(), Error> {
         const PATIENCE: Duration = Duration::from_millis(500);
         let until = Instant::now() + PATIENCE;
+
         loop {
             self.check_joined().await?;
             match self.with(Driver::check_synced).await? {
@@ -145,13 +161,15 @@ impl WeakHandle {
         result.unwrap_or(Err(Error::NotSynced(cause)))
     }
 
-    /// Members that are not settled may be catching up themselves. Their word counts once the cluster stops growing,
-    /// and the members of a restarted seed have had the time to call it.
+    /// Waits until the agent is synced, and keeps the reason for waiting up to date in `cause`.
+    ///
+    /// Members that are not settled may be catching up themselves. Their inventories count only once the cluster has
+    /// stopped growing, and the former members of a restarted seed have had time to call it.
     async fn keep_syncing(&self, scope: Scope, cause: &mut String) -> Result<(), Error> {
         let mut size = 0;
         let mut began = None;
         let sources = loop {
-            // Serf's `join` promises only what the seed knows.
+            // Serf's `join` promises only what the seed knows, so it does not wait for former members to call.
             let recall_left = match scope {
                 Scope::All => self.with(Driver::recall_time_left).await?,
                 Scope::Members => Duration::ZERO,
@@ -181,8 +199,8 @@ impl WeakHandle {
         .await
     }
 
-    /// Reads an inventory, and waits until this agent has all of it. Returns the kind of its sources, and
-    /// sets `began` to [`Progress::began`] at the time of reading.
+    /// Reads an inventory, and waits until this agent has everything in it. Returns the kind of its sources, and sets
+    /// `began` to [`Progress::began`] at the time of reading.
     async fn catch_up(&self, scope: Scope, cause: &mut String, began: &mut Began) -> Result<Sources, Error> {
         let mut lacking: Option<(Items, Sources)> = None;
         loop {
@@ -190,6 +208,7 @@ impl WeakHandle {
             if std::mem::replace(began, latest) != latest {
                 lacking = None;
             }
+
             let listed = match self.inventory().await {
                 Err(error @ (Error::NotJoined(_) | Error::NoResponse(_))) => {
                     *cause = error.to_string();
@@ -198,9 +217,12 @@ impl WeakHandle {
                 }
                 listed => listed?,
             };
-            // The goal does not move with a busy owner.
+
+            // A later inventory only removes items and never updates them, so that a busy owner cannot keep moving the
+            // goal.
             let (mut items, sources) = lacking.take().unwrap_or_else(|| listed.clone());
             items.retain(|address, _| listed.0.contains_key(address));
+
             let until = Instant::now() + INVENTORY_INTERVAL;
             while Instant::now() < until {
                 let first;
@@ -213,7 +235,7 @@ impl WeakHandle {
         }
     }
 
-    /// Returns the inventory of a settled member, or else those of several.
+    /// Returns the inventory of a settled member or, if none is found, the merged inventories of several members.
     async fn inventory(&self) -> Result<(Items, Sources), Error> {
         let (mut items, mut sources, mut failure) = (Items::new(), 0, None);
         for (member, name) in self.with(Driver::candidates).await?? {
@@ -226,6 +248,7 @@ impl WeakHandle {
                 Err(_) => failure = Some(Error::NoResponse(name)),
             }
         }
+
         match failure {
             _ if sources > 0 => Ok((items, Sources::Unsettled)),
             Some(failure) => Err(failure),
@@ -233,17 +256,20 @@ impl WeakHandle {
         }
     }
 
-    /// Adds a member's items. Returns whether it is settled, or `None` if it is too old.
+    /// Reads a member's inventory, and merges it into `items`. Returns whether that member is settled, or `None` if its
+    /// release is too old to have an inventory.
     async fn read_inventory(&self, source: SocketAddr, items: &mut Items) -> Result<Option<bool>, Error> {
         if !self.has(source, INVENTORY).await? {
             return Ok(None);
         }
+
         let (mut after, max) = (None, self.with(|driver| driver.node.config().members_max).await?);
         loop {
             let request = after.map_or_else(Vec::new, |after| write(|writer| writer.address(&after)));
             let response = self.call(source, Service::Inventory, request.into()).await?;
             let page = read_page(source, after, &response).filter(|_| items.len() <= max);
             let (flags, page) = page.ok_or_else(|| Error::NoResponse(source.to_string()))?;
+
             after = page.last_key_value().map(|(&last, _)| last);
             for (address, item) in page {
                 let known = items.entry(address).or_insert(item);
@@ -251,6 +277,7 @@ impl WeakHandle {
                     *known = item;
                 }
             }
+
             if flags & MORE == 0 || after.is_none() {
                 return Ok(Some(flags & SETTLED != 0));
             }
@@ -259,19 +286,22 @@ impl WeakHandle {
 }
 
 impl Driver {
-    /// Returns the members to ask. The seeds of the last join come first, since they may know another cluster.
+    /// Returns the addresses and names of the members to ask. The seeds of the last join come first, because they may
+    /// know another cluster.
     fn candidates(&mut self) -> Result<Vec<(SocketAddr, String)>, Error> {
         self.check_joined()?;
+
         let now = self.now();
         let (network, view) = self.network_at(now);
         let seeds = network.book.members(view, &network.paths);
         let others = self.node.random_members(now.as_nanos()).map(|member| member.addr);
         let others = others.filter(|member| !seeds.contains(member));
         let all = seeds.iter().copied().take(SOURCES_MAX).chain(others).take(CANDIDATES_MAX);
+
         Ok(all.map(|member| (member, self.who(member))).collect())
     }
 
-    /// Returns the items that this agent does not know yet, and what it lacks of the first.
+    /// Returns the items that this agent does not fully know yet, and a description of what it lacks of the first one.
     fn lacking(&mut self, items: Items, scope: Scope) -> Result<(Items, Option<String>), Error> {
         let (mut rest, mut first) = (Items::new(), None);
         for (address, item) in items {
@@ -283,16 +313,20 @@ impl Driver {
         Ok((rest, first))
     }
 
+    /// Returns the words for the part of an item that this agent lacks, or `None` if it lacks nothing. It also starts
+    /// to fetch a lacking state.
     fn lacking_part(&mut self, address: SocketAddr, item: Item, scope: Scope) -> Result<Option<&'static str>, Error> {
         let is_kept = self.config.keep_departed_state && self.node.member(&address).is_some();
         if address == self.node.local() || (item.is_departed && !is_kept) {
             return Ok(None);
         }
+
         let Some(member) =
             self.node.member(&address).filter(|it| item.is_departed || it.incarnation >= item.incarnation)
         else {
             return Ok(Some("the member"));
         };
+
         let is_live = member.state.is_live() && !item.is_departed;
         let is_same_life = member.life() == Member { incarnation: item.incarnation, ..member }.life();
         if is_live
@@ -301,6 +335,8 @@ impl Driver {
         {
             return Ok(Some("the name or tags of"));
         }
+
+        // The member's metadata are complete, so its history entry and its state need not wait any longer for a name.
         self.introduce(address);
         self.show_state_as_named(address);
 
@@ -309,13 +345,16 @@ impl Driver {
         Ok((!is_readable).then_some("the state of"))
     }
 
+    /// Succeeds if the agent is synced or alone. Otherwise it makes sure that a background wait is running, and fails.
     #[cfg(feature = "http")]
     fn check_synced(&mut self) -> Result<(), Error> {
-        /// Time after which the cause is renewed.
+        /// The time after which the background wait gives up and records its cause. A later check starts a new wait.
         const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
+
         if self.sync.is_synced || self.node.live_members() < 2 {
             return Ok(());
         }
+
         while self.sync.task.try_join_next().is_some() {}
         if self.sync.task.is_empty() {
             let agent = self.network.agent.clone();
@@ -327,33 +366,36 @@ impl Driver {
                 }
             });
         }
+
         let cause =
             if self.sync.cause.is_empty() { "members, tags or state are on their way" } else { &self.sync.cause };
         Err(Error::NotSynced(cause.to_owned()))
     }
 
-    /// An agent that is alone has to catch up with the next members that it meets, unless they join through it.
+    /// Marks the agent as not synced while it is alone and waiting for its seeds. Such an agent has to catch up with
+    /// the next members that it meets, unless they join through it.
     pub(crate) fn note_solitude(&mut self, now: gossip_core::Instant) {
         self.sync.started.get_or_insert(now);
         self.sync.began.get_or_insert(now);
+
         if self.node.live_members() < 2 && !self.may_found_cluster() && self.awaits_seeds(now) {
             self.sync.restart(now);
         }
     }
 
-    /// Returns the time within which the members of a running cluster call a seed that has restarted. Each calls a
-    /// missing seed or former member at least in every fourth protocol period.
+    /// Returns the recall time, within which the members of a running cluster call a seed that has restarted. Each
+    /// member calls a missing seed or former member at least in every fourth protocol period.
     fn recall_time(&self) -> Duration {
         self.node.config().probe_interval * 9 / 2
     }
 
-    /// Returns the part of that time that has not passed since this agent started or joined.
+    /// Returns how much of the recall time is left, counted from this agent's start or last join.
     fn recall_time_left(&mut self) -> Duration {
         let now = self.now();
         self.recall_time().saturating_sub(self.sync.age(now))
     }
 
-    /// Returns true if this agent is the configured first member, and knows of no other that has not left.
+    /// Returns true if this agent is the configured first member, and all other members that it knows have left.
     fn may_found_cluster(&self) -> bool {
         let is_first = self.config.first_member.is_some() && self.config.first_member == self.config.name;
         let is_other = |member: Member<'_, SocketAddr>| {
@@ -362,22 +404,27 @@ impl Driver {
         is_first && !self.node.members().any(is_other)
     }
 
-    /// Returns true if this agent is the whole cluster, although its seeds have not responded.
+    /// Returns true if this agent, as the first member, counts as the whole cluster although its seeds have not
+    /// responded.
     pub(crate) fn has_founded_cluster(&self, now: gossip_core::Instant) -> bool {
         self.may_found_cluster() && self.sync.started.is_some_and(|started| now.since(started) >= self.recall_time())
     }
 
+    /// Responds to a request for this agent's inventory with one page.
     pub(crate) fn serve_inventory(&mut self, request: &[u8]) -> Bytes {
         let (now, after) = (self.now(), Reader::new(request).address::<SocketAddr>());
         let is_settled = self.sync.has_caught_up || self.sync.age(now) >= SETTLED_AFTER.max(self.recall_time());
+
         let mut members: Vec<_> = self.node.members().filter(|member| Some(member.addr) > after).collect();
         members.sort_unstable_by_key(|member| member.addr);
+
         let mut page = vec![u8::from(is_settled) * SETTLED];
         for member in members {
             let (is_departed, head) = (!member.state.is_live(), self.state_head(member.addr));
             if is_departed && head.is_none() {
                 continue;
             }
+
             let mut item = write(|writer| {
                 writer.address(&member.addr)?;
                 writer.varint(member.incarnation.into())?;
@@ -385,12 +432,14 @@ impl Driver {
             });
             item.push((u8::from(head.is_some()) * HAS_HEAD) | (u8::from(is_departed) * DEPARTED));
             head.inspect(|head| put_head(&mut item, head));
+
             if page.len() + item.len() > self.call_room() {
                 page[0] |= MORE;
                 break;
             }
             page.extend(item);
         }
+
         page.into()
     }
 }
@@ -402,16 +451,19 @@ fn write(function: impl FnOnce(&mut Writer<'_>) -> Option<()>) -> Vec<u8> {
     writer.written().to_vec()
 }
 
-/// Returns the flags and the items. These must lie behind `after`, so that reading ends.
+/// Decodes a page into its flags and its items. Returns `None` if the page is invalid. All addresses must be greater
+/// than `after`, so that reading page after page comes to an end.
 fn read_page(source: SocketAddr, after: Option<SocketAddr>, bytes: &[u8]) -> Option<(u8, Items)> {
     let (mut reader, mut items) = (Reader::new(bytes), Items::new());
     let flags = reader.u8()?;
+
     while !reader.rest().is_empty() {
         let address = reader.address().filter(|&address| Some(address) > after)?;
         let (incarnation, metadata_version, flags) = (reader.varint32()?, reader.varint32()?, reader.u8()?);
         let head = if flags & HAS_HEAD == 0 { None } else { Some(read_head(&mut reader)?) };
         items.insert(address, Item { source, incarnation, metadata_version, is_departed: flags & DEPARTED != 0, head });
     }
+
     Some((flags, items))
 }
 
@@ -433,6 +485,7 @@ mod tests {
         let (_far, _) = builder(2).state("k", [2; 60_000]).start().await.unwrap();
         let (agent, _) = builder(3).start().await.unwrap();
         sleep(SETTLED_AFTER).await;
+
         network.set_latency(Duration::from_millis(40));
         agent.join_through([address(1)]).await.unwrap();
         let join = async {
@@ -441,11 +494,13 @@ mod tests {
         };
         let limit = Duration::from_secs(10);
         tokio::try_join!(agent.wait_until_synced(limit), join).unwrap();
+
         let progress = async || {
             let read = move |driver: &mut Driver| (driver.sync.is_synced, driver.state_head(address(2)).is_some());
             agent.with(read).await.unwrap()
         };
         assert_eq!(progress().await, (false, false));
+
         agent.wait_until_synced(limit).await.unwrap();
         assert_eq!(progress().await, (true, true));
     }
@@ -456,6 +511,7 @@ mod tests {
         let (flags, items) = read_page(member, None, PAGE).unwrap();
         let Item { incarnation, metadata_version, head, .. } = items[&member];
         assert_eq!((flags, incarnation, metadata_version, head.is_some()), (SETTLED | MORE, 2, 3, true));
+
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
         for _ in 0..20_000 {
             let mut bytes = PAGE[..rng.random_range(1..=PAGE.len())].to_vec();

@@ -1,7 +1,8 @@
-//! Tags of this agent and of the members.
+//! Sets the tags of this agent, and fetches the tags of members that have too many for their metadata.
 //!
-//! If a member's tags exceed the metadata, these hold the tags that fit and a marker. Other agents fetch the whole set
-//! from the member, in parts: the request is the part's number and the marker.
+//! Tags normally travel in a member's metadata. If they exceed its size limit, they are *long tags*: the metadata then
+//! hold the tags that fit, and a *marker* that identifies the whole set. Other agents fetch the whole set from the
+//! member in parts, and each request consists of the part's number and the marker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -20,32 +21,34 @@ use crate::handle::WeakHandle;
 use crate::history::Change;
 use crate::{Agent, Driver, Error, State, Tags};
 
-/// Bytes of a part, which fits into the shortest datagram, and most parts. A shorter part is the last.
+/// The size of one part in bytes, which fits into the shortest datagram. A shorter part is the last one.
 const PART_LEN: usize = 256;
+/// The maximum number of parts of one set of tags.
 const PARTS_MAX: u8 = 3;
 
-/// Most calls at a time.
+/// The maximum number of concurrent requests to members.
 const CALLS_MAX: usize = 64;
 
-/// Time before a failed fetch is repeated.
+/// The time before a failed fetch is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Tags that do not fit into the metadata.
+/// The sets of tags that do not fit into their members' metadata, including this agent's own.
 #[derive(Debug, Default)]
 pub(crate) struct LongTags {
     /// The last complete set of each member that has long tags, with its marker.
     known: BTreeMap<SocketAddr, (String, Tags)>,
-    /// Members whose tags are to be fetched.
+    /// The members whose tags still have to be fetched.
     wanted: BTreeSet<SocketAddr>,
+    /// Wakes the task `keep_fetching` when `wanted` has grown.
     wake: Arc<Notify>,
-    /// Held while the tags of this agent change, so that their file has the last ones.
+    /// A lock that is held while the tags of this agent change, so that the tags file ends up with the latest tags.
     changing: Arc<tokio::sync::Mutex<()>>,
-    /// Old members that a warning has named.
+    /// The members with an older release that a warning has already named.
     warned: BTreeSet<SocketAddr>,
 }
 
 impl LongTags {
-    /// Stores the tags that belong to some metadata.
+    /// Stores a member's whole set of tags if its metadata have a marker, and otherwise drops the stored set.
     pub(crate) fn set(&mut self, address: SocketAddr, metadata: &[u8], tags: Tags) {
         match frame::marker(metadata) {
             Some(marker) => self.known.insert(address, (marker, tags)),
@@ -53,7 +56,8 @@ impl LongTags {
         };
     }
 
-    /// Returns the tags that the metadata leave out. While new ones are fetched, these are the former ones.
+    /// Returns a member's long tags, which complete the tags in its metadata. While a new set is being fetched, it
+    /// returns the former set.
     pub(crate) fn of(&self, address: SocketAddr) -> Tags {
         self.known.get(&address).map(|(_, tags)| tags.clone()).unwrap_or_default()
     }
@@ -69,13 +73,13 @@ impl Agent {
     /// Replaces the tags of this agent.
     ///
     /// # Errors
-    /// If they take more than 512 bytes, with two for each tag. Also if they take more than 256 bytes with the name,
-    /// and a live member is too old for that.
+    /// Fails if the tags take more than 512 bytes, counting two extra bytes for each tag. It also fails if name and
+    /// tags together take more than 256 bytes, and a live member runs a release that is too old for that.
     pub async fn set_tags(&self, tags: Tags) -> Result<(), Error> {
         self.update_tags(move |own| own.clone_from(&tags), true).await
     }
 
-    /// Sets tags of this agent, and deletes those without a value. Others stay.
+    /// Sets some tags of this agent, and deletes the tags whose value is `None`. All other tags stay.
     #[cfg(any(feature = "http", feature = "serf"))]
     pub(crate) async fn change_tags(&self, changes: Vec<(String, Option<String>)>) -> Result<(), Error> {
         let change = move |tags: &mut Tags| {
@@ -86,19 +90,26 @@ impl Agent {
                 };
             }
         };
+
         self.update_tags(change, false).await
     }
 
-    /// The change is applied once for the check and once for real, so that concurrent changes are not lost.
+    /// Changes this agent's tags, and saves them to the tags file if there is one. Unchanged tags are announced only
+    /// with `even_if_equal`.
+    ///
+    /// `change` is applied twice, once for the check and once for real, so that concurrent changes are not lost.
     async fn update_tags(&self, change: impl Fn(&mut Tags) + Send + 'static, even_if_equal: bool) -> Result<(), Error> {
         let _turn = self.with(|driver| Arc::clone(&driver.long_tags.changing)).await?.lock_owned().await;
+
         let Metadata { name, mut tags } = self.with(|driver| driver.own_metadata()).await?;
         #[cfg(feature = "serf")]
         let former = tags.clone();
         change(&mut tags);
         self.check_tags(name, &tags).await?;
+
         #[cfg(feature = "serf")]
         crate::tags_file::save(self, former, tags).await?;
+
         let apply = move |driver: &mut Driver| {
             let mut new = driver.own_metadata();
             change(&mut new.tags);
@@ -107,13 +118,15 @@ impl Agent {
         self.with(apply).await?
     }
 
-    /// Checks that all live members can read these tags. One that does not respond counts as it was last seen.
+    /// Checks that this name and these tags are within the limits, and that all live members can read them. A member
+    /// that does not respond is judged by what was last known about it.
     pub(crate) async fn check_tags(&self, name: Option<String>, tags: &Tags) -> Result<(), Error> {
         let (own, max) = self.with(|driver| (driver.own_metadata(), driver.node.config().metadata_max)).await?;
         let new = Metadata { name, tags: tags.clone() };
         if new == own || frame::marker(&new.write(max)?).is_none() {
             return Ok(());
         }
+
         let mut members = self.members().await?.into_iter().filter(|member| member.state == State::Alive);
         let mut calls = JoinSet::new();
         loop {
@@ -141,7 +154,8 @@ impl Driver {
         Metadata::read(self.node.member(&me).map(|me| me.metadata).unwrap_or_default()).with(self.long_tags.of(me))
     }
 
-    /// Returns the checked metadata of this agent with another name or other tags. `None` keeps them.
+    /// Returns this agent's metadata with another name or other tags, after checking their size. An argument of `None`
+    /// keeps the present value.
     pub(crate) fn metadata(&self, name: Option<Option<String>>, tags: Option<Tags>) -> Result<Metadata, Error> {
         let own = self.own_metadata();
         let new = Metadata { name: name.unwrap_or(own.name), tags: tags.unwrap_or(own.tags) };
@@ -152,23 +166,26 @@ impl Driver {
         let metadata = new.write(self.node.config().metadata_max)?;
         self.command(Command::SetMetadata { metadata: metadata.clone() })?;
         self.long_tags.set(self.node.local(), &metadata, new.tags);
+
         self.tell_member(self.node.local(), Change::Tags);
         self.tell_watchers(self.node.local());
         Ok(())
     }
 
-    /// Returns the marker of a live member's tags, if they are still to be fetched.
+    /// Returns the marker of a live member's long tags, if they still have to be fetched.
     pub(crate) fn missing_tags(&self, address: SocketAddr) -> Option<String> {
         let marker = frame::marker(self.node.member(&address).filter(|member| member.state.is_live())?.metadata)?;
         self.long_tags.known.get(&address).is_none_or(|(known, _)| *known != marker).then_some(marker)
     }
 
-    /// Follows a change of a member's metadata. Returns true if its tags have to be fetched first.
+    /// Updates the long tags after a member's metadata have changed. Returns true if the tags have to be fetched first,
+    /// and schedules that fetch.
     pub(crate) fn refresh_tags(&mut self, address: SocketAddr) -> bool {
         if self.node.member(&address).is_none_or(|member| frame::marker(member.metadata).is_none()) {
             self.long_tags.known.remove(&address);
             return false;
         }
+
         let is_missing = self.missing_tags(address).is_some();
         if is_missing {
             self.long_tags.wanted.insert(address);
@@ -177,7 +194,8 @@ impl Driver {
         is_missing
     }
 
-    /// Warns once of an old member that met this agent after its long tags were set.
+    /// Warns once about a member that cannot see this agent's long tags, because it runs an older release. Such a
+    /// member can join after the tags were set.
     pub(crate) fn warn_of_hidden_tags(&mut self, member: SocketAddr) {
         if self.long_tags.known.contains_key(&self.node.local())
             && self.node.lacks_extensions(&member)
@@ -190,7 +208,8 @@ impl Driver {
         }
     }
 
-    /// Responds with 1 and a part of this agent's tags, or with nothing if they have changed.
+    /// Responds to a request for a part of this agent's long tags, with the byte 1 and that part. The response is empty
+    /// if the request's marker is not the present one.
     pub(crate) fn serve_tags(&self, request: &[u8]) -> Bytes {
         match (request.split_first(), self.long_tags.known.get(&self.node.local())) {
             (Some((&part, asked)), Some((marker, tags))) if asked == marker.as_bytes() => {
@@ -201,7 +220,7 @@ impl Driver {
         }
     }
 
-    /// Takes up to `count` members whose tags are wanted.
+    /// Removes and returns up to `count` members whose tags have to be fetched.
     fn take_wanted(&mut self, count: usize) -> Vec<SocketAddr> {
         std::iter::from_fn(|| self.long_tags.wanted.pop_first()).take(count).collect()
     }
@@ -211,6 +230,7 @@ impl Driver {
 pub(crate) async fn keep_fetching(agent: &WeakHandle) -> Result<(), Error> {
     let wake = agent.with(|driver| Arc::clone(&driver.long_tags.wake)).await?;
     let (mut fetches, mut running) = (JoinSet::new(), BTreeSet::new());
+
     loop {
         tokio::select! {
             biased;
@@ -220,6 +240,7 @@ pub(crate) async fn keep_fetching(agent: &WeakHandle) -> Result<(), Error> {
             }
             () = wake.notified() => {}
         }
+
         let room = CALLS_MAX - fetches.len();
         let wanted = agent.with(move |driver| driver.take_wanted(room)).await?;
         for member in wanted.into_iter().filter(|&member| running.insert(member)) {
@@ -234,8 +255,10 @@ pub(crate) async fn keep_fetching(agent: &WeakHandle) -> Result<(), Error> {
     }
 }
 
+/// Fetches and stores the long tags of one member. Returns `None` if that fails, or if they are no longer missing.
 async fn fetch(agent: &WeakHandle, member: SocketAddr) -> Option<()> {
     let marker = agent.with(move |driver| driver.missing_tags(member)).await.ok()??;
+
     let mut bytes = Vec::new();
     for part in 0..PARTS_MAX {
         let response = agent.call(member, Service::Tags, [&[part], marker.as_bytes()].concat().into()).await.ok()?;
@@ -246,7 +269,9 @@ async fn fetch(agent: &WeakHandle, member: SocketAddr) -> Option<()> {
         }
     }
     let tags = frame::read_tags(&bytes)?;
+
     let store = move |driver: &mut Driver| {
+        // The member may have changed its tags during the fetch.
         if driver.missing_tags(member).as_ref() == Some(&marker) {
             driver.long_tags.known.insert(member, (marker, tags));
             driver.on_tags_fetched(member);

@@ -1,4 +1,4 @@
-//! Serf's `tags_file`: the agent's tags as a JSON object.
+//! Saves the agent's tags as a JSON object in the file that Serf's setting `tags_file` names.
 
 use std::io;
 use std::path::Path;
@@ -10,40 +10,47 @@ use tracing::warn;
 
 use crate::{Agent, Error, Tags, file};
 
-/// A longer file counts as edited.
+/// The maximum size of the file that is read, in bytes. A longer file counts as edited by the user.
 const BYTES_MAX: u64 = 1 << 20;
 
-/// Saves tags before they are announced, if the agent has a file for them.
+/// Saves the new tags before they are announced, if the agent has a file for them. `former` has the tags before the
+/// change, which show whether the user has edited the file.
 pub(crate) async fn save(agent: &Agent, former: Tags, tags: Tags) -> Result<(), Error> {
     let Some(path) = agent.with(|driver| driver.config.serf.tags_file.clone()).await? else { return Ok(()) };
+
     let write = move || {
         let failure =
             |error, remedy| Error::config("tags", format!("cannot write {}: {error}. {remedy}", path.display()));
         let unwritable = |error| failure(error, "Make the tags_file writable");
+
         file::check_writable(&path).map_err(unwritable)?;
         keep_edits(&path, [&former, &tags]).map_err(|error| {
             failure(error, "The file was edited, and no copy of it can be kept: reload the agent first")
         })?;
         file::replace(&path, format!("{:#}\n", serde_json::json!(tags)).as_bytes()).map_err(unwritable)
     };
+
     spawn_blocking(write).await.map_err(|_| Error::Ended)?
 }
 
-/// Copies the file if it has tags that the agent has not loaded.
+/// Keeps a copy of the file if it has tags that the agent has not loaded, so that a user's edit is not lost.
 fn keep_edits(path: &Path, loaded: [&Tags; 2]) -> io::Result<()> {
     if is_missing(path) || read(path).is_some_and(|tags| tags.is_empty() || loaded.contains(&&tags)) {
         return Ok(());
     }
+
     let copy = file::copy_replaced(path)?;
     warn!("{} was edited without a reload, and is replaced: the edited file is now {}", path.display(), copy.display());
     Ok(())
 }
 
+/// Reads the tags from the file. Returns `None` if it cannot be read or is not a JSON object.
 fn read(path: &Path) -> Option<Tags> {
     let text = base::text::read(file::open(path).ok()?, BYTES_MAX).ok()?;
     if text.trim().is_empty() {
         return Some(Tags::new());
     }
+
     let tag = |(key, value)| match value {
         Value::String(text) => (key, text),
         Value::Null => (key, String::new()),

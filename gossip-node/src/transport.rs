@@ -1,4 +1,4 @@
-//! The interface of a replaceable datagram transport.
+//! Defines the trait with which an application replaces an agent's UDP socket by its own way of carrying datagrams.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,10 +8,12 @@ use crate::MemoryNetwork;
 
 /// Carries an agent's datagrams in place of its UDP socket: see [`Builder::transport`](crate::Builder::transport).
 ///
-/// Datagrams may be lost, repeated and reordered, but not cut or joined. They have up to
+/// Datagrams may be lost, duplicated and reordered, but not truncated or merged. They have up to
 /// [`datagram_max`](gossip_core::Config::datagram_max) bytes, and 32 more behind address translation. Each must arrive
-/// with the [`address`](Self::address) of its sender. The agent calls these methods from its task, so none may block.
-/// It uses tokio's clock. Long messages still use TCP, unless it has a [`memory_network`](Self::memory_network).
+/// with the [`address`](Self::address) of its sender.
+///
+/// The agent calls these methods from its task, so none may block. An agent with a transport uses tokio's clock. Long
+/// messages still use TCP, unless the transport has a [`memory_network`](Self::memory_network).
 ///
 /// ```
 /// use std::io;
@@ -46,11 +48,11 @@ pub trait Transport: Send + 'static {
     /// Sends a datagram, or drops it.
     ///
     /// # Errors
-    /// The datagram counts as lost. The agent logs all errors but [`io::ErrorKind::WouldBlock`].
+    /// After an error, the datagram counts as lost. The agent logs all errors but [`io::ErrorKind::WouldBlock`].
     fn send(&mut self, to: SocketAddr, datagram: &[u8]) -> io::Result<()>;
 
-    /// Writes the next datagram into `buffer`, and returns its length and its sender. The agent logs an error, and
-    /// tries again after 100 ms.
+    /// Writes the next datagram into `buffer`, and returns its length and its sender. If this returns an error, the
+    /// agent logs it and tries again after 100 ms.
     fn poll_receive(&mut self, context: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<(usize, SocketAddr)>>;
 
     /// Returns the network that carries long messages in place of TCP. A transport that wraps a

@@ -1,14 +1,16 @@
-//! The time of day, which a repeatable run must not take from the machine.
+//! Provides an agent's wall-clock time. It is the system's time, except in a repeatable run on an in-memory network,
+//! which must not depend on the machine's clock.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Midnight on 1 January 2026, in milliseconds since 1970.
+/// The time at which a virtual clock starts: midnight on 1 January 2026, in milliseconds since 1970.
 const VIRTUAL_START_MS: u64 = 1_767_225_600_000;
 
+/// A source of wall-clock time.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Wall {
     System,
-    /// It follows the runtime's clock from this start.
+    /// A clock that shows `VIRTUAL_START_MS` at the given instant, and follows the runtime's clock from there.
     Virtual(tokio::time::Instant),
 }
 

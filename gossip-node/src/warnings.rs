@@ -1,7 +1,7 @@
-//! Troubles that an agent can name, with their remedies, in the log.
+//! Logs the problems that an agent can diagnose (*troubles*), each with its remedy.
 //!
-//! The driver and its tasks say that something is wrong each time they notice it. A task beside them decides when to
-//! write it: at once, then after one and ten minutes, then each hour, for as long as it goes on.
+//! The agent's tasks report a trouble each time they notice it. A separate task decides when to log it: at once, then
+//! after one minute and after ten more, and then each hour, for as long as the trouble lasts.
 
 mod trouble;
 
@@ -17,53 +17,58 @@ use crate::handle::WeakHandle;
 use crate::socket::receive_buffer_overflows;
 pub(crate) use trouble::Trouble;
 
-/// Most troubles that wait for the task, and most that it remembers. Further ones are left out: the counters have all.
+/// The maximum number of troubles that wait for the logging task, and also of those that it remembers. Further troubles
+/// are not logged, but the agent's counters still count everything.
 const TROUBLES_MAX: usize = 64;
 
-/// Times between two lines about the same trouble. The last one repeats.
+/// The successive pauses between two log lines about the same trouble. The last pause repeats.
 const PAUSES: [Duration; 3] = [Duration::from_secs(60), Duration::from_secs(600), Duration::from_secs(3600)];
 
-/// Time after which a trouble that nobody noticed again is over.
+/// The time after which a trouble counts as over if it has not been noticed again.
 const OVER_AFTER: Duration = Duration::from_secs(600);
 
-/// Time between two looks at the counters of lost datagrams.
+/// The interval at which the counters of lost datagrams are checked.
 const LOOK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Looks after which exchanges that needed short datagrams are counted anew. Single ones are ordinary loss.
+/// The number of checks after which the count of shortened exchanges starts again. An anti-entropy exchange is
+/// shortened if it succeeded with short datagrams after one had failed.
 const SHORTENED_LOOKS: u32 = 10;
+/// The number of shortened exchanges that causes a warning. Single ones are ordinary loss.
 const SHORTENED_MIN: u64 = 3;
 
-/// Way to the task that writes warnings. It never waits.
+/// A sender of troubles to the task that logs them. Sending never waits.
 #[derive(Debug, Clone)]
 pub(crate) struct Warnings(mpsc::Sender<Trouble>);
 
 impl Warnings {
-    /// Returns the way, and the task.
+    /// Returns the sender, and the logging task for the caller to spawn.
     pub(crate) fn new() -> (Self, impl Future<Output = ()> + Send) {
         let (sender, troubles) = mpsc::channel(TROUBLES_MAX);
         (Self(sender), write(troubles))
     }
 
+    /// Reports a trouble. It is dropped if too many are waiting.
     pub(crate) fn note(&self, trouble: Trouble) {
         let _ = self.0.try_send(trouble);
     }
 
-    /// Notes an address that everybody may reach, if nothing protects it.
+    /// Reports that anybody can join, if the address of an agent without encryption keys is a public one.
     pub(crate) fn on_unprotected(&self, address: SocketAddr) {
         let is_private = match address.ip() {
-            // The last one is for the customers of a provider (RFC 6598).
+            // The last test is for 100.64.0.0/10, the shared address space for a provider's customers (RFC 6598).
             IpAddr::V4(ip) => {
                 ip.is_private() || ip.is_loopback() || ip.is_link_local() || ip.to_bits() >> 22 == 0x6440_0000 >> 22
             }
             IpAddr::V6(ip) => ip.is_loopback() || ip.is_unique_local() || ip.is_unicast_link_local(),
         };
+
         if !is_private {
             self.note(Trouble::Open(address));
         }
     }
 }
 
-/// Looks at the counters of lost datagrams, again and again.
+/// Checks the counters of lost datagrams periodically until the agent stops, and reports losses that have grown.
 pub(crate) async fn watch_losses(agent: WeakHandle, warnings: Warnings) {
     let mut losses = Losses::default();
     loop {
@@ -74,29 +79,35 @@ pub(crate) async fn watch_losses(agent: WeakHandle, warnings: Warnings) {
     }
 }
 
-/// Counts at the last looks.
+/// The counts from earlier checks, with which the next check compares.
 #[derive(Debug, Default)]
 struct Losses {
+    /// The number of overflows of the receive buffer at the last check.
     overflows: u64,
+    /// The number of shortened exchanges when their count last started again.
     shortened: u64,
+    /// The number of checks so far.
     looks: u32,
 }
 
 impl Losses {
-    /// Returns what has become worse.
+    /// Takes the present counts, and returns a trouble for each kind of loss that has grown enough.
     fn look(&mut self, overflows: u64, shortened: u64) -> impl Iterator<Item = Trouble> + use<> {
         let is_full = overflows > self.overflows;
         let is_long_lost = shortened >= self.shortened + SHORTENED_MIN;
+
         self.overflows = overflows;
         self.looks += 1;
         if is_long_lost || self.looks.is_multiple_of(SHORTENED_LOOKS) {
             self.shortened = shortened;
         }
+
         let troubles = [is_full.then_some(Trouble::FullBuffer), is_long_lost.then_some(Trouble::LongLost)];
         troubles.into_iter().flatten()
     }
 }
 
+/// Logs the reported troubles, as often as the schedule allows.
 async fn write(mut troubles: mpsc::Receiver<Trouble>) {
     let mut schedule = Schedule::default();
     while let Some(trouble) = troubles.recv().await {
@@ -107,21 +118,25 @@ async fn write(mut troubles: mpsc::Receiver<Trouble>) {
     }
 }
 
-/// Troubles that were written lately.
+/// The troubles that have been logged and are not over yet, by their cause.
 #[derive(Debug, Default)]
 struct Schedule(HashMap<String, Written>);
 
 #[derive(Debug)]
 struct Written {
+    /// The number of times that the trouble has been logged.
     times: usize,
+    /// The time at which the trouble was last logged.
     last: Instant,
+    /// The time at which the trouble was last reported.
     noticed: Instant,
 }
 
 impl Schedule {
-    /// Returns true if a trouble that was noticed now is to be written.
+    /// Records that a trouble was noticed at `now`, and returns true if it should be logged.
     fn is_due(&mut self, cause: &str, now: Instant) -> bool {
         self.0.retain(|_, written| now - written.noticed < OVER_AFTER);
+
         if let Some(written) = self.0.get_mut(cause) {
             written.noticed = now;
             let pause = PAUSES[written.times.min(PAUSES.len()) - 1];
@@ -132,6 +147,7 @@ impl Schedule {
             written.last = now;
             return true;
         }
+
         let has_room = self.0.len() < TROUBLES_MAX;
         if has_room {
             self.0.insert(cause.to_owned(), Written { times: 1, last: now, noticed: now });
@@ -148,8 +164,10 @@ mod tests {
     fn a_trouble_is_written_at_once_and_then_more_and_more_rarely() {
         let (start, mut schedule) = (Instant::now(), Schedule::default());
         let mut written = |cause, seconds| schedule.is_due(cause, start + Duration::from_secs(seconds));
+
         let minutes: Vec<u64> = (0..=200).filter(|minute| written("a", minute * 60)).collect();
         assert_eq!(minutes, [0, 1, 11, 71, 131, 191]);
+
         assert!(written("b", 12_000) && !written("b", 12_030));
         assert!(written("b", 12_030 + 601), "it was over, and is back");
     }
@@ -158,6 +176,7 @@ mod tests {
     fn losses_are_told_when_they_grow() {
         let mut losses = Losses::default();
         let mut told = |overflows, shortened| format!("{:?}", losses.look(overflows, shortened).collect::<Vec<_>>());
+
         assert_eq!(told(0, 1), "[]");
         assert_eq!(told(7, 2), "[FullBuffer]");
         assert_eq!(told(7, 3), "[LongLost]");
@@ -176,10 +195,12 @@ mod tests {
     async fn only_an_address_that_everybody_may_reach_is_called_open() {
         let (sender, mut troubles) = mpsc::channel(8);
         let warnings = Warnings(sender);
+
         for address in ["127.0.0.1:1", "10.1.2.3:1", "100.64.0.1:1", "100.127.0.1:1", "[::1]:1", "[fd00::1]:1"] {
             warnings.on_unprotected(address.parse().unwrap());
             assert!(troubles.try_recv().is_err(), "{address}");
         }
+
         for address in ["192.0.2.7:1", "100.128.0.1:1", "[2001:db8::1]:1"] {
             warnings.on_unprotected(address.parse().unwrap());
             assert!(troubles.try_recv().is_ok(), "{address}");

@@ -1,7 +1,8 @@
-//! The master of an experiment. It starts a cluster on a [`backend`], conducts the [`experiment`] that a plan
-//! describes, collects the nodes' records and writes them to a result folder ([`store`]).
+//! The master of a laboratory experiment. It starts a cluster of gossip nodes on a [`backend`], runs the [`experiment`]
+//! that a plan file describes, collects the nodes' records and writes them to a result folder ([`store`]).
 //!
-//! The master takes no part in the gossip, and the nodes stamp their own records: see [`event_log::record`].
+//! The master takes no part in the gossip, and the nodes put the timestamps on their own records: see
+//! [`event_log::record`].
 
 #![forbid(unsafe_code)]
 

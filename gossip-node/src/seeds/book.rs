@@ -1,4 +1,8 @@
-//! Decides when names are resolved, which addresses the core calls, and which get a handshake. It does no IO.
+//! Keeps track of an agent's seeds, without any IO.
+//!
+//! The book decides when the names of seeds are resolved, which addresses the core calls (sends a `Join` to), and which
+//! addresses are greeted. To greet is to start the handshake of `paths`, which finds out which agent is behind a
+//! translated address.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,33 +18,39 @@ use crate::paths::{Paths, View};
 use crate::socket::Route;
 use crate::warnings::Trouble;
 
-/// Time between handshakes with a seed that is no member: at first, then while the agent is alone, and otherwise.
+/// The interval between the first handshakes with a seed that is not a member.
 const GREET_FIRST: Duration = Duration::from_millis(500);
+/// The interval between later handshakes while the agent has no other member.
 const GREET_ALONE: Duration = Duration::from_secs(2);
+/// The interval between later handshakes while the agent has other members.
 const GREET_LATER: Duration = Duration::from_secs(20);
 
-/// Number of handshakes at the first pace.
+/// The number of handshakes that use the interval `GREET_FIRST`.
 const ATTEMPTS_FIRST: u32 = 8;
 
+/// The seeds of an agent, and the state of its attempts to join through them.
 #[derive(Debug)]
 pub(crate) struct Book {
+    /// The addresses of this agent.
     own: Own,
     seeds: Vec<Seed>,
-    /// Seeds of the snapshot. They are called until the agent has a member or other seeds.
+    /// The seeds that were restored from the snapshot. They are dropped when another seed is added. Once the agent has
+    /// a member, only those remain that the core knows and that have not left.
     restored: Vec<SocketAddr>,
     /// The addresses that the core was given last.
     called: Vec<SocketAddr>,
-    /// True if the core is to call them again, although they have not changed.
+    /// True if the core must call the addresses again, although they have not changed.
     is_call_due: bool,
     called_at: Instant,
-    /// The senders of datagrams with their last times, and the time until which a join waits for them.
+    /// The time of the last datagram from each member. It is recorded only until `listens_until`.
     heard: BTreeMap<SocketAddr, Instant>,
+    /// The time until which a join may be waiting for responses.
     listens_until: Instant,
-    /// Time of the last handshake with an address, and their number.
+    /// For each address, the time of the last handshake and the number of attempts so far.
     greeted: BTreeMap<SocketAddr, (Instant, u32)>,
-    /// Last time at which the agent had another member.
+    /// The last time at which the agent had another live member.
     joined_at: Instant,
-    /// Seeds and addresses that were left out because of the bound.
+    /// The number of seeds and addresses that were left out because of the limit `SEEDS_MAX`.
     pub(crate) dropped: u64,
 }
 
@@ -66,9 +76,10 @@ impl Book {
         self.own
     }
 
-    /// Replaces the seeds. Those that stay keep their addresses.
+    /// Replaces the list of seeds. A seed that stays in the list keeps its resolved addresses.
     pub(super) fn set(&mut self, now: Instant, texts: &[String]) {
         self.seeds.retain(|seed| texts.contains(&seed.text));
+
         for text in texts {
             if self.seeds.iter().all(|seed| seed.text != *text) {
                 self.restored.clear();
@@ -80,7 +91,8 @@ impl Book {
         }
     }
 
-    /// Treats seeds as new, so that they are resolved and called at once.
+    /// Treats the seeds in `texts` as new, so that they are resolved and called at once, and starts to record
+    /// responses.
     pub(super) fn reset(&mut self, now: Instant, texts: &[String]) {
         self.listens_until = now + 2 * PATIENCE;
         self.seeds.retain(|seed| !texts.contains(&seed.text));
@@ -88,7 +100,7 @@ impl Book {
         self.greeted.clear();
     }
 
-    /// Takes the sender of a datagram that the core has accepted.
+    /// Records the sender of a datagram that the core has accepted, as long as a join may be waiting for it.
     pub(crate) fn on_heard(&mut self, now: Instant, from: SocketAddr, node: &Node<SocketAddr>) {
         if now < self.listens_until && node.member(&from).is_some() {
             self.heard.insert(from, now);
@@ -97,20 +109,23 @@ impl Book {
         }
     }
 
+    /// Returns true if `member` has sent a datagram at or after `since`. Without `since`, it always returns true.
     pub(super) fn has_responded(&self, member: SocketAddr, since: Option<Instant>) -> bool {
         self.heard.get(&member).copied() >= since
     }
 
-    /// The core does not repeat its call to a seed that is a member.
+    /// Schedules another call if the last one is at least `pause` ago. This is needed because the core does not repeat
+    /// its call to a seed that is already a member.
     pub(super) fn call_again_after(&mut self, now: Instant, pause: Duration) {
         self.is_call_due |= now.since(self.called_at) >= pause;
     }
 
+    /// Schedules another call if `address` is among the addresses that the core was given last.
     pub(crate) fn call_again(&mut self, address: SocketAddr) {
         self.is_call_due |= self.called.contains(&address);
     }
 
-    /// Returns the names to resolve now. Each needs a call of [`on_resolved`](Self::on_resolved).
+    /// Returns the names to resolve now. The caller must report each result to [`on_resolved`](Self::on_resolved).
     pub(super) fn take_lookups(&mut self, now: Instant) -> Vec<String> {
         let take = |seed: &mut Seed| seed.lookup_at.take_if(|at| *at <= now).map(|_| seed.text.clone());
         self.seeds.iter_mut().filter_map(take).collect()
@@ -122,7 +137,8 @@ impl Book {
         }
     }
 
-    /// Returns the addresses of all seeds. The seeds take turns, the newest first, so none uses up the bound.
+    /// Returns the addresses of all seeds. They are interleaved, beginning with the newest seed, so that a seed with
+    /// many addresses cannot use up the limit `SEEDS_MAX`.
     fn addresses(&self, view: View<'_>, paths: &Paths) -> Vec<SocketAddr> {
         let lists = self.seeds.iter().rev().map(|seed| seed.addresses(view, paths)).chain([self.restored.clone()]);
         let mut all: Vec<_> = lists.flat_map(|list| list.into_iter().enumerate()).collect();
@@ -141,35 +157,40 @@ impl Book {
         members
     }
 
-    /// Returns new seeds for the core. Each of them sends its member list, so a change among live members waits.
+    /// Returns the addresses that the core should call now, or `None` if no call is due. Each called member sends its
+    /// member list, so a change that concerns only live members does not cause a call.
     pub(super) fn take_calls(&mut self, view: View<'_>, paths: &Paths) -> Option<Vec<SocketAddr>> {
         if view.node.live_members() > 1 {
             self.joined_at = view.now;
             let is_kept = |seed: &_| view.node.member(seed).is_some_and(|member| member.state != MemberState::Left);
             self.restored.retain(is_kept);
         }
+
         let all = self.addresses(view, paths);
         let mut calls: Vec<_> = all.iter().take(SEEDS_MAX).map(|&address| paths.target(view, address)).collect();
         calls.retain(|&address| address != view.node.local());
         calls.sort_unstable();
         calls.dedup();
+
         let is_outside = |address: &&SocketAddr| !view.is_live(**address);
         let is_same = calls.iter().filter(is_outside).eq(self.called.iter().filter(is_outside));
         if !std::mem::take(&mut self.is_call_due) && is_same {
             return None;
         }
+
         self.dropped += all.len().saturating_sub(SEEDS_MAX) as u64;
         self.called.clone_from(&calls);
         self.called_at = view.now;
         Some(calls)
     }
 
-    /// Starts the handshakes that are due with addresses at which a `Join` has found no member.
+    /// Starts the handshakes that are due with addresses at which a `Join` has found no live member.
     pub(super) fn greet(&mut self, view: View<'_>, paths: &mut Paths) {
         let mut addresses = self.addresses(view, paths);
         addresses.truncate(SEEDS_MAX);
         addresses.retain(|&address| !view.is_live(address));
         self.greeted.retain(|address, _| addresses.contains(address));
+
         let later = if view.node.live_members() > 1 { GREET_LATER } else { GREET_ALONE };
         for address in addresses {
             let (last, attempts) = self.greeted.entry(address).or_insert((view.now, 0));
@@ -177,30 +198,34 @@ impl Book {
                 continue;
             }
             (*last, *attempts) = (view.now, attempts.saturating_add(1));
+
             let target = paths.target(view, address);
             if !view.is_live(target) {
                 paths.greet(view, target, if *attempts % 2 == 1 { Route::Advertised } else { Route::Routed });
             }
-            // A load balancer keeps a flow with one member, which may be this agent or a dead one. Two new flows in a
-            // row reach different members even if all agents take turns.
+
+            // A load balancer sends a whole flow to one member, which may be this agent or a dead one. Two new flows in
+            // a row reach different members, even if all agents take turns.
             for _ in 0..if target == address { 1 } else { 2 } {
                 paths.greet(view, address, Route::NewPort);
             }
         }
     }
 
+    /// Returns the seeds whose text is in `texts`.
     pub(super) fn named<'b>(&'b self, texts: &'b [String]) -> impl Iterator<Item = &'b Seed> {
         self.seeds.iter().filter(|seed| texts.contains(&seed.text))
     }
 
-    /// Returns the seeds that are not configured and whose member has left. Another cluster may get their addresses.
+    /// Returns the seeds that are not configured and whose member has left. They should be dropped, because another
+    /// cluster may get their addresses.
     pub(super) fn obsolete(&self, view: View<'_>, paths: &Paths, configured: &[String]) -> Vec<String> {
         let added = self.seeds.iter().filter(|seed| !configured.contains(&seed.text));
         let old = added.filter(|seed| view.now.since(seed.added) > PATIENCE && seed.has_left(view, paths));
         old.map(|seed| seed.text.clone()).collect()
     }
 
-    /// Returns the causes that are worth a warning. A silent seed is none while the agent has members.
+    /// Returns the causes that are worth a warning. A silent seed is not worth one while the agent has other members.
     pub(super) fn warnings(&self, view: View<'_>, paths: &Paths) -> Vec<Trouble> {
         let of = |seed: &Seed| {
             let is_late = view.now.since(seed.changed.max(self.joined_at)) >= PATIENCE;
@@ -211,6 +236,7 @@ impl Book {
             };
             seed.causes(view, paths).into_iter().filter(is_due)
         };
+
         self.seeds.iter().flat_map(of).collect()
     }
 }

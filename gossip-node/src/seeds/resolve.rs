@@ -1,4 +1,5 @@
-//! From the text of a seed to addresses.
+//! Resolves a seed (`HOST`, `HOST:PORT` or `dnssrv+NAME`) to the IP addresses through which an agent can join a
+//! cluster.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
@@ -6,22 +7,24 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-/// Longest time to wait for a name server.
+/// The timeout of one DNS lookup.
 pub(super) const LOOKUP_MAX: Duration = Duration::from_secs(5);
 
-/// Address that Debian gives the name of the machine in `/etc/hosts`.
+/// The address that Debian gives to the machine's own name in `/etc/hosts`.
 const DEBIAN_HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
 
 /// An address of a seed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Found {
     pub(crate) ip: IpAddr,
+    /// The port that the seed or its SRV record names, if any.
     pub(crate) port: Option<u16>,
-    /// The name is that of this machine, on loopback. Other machines resolve it to another address.
+    /// True if the seed is this machine's own name and resolved to a loopback address. Other machines resolve that name
+    /// to a different address.
     pub(crate) is_own_name: bool,
 }
 
-/// Splits HOST or HOST:PORT. An IPv6 address with a port stands in brackets.
+/// Splits `HOST` or `HOST:PORT` into host and port. An IPv6 address with a port must be in brackets.
 pub(crate) fn split_port(text: &str) -> (&str, Option<u16>) {
     let is_ipv6 = |host: &str| host.matches(':').count() > 1 || host.ends_with(':');
     let parts = text.rsplit_once(':').filter(|(host, _)| host.ends_with(']') || !is_ipv6(host));
@@ -29,17 +32,18 @@ pub(crate) fn split_port(text: &str) -> (&str, Option<u16>) {
     (host.trim_matches(['[', ']']), port)
 }
 
-/// Reads a seed that needs no lookup.
+/// Parses a seed that is an IP address, with or without a port. Returns `None` if the seed needs a lookup.
 pub(crate) fn literal(seed: &str) -> Option<Found> {
     let (host, port) = split_port(seed);
     Some(Found { ip: host.parse::<IpAddr>().ok()?.to_canonical(), port, is_own_name: false })
 }
 
-/// Returns the addresses of HOST, HOST:PORT or dnssrv+NAME.
+/// Returns the addresses of a seed of the form `HOST`, `HOST:PORT` or `dnssrv+NAME`.
 pub(crate) async fn resolve(seed: &str) -> io::Result<Vec<Found>> {
     if let Some(found) = literal(seed) {
         return Ok(vec![found]);
     }
+
     match seed.strip_prefix("dnssrv+") {
         #[cfg(feature = "dns-srv")]
         Some(name) => Box::pin(super::srv::resolve(name)).await,
@@ -47,10 +51,12 @@ pub(crate) async fn resolve(seed: &str) -> io::Result<Vec<Found>> {
         Some(_) => Err(io::Error::other("this program was built without the feature dns-srv of gossip-node")),
         None => {
             let (host, port) = split_port(seed);
-            // The system's resolver would read a number as an IPv4 address, and calls the rest an unknown name.
+            // The system's resolver would take a bare number for an IPv4 address, and would report the other malformed
+            // seeds only as unknown names.
             if host.bytes().all(|byte| byte.is_ascii_digit()) || (host.contains([':', '/']) && !host.contains('%')) {
                 return Err(io::Error::other("a seed is HOST or HOST:PORT, with a port up to 65535"));
             }
+
             resolve_host(host, port).await
         }
     }
@@ -63,6 +69,7 @@ pub(super) async fn resolve_host(host: &str, port: Option<u16>) -> io::Result<Ve
     Ok(addresses.map(|address| found(address.ip().to_canonical())).collect())
 }
 
+/// Returns true if `host`, which resolved to `ip`, is a loopback name for the machine called `machine`.
 fn is_own_name(host: &str, ip: IpAddr, machine: &str) -> bool {
     let [host, machine] = [host, machine].map(|name| name.split('.').next().unwrap_or(name).to_ascii_lowercase());
     ip == DEBIAN_HOST || (ip.is_loopback() && host == machine && host != "localhost")
@@ -77,6 +84,7 @@ mod tests {
         for whole in ["h1", "::1", "::", "fd00::1", "fd00::1:7", "fd00::/64", "10.0.0.0/8", "h1:70000"] {
             assert_eq!(split_port(whole), (whole, None));
         }
+
         for (text, host) in [(":7", ""), ("h1:7", "h1"), ("[::1]:7", "::1"), ("eth0:1:7", "eth0:1")] {
             assert_eq!(split_port(text), (host, Some(7)));
         }

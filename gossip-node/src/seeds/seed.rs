@@ -1,4 +1,5 @@
-//! One seed: its addresses, and the reasons why it has not let the agent join.
+//! Tracks one seed, which is a name or address through which an agent joins a cluster. It keeps the addresses that the
+//! seed resolves to, and explains why they have not let the agent join.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,20 +12,22 @@ use crate::address::Own;
 use crate::paths::{Paths, View};
 use crate::warnings::Trouble;
 
-/// The time between two lookups of a name doubles from the first to the second.
+/// The time between the first two lookups of a name. It doubles with each lookup, up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub(super) struct Seed {
+    /// The seed as it was given, such as `HOST:PORT`.
     pub(super) text: String,
     pub(super) added: Instant,
-    /// Time at which it last got a new host.
+    /// The time at which a lookup last found a new host.
     pub(super) changed: Instant,
-    /// Time of the next lookup. `None` for an IP address, and during a lookup.
+    /// The time of the next lookup. It is `None` for an IP address, and while a lookup is running.
     pub(super) lookup_at: Option<Instant>,
+    /// The time between the next result and the lookup after it.
     pause: Duration,
-    /// For each host, the addresses at which its agent may listen.
+    /// For each host, the addresses at which its agent may listen, or the reason why the seed has no hosts.
     hosts: Result<Vec<Vec<SocketAddr>>, Trouble>,
 }
 
@@ -34,19 +37,23 @@ impl Seed {
         Self { text, added: now, changed: now, lookup_at: Some(now), pause: PAUSE_MIN, hosts }
     }
 
-    /// Takes the result of a lookup. Returns the number of hosts beyond the bound.
+    /// Stores the result of a lookup, and schedules the next one. Returns the number of hosts that were dropped because
+    /// of the limit `SEEDS_MAX`.
     pub(super) fn on_resolved(&mut self, now: Instant, own: &Own, result: Result<Vec<Found>, String>) -> usize {
         let (host, pause) = (self.text.clone(), self.pause);
         self.lookup_at = super::literal(&host).is_none().then_some(now + pause);
         self.pause = (pause * 2).min(PAUSE_MAX);
+
         let mut hosts: Vec<_> = result.iter().flatten().filter_map(|found| candidates(own, found)).collect();
         hosts.sort_unstable();
         hosts.dedup();
         let surplus = hosts.len().saturating_sub(SEEDS_MAX);
         hosts.truncate(SEEDS_MAX);
+
         if hosts.iter().any(|host| !self.hosts.as_ref().is_ok_and(|known| known.contains(host))) {
             self.changed = now;
         }
+
         self.hosts = match result {
             Err(reason) => Err(Trouble::Unresolved { host, pause, reason }),
             Ok(_) if hosts.is_empty() => Err(Trouble::OtherFamily(host)),
@@ -55,7 +62,8 @@ impl Seed {
         surplus
     }
 
-    /// Returns the addresses to call. Once a member was met at one port of a host, its other port is left alone.
+    /// Returns the addresses to call. Once a member has been found at one port of a host, the host's other port is no
+    /// longer called.
     pub(super) fn addresses(&self, view: View<'_>, paths: &Paths) -> Vec<SocketAddr> {
         let local = view.node.local();
         let is_met = |address: &SocketAddr| is_other_member(view, paths.target(view, *address));
@@ -64,12 +72,13 @@ impl Seed {
         all.copied().filter(|&address| address != local).collect()
     }
 
-    /// Returns the other live members to which it leads.
+    /// Returns the live members, other than this agent, that the seed leads to.
     pub(super) fn members(&self, view: View<'_>, paths: &Paths) -> Vec<SocketAddr> {
         let targets = self.hosts.iter().flatten().flatten().map(|&address| paths.target(view, address));
         targets.filter(|&target| is_other_member(view, target)).collect()
     }
 
+    /// Returns true if the seed leads to a member that has left, and to no other live member.
     pub(super) fn has_left(&self, view: View<'_>, paths: &Paths) -> bool {
         let addresses = self.hosts.iter().flatten().flatten();
         let mut members = addresses.filter_map(|&address| view.node.member(&paths.target(view, address)));
@@ -89,11 +98,13 @@ fn is_other_member(view: View<'_>, address: SocketAddr) -> bool {
     address != view.node.local() && view.is_live(address)
 }
 
-/// Returns the addresses of a host, unless it is of the other family. Those of this agent become the advertised one.
+/// Returns the addresses at which a host's agent may listen, or `None` if the host's IP version differs from this
+/// agent's. An address of this agent is replaced by its advertised address.
 fn candidates(own: &Own, found: &Found) -> Option<Vec<SocketAddr>> {
     let ip = if found.is_own_name { own.source.unwrap_or(own.advertised.ip()) } else { found.ip };
     let mut ports = found.port.map_or_else(|| vec![PORT, own.seed_port], |port| vec![port]);
     ports.dedup();
+
     let address = |port| {
         let is_here =
             found.is_own_name || ip == own.bound.ip() || (ip.is_loopback() && own.bound.ip().is_unspecified());
@@ -102,12 +113,14 @@ fn candidates(own: &Own, found: &Found) -> Option<Vec<SocketAddr>> {
     (ip.is_ipv4() == own.advertised.is_ipv4()).then(|| ports.into_iter().map(address).collect())
 }
 
-/// Silence at one port of a host is no cause if something is known about the other.
+/// Returns the reasons why a host has not led to a live member, or nothing if it has. Silence is reported only if no
+/// more specific cause is known for any of the host's ports.
 fn causes(view: View<'_>, paths: &Paths, host: &[SocketAddr]) -> Vec<Trouble> {
     let targets = || host.iter().map(|&seed| (seed, paths.target(view, seed)));
     if targets().any(|(_, member)| view.is_live(member)) {
         return Vec::new();
     }
+
     let known = targets().find_map(|(seed, member)| match paths.failure(view.now, member) {
         None | Some(Trouble::SendFailed { .. }) if member != seed => Some(Trouble::Misadvertised { seed, member }),
         failure => failure.cloned(),

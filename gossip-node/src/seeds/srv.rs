@@ -1,4 +1,4 @@
-//! Seeds from SRV records (feature `dns-srv`).
+//! Resolves seeds of the form `dnssrv+NAME` through DNS SRV records. It needs the feature `dns-srv`.
 
 use std::io;
 
@@ -10,30 +10,34 @@ use tokio::time::timeout;
 
 use super::resolve::{Found, LOOKUP_MAX, resolve_host};
 
-/// Each lookup has its own resolver, so it follows changes of `/etc/resolv.conf` and caches nothing.
+/// Returns the addresses in the SRV records of `name`. Each lookup creates its own resolver, so it follows changes of
+/// `/etc/resolv.conf` and caches nothing.
 pub(super) async fn resolve(name: &str) -> io::Result<Vec<Found>> {
     let builder = TokioResolver::builder_tokio().map_err(io::Error::other)?;
     resolve_with(&builder.build().map_err(io::Error::other)?, name).await
 }
 
-/// Returns the addresses of all targets, whatever their weight. Fails if none has an address.
+/// Returns the addresses of all targets of the SRV records, whatever their weight. Fails if no target has an address.
 async fn resolve_with(resolver: &TokioResolver, name: &str) -> io::Result<Vec<Found>> {
     let no_record = || io::Error::other("there is no SRV record");
     let lookup = timeout(LOOKUP_MAX, resolver.srv_lookup(name)).await?;
     let lookup =
         lookup.map_err(|error| if error.is_no_records_found() { no_record() } else { io::Error::other(error) })?;
+
     let targets = lookup.answers().iter().filter_map(|record| match &record.data {
         RData::SRV(srv) if !srv.target.is_root() => Some((srv.priority, srv.target.to_ascii(), srv.port)),
         _ => None,
     });
     let mut targets: Vec<_> = targets.collect();
     targets.sort_unstable();
+
     let look_up = |(_, host, port): (u16, String, u16)| async move {
         // `/etc/hosts` does not match a name with the final dot.
         let found = resolve_host(host.trim_end_matches('.'), Some(port)).await;
         found.map_err(|error| io::Error::other(format!("its target {host}: {error}")))
     };
     let results = targets.into_iter().take(SEEDS_MAX).map(look_up).collect::<JoinSet<_>>().join_all().await;
+
     let found: Vec<Found> = results.iter().flatten().flatten().copied().collect();
     if found.is_empty() { Err(results.into_iter().find_map(Result::err).unwrap_or_else(no_record)) } else { Ok(found) }
 }
@@ -46,10 +50,12 @@ mod tests {
 
     use super::*;
 
-    /// Responds with the record `0 0 7946 localhost.` for names that begin with `_`, and without a record for others.
+    /// Acts as a name server. It responds with the SRV record `0 0 7946 localhost.` for names that begin with `_`, and
+    /// without a record for other names.
     async fn serve(socket: UdpSocket) {
         let mut query = [0; 512];
         while let Ok((_, from)) = socket.recv_from(&mut query).await {
+            // The question follows a header of 12 bytes. It ends with the zero after the name, a type and a class.
             let end = 12 + query[12..].iter().position(|&byte| byte == 0).unwrap() + 5;
             let records = u8::from(query[13] == b'_');
             let record = b"\xc0\x0c\0\x21\0\x01\0\0\0\0\0\x11\0\0\0\0\x1f\x0a\x09localhost\0".repeat(records.into());
@@ -63,10 +69,12 @@ mod tests {
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let address = socket.local_addr().unwrap();
         tokio::spawn(serve(socket));
+
         let mut server = NameServerConfig::udp(address.ip());
         server.connections[0].port = address.port();
         let config = ResolverConfig::from_name_servers(vec![server]);
         let resolver = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default()).build().unwrap();
+
         let found = resolve_with(&resolver, "_gossip._udp.ring.test").await.unwrap();
         assert!(found.contains(&Found { ip: address.ip(), port: Some(7946), is_own_name: false }), "{found:?}");
         assert_eq!(resolve_with(&resolver, "ring.test").await.unwrap_err().to_string(), "there is no SRV record");

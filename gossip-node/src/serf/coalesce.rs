@@ -1,18 +1,21 @@
-//! Serf's coalescing of user events: of a burst with one name, only those with the highest Lamport time remain.
+//! Coalesces user events as Serf does: among the events of a burst that have the same name, only those with the highest
+//! Lamport time are delivered. The streams of Serf's RPC and the event handlers of the program `hearsay` use it.
 
 use std::time::Duration;
 
-/// A burst ends after this time without an event, or this long after its start. Milliseconds.
+/// A burst ends after this many milliseconds without an event.
 const QUIET_MS: u64 = 1_000;
+/// A burst ends at the latest this many milliseconds after its start.
 const BURST_MS_MAX: u64 = 3_000;
 
 /// A burst also ends when it holds this many events.
 const HELD_MAX: usize = 1024;
 
-/// Holds events until their burst ends. Times are those of the history, so a slow reader sees the same bursts.
+/// Holds events back until their burst ends. It uses the timestamps of the agent's history, not the time of reading, so
+/// a slow reader sees the same bursts as a fast one.
 #[derive(Debug)]
 pub struct Coalescer<T> {
-    /// Name, Lamport time and event.
+    /// The held events, each as a tuple of its name, its Lamport time and the event itself.
     held: Vec<(String, u64, T)>,
     began_ms: u64,
     ends_ms: u64,
@@ -25,25 +28,29 @@ impl<T> Default for Coalescer<T> {
 }
 
 impl<T> Coalescer<T> {
-    /// Takes the time of the next entry of any kind, and returns the events whose burst ended before it.
+    /// Advances to the time of the next history entry, of whatever kind. Returns the held events if their burst ended
+    /// before that time.
     pub fn advance(&mut self, at_ms: u64) -> Vec<T> {
         let continues = (self.began_ms..self.ends_ms).contains(&at_ms) && self.held.len() < HELD_MAX;
         if continues { Vec::new() } else { self.flush() }
     }
 
-    /// Takes an event whose sender asked for coalescing, after [`advance`](Self::advance).
+    /// Holds an event whose sender asked for coalescing. `time` is its Lamport time. Call [`advance`](Self::advance)
+    /// first.
     pub fn hold(&mut self, at_ms: u64, name: String, time: u64, event: T) {
         if self.held.is_empty() {
             self.began_ms = at_ms;
         }
         self.ends_ms = (at_ms + QUIET_MS).min(self.began_ms + BURST_MS_MAX);
+
         self.held.retain(|(other, older, _)| *other != name || *older >= time);
         if !self.held.iter().any(|(other, newer, _)| *other == name && *newer > time) {
             self.held.push((name, time, event));
         }
     }
 
-    /// Returns the time without entries after which to call [`flush`](Self::flush).
+    /// Returns how long to wait for a further entry before calling [`flush`](Self::flush), or `None` if no event is
+    /// held.
     #[must_use]
     pub fn flush_after(&self, now_ms: u64) -> Option<Duration> {
         (!self.held.is_empty()).then(|| Duration::from_millis(self.ends_ms.saturating_sub(now_ms).min(QUIET_MS)))
@@ -59,7 +66,8 @@ impl<T> Coalescer<T> {
 mod tests {
     use super::*;
 
-    /// Takes arrival, name and Lamport time of each event. Returns the arrivals of those that remain.
+    /// Coalesces events, each given as arrival time, name and Lamport time. Returns the arrival times of the events
+    /// that are delivered.
     fn remaining(events: &[(u64, &str, u64)]) -> Vec<u64> {
         let (mut coalescer, mut told) = (Coalescer::default(), Vec::new());
         for &(at, name, time) in events {

@@ -1,4 +1,5 @@
-//! Requests about members and the agent itself.
+//! Carries out the requests of Serf's RPC that concern the members and the agent itself: `members`, `force-leave`,
+//! `tags`, `join`, `stats` and `get-coordinate`.
 
 use std::collections::BTreeSet;
 use std::error::Error as StdError;
@@ -16,17 +17,18 @@ use crate::config::parse_address;
 use crate::sync::Scope;
 use crate::{Agent, Driver, Error, State, Tags};
 
-/// Reason why a request is refused.
+/// The reason why a request is refused. The client gets its text.
 pub(super) type Refusal = Box<dyn StdError + Send + Sync>;
 
-/// Most memory of a regular expression, in bytes, and with it the time to prepare it.
+/// The maximum size of a compiled regular expression, in bytes. It also limits the time that compiling takes.
 const EXPRESSION_MAX: usize = 256 << 10;
 
-/// Longest time for a seed to respond, and for all members to arrive. PyPI's serfclient gives up after 3 s.
+/// The time that a seed has to respond to a join. PyPI's serfclient gives up after 3 s.
 const JOIN_TIMEOUT: Duration = Duration::from_millis(2_500);
+/// The time from the start of a join until it stops waiting for all members to arrive. It must stay below 3 s too.
 const MEMBERS_TIMEOUT: Duration = Duration::from_millis(2_800);
 
-/// Most filters by tag.
+/// The maximum number of tag filters in one request.
 const TAG_FILTERS_MAX: usize = 16;
 
 pub(super) async fn members(agent: &Agent, filter: MembersFilter) -> Result<Members, Refusal> {
@@ -39,15 +41,18 @@ pub(super) async fn members(agent: &Agent, filter: MembersFilter) -> Result<Memb
         Member::new(member.name, member.address, member.tags, status)
     };
     let mut members: Vec<Member> = without_former(agent.members().await?).into_iter().map(member).collect();
+
     retain(&mut members, &filter.name, |member| &member.name)?;
     retain(&mut members, &filter.status, |member| member.status)?;
     let tags = filter.tags.into_iter().flatten().map(|(key, expression)| (key, anchored(&expression)));
     let tags = TagFilter::new(tags.collect())?;
     members.retain(|member| tags.matches(&member.tags));
+
     Ok(Members { members })
 }
 
-/// Serf's clients go by names, so they must not see the former address of a live member as failed.
+/// Removes the departed members whose name a live member now has. Serf's clients identify members by name, so they must
+/// not see the former address of a live member as failed.
 fn without_former(mut members: Vec<crate::Member>) -> Vec<crate::Member> {
     let live = members.iter().filter(|member| member.state == State::Alive);
     let live: BTreeSet<String> = live.map(|member| member.name.clone()).collect();
@@ -55,7 +60,8 @@ fn without_former(mut members: Vec<crate::Member>) -> Vec<crate::Member> {
     members
 }
 
-/// Removes all dead members of a name. As under Serf, one that has left already is no error.
+/// Removes all dead members with the given name, or the member with the given address. As under Serf, a member that has
+/// already left is not an error. With `prune`, all members also forget the removed ones.
 pub(super) async fn force_leave(agent: &Agent, request: Node, ignores_unknown: bool) -> Result<(), Refusal> {
     let Node { node, prune } = request;
     let members = agent.members().await?;
@@ -63,12 +69,14 @@ pub(super) async fn force_leave(agent: &Agent, request: Node, ignores_unknown: b
     let is_meant =
         |it: &&crate::Member| if is_name { it.name == node } else { parse_address(&node) == Some(it.address) };
     let (live, gone): (Vec<_>, Vec<_>) = members.iter().filter(is_meant).partition(|it| it.state == State::Alive);
+
     if gone.iter().all(|member| member.state == State::Left) && !live.is_empty() {
         return Err(CommandError::NotDead.into());
     }
     if gone.is_empty() && !ignores_unknown {
         return Err(Error::NoMember(node).into());
     }
+
     for member in gone {
         if member.state == State::Dead {
             agent.remove(&member.address.to_string()).await?;
@@ -83,7 +91,8 @@ pub(super) async fn force_leave(agent: &Agent, request: Node, ignores_unknown: b
     Ok(())
 }
 
-/// Keeps the members of which a part matches as a whole.
+/// Keeps the members for which the field that `part` selects matches the anchored expression. An empty expression keeps
+/// all members.
 fn retain(members: &mut Vec<Member>, expression: &str, part: impl Fn(&Member) -> &str) -> Result<(), Refusal> {
     if !expression.is_empty() {
         let expression = compile(&anchored(expression))?;
@@ -92,7 +101,8 @@ fn retain(members: &mut Vec<Member>, expression: &str, part: impl Fn(&Member) ->
     Ok(())
 }
 
-/// Serf adds no group, so `a|b` matches what begins with `a` or ends with `b`.
+/// Anchors an expression at both ends. Like Serf, it adds no group, so `a|b` matches any text that begins with `a` or
+/// ends with `b`.
 fn anchored(expression: &str) -> String {
     format!("^{expression}$")
 }
@@ -101,7 +111,7 @@ fn compile(expression: &str) -> Result<Regex, Refusal> {
     Ok(RegexBuilder::new(expression).size_limit(EXPRESSION_MAX).build()?)
 }
 
-/// Regular expressions by the keys of tags. A missing tag counts as empty.
+/// Pairs of a tag's key and a regular expression that its value must match. A missing tag counts as empty.
 pub(super) struct TagFilter(Vec<(String, Regex)>);
 
 impl TagFilter {
@@ -123,22 +133,25 @@ pub(super) async fn change_tags(agent: &Agent, change: ChangeTags) -> Result<(),
     Ok(agent.change_tags(deleted.chain(set).collect()).await?)
 }
 
-/// Joins through each member by itself, since Serf's answer has the number of those that were reached.
+/// Joins through each seed separately, because Serf's answer contains the number of seeds that were reached.
 pub(super) async fn join(agent: &Agent, Join { existing }: Join) -> Result<Joined, Refusal> {
     let seeds = existing.unwrap_or_default();
     if seeds.len() > SEEDS_MAX {
         return Err(format!("{} members are more than the {SEEDS_MAX} that are allowed", seeds.len()).into());
     }
+
     let join = |seed: String| {
         let agent = agent.clone();
         async move { agent.join_within(&[seed], JOIN_TIMEOUT).await }
     };
     let began = Instant::now();
     let results = seeds.into_iter().map(join).collect::<JoinSet<_>>().join_all().await;
+
     match results.iter().filter(|result| result.is_ok()).count() {
         0 => Err(results.into_iter().find_map(Result::err).unwrap_or(Error::NoAnswer).into()),
         num => {
-            // The join has succeeded even if the members are too old for this, or too slow.
+            // The result is ignored: the join has succeeded even if the members run a release that is too old for this
+            // sync, or respond too slowly.
             let _ =
                 agent.handle.downgrade().sync(MEMBERS_TIMEOUT.saturating_sub(began.elapsed()), Scope::Members).await;
             Ok(Joined { num })
@@ -146,14 +159,17 @@ pub(super) async fn join(agent: &Agent, Join { existing }: Join) -> Result<Joine
     }
 }
 
+/// Returns the agent's description and statistics, in the sections that Serf's `stats` request expects.
 pub(super) async fn stats(agent: &Agent) -> Result<Stats, Refusal> {
     let (members, counters) = (agent.members().await?, agent.counters().await?);
     let (health, is_encrypted) = agent.with(|driver| (driver.node().health_score(), driver.keyring.is_some())).await?;
+
     let me = members.iter().find(|member| member.address == agent.address());
     let name = me.map(|me| me.name.clone()).unwrap_or_default();
     let count = |state| members.iter().filter(|member| member.state == state).count().to_string();
     let section =
         |rows: &[(&str, String)]| rows.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect();
+
     Ok(Stats::from([
         ("agent", section(&[("name", name), ("address", agent.address().to_string())])),
         ("runtime", section(&[("version", env!("CARGO_PKG_VERSION").to_owned())])),
@@ -175,11 +191,13 @@ pub(super) async fn stats(agent: &Agent) -> Result<Stats, Refusal> {
     ]))
 }
 
+/// Returns a member's network coordinate. If the member or its coordinate is unknown, `ok` is false in the answer.
 pub(super) async fn coordinate(agent: &Agent, Node { node, .. }: Node) -> Result<CoordinateOf, Refusal> {
     let find = move |driver: &mut Driver| {
         let address = driver.find(&node, true).ok()?;
         driver.node().coordinate_of(&address)
     };
+
     let seconds = |nanos: i64| nanos as f64 / 1e9;
     let answer = agent.with(find).await?.map(|place| CoordinateOf {
         coord: Coordinate {
@@ -207,6 +225,7 @@ mod tests {
             tags: Tags::new(),
             rtt: None,
         });
+
         assert!(without_former(members.into()).iter().map(|member| member.address.port()).eq([2, 4]));
     }
 }

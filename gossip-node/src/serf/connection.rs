@@ -1,4 +1,7 @@
-//! A client. Its requests are served in order, and its streams and queries continue while a request waits.
+//! Serves one client of Serf's RPC over its TCP connection.
+//!
+//! The client's requests are served in order. Its event streams and queries continue while a request waits for the
+//! agent.
 
 use std::io;
 use std::pin::Pin;
@@ -23,19 +26,19 @@ use super::{Access, keys, queries};
 use crate::Agent;
 use crate::keys::plan::Action;
 
-/// Time for the handshake and the token.
+/// The time that a new client has to complete the handshake and to send the token.
 const GREETING_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Time for a client to read the reason why its connection ends.
+/// The time that a client has to read the reason why its connection is closed.
 const GOODBYE_MAX: Duration = Duration::from_millis(500);
 
-/// Time for a client to read an answer. Events can wait for ever, since they wait in the history.
+/// The time that a client has to read an answer. Events have no such limit, because they wait in the agent's history.
 const WRITE_MAX: Duration = Duration::from_secs(30);
 
-/// Most open queries of a client.
+/// The maximum number of open queries of one client.
 const QUERIES_MAX: usize = 16;
 
-/// The bytes of a response, and the query that the request has started.
+/// The result of a request: the bytes of the response, and the query that the request has started, if any.
 type Outcome = (Vec<u8>, Option<queries::Started>);
 
 /// A request that waits for the agent.
@@ -45,17 +48,21 @@ pub(super) struct Connection {
     agent: Agent,
     access: Arc<Access>,
     output: OwnedWriteHalf,
+    /// True once the client has completed the handshake.
     is_greeted: bool,
+    /// True if the client has sent the right token, or if the server has none.
     is_trusted: bool,
+    /// The request in progress. No further request is read until it has finished.
     pending: Option<Pending>,
     subscriptions: Subscriptions,
-    /// Tasks that pass on the responses to queries, and their channel.
+    /// The tasks that forward the responses to this client's queries.
     queries: JoinSet<()>,
+    /// The channel through which the tasks in `queries` send encoded records to this connection.
     answers: mpsc::Sender<Vec<u8>>,
 }
 
 impl Connection {
-    /// Serves a client until it closes the connection or breaks the rules, or the server ends.
+    /// Serves a client until it closes the connection or violates the protocol, or until the server stops.
     pub(super) async fn run(stream: TcpStream, agent: Agent, access: Arc<Access>, stopped: watch::Receiver<()>) {
         let _ = stream.set_nodelay(true);
         let (input, output) = stream.into_split();
@@ -72,11 +79,15 @@ impl Connection {
             queries: JoinSet::new(),
             answers,
         };
+
         let _ = client.serve(&mut input, answered, stopped).await;
-        // A key change must not stop halfway, and who asked the agent to leave gets the result.
+
+        // The pending request is completed, because a key change must not stop halfway, and because a client that asked
+        // the agent to leave should get the result.
         if let Some(pending) = client.pending.take() {
             let _ = client.write(&pending.await.0).await;
         }
+
         let _ = client.output.shutdown().await;
         let _ = timeout(GOODBYE_MAX, input.discard()).await;
     }
@@ -111,16 +122,17 @@ impl Connection {
         }
     }
 
-    /// Answers a request. An error ends the connection.
+    /// Checks the handshake and the authentication, and then serves the request. An error closes the connection.
     async fn on_request(&mut self, seq: u64, request: Request) -> io::Result<()> {
         if !self.is_greeted && !matches!(request, Request::Handshake(_)) {
             self.write(&head(seq, "Handshake required")).await?;
             return Err(io::ErrorKind::InvalidData.into());
         }
         if !self.is_trusted && !matches!(request, Request::Handshake(_) | Request::Auth(_)) {
-            // Serf's clients know this text, and expect no contents behind it.
+            // Serf's clients recognise this text, and expect no body after it.
             return self.write(&head(seq, "Authentication required")).await;
         }
+
         match request {
             Request::Handshake(handshake) => {
                 let result = if handshake.version == 1 { Ok(()) } else { Err("this agent speaks version 1") };
@@ -139,8 +151,11 @@ impl Connection {
         }
     }
 
+    /// Serves a request of an authenticated client. A request that has to wait for the agent becomes the pending one.
     async fn on_command(&mut self, seq: u64, request: Request) -> io::Result<()> {
+        // Finished queries must not count towards the limit.
         while self.queries.try_join_next().is_some() {}
+
         let response = match request {
             Request::Stream(stream) => confirm(seq, self.subscriptions.start_stream(&self.agent, seq, &stream.r#type)),
             Request::Monitor(monitor) => {
@@ -162,6 +177,7 @@ impl Connection {
                 return Ok(());
             }
         };
+
         self.write(&response).await
     }
 
@@ -172,7 +188,8 @@ impl Connection {
         self.write(&response).await
     }
 
-    /// Writes without a time limit. The pending request continues meanwhile, since it may hold a lock of the agent.
+    /// Writes events or query responses, without a time limit. The pending request continues meanwhile, because it may
+    /// hold a lock of the agent.
     async fn write_records(&mut self, bytes: &[u8]) -> io::Result<()> {
         let mut write = std::pin::pin!(self.output.write_all(bytes));
         let outcome = tokio::select! {
@@ -180,10 +197,12 @@ impl Connection {
             written = &mut write => return written,
             outcome = finish(&mut self.pending) => outcome,
         };
+
         write.await?;
         self.on_outcome(outcome).await
     }
 
+    /// Writes an answer, and fails if the client does not read it in time.
     async fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         timeout(WRITE_MAX, self.output.write_all(bytes)).await?
     }
@@ -193,6 +212,7 @@ impl Connection {
 async fn execute(agent: Agent, seq: u64, request: Request, access: Arc<Access>) -> Outcome {
     let may_manage_keys = access.token.is_some() || access.keys_without_token;
     let change_keys = |action, key| keys::change(&agent, seq, may_manage_keys, action, key);
+
     let response = match request {
         Request::Query(query) => match queries::start(&agent, seq, query).await {
             Ok(started) => return (head(seq, ""), Some(started)),
@@ -220,12 +240,12 @@ async fn execute(agent: Agent, seq: u64, request: Request, access: Arc<Access>) 
     (response, None)
 }
 
-/// Returns a response that has no contents.
+/// Encodes a response without a body, which reports only success or the error.
 fn confirm<T>(seq: u64, result: Result<T, impl ToString>) -> Vec<u8> {
     head(seq, &result.err().map(|error| error.to_string()).unwrap_or_default())
 }
 
-/// Returns a response. Serf's clients read its contents also behind an error.
+/// Encodes a response with a body. An error gets a default body, because Serf's clients read one even after an error.
 fn answer<T: Serialize + Default>(seq: u64, result: Result<T, Refusal>) -> Vec<u8> {
     match result {
         Ok(contents) => message(seq, "", &contents),
@@ -233,21 +253,22 @@ fn answer<T: Serialize + Default>(seq: u64, result: Result<T, Refusal>) -> Vec<u
     }
 }
 
-/// Bytes of a client that are no complete request yet.
+/// The reading half of the connection, with the received bytes that have not been parsed yet.
 struct Input {
     input: OwnedReadHalf,
     bytes: BytesMut,
 }
 
 impl Input {
-    /// Waits for the next request. Returns `None` when the client has closed the connection. Nothing is lost if the wait is
-    /// cancelled.
+    /// Waits for the next request of at most `len_max` bytes, and returns it with its sequence number. Returns `None`
+    /// when the client has closed the connection. Nothing is lost if the wait is cancelled.
     async fn next(&mut self, len_max: usize) -> Result<Option<(u64, Request)>, Malformed> {
         loop {
             if let Some((seq, request, len)) = request::read(&self.bytes, len_max)? {
                 self.bytes.advance(len);
                 return Ok(Some((seq, request)));
             }
+
             self.bytes.reserve(len_max - self.bytes.len());
             if !matches!(self.input.read_buf(&mut self.bytes).await, Ok(1..)) {
                 return Ok(None);
@@ -255,8 +276,8 @@ impl Input {
         }
     }
 
-    /// Reads on until the client closes the connection. Unread bytes would reset it, and the client would lose the last
-    /// answer.
+    /// Reads and discards input until the client closes the connection. Closing it with unread bytes would reset it,
+    /// and the client would lose the last answer.
     async fn discard(&mut self) {
         while matches!(self.input.read_buf(&mut self.bytes).await, Ok(1..)) {
             self.bytes.clear();
@@ -272,7 +293,7 @@ async fn finish(pending: &mut Option<Pending>) -> Outcome {
     outcome
 }
 
-/// Compares all bytes, so that the time does not tell how many are right.
+/// Compares a token in constant time, so that the duration does not reveal how many bytes are right.
 fn is_same(token: &str, given: &str) -> bool {
     token.as_bytes().ct_eq(given.as_bytes()).into()
 }

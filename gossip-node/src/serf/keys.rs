@@ -1,4 +1,5 @@
-//! `serf keys`.
+//! Serves the RPC requests behind the command `serf keys`, which list, install, use and remove the cluster's encryption
+//! keys.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +10,10 @@ use crate::keys::cluster::{self, Report};
 use crate::keys::plan::Action;
 use crate::keys::secret;
 
-/// Most members that the error itself names. The contents name all.
+/// The maximum number of failed members that the error text names. The body of the response names all of them.
 const NAMES_MAX: usize = 8;
 
-/// Returns the response to `list-keys`. A client that may not manage keys gets ids in place of secrets.
+/// Returns the response to `list-keys`. A client that may not manage keys gets the keys' ids in place of their secrets.
 pub(super) async fn list(agent: &Agent, seq: u64, may_manage: bool) -> Vec<u8> {
     respond(seq, cluster::list(agent, may_manage).await.map_err(Refusal::from))
 }
@@ -27,6 +28,7 @@ pub(super) async fn change(agent: &Agent, seq: u64, may_manage: bool, action: Ac
         }
         Ok(cluster::change(agent, action, &secret::decode(&request.key)?).await?)
     };
+
     respond(seq, change.await)
 }
 
@@ -37,19 +39,22 @@ fn respond(seq: u64, report: Result<Report, Refusal>) -> Vec<u8> {
     }
 }
 
-/// Returns the error, which is empty if all members succeeded.
+/// Returns the error text of the response, which is empty if all members succeeded.
 fn summary(Report { failures, members, is_applied, .. }: &Report) -> String {
     if failures.is_empty() {
         return String::new();
     }
+
     let names: Vec<_> = failures.iter().take(NAMES_MAX).map(|(name, _)| name.as_str()).collect();
     let state = if *is_applied { "the others have the change, so repeat it" } else { "no key was changed" };
     format!("{}/{members} nodes reported failure ({}); {state}", failures.len(), names.join(", "))
 }
 
+/// Converts a report into the body of the response.
 fn contents(report: Report) -> Keys {
     let mut keys = BTreeMap::new();
     for (&(id, fingerprint), listed) in &report.keys {
+        // Different keys can have the same id. The label then needs the fingerprint as well.
         let is_ambiguous = report.keys.range((id, 0)..=(id, u64::MAX)).nth(1).is_some();
         let label = match &listed.secret {
             Some(key) => secret::encode(key),
@@ -58,6 +63,7 @@ fn contents(report: Report) -> Keys {
         };
         *keys.entry(label).or_default() += listed.holders;
     }
+
     Keys {
         keys,
         num_nodes: report.members,

@@ -1,24 +1,26 @@
-//! The program's log, for `serf monitor`.
+//! Keeps the last lines of the program's log in memory, so that clients of Serf's RPC can follow it with `serf
+//! monitor`.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
 
-/// Most lines that are kept, and most bytes of one.
+/// The maximum number of lines that are kept.
 const LINES_MAX: usize = 128;
+/// The maximum length of a line, in bytes. A longer line is truncated.
 const LINE_MAX: usize = 2048;
 
 const LEVELS: [&str; 5] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR"];
 
-/// The last lines of a log. Clones are handles of the same one.
+/// The last lines of a log. All clones refer to the same log.
 #[derive(Debug, Clone, Default)]
 pub struct Log(Arc<Mutex<Lines>>);
 
 #[derive(Debug, Default)]
 struct Lines {
     kept: VecDeque<String>,
-    /// Number of all lines so far.
+    /// The number of lines that have ever been appended. Monitors wait for it to change.
     count: watch::Sender<u64>,
 }
 
@@ -33,12 +35,12 @@ impl Log {
         lines.count.send_modify(|count| *count += 1);
     }
 
-    /// Returns a reader that begins with the lines that are kept.
+    /// Returns a reader of the lines at or above `level`, which begins with the lines that are kept.
     pub(super) fn monitor(&self, level: &str) -> Monitor {
         let level = level.to_ascii_uppercase();
         let lines = self.lock();
         let next = *lines.count.borrow() - lines.kept.len() as u64;
-        // Serf's name for the last one is ERR.
+        // A prefix is enough, because Serf's name for the level ERROR is ERR.
         let least = LEVELS.iter().position(|name| name.starts_with(&level)).unwrap_or(0);
         Monitor { log: self.clone(), count: lines.count.subscribe(), next, least }
     }
@@ -48,21 +50,27 @@ impl Log {
     }
 }
 
+/// One client's reader of the log.
 pub(super) struct Monitor {
     log: Log,
     count: watch::Receiver<u64>,
+    /// The number of the next line to read, counted from the start of the log.
     next: u64,
+    /// The lowest wanted level, as an index into `LEVELS`.
     least: usize,
 }
 
 impl Monitor {
-    /// Waits for lines, and returns those of the wanted levels. Nothing is lost if the wait is cancelled.
+    /// Waits for new lines, and returns the lines of the wanted levels. If lines were dropped unread, a notice comes
+    /// first. Nothing is lost if the wait is cancelled.
     pub(super) async fn next(&mut self) -> Vec<String> {
         let _ = self.count.wait_for(|count| *count > self.next).await.map(drop);
+
         let lines = self.log.lock();
         let count = *lines.count.borrow();
         let new = (count - std::mem::replace(&mut self.next, count)) as usize;
         let missed = new.saturating_sub(lines.kept.len());
+
         let level = |line: &str| line.split(' ').find_map(|word| LEVELS.iter().position(|name| *name == word));
         let wanted = lines.kept.iter().skip(lines.kept.len().saturating_sub(new));
         let wanted = wanted.filter(|line| level(line).is_none_or(|level| level >= self.least)).cloned();

@@ -1,4 +1,6 @@
-//! Contents of requests, answers and events. The names of the fields are Serf's.
+//! Defines the requests, answers and events of Serf's RPC, and encodes the outgoing ones as `MessagePack`.
+//!
+//! Each message is a header, which may be followed by a body. The names of the fields are Serf's.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -8,11 +10,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::Tags;
 
-/// Start of each request.
+/// The header of each request.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct RequestHead {
     pub(super) command: String,
+    /// The sequence number of the request, which its answer and its events repeat.
     pub(super) seq: u64,
 }
 
@@ -28,7 +31,7 @@ pub(super) struct Auth {
     pub(super) auth_key: String,
 }
 
-/// Regular expressions. An empty name or status matches all.
+/// The regular expressions that select members. An empty name or status matches all members.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct MembersFilter {
@@ -66,10 +69,11 @@ pub(super) struct QueryRequest {
     pub(super) filter_nodes: Option<Vec<String>>,
     pub(super) filter_tags: Option<Tags>,
     pub(super) request_ack: bool,
-    /// Nanoseconds. 0: the default.
+    /// The timeout in nanoseconds, or 0 for the default.
     pub(super) timeout: i64,
 }
 
+/// A client's response to a query that it has received.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct Respond {
@@ -81,13 +85,14 @@ pub(super) struct Respond {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct Stream {
+    /// The wanted kinds of event, separated by commas.
     pub(super) r#type: String,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct Stop {
-    /// Number of the request that started the stream.
+    /// The sequence number of the request that started the stream.
     pub(super) stop: u64,
 }
 
@@ -101,14 +106,16 @@ pub(super) struct ChangeTags {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct Join {
+    /// The seeds: existing members to join through.
     pub(super) existing: Option<Vec<String>>,
 }
 
+/// The body of a request about one member, which `node` names.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct Node {
     pub(super) node: String,
-    /// Only in `force-leave`.
+    /// True if all members should also forget the member. Only `force-leave` uses it.
     pub(super) prune: bool,
 }
 
@@ -118,12 +125,12 @@ pub(super) struct Monitor {
     pub(super) log_level: String,
 }
 
-/// Start of each answer, and of each event that follows it.
+/// The header of each answer, and of each event that follows an answer.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Head<'a> {
     seq: u64,
-    /// Empty if there is none.
+    /// The error text, which is empty on success.
     error: &'a str,
 }
 
@@ -136,23 +143,27 @@ pub(super) struct Members {
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Joined {
+    /// The number of seeds that were reached.
     pub(super) num: usize,
 }
 
-/// Contents of an agent's description: names and values by section.
+/// The answer to `stats`: for each section, a map from names to values.
 pub(super) type Stats = BTreeMap<&'static str, BTreeMap<String, String>>;
 
+/// The answer to a request about encryption keys.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Keys {
+    /// The error message of each member that failed, by the member's name.
     pub(super) messages: BTreeMap<String, String>,
-    /// Number of members that have each key.
+    /// For each key, the number of members that have it.
     pub(super) keys: BTreeMap<String, usize>,
     pub(super) num_nodes: usize,
     pub(super) num_err: usize,
     pub(super) num_resp: usize,
 }
 
+/// The answer to `get-coordinate`. `ok` is false if no coordinate is known.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct CoordinateOf {
@@ -170,12 +181,13 @@ pub(super) struct Coordinate {
     pub(super) height: f64,
 }
 
-/// A member. Strict clients insist on the versions of Serf's protocol, which it does not speak.
+/// A member as Serf describes it. The fields for the versions of Serf's gossip protocol are always 0: the agent does
+/// not speak that protocol, but strict clients insist on the fields.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Member {
     pub(super) name: String,
-    /// 4 or 16 bytes. As text they would make Python's clients fail.
+    /// The IP address as 4 or 16 raw bytes. An address in text form would make Python's clients fail.
     pub(super) addr: Bytes,
     pub(super) port: u16,
     pub(super) tags: Tags,
@@ -197,6 +209,7 @@ impl Member {
         let port = address.port();
         let (protocol_min, protocol_max, protocol_cur) = (0, 0, 0);
         let (delegate_min, delegate_max, delegate_cur) = (0, 0, 0);
+
         Self {
             name,
             addr,
@@ -213,7 +226,7 @@ impl Member {
     }
 }
 
-/// Something that follows the answer to `stream`, `monitor` or `query`.
+/// An event, query response or log line that follows the answer to `stream`, `query` or `monitor`.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 pub(super) enum Record {
@@ -244,14 +257,14 @@ pub(super) enum Record {
     Log { log: String },
 }
 
-/// Returns the bytes of an answer without contents.
+/// Encodes an answer that has only a header. An empty `error` means success.
 pub(super) fn head(seq: u64, error: &str) -> Vec<u8> {
     let mut bytes = Vec::new();
     put(&mut bytes, &Head { seq, error });
     bytes
 }
 
-/// Returns the bytes of an answer or event.
+/// Encodes an answer or event with a header and a body.
 pub(super) fn message(seq: u64, error: &str, contents: &impl Serialize) -> Vec<u8> {
     let mut bytes = head(seq, error);
     put(&mut bytes, contents);

@@ -1,11 +1,12 @@
-//! The RPC of [Serf](https://github.com/hashicorp/serf/blob/master/docs/agent/rpc.html.markdown), so that the program
-//! `serf` and the clients of many languages work with an agent.
+//! Serves the RPC protocol of [Serf](https://github.com/hashicorp/serf/blob/master/docs/agent/rpc.html.markdown), so
+//! that the program `serf` and Serf's clients in many languages work with an agent.
 //!
 //! Requests and answers are `MessagePack` over TCP. [`serve`] answers as Serf's agent does, except for the
 //! differences that `docs/from-serf.md` lists.
 //!
-//! Each connection is one task, which writes all answers and events itself. While a client does not read, its task waits.
-//! Meanwhile the history moves on, and the client misses events. So it delays nobody, and costs no memory.
+//! Each connection is one task, which writes all answers and events itself. While a client does not read, its task
+//! waits. Meanwhile the agent's history (its bounded log of events) moves on, and the client misses events. A slow
+//! client therefore delays nobody, and costs no memory.
 
 mod coalesce;
 mod commands;
@@ -34,31 +35,33 @@ pub use coalesce::Coalescer;
 use connection::Connection;
 pub use log::Log;
 
-/// Most connections. A further one gets an error.
+/// The maximum number of connections. A further client gets an error.
 const CONNECTIONS_MAX: usize = 64;
 
-/// Time for the last answers.
+/// The time that a stopping server has to write its last answers. It is also the pause after a failed `accept`.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// A running server. It ends when this is dropped, and keeps its agent running until then.
+/// A running RPC server. It stops when it is dropped, and keeps its agent running until then.
 #[derive(Debug)]
 pub struct Server {
     address: SocketAddr,
+    /// Dropping this sender makes the listener and all connections stop.
     stop: watch::Sender<()>,
     task: JoinSet<()>,
 }
 
-/// What clients may do.
+/// The permissions of the clients.
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct Access {
-    /// A secret that clients must know. With it they may also change the cluster's keys and list their secrets.
+    /// A secret that clients must know. A client that knows it may also change the cluster's keys and list their
+    /// secrets.
     pub token: Option<String>,
     /// Lets clients manage keys although there is no token.
     pub keys_without_token: bool,
     /// Lets `force-leave` succeed for an unknown name, as under Serf.
     pub ignore_unknown: bool,
-    /// The log that `monitor` shows. The program appends its lines.
+    /// The log that `serf monitor` shows. The program that runs the agent appends its lines to it.
     pub log: Option<Log>,
 }
 
@@ -83,10 +86,10 @@ pub async fn serve(agent: &Agent, address: SocketAddr, token: Option<&str>) -> R
     serve_with(agent, address, Access { token: token.map(str::to_owned), ..Access::default() }).await
 }
 
-/// Like [`serve`], with more control over what clients may do.
+/// Serves the RPC like [`serve`], with more control over what clients may do.
 ///
 /// # Errors
-/// As [`serve`].
+/// Fails in the same cases as [`serve`].
 pub async fn serve_with(agent: &Agent, address: SocketAddr, access: Access) -> Result<Server, Error> {
     let token = access.token.as_deref();
     let wrong = |reason: String| Error::config("serf_rpc", reason);
@@ -96,9 +99,11 @@ pub async fn serve_with(agent: &Agent, address: SocketAddr, access: Access) -> R
     if token.is_none() && !address.ip().is_loopback() {
         return Err(wrong(format!("other machines reach {address}: set a token, or listen at 127.0.0.1")));
     }
+
     let failed = |error| wrong(format!("cannot listen at {address}: {error}. Another agent may run there"));
     let listener = TcpListener::bind(address).await.map_err(failed)?;
     let address = listener.local_addr().map_err(failed)?;
+
     let (stop, stopped) = watch::channel(());
     let mut task = JoinSet::new();
     task.spawn(accept(listener, agent.clone(), Arc::new(access), stopped));
@@ -106,14 +111,14 @@ pub async fn serve_with(agent: &Agent, address: SocketAddr, access: Access) -> R
 }
 
 impl Server {
-    /// Returns the address at which it listens.
+    /// Returns the address at which the server listens.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Ends the server when the last answers are written, at most a second later. A program calls this after the end of
-    /// its agent, so that the client that asked the agent to leave hears that it did.
+    /// Stops the server once the last answers are written, at most a second later. Call this after the agent has
+    /// stopped, so that a client that asked the agent to leave still gets its answer.
     pub async fn end(self) {
         let Self { stop, mut task, .. } = self;
         drop(stop);
@@ -121,6 +126,7 @@ impl Server {
     }
 }
 
+/// Accepts clients until the server stops, and then waits for their connections to close.
 async fn accept(listener: TcpListener, agent: Agent, access: Arc<Access>, mut stopped: watch::Receiver<()>) {
     let mut connections = JoinSet::new();
     loop {
@@ -139,11 +145,13 @@ async fn accept(listener: TcpListener, agent: Agent, access: Arc<Access>, mut st
             }
         }
     }
+
     drop(listener);
     while connections.join_next().await.is_some() {}
 }
 
-/// Answers the first request of a client for which there is no room. It may be lost, as nobody waits for the request.
+/// Sends an error to a client that exceeds the limit of connections, as the answer to its first request. The error may
+/// be lost, because the server does not wait for that request.
 fn refuse(stream: &TcpStream) {
     let text = format!("{CONNECTIONS_MAX} clients are connected: end one of them");
     let _ = stream.try_write(&messages::head(0, &text));

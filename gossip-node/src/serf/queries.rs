@@ -1,4 +1,5 @@
-//! Queries of a client.
+//! Starts the queries that a client of Serf's RPC sends to the cluster, and forwards the members' responses to that
+//! client.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,14 +14,17 @@ use crate::config::parse_address;
 use crate::queries::{PING, Reply, Wanted};
 use crate::{Agent, Answers, Member, Query};
 
-/// Time between the last response to a query and its end. Serf's program drops what it reads together with the end.
+/// The pause between the last response to a query and the `done` record. The program `serf` drops responses that it
+/// reads together with that record.
 const BEFORE_END: Duration = Duration::from_millis(100);
 
 /// A query that was sent.
 pub(super) struct Started {
+    /// The sequence number of the client's request.
     seq: u64,
     answers: Answers,
-    /// Serf's agents only acknowledge a ping.
+    /// True for the ping query of `serf reachability`. Its responses are not forwarded, because Serf's agents only
+    /// acknowledge a ping.
     is_ping: bool,
 }
 
@@ -31,6 +35,7 @@ pub(super) async fn start(agent: &Agent, seq: u64, request: QueryRequest) -> Res
     if request.timeout > 0 {
         query.timeout = Duration::from_nanos(request.timeout.unsigned_abs());
     }
+
     let (names, tags) = (request.filter_nodes.unwrap_or_default(), request.filter_tags.unwrap_or_default());
     let is_filtered = !(names.is_empty() && tags.is_empty());
     let addresses: Vec<_> = names.iter().filter_map(|name| parse_address(name)).collect();
@@ -39,6 +44,7 @@ pub(super) async fn start(agent: &Agent, seq: u64, request: QueryRequest) -> Res
         (names.is_empty() || names.contains(&member.name) || addresses.contains(&member.address))
             && tags.matches(&member.tags)
     };
+
     let is_ping = query.name == PING;
     let wanted = if request.request_ack { Wanted::ReceiptsToo } else { Wanted::Answers };
     let answers = agent.ask(query, is_filtered.then(|| Arc::new(filter) as _), wanted).await?;
@@ -46,10 +52,11 @@ pub(super) async fn start(agent: &Agent, seq: u64, request: QueryRequest) -> Res
 }
 
 impl Started {
-    /// Passes on acknowledgements and responses, then the end.
+    /// Forwards acknowledgements and responses to the client, and then the `done` record that ends the query.
     pub(super) async fn pass_on(mut self, client: mpsc::Sender<Vec<u8>>) {
         let seq = self.seq;
         let send = |r#type, from, payload| client.send(message(seq, "", &Record::Answer { r#type, from, payload }));
+
         while let Some(reply) = self.answers.next_reply().await {
             let _ = match reply {
                 Reply::Receipt(from) => send("ack", from, Bytes::new()).await,
@@ -57,6 +64,7 @@ impl Started {
                 Reply::Answer(..) | Reply::Failure(_) => continue,
             };
         }
+
         sleep(BEFORE_END).await;
         let _ = send("done", String::new(), Bytes::new()).await;
     }

@@ -1,4 +1,5 @@
-//! Requests, read from the bytes of a client.
+//! Parses the requests of Serf's RPC from the bytes that a client has sent. A request is a `MessagePack` header with
+//! the name of a command, and for most commands a body.
 
 use std::io::ErrorKind;
 
@@ -11,13 +12,14 @@ use super::messages::{
     Stream, UserEvent,
 };
 
-/// Longest request. What an event, a query or the tags can hold is much less.
+/// The maximum size of a request, in bytes. An event, a query or the tags can hold much less than this.
 pub(super) const REQUEST_MAX: usize = 16 << 10;
 
-/// Longest request of a client that has not shown the token. Each part that arrives costs the time to read all again.
+/// The maximum size of a request from a client that has not sent the token yet. It is small because an incomplete
+/// request is parsed again from its start whenever more of it arrives.
 pub(super) const GREETING_MAX: usize = 1 << 10;
 
-/// Deepest nesting of values. Serf's requests need three.
+/// The maximum nesting depth of values. Serf's requests need three levels.
 const DEPTH_MAX: usize = 8;
 
 #[derive(Debug)]
@@ -43,20 +45,21 @@ pub(super) enum Request {
     RemoveKey(KeyRequest),
 }
 
-/// Bytes that are no request. Nothing behind them can be read.
+/// The error for bytes that are not a valid request. Nothing that follows them can be parsed.
 #[derive(Debug, PartialEq)]
 pub(super) struct Malformed {
-    /// Number of the request, or 0 if it is unknown.
+    /// The sequence number of the request, or 0 if it is unknown.
     pub(super) seq: u64,
     pub(super) reason: String,
 }
 
-/// Reads the request at the start of `bytes`, with its number and its length, at most `max`. Returns `None` if its end is
-/// missing.
+/// Parses the request at the start of `bytes`, which may be at most `max` bytes long. Returns its sequence number, the
+/// request and its length, or `None` if the request is still incomplete.
 pub(super) fn read(bytes: &[u8], max: usize) -> Result<Option<(u64, Request, usize)>, Malformed> {
     let bytes = &bytes[..bytes.len().min(max)];
     let mut rest = bytes;
     let mut seq = 0;
+
     match read_parts(&mut rest, &mut seq) {
         Ok(request) => Ok(Some((seq, request, bytes.len() - rest.len()))),
         Err(DecodeError::InvalidMarkerRead(error) | DecodeError::InvalidDataRead(error))
@@ -71,9 +74,11 @@ pub(super) fn read(bytes: &[u8], max: usize) -> Result<Option<(u64, Request, usi
     }
 }
 
+/// Parses a header and its body. It sets `seq` as soon as the header is read, so that an error can name the request.
 fn read_parts(rest: &mut &[u8], seq: &mut u64) -> Result<Request, DecodeError> {
     let head: RequestHead = value(rest)?;
     *seq = head.seq;
+
     Ok(match &*head.command {
         "handshake" => Request::Handshake(value(rest)?),
         "auth" => Request::Auth(value(rest)?),
@@ -99,18 +104,19 @@ fn read_parts(rest: &mut &[u8], seq: &mut u64) -> Result<Request, DecodeError> {
     })
 }
 
-/// Takes one value.
+/// Decodes one value, and advances `rest` past it.
 fn value<T: for<'de> Deserialize<'de>>(rest: &mut &[u8]) -> Result<T, DecodeError> {
     let mut deserializer = Deserializer::new(rest);
     deserializer.set_max_depth(DEPTH_MAX);
     T::deserialize(&mut deserializer)
 }
 
-/// Checks that bytes which begin with a request have one meaning: what follows them does not matter, and the last byte does.
-/// Returns true if there is a request.
+/// Asserts that a request at the start of `bytes` is parsed unambiguously: the bytes after it do not affect it, and
+/// without its last byte it is incomplete. Returns true if `bytes` begin with a request.
 #[cfg(any(test, fuzzing))]
 pub(super) fn check(bytes: &[u8]) -> bool {
     let Ok(Some((seq, request, len))) = read(bytes, REQUEST_MAX) else { return false };
+
     let (again, same, _) = read(&bytes[..len], REQUEST_MAX).unwrap().expect("the bytes behind it do not matter");
     assert_eq!((again, format!("{same:?}")), (seq, format!("{request:?}")));
     assert!(matches!(read(&bytes[..len - 1], REQUEST_MAX), Ok(None)), "{bytes:?} needs its last byte");
@@ -167,6 +173,7 @@ mod tests {
             let (seq, _, len) = read(&[&bytes[..], b"next"].concat()).unwrap().unwrap();
             assert_eq!((seq, len), (7, bytes.len()));
         }
+
         let Ok(Some((_, Request::Event(event), _))) = read(&requests()[2]) else { panic!("an event") };
         assert_eq!(event.payload.unwrap(), "text", "clients in Python send text");
         let Ok(Some((_, Request::Event(event), _))) = read(&requests()[3]) else { panic!("an event") };
@@ -176,7 +183,9 @@ mod tests {
     #[test]
     fn what_is_no_request_is_refused_with_its_number() {
         let level = request("monitor", &map("Unknown", ()));
+        // This is nil (0xc0) inside 20 arrays of one element (0x91).
         let nested = (0..20).fold(vec![0xc0], |inner, _| [&[0x91][..], &inner].concat());
+
         for (bytes, seq, part) in [
             (request("dance", &()), 7, "there is no command \"dance\""),
             (request("event", &"text"), 7, "cannot be read"),
@@ -190,7 +199,7 @@ mod tests {
         }
     }
 
-    /// The corpus of the fuzz target has a request of each kind, and each finding.
+    /// The corpus of the fuzz target contains a request of each kind, and each input with which the fuzzer found a bug.
     #[test]
     fn the_corpus_breaks_no_property() {
         let corpus = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fuzz/corpus/serf");
@@ -199,7 +208,7 @@ mod tests {
         assert!(well_read >= 18, "{well_read} could be read");
     }
 
-    /// Damages requests and reads random bytes, always the same ones.
+    /// Parses damaged requests and random bytes. The generator has a fixed seed, so every run uses the same inputs.
     #[test]
     fn any_bytes_have_one_meaning() {
         let mut state = 1_u64;
@@ -207,6 +216,7 @@ mod tests {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             (state >> 33) as usize % bound
         };
+
         let (requests, mut read_well) = (requests(), 0);
         for round in 0..200_000 {
             let mut bytes = if round % 4 == 0 {
@@ -214,6 +224,7 @@ mod tests {
             } else {
                 requests[random(requests.len())].clone()
             };
+
             for _ in 0..random(4) {
                 let at = random(bytes.len() + 1);
                 match random(3) {
@@ -222,8 +233,10 @@ mod tests {
                     _ => bytes.iter_mut().skip(at).take(1).for_each(|byte| *byte = random(256) as u8),
                 }
             }
+
             read_well += usize::from(check(&bytes));
         }
+
         assert!((20_000..180_000).contains(&read_well), "{read_well} could be read");
     }
 }

@@ -1,18 +1,19 @@
-//! Lines of the history as Serf's events, and the filters of those who want them.
+//! Converts the entries of the agent's history into the events of Serf's RPC, and filters them by the kinds that a
+//! client has asked for.
 
 use super::messages::{Member, Record};
 use crate::{Change, Event, EventKind, Stamp};
 
-/// Kinds of events that a client can ask for.
+/// The kinds of event that a client can ask for.
 const KINDS: [&str; 8] =
     ["*", "user", "query", "member-join", "member-update", "member-failed", "member-leave", "member-reap"];
 
-/// Events that a client wants.
+/// The events that a client wants, as pairs of a kind and an optional name of a user event or query.
 #[derive(Debug)]
 pub(super) struct Filter(Vec<(String, Option<String>)>);
 
 impl Filter {
-    /// Reads kinds such as `member-join,user:deploy`. No kind means all.
+    /// Parses a list of kinds such as `member-join,user:deploy`. An empty list selects all events.
     pub(super) fn read(text: &str) -> Result<Self, String> {
         let kinds = text.split(',').map(str::trim).filter(|kind| !kind.is_empty());
         let read = |part: &str| {
@@ -26,6 +27,7 @@ impl Filter {
                 Err(format!("there is no kind of event {part:?}: use {}, user:NAME or query:NAME", KINDS.join(", ")))
             }
         };
+
         kinds.map(read).collect::<Result<_, _>>().map(Self)
     }
 
@@ -35,6 +37,7 @@ impl Filter {
             Record::Members { event, .. } => (*event, None),
             Record::Answer { .. } | Record::Log { .. } => return false,
         };
+
         let is_wanted = |(kind, wanted): &(String, Option<String>)| {
             kind == "*" || kind == event && (wanted.is_none() || wanted.as_ref() == name)
         };
@@ -42,7 +45,8 @@ impl Filter {
     }
 }
 
-/// Returns the event of a line, or the line of the log about missing ones. Serf has no messages.
+/// Converts an entry of the history into Serf's event. A gap becomes a log line about the missing events. Returns
+/// `None` for a direct message, because Serf has no such thing.
 pub(super) fn record(event: Event, Stamp { time, coalesce, .. }: Stamp) -> Option<Record> {
     let Event { id, who, what, .. } = event;
     Some(match what {
@@ -83,6 +87,7 @@ mod tests {
             line(EventKind::Query { name: "load".to_owned(), payload: "".into(), ends_at: 0 }),
             line(EventKind::Member { change: Change::Dead, address, tags: crate::Tags::new() }),
         ];
+
         for (kinds, wanted) in [
             ("", [true, true, true]),
             ("*", [true, true, true]),
@@ -95,6 +100,7 @@ mod tests {
             let filter = Filter::read(kinds).unwrap();
             assert_eq!(records.each_ref().map(|record| filter.matches(record)), wanted, "{kinds}");
         }
+
         for kinds in ["member", "user,deploy", "member-join:n1"] {
             assert!(Filter::read(kinds).unwrap_err().contains("there is no kind of event"), "{kinds}");
         }

@@ -1,4 +1,5 @@
-//! The streams and the monitor of one client, which share a reader of the history.
+//! Manages the subscriptions of one client of Serf's RPC: its event streams, and its monitor of the log. They all share
+//! one reader of the agent's history.
 
 use std::collections::BTreeMap;
 
@@ -12,20 +13,23 @@ use super::stream::{Filter, record};
 use crate::wall::Wall;
 use crate::{Agent, Event, Events, Stamp};
 
-/// Most streams of a client.
+/// The maximum number of streams of one client.
 const STREAMS_MAX: usize = 16;
 
-/// Most entries for one write, and the bytes from which on no further entry is added.
+/// The maximum number of history entries that go into one write.
 const BATCH_ENTRIES_MAX: usize = 512;
+/// The size of a write, in bytes, from which on no further entry is added.
 const BATCH_BYTES_MAX: usize = 32 << 10;
 
 #[derive(Default)]
 pub(super) struct Subscriptions {
-    /// Filters by the numbers of their requests.
+    /// The filter of each stream, by the sequence number of the request that started it.
     streams: BTreeMap<u64, Filter>,
-    /// Number of the request for the log.
+    /// The sequence number of the `monitor` request, if the client follows the log.
     monitor: Option<u64>,
+    /// The reader of the log. It is `None` without a monitor, or if the program does not share its log.
     log: Option<Monitor>,
+    /// The reader of the history, which exists while there is a subscription.
     events: Option<Events>,
     coalescer: Coalescer<Record>,
 }
@@ -36,6 +40,7 @@ impl Subscriptions {
         if self.streams.len() >= STREAMS_MAX {
             return Err(format!("{STREAMS_MAX} streams are open: stop one of them").into());
         }
+
         self.follow(agent);
         self.streams.insert(seq, filter);
         Ok(())
@@ -46,7 +51,10 @@ impl Subscriptions {
         (self.monitor, self.log) = (Some(seq), log);
     }
 
-    /// Begins to read the history. Serf's agent coalesces for all clients, so a new one gets the events that it holds.
+    /// Starts to read the history, unless a reader exists already.
+    ///
+    /// Serf's agent coalesces events for all clients together, so a new client also gets the events that are still held
+    /// back. To do the same, this replays the past entries through the coalescer and discards the output.
     fn follow(&mut self, agent: &Agent) {
         if self.events.is_none() {
             let mut events = agent.events(Some(0));
@@ -58,21 +66,24 @@ impl Subscriptions {
         }
     }
 
+    /// Stops the stream or monitor that the request `seq` has started.
     pub(super) fn stop(&mut self, seq: u64) {
         self.streams.remove(&seq);
         if self.monitor == Some(seq) {
             (self.monitor, self.log) = (None, None);
         }
+
         if self.streams.is_empty() && self.monitor.is_none() {
             *self = Self::default();
         }
     }
 
-    /// Waits for entries, and returns the bytes for all that are there, possibly none. Returns `None` when the agent
-    /// has ended. Nothing is lost if the wait is cancelled.
+    /// Waits for history entries or log lines, and returns the encoded records for those that are available. The result
+    /// may be empty. Returns `None` when the agent has stopped. Nothing is lost if the wait is cancelled.
     pub(super) async fn next(&mut self) -> Option<Vec<u8>> {
         let Some(events) = &mut self.events else { return std::future::pending().await };
         let flush_after = self.coalescer.flush_after(Wall::System.now_ms());
+
         let first = tokio::select! {
             biased;
             event = events.next() => event,
@@ -83,6 +94,8 @@ impl Subscriptions {
                 return Some(bytes);
             }
         };
+
+        // Without an entry, either a burst has ended or the agent has stopped. Held events are sent in both cases.
         let Some(first) = first else { return flush_after.map(|_| self.flush()) };
         let (mut bytes, stamp) = (Vec::new(), events.stamp());
         self.on_entry(&mut bytes, first, stamp);
@@ -90,13 +103,14 @@ impl Subscriptions {
         Some(bytes)
     }
 
-    /// Returns the last bytes of a connection that the server ends.
+    /// Returns the last records to send when the server closes the connection, including the events that are held back.
     pub(super) fn finish(&mut self) -> Vec<u8> {
         let mut bytes = Vec::new();
         self.add_waiting(&mut bytes);
         [bytes, self.flush()].concat()
     }
 
+    /// Appends the records for the entries that are available without waiting, up to the limits of one write.
     fn add_waiting(&mut self, bytes: &mut Vec<u8>) {
         for _ in 1..BATCH_ENTRIES_MAX {
             let events = self.events.as_mut().filter(|_| bytes.len() < BATCH_BYTES_MAX);
@@ -110,6 +124,7 @@ impl Subscriptions {
     fn on_entry(&mut self, bytes: &mut Vec<u8>, event: Event, stamp: Stamp) {
         let at = event.at;
         self.coalescer.advance(at).iter().for_each(|record| self.write(bytes, record));
+
         let Some(record) = record(event, stamp) else { return };
         match &record {
             Record::User { name, coalesce: true, .. } => self.coalescer.hold(at, name.clone(), stamp.time, record),
@@ -123,6 +138,7 @@ impl Subscriptions {
         bytes
     }
 
+    /// Appends a record once for each subscription that wants it.
     fn write(&self, bytes: &mut Vec<u8>, record: &Record) {
         let streams = self.streams.iter().filter(|(_, filter)| filter.matches(record)).map(|(&seq, _)| seq);
         for seq in streams.chain(self.monitor.filter(|_| matches!(record, Record::Log { .. }))) {

@@ -1,4 +1,5 @@
-//! An application's transport, read like a socket.
+//! Adapts a `Transport` that the application has supplied, so that the agent can read it like a UDP socket: it first
+//! waits until the transport is readable, and then takes the datagram.
 
 use std::future::poll_fn;
 use std::io;
@@ -11,14 +12,15 @@ use tokio::time::{Instant, sleep_until};
 use super::DATAGRAM_MAX;
 use crate::Transport;
 
-/// Time for which a transport is not read after an error.
+/// The time for which a transport is not read after an error.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) struct Custom {
     pub(super) transport: Box<dyn Transport>,
     buffer: Vec<u8>,
-    /// Length and sender of the datagram in the buffer.
+    /// The length and the sender of the datagram in `buffer`, if there is one.
     received: Option<(usize, SocketAddr)>,
+    /// The time at which reading resumes after an error.
     resumes: Option<Instant>,
 }
 
@@ -27,13 +29,16 @@ impl Custom {
         Self { transport, buffer: vec![0; DATAGRAM_MAX], received: None, resumes: None }
     }
 
+    /// Waits for a datagram, and keeps it in the buffer until `receive` takes it.
     pub(super) async fn readable(&mut self) -> io::Result<()> {
         if let Some(resumes) = self.resumes {
             sleep_until(resumes).await;
             self.resumes = None;
         }
+
         // A transport that is always ready must not starve other tasks.
         consume_budget().await;
+
         let result = poll_fn(|context| self.transport.poll_receive(context, &mut self.buffer)).await;
         self.received = Some(result.inspect_err(|_| self.resumes = Some(Instant::now() + ERROR_PAUSE))?);
         Ok(())

@@ -1,4 +1,5 @@
-//! The driver's end of the network: a UDP socket, or the transport of an application.
+//! The socket through which an agent sends and receives datagrams. It hides whether this is a UDP socket or a transport
+//! that the application has supplied, and it counts the traffic.
 
 mod custom;
 mod overflows;
@@ -14,7 +15,7 @@ use custom::Custom;
 pub use overflows::receive_buffer_overflows;
 use udp::Udp;
 
-/// Largest datagram of the transport, bytes.
+/// The size of the largest datagram that a transport can carry, in bytes.
 pub(crate) const DATAGRAM_MAX: usize = 65_535;
 
 pub(crate) struct Socket {
@@ -27,16 +28,17 @@ enum Link {
     Custom(Custom),
 }
 
-/// Source of a datagram.
+/// The source address and port from which a datagram is sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Route {
     /// The advertised address, if this machine has it.
     Advertised,
     /// The address that the kernel chooses.
     Routed,
-    /// The advertised IP address and a port that nobody calls, so a NAT takes no datagram from it for a response.
+    /// The advertised IP address with a second port that nobody sends to, so that a NAT never mistakes a datagram from
+    /// it for a response.
     SecondPort,
-    /// A port that is used once.
+    /// A new port that is used for this datagram only.
     NewPort,
 }
 
@@ -59,7 +61,7 @@ impl Socket {
         Self { link: Link::Custom(Custom::new(transport)), traffic: Traffic::default() }
     }
 
-    /// Returns the address of a UDP socket.
+    /// Returns the address to which the UDP socket is bound, or `None` for an application's transport.
     pub(crate) fn bound(&self) -> Option<SocketAddr> {
         if let Link::Udp(udp) = &self.link { Some(udp.address) } else { None }
     }
@@ -69,7 +71,7 @@ impl Socket {
         if let Link::Udp(udp) = &self.link { udp.receive_buffer() } else { 0 }
     }
 
-    /// Waits until there may be a datagram. Only an application's transport fails.
+    /// Waits until a datagram may be available. Only an application's transport can return an error.
     pub(crate) async fn readable(&mut self) -> io::Result<()> {
         match &mut self.link {
             Link::Udp(udp) => udp.readable().await,
@@ -78,24 +80,27 @@ impl Socket {
         Ok(())
     }
 
-    /// Reads a datagram, if there is one.
+    /// Reads a datagram into `buffer` without waiting. Returns its length and its sender, or `None` if there is none.
     pub(crate) fn receive(&mut self, buffer: &mut [u8]) -> Option<(usize, SocketAddr)> {
         let (len, from) = match &mut self.link {
             Link::Udp(udp) => udp.receive(buffer)?,
             Link::Custom(custom) => custom.receive(buffer)?,
         };
+
         self.traffic.datagrams_received += 1;
         self.traffic.bytes_received += len as u64;
         Some((len, from.canonical()))
     }
 
-    /// Sends a datagram. If the send buffer is full or the network unreachable, it is lost, as on the way.
+    /// Sends a datagram. If the send buffer is full or the network is unreachable, the datagram is lost, as it could be
+    /// in transit.
     pub(crate) fn send(&mut self, route: Route, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
         let result = match &mut self.link {
             Link::Udp(udp) => udp.send(route, to, bytes).map(drop),
             Link::Custom(custom) => custom.transport.send(to, bytes),
         };
         result.inspect_err(|_| self.traffic.send_errors += 1)?;
+
         self.traffic.datagrams_sent += 1;
         self.traffic.bytes_sent += bytes.len() as u64;
         Ok(())
@@ -112,12 +117,15 @@ mod tests {
         let (mut one, mut two) = (Socket::bind(any, None).unwrap(), Socket::bind(any, None).unwrap());
         let to = two.bound().unwrap();
         let mut buffer = [0; 8];
+
         for byte in 0..3 {
             one.send(Route::Advertised, to, &[byte; 2]).unwrap();
             two.readable().await.unwrap();
             assert_eq!(two.receive(&mut buffer), Some((2, one.bound().unwrap())));
             assert_eq!((buffer[0], two.receive(&mut buffer)), (byte, None));
         }
+
+        // An IPv4 socket cannot send to an IPv6 address.
         one.send(Route::Advertised, "[::1]:1".parse().unwrap(), &[0]).unwrap_err();
         assert_eq!((one.traffic.datagrams_sent, one.traffic.bytes_sent, one.traffic.send_errors), (3, 6, 1));
         assert_eq!((two.traffic.datagrams_received, two.traffic.bytes_received), (3, 6));

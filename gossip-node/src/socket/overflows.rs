@@ -1,15 +1,16 @@
-//! Losses that only Linux's table of sockets shows. Other systems report none.
+//! Counts the datagrams that the kernel dropped because a socket's receive buffer was full. The count comes from
+//! Linux's table of UDP sockets in `/proc`, so it is always 0 on other systems.
 
 use std::net::SocketAddr;
 
-/// Returns the number of datagrams that the kernel dropped because the receive buffer of a socket was full, from its
-/// table of sockets.
+/// Returns the number of datagrams that the kernel dropped because the receive buffer of the socket at `bound` was
+/// full. Returns 0 if the kernel's table of sockets cannot be read or does not list the socket.
 pub fn receive_buffer_overflows(bound: SocketAddr) -> u64 {
     let table = if bound.is_ipv4() { "/proc/self/net/udp" } else { "/proc/self/net/udp6" };
     std::fs::read_to_string(table).ok().and_then(|table| drops(&table, bound)).unwrap_or(0)
 }
 
-/// Returns the last column of the line for `local` in the kernel's table of UDP sockets.
+/// Returns the number of drops, which is the last column of the line for `local` in the kernel's table of UDP sockets.
 fn drops(table: &str, local: SocketAddr) -> Option<u64> {
     let address: String = match local {
         // The kernel prints 32-bit words in the machine's byte order.
@@ -20,6 +21,7 @@ fn drops(table: &str, local: SocketAddr) -> Option<u64> {
         }
     };
     let key = format!("{address}:{:04X}", local.port());
+
     let line = table.lines().find(|line| line.split_whitespace().nth(1) == Some(key.as_str()))?;
     line.split_whitespace().last()?.parse().ok()
 }
@@ -36,6 +38,7 @@ mod tests {
             let local = socket.bound().unwrap();
             let table = if local.is_ipv4() { "/proc/self/net/udp" } else { "/proc/self/net/udp6" };
             let table = std::fs::read_to_string(table).unwrap();
+
             assert_eq!(drops(&table, local), Some(0));
             assert_eq!(drops(&table, "127.0.0.9:9".parse().unwrap()), None);
             assert!(socket.receive_buffer() >= 100_000);

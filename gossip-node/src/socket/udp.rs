@@ -1,4 +1,5 @@
-//! The UDP socket.
+//! The agent's non-blocking UDP socket. It can send from the different source addresses and ports that `Route` names,
+//! which the agent needs in networks with address translation.
 
 use std::io::{self, IoSlice};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -8,23 +9,26 @@ use tokio::io::Interest;
 
 use super::Route;
 
-/// Requested receive buffer, bytes. The kernel's default holds some 270 small datagrams, too few for a burst.
+/// The size of the receive buffer to request, in bytes. The kernel's default holds some 270 small datagrams, which is
+/// too few for a burst.
 const RECEIVE_BUFFER: usize = 4 << 20;
 
-/// On Linux the runtime watches the socket only for datagrams to read, which saves a wakeup for each one sent.
+/// A socket that is registered with the runtime. On Linux the runtime watches it only for readability, which saves a
+/// wakeup for each datagram that is sent.
 #[cfg(target_os = "linux")]
 type Watched = tokio::io::unix::AsyncFd<UdpSocket>;
 #[cfg(not(target_os = "linux"))]
 type Watched = tokio::net::UdpSocket;
 
-/// The kernel takes a datagram at once or not at all, so nothing waits to send.
+/// A bound UDP socket. Sending never waits, because the kernel takes a datagram at once or not at all.
 #[derive(Debug)]
 pub(super) struct Udp {
     socket: Watched,
     pub(super) address: SocketAddr,
-    /// For [`Route::SecondPort`], from its first use on. It is never read.
+    /// The socket for [`Route::SecondPort`], which is opened at its first use. It is never read.
     second: Option<UdpSocket>,
-    /// Control message that sets the source address of a socket at all addresses. Other systems than Linux choose it.
+    /// The control message that sets the source address if the socket is bound to all addresses. Only Linux uses it;
+    /// other systems choose the source address themselves.
     source: Option<Vec<u8>>,
 }
 
@@ -32,6 +36,7 @@ impl Udp {
     pub(super) fn bind(address: SocketAddr, source: Option<IpAddr>) -> io::Result<Self> {
         let (socket, ip) = (open(address, RECEIVE_BUFFER)?, address.ip());
         let address = socket.local_addr()?;
+
         #[cfg(target_os = "linux")]
         #[allow(
             deprecated,
@@ -40,6 +45,7 @@ impl Udp {
         let socket = Watched::with_interest(socket, Interest::READABLE)?;
         #[cfg(not(target_os = "linux"))]
         let socket = Watched::from_std(socket)?;
+
         let source = source.filter(|_| ip.is_unspecified() && cfg!(target_os = "linux"));
         Ok(Self { socket, address, second: None, source: source.map(|source| packet_info(in_family_of(ip, source))) })
     }
@@ -53,7 +59,7 @@ impl Udp {
         let ready = std::future::poll_fn(|context| self.socket.poll_read_ready(context));
         #[cfg(not(target_os = "linux"))]
         let ready = self.socket.readable();
-        // After an error the runtime ends, and the driver with it.
+        // An error means that the runtime is shutting down, which also stops the agent's task.
         if ready.await.is_err() {
             std::future::pending::<()>().await;
         }
@@ -61,7 +67,8 @@ impl Udp {
 
     #[cfg(target_os = "linux")]
     pub(super) fn receive(&self, buffer: &mut [u8]) -> Option<(usize, SocketAddr)> {
-        // An error is one of the socket, not of a datagram. The next datagram shows whether it has passed.
+        // An error concerns the socket, not a datagram, so it is treated as "nothing to read". The next datagram shows
+        // whether the error has passed.
         let read = |socket: &UdpSocket| socket.recv_from(buffer).map_err(|_| io::ErrorKind::WouldBlock.into());
         self.socket.try_io(Interest::READABLE, read).ok()
     }
@@ -71,7 +78,8 @@ impl Udp {
         match self.socket.try_recv_from(buffer) {
             Ok(received) => Some(received),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
-            // So Windows reports that an earlier datagram met a closed port. More may wait behind it.
+            // This is how Windows reports that an earlier datagram reached a closed port. More datagrams may be
+            // waiting, so the readiness is kept.
             Err(error) if error.kind() == io::ErrorKind::ConnectionReset => None,
             // This clears the readiness, so that a lasting error causes no busy loop.
             Err(_) => self.socket.try_io(Interest::READABLE, || Err(io::ErrorKind::WouldBlock.into())).ok(),
@@ -81,6 +89,7 @@ impl Udp {
     pub(super) fn send(&mut self, route: Route, to: SocketAddr, bytes: &[u8]) -> io::Result<usize> {
         let (ip, main) = (self.address.ip(), SockRef::from(&self.socket));
         let to = SocketAddr::new(in_family_of(ip, to.ip()), to.port());
+
         let socket = match (route, &mut self.second) {
             (Route::Routed, _) => return main.send_to(bytes, &to.into()),
             (Route::NewPort, _) => return open(SocketAddr::new(ip, 0), 0)?.send_to(bytes, to),
@@ -88,6 +97,7 @@ impl Udp {
             (Route::SecondPort, Some(second)) => SockRef::from(&*second),
             (Route::SecondPort, none) => SockRef::from(&*none.insert(open(SocketAddr::new(ip, 0), 0)?)),
         };
+
         let (to, buffers) = (to.into(), [IoSlice::new(bytes)]);
         let Some(source) = &self.source else { return socket.send_to(bytes, &to) };
         socket.sendmsg(&MsgHdr::new().with_addr(&to).with_buffers(&buffers).with_control(source), 0)
@@ -102,11 +112,12 @@ fn open(address: SocketAddr, receive_buffer: usize) -> io::Result<UdpSocket> {
     if address.ip() == Ipv6Addr::UNSPECIFIED {
         socket.set_only_v6(false)?;
     }
+
     socket.bind(&address.into())?;
     Ok(socket.into())
 }
 
-/// An IPv6 socket takes IPv4 addresses in their mapped form.
+/// Converts an IPv4 address to its IPv4-mapped form if the socket is an IPv6 socket, which takes only that form.
 fn in_family_of(socket: IpAddr, ip: IpAddr) -> IpAddr {
     match ip {
         IpAddr::V4(ip) if socket.is_ipv6() => ip.to_ipv6_mapped().into(),
@@ -114,15 +125,17 @@ fn in_family_of(socket: IpAddr, ip: IpAddr) -> IpAddr {
     }
 }
 
-/// Returns Linux's control message with a source address and no interface: see cmsg(3), ip(7) and RFC 3542.
+/// Builds Linux's control message that sets the source address and no interface. See cmsg(3), ip(7) and RFC 3542.
 fn packet_info(source: IpAddr) -> Vec<u8> {
-    // Level and type.
+    // These are the values of `cmsg_level` and `cmsg_type`.
     const IP_PKTINFO: [i32; 2] = [0, 8];
     const IPV6_PKTINFO: [i32; 2] = [41, 50];
+
     let (kind, data) = match source {
         IpAddr::V4(ip) => (IP_PKTINFO, [[0; 4], ip.octets(), [0; 4]].concat()),
         IpAddr::V6(ip) => (IPV6_PKTINFO, [&ip.octets()[..], &[0; 4]].concat()),
     };
+
     let len = size_of::<usize>() + size_of_val(&kind) + data.len();
     [&len.to_ne_bytes()[..], kind.map(i32::to_ne_bytes).as_flattened(), &data].concat()
 }

@@ -1,4 +1,5 @@
-//! For how long this agent has known of states that it does not hold.
+//! Measures an agent's lag in replicating state: how long it has known of a newer state of some owner without holding
+//! it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -7,20 +8,24 @@ use gossip_core::Instant;
 
 use super::wire::Head;
 
-/// For each owner, the first state that is lacking and the newest, each with the time at which that lack began.
+/// For each owner, at most two states that this agent lacks: the first and the newest. Each has the time at which the
+/// agent began to lag behind it.
 #[derive(Debug, Default)]
 pub(super) struct Lags(BTreeMap<SocketAddr, Vec<(Head, Instant)>>);
 
 impl Lags {
+    /// Notes that this agent has heard of the state `head`, and does not hold it.
     pub(super) fn on_lacking(&mut self, now: Instant, head: Head) {
         let marks = self.0.entry(head.owner).or_default();
         match &mut marks[..] {
             [.., (newest, _)] if newest.rank() >= head.rank() => {}
+            // The second mark keeps its time, because the change that it first stood for is still lacking too.
             [_, (newest, _)] => *newest = head,
             _ => marks.push((head, now)),
         }
     }
 
+    /// Notes that this agent now holds `head`, which ends the lag behind that state and all older ones.
     pub(super) fn on_held(&mut self, head: Head) {
         if let Some(marks) = self.0.get_mut(&head.owner) {
             marks.retain(|(lacking, _)| lacking.rank() > head.rank());
@@ -37,7 +42,7 @@ impl Lags {
         });
     }
 
-    /// Returns the first lacking state of each owner, and the time since which it is.
+    /// Returns the first lacking state of each owner, and the time since which it has been lacking.
     pub(super) fn oldest(&self) -> impl Iterator<Item = (Head, Instant)> {
         self.0.values().map(|marks| marks[0])
     }

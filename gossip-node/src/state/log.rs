@@ -1,4 +1,7 @@
-//! The keys of one owner in one epoch, by name and by version.
+//! Stores one owner's keys and values, indexed by key and by version, and cuts them into segments for transfers.
+//!
+//! A log covers one *epoch*, a period in which the owner's versions only grow. Each change takes the next version, and
+//! a long value is split into records that take one version each.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,30 +10,32 @@ use bytes::Bytes;
 
 use super::wire::{CHUNK_LEN, Head, Message, Record, Segment};
 
-/// Memory that an entry takes beside its key and value, bytes.
+/// The estimated memory that an entry takes beside its key and value, in bytes.
 const ENTRY_OVERHEAD: usize = 192;
 
 /// The last change of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Entry {
-    /// Version of its first record. A long value has further ones.
+    /// The version of the entry's first record. A long value has further records with the following versions.
     pub(super) version: u64,
-    /// `None` for a deleted key, which stays until the epoch ends.
+    /// The value, or `None` for a deleted key, which stays as a tombstone until the epoch ends.
     pub(super) value: Option<Bytes>,
 }
 
 pub(super) type Entries = BTreeMap<Arc<str>, Entry>;
 
-/// Clones and readers share the maps, which are copied if the log changes while they hold them.
+/// One owner's entries. Clones and readers share the maps, which are copied only if the log changes while they are
+/// shared.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Log {
     entries: Arc<Entries>,
+    /// The keys, by the version of their entry.
     order: Arc<BTreeMap<u64, Arc<str>>>,
     live: Usage,
     deleted: Usage,
 }
 
-/// A number of keys, and their bytes with those of their values.
+/// A number of keys, and the total bytes of these keys and their values.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Usage {
     pub(super) keys: usize,
@@ -38,6 +43,7 @@ pub(super) struct Usage {
 }
 
 impl Usage {
+    /// Returns the estimated memory, including the overhead of each entry.
     pub(super) const fn size(self) -> usize {
         self.bytes + self.keys * ENTRY_OVERHEAD
     }
@@ -60,20 +66,23 @@ impl Log {
         self.deleted
     }
 
-    /// Returns the estimated memory. It is part of the protocol: replicas compare it with the owner's.
+    /// Returns the estimated memory in bytes. The formula is part of the protocol, because a replica compares its size
+    /// with the size that the owner has announced.
     pub(super) const fn size(&self) -> usize {
         self.live.size() + self.deleted.size()
     }
 
-    /// Replaces the entry of a key by a later one. Returns the version of its last record.
+    /// Stores a key's entry in place of its older one, if any. Returns the version of the new entry's last record.
     pub(super) fn put(&mut self, key: Arc<str>, entry: Entry) -> u64 {
         if let Some(old) = Arc::make_mut(&mut self.entries).remove(&key) {
             Arc::make_mut(&mut self.order).remove(&old.version);
             let usage = self.usage_of(&old);
             *usage = Usage { keys: usage.keys - 1, bytes: usage.bytes - len(&key, &old) };
         }
+
         let usage = self.usage_of(&entry);
         *usage = Usage { keys: usage.keys + 1, bytes: usage.bytes + len(&key, &entry) };
+
         let last = last_version(&key, &entry);
         Arc::make_mut(&mut self.order).insert(entry.version, Arc::clone(&key));
         Arc::make_mut(&mut self.entries).insert(key, entry);
@@ -84,17 +93,18 @@ impl Log {
         if entry.value.is_some() { &mut self.live } else { &mut self.deleted }
     }
 
-    /// Returns the entries by version.
+    /// Returns the entries in the order of their versions.
     pub(super) fn into_entries(self) -> impl Iterator<Item = (Arc<str>, Entry)> {
         let mut entries = Arc::unwrap_or_clone(self.entries);
         Arc::unwrap_or_clone(self.order).into_values().filter_map(move |key| entries.remove_entry(&key))
     }
 
-    /// Returns the segment that begins after `from`, with as many records as fit into `room` bytes.
+    /// Returns the segment that begins after the version `from`, with as many records as fit into `room` bytes.
     pub(super) fn segment(&self, head: Head, from: u64, room: usize) -> Segment {
         let mut segment = Segment { head, from, to: head.version, records: Vec::new(), is_news: false, is_last: false };
-        // The count of records may take two more bytes.
+        // The number of records is a varint, which may grow by two bytes.
         let mut used = Message::Segment(segment.clone()).to_bytes().len() + 2;
+
         let mut previous = from;
         for (version, record) in self.records_after(from) {
             used += record.len(version - previous);
@@ -105,10 +115,13 @@ impl Log {
             segment.records.push((version, record));
             previous = version;
         }
+
         segment
     }
 
+    /// Returns the records whose version is above `from`, in order and each with its version.
     fn records_after(&self, from: u64) -> impl Iterator<Item = (u64, Record)> + '_ {
+        // The last entry that begins at or before `from` may have further records after it.
         let first = self.order.range(..=from).next_back().map_or(from, |(&version, _)| version);
         self.order.range(first..).flat_map(move |(_, key)| {
             let entry = &self.entries[key];
@@ -126,7 +139,8 @@ fn last_version(key: &str, entry: &Entry) -> u64 {
     entry.version + (len(key, entry) - 1) as u64 / CHUNK_LEN as u64
 }
 
-/// Returns one record of an entry. The key takes room in the first.
+/// Returns the record of an entry that has this number, counted from 0. The first record also carries the key, and so
+/// holds less of the value.
 fn record(key: &Arc<str>, entry: &Entry, number: usize) -> Record {
     let Some(value) = &entry.value else { return Record::Delete(Arc::clone(key)) };
     let offset = |number: usize| (number * CHUNK_LEN).saturating_sub(key.len()).min(value.len());

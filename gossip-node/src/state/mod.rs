@@ -1,6 +1,8 @@
-//! Keys and values that each member owns and all members read.
+//! Replicates state: the keys and values that each member owns, and that all members can read.
 //!
-//! This file and `watch` connect applications and the driver to the `replicator`, which decides everything.
+//! This file and `watch` connect applications and the driver (the agent's main task) to the `replicator`, a state
+//! machine that makes all decisions. A *head* identifies one version of an owner's state, and a *life* is one run of a
+//! member.
 
 mod fetch;
 mod lag;
@@ -36,43 +38,46 @@ use watch::Watchers;
 pub use watch::{StateChange, StateWatch};
 pub(crate) use wire::{Head, put_head, read_head};
 
-/// First byte of the service messages about state. Lower ones belong to calls.
+/// The first byte of the service messages about state. Lower values belong to the module `calls`.
 pub(crate) const SERVICE: u8 = 4;
 
-/// Default and greatest `state_max`, and default `state_memory`.
+/// The default of `state_max`, which limits the bytes of this agent's own keys and values.
 const OWN_DEFAULT: usize = 64 << 10;
+/// The greatest allowed value of `state_max`.
 pub(crate) const OWN_MAX: usize = 1 << 20;
+/// The default of `state_memory`, which limits the memory for the state of all other members.
 const OTHERS_DEFAULT: usize = 64 << 20;
 
-/// Lag from which on a warning is logged.
+/// The lag at which a warning is logged.
 const LAG_WARNING: Duration = Duration::from_secs(30);
 
 /// A key of a member, with its value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct StateEntry {
-    /// Name of the owner, or its address if it has no name.
+    /// The name of the owner, or its address if it has no name.
     pub who: String,
-    /// Address of the owner.
+    /// The address of the owner.
     pub address: SocketAddr,
     /// The key.
     pub key: String,
-    /// Its value.
+    /// The key's value.
     pub value: Bytes,
-    /// True if the owner is dead or has left, with [`keep_departed_state`](Config::keep_departed_state).
+    /// True if the owner is dead or has left. Such entries appear only with
+    /// [`keep_departed_state`](Config::keep_departed_state).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub departed: bool,
 }
 
-/// A member of which this agent knows a newer state than it holds.
+/// A member whose newest known state has not reached this agent yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StateLag {
-    /// Name of the owner, or its address if it has no name.
+    /// The name of the owner, or its address if it has no name.
     pub who: String,
-    /// Address of the owner.
+    /// The address of the owner.
     pub address: SocketAddr,
-    /// Time since this agent heard of the first change that it lacks.
+    /// The time since this agent heard of the first change that it lacks.
     pub lag: Duration,
 }
 
@@ -80,7 +85,7 @@ pub struct StateLag {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct StateList {
-    /// The entries by owner, then key.
+    /// The entries, sorted by owner and then by key.
     pub entries: Vec<StateEntry>,
     /// Live members whose entries are left out, because [`state_memory`](Config::state_memory) has no room for them.
     pub missing: Vec<String>,
@@ -92,11 +97,12 @@ struct Snapshot {
     who: String,
     address: SocketAddr,
     departed: bool,
-    /// `None` if there was no room.
+    /// The member's entries, or `None` if they did not fit into `state_memory`.
     entries: Option<Arc<Entries>>,
 }
 
 impl Snapshot {
+    /// Returns the keys that begin with `prefix`, with their values. Deleted keys are left out.
     fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a Bytes)> {
         let range = (Bound::Included(prefix), Bound::Unbounded);
         let entries = self.entries.iter().flat_map(move |entries| entries.range::<str, _>(range));
@@ -109,13 +115,13 @@ impl Snapshot {
     }
 }
 
-/// The driver's part.
+/// Everything that the driver keeps for replicating state and for showing it to readers.
 #[derive(Debug)]
 pub(crate) struct Replication {
     replicator: Replicator,
     watchers: Watchers,
     name_waits: NameWaits,
-    /// Number of refused states at the last warning.
+    /// The number of states that had been refused for lack of memory at the last warning.
     refused: u64,
 }
 
@@ -129,11 +135,13 @@ impl Replication {
         if limits.own > OWN_MAX {
             return Err(Error::config("state_max", format!("all members store this state: at most {OWN_MAX} bytes")));
         }
+
         let replicator = Replicator::new(limits, unix_ms.saturating_mul(1_000_000), seed);
         Ok(Self { replicator, watchers: Watchers::default(), name_waits: NameWaits::default(), refused: 0 })
     }
 
-    /// Returns the initial state of the configuration with that of the program, if it is within the limits.
+    /// Merges the initial state from the configuration with the one from the program, and checks it against the limits.
+    /// The program's value wins if both set a key.
     pub(crate) fn check_initial(&self, config: &Config, of_program: Changes) -> Result<Changes, Error> {
         let configured = config.initial_state.iter().map(|(key, value)| (key.clone(), Some(value.clone().into())));
         let changes: Changes = configured.chain(of_program).collect();
@@ -150,7 +158,8 @@ impl Agent {
     /// Sets a key of this agent. The other members receive it afterwards, and hold it for as long as this agent runs.
     ///
     /// # Errors
-    /// [`Error::StateTooLarge`], or [`Error::Config`] unless the key is 1 to 255 bytes without control characters.
+    /// [`Error::StateTooLarge`] if the state would exceed its limit, and [`Error::Config`] unless the key is 1 to 255
+    /// bytes without control characters.
     pub async fn set_state(&self, key: impl Into<String>, value: impl AsRef<[u8]>) -> Result<(), Error> {
         self.update_state([(key, Some(value))]).await.map(drop)
     }
@@ -158,16 +167,16 @@ impl Agent {
     /// Deletes a key of this agent. Returns false if it had no such key.
     ///
     /// # Errors
-    /// As [`set_state`](Self::set_state).
+    /// Fails in the same cases as [`set_state`](Self::set_state).
     pub async fn remove_state(&self, key: impl Into<String>) -> Result<bool, Error> {
         Ok(self.update_state([(key, None::<Bytes>)]).await? > 0)
     }
 
-    /// Sets keys of this agent, and deletes those without a value. Each member sees all of these changes or none.
-    /// Returns the number of keys that had another value.
+    /// Sets several keys of this agent, and deletes the keys whose value is `None`. Each member sees all of these
+    /// changes or none. Returns the number of keys whose value has changed.
     ///
     /// # Errors
-    /// As [`set_state`](Self::set_state). Then nothing has changed.
+    /// Fails in the same cases as [`set_state`](Self::set_state). Nothing has changed then.
     pub async fn update_state(
         &self,
         changes: impl IntoIterator<Item = (impl Into<String>, Option<impl AsRef<[u8]>>)>,
@@ -175,14 +184,16 @@ impl Agent {
         let copy = |value: &[u8]| Bytes::copy_from_slice(value);
         let changes = changes.into_iter().map(|(key, value)| (key.into(), value.map(|value| copy(value.as_ref()))));
         let changes = changes.collect();
+
         self.with(move |driver| driver.change_state(changes)).await?
     }
 
-    /// Returns the value of a key of a live member, by name or address, as far as this agent has received it.
+    /// Returns the value of a key of a live member, as far as this agent has received it. `member` is a name or an
+    /// address.
     ///
     /// # Errors
-    /// If the member is unknown, or not alive without [`keep_departed_state`](Config::keep_departed_state). Also
-    /// [`Error::StateMissing`].
+    /// Fails if the member is unknown, or if it is not alive and [`keep_departed_state`](Config::keep_departed_state)
+    /// is off. Fails with [`Error::StateMissing`] if this agent has no room for the member's state.
     pub async fn get_state(&self, member: &str, key: &str) -> Result<Option<Bytes>, Error> {
         match self.snapshots(Some(member)).await?.pop() {
             Some(Snapshot { who, entries: None, .. }) => Err(Error::StateMissing(who)),
@@ -190,7 +201,8 @@ impl Agent {
         }
     }
 
-    /// Returns the keys with a prefix of all live members, this one included. The empty prefix selects all.
+    /// Returns the entries whose key begins with `prefix`, from all live members including this one. The empty prefix
+    /// selects all entries.
     ///
     /// # Errors
     /// [`Error::Ended`].
@@ -206,10 +218,12 @@ impl Agent {
         self.with(Driver::state_lag).await
     }
 
+    /// Returns the entries whose key begins with `prefix`, from one member or, for `None`, from all members.
     pub(crate) async fn state_of(&self, member: Option<&str>, prefix: &str) -> Result<StateList, Error> {
         let mut list = StateList::default();
         let mut snapshots = self.snapshots(member).await?;
         snapshots.sort_by(|a, b| (&a.who, a.address).cmp(&(&b.who, b.address)));
+
         for snapshot @ Snapshot { who, address, departed, entries } in &snapshots {
             list.missing.extend(entries.is_none().then(|| who.clone()));
             for (key, value) in snapshot.with_prefix(prefix) {
@@ -217,6 +231,7 @@ impl Agent {
                 list.entries.push(StateEntry { who, address: *address, key, value, departed: *departed });
             }
         }
+
         Ok(list)
     }
 
@@ -231,6 +246,7 @@ impl Agent {
             };
             Ok(driver.snapshot_of(owner).into_iter().collect())
         };
+
         self.with(read).await?
     }
 }
@@ -240,6 +256,7 @@ impl Driver {
         self.state.replicator.owners().filter_map(|owner| self.snapshot_of(owner))
     }
 
+    /// Returns a member's state as readers see it, or `None` if there is none or it is still hidden.
     fn snapshot_of(&self, address: SocketAddr) -> Option<Snapshot> {
         let (_, entries) = self.state.replicator.state(&self.node, address)?;
         if self.state_awaits_name(address) {
@@ -257,28 +274,30 @@ impl Driver {
         state.is_some_and(|(owner, (head, _))| self.state.name_waits.hides(&owner, &head))
     }
 
-    /// Hides the state of a new life until its metadata arrive, but not beyond `until`.
+    /// Hides the state of a member's new life until its metadata arrive, but not beyond `until`.
     pub(crate) fn hide_state_until_named(&mut self, address: SocketAddr, until: Instant) {
         self.state.name_waits.await_name(address, until);
     }
 
-    /// Shows the state of a member whose metadata are known to be complete.
+    /// Stops hiding the state of a member, because its metadata are known to be complete.
     pub(crate) fn show_state_as_named(&mut self, address: SocketAddr) {
         if self.state.name_waits.accept_as_named(address) {
             self.tell_watchers(address);
         }
     }
 
-    /// Returns the life of a member's state, if it is later than the member's known one.
+    /// Returns the life that wrote a member's state, if it is later than the life that the member table knows.
     fn early_life(&self, address: SocketAddr) -> Option<u32> {
         let (head, _) = self.state.replicator.state(&self.node, address)?;
         (head.epoch.life > self.node.member(&address)?.life()).then_some(head.epoch.life)
     }
 
+    /// Applies changes to this agent's own keys, unless the agent is leaving. Returns the number of keys that changed.
     pub(crate) fn change_state(&mut self, changes: Changes) -> Result<usize, Error> {
         if self.handover.is_some() {
             return Err(CommandError::Left.into());
         }
+
         let now = self.now();
         self.state.replicator.update(View { now, node: &self.node }, changes)
     }
@@ -303,18 +322,21 @@ impl Driver {
         self.state.replicator.state(&self.node, owner).filter(|(_, entries)| entries.is_some()).map(|(head, _)| head)
     }
 
-    /// Fetches a state that `source` holds. Returns true if readers see it, or never will.
+    /// Fetches the state `head` from `source` if this agent lacks it. Returns true if there is nothing left to wait
+    /// for, because readers see that state or a newer one, or will never see it.
     pub(crate) fn obtain_state(&mut self, head: Head, source: SocketAddr) -> Result<bool, Error> {
         if self.state.replicator.lacks(&self.node, &head) {
             let now = self.now();
             self.state.replicator.on_offer(View { now, node: &self.node }, Offer { head, source, is_news: false });
         }
+
         match self.state.replicator.state(&self.node, head.owner) {
             Some((_, None)) => Err(Error::StateMissing(self.who(head.owner))),
             _ => Ok(!self.state.replicator.lacks(&self.node, &head)),
         }
     }
 
+    /// Starts to confirm that other members hold this agent's last state, before the agent leaves.
     pub(crate) fn begin_state_handover(&mut self, now: Instant) {
         self.state.replicator.begin_handover(View { now, node: &self.node });
     }
@@ -330,20 +352,22 @@ impl Driver {
         !self.state.replicator.is_handed_over() && (is_alone || self.node.members().any(could_hold))
     }
 
-    /// Returns the live members that the handover waits for.
+    /// Returns the live members that have not yet confirmed that they hold this leaving agent's last state.
     pub(crate) fn state_unconfirmed(&self, now: Instant) -> impl Iterator<Item = SocketAddr> {
         self.state.replicator.unconfirmed(View { now, node: &self.node })
     }
 
+    /// Passes an event of the core to the replicator.
     pub(crate) fn update_state(&mut self, now: Instant, event: &Event<SocketAddr>) {
         self.state.replicator.on_event(View { now, node: &self.node }, event);
     }
 
-    /// Does what is due, and returns the time at which something else is.
+    /// Advances the replication, sends its datagrams and notifies the watches. Returns the time at which it must be
+    /// called again, if any.
     pub(crate) fn serve_state(&mut self, now: Instant) -> Option<Instant> {
         let due = self.state.replicator.advance(View { now, node: &self.node });
         while let Some((to, payload)) = self.state.replicator.poll_transmit() {
-            // A refused datagram is like a lost one.
+            // The error is ignored, because a refused datagram is no worse than a lost one.
             let _ = self.request(Request::PostService { to, payload: payload.into() });
         }
 
@@ -360,6 +384,7 @@ impl Driver {
         if std::mem::replace(&mut self.state.refused, refused) < refused {
             self.warnings.note(Trouble::StateMemory);
         }
+
         due.into_iter().chain(self.state.name_waits.next_due()).min()
     }
 }

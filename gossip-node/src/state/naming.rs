@@ -1,7 +1,7 @@
-//! Hides a state until the name of the process that wrote it is known.
+//! Hides a member's state (its keys and values) until the name of the process that wrote it is known.
 //!
 //! State and membership travel separately, so either can arrive first. Readers would otherwise see a new process's keys
-//! under the name of its predecessor at that address, or under the bare address.
+//! under the name of its predecessor at that address, or under the bare address. A *life* is one run of a member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -11,17 +11,19 @@ use gossip_core::{Instant, Member};
 use super::Head;
 use crate::news::SUCCESSION_MAX;
 
+/// The owners whose state is hidden for now, and the deadlines at which it is shown anyway.
 #[derive(Debug, Default)]
 pub(super) struct NameWaits {
-    /// New lives without metadata, each with the time from which on it counts as nameless.
+    /// The members whose new life has no metadata yet, each with the time after which it counts as nameless.
     unnamed: BTreeMap<SocketAddr, Instant>,
-    /// States of a later life than the member table knows.
+    /// The states that were written by a later life than the member table knows.
     early: BTreeMap<SocketAddr, EarlyState>,
-    /// The ends of all waits, the next one first. The driver asks for it on each turn, and after a join every member of
-    /// the cluster may be waiting.
+    /// The deadlines of all waits, earliest first. They are kept sorted because the agent's main loop asks for the next
+    /// one on each turn, and after a join every member of the cluster may be waiting.
     deadlines: BTreeSet<(Instant, SocketAddr, Awaited)>,
 }
 
+/// The thing that a wait is for: an owner's metadata, or the news of its new life.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Awaited {
     Metadata,
@@ -31,8 +33,8 @@ enum Awaited {
 #[derive(Debug)]
 struct EarlyState {
     life: u32,
-    /// The end of the wait, or `None` after it. The wait must end, because an owner that outbids the state of a
-    /// forgotten predecessor keeps that state's life for good.
+    /// The end of the wait, or `None` once it is over. The wait must end, because the member table may never reach this
+    /// life: an owner that supersedes the state of a forgotten predecessor keeps that state's life number for good.
     until: Option<Instant>,
 }
 
@@ -43,24 +45,27 @@ impl NameWaits {
             let has_waited = |early: &EarlyState| early.life == head.epoch.life && early.until.is_none();
             return !self.early.get(&owner.addr).is_some_and(has_waited);
         }
+
         owner.metadata_version == 0 && self.unnamed.contains_key(&owner.addr)
     }
 
     /// Begins the wait for the metadata of a new life.
     pub(super) fn await_name(&mut self, owner: SocketAddr, until: Instant) {
+        // This cancels an earlier wait, so that its deadline does not stay behind.
         self.accept_as_named(owner);
         self.unnamed.insert(owner, until);
         self.deadlines.insert((until, owner, Awaited::Metadata));
     }
 
-    /// Ends that wait. Returns false if there was none.
+    /// Ends the wait for an owner's metadata. Returns false if there was no such wait.
     pub(super) fn accept_as_named(&mut self, owner: SocketAddr) -> bool {
         let Some(until) = self.unnamed.remove(&owner) else { return false };
         self.deadlines.remove(&(until, owner, Awaited::Metadata));
         true
     }
 
-    /// Follows a change of an owner or of its state. `early_life` is the state's life, if it is ahead of the owner's.
+    /// Starts or cancels the wait for an owner's new life, after the owner or its state has changed. `early_life` is
+    /// the state's life, if it is later than the owner's life in the member table.
     pub(super) fn on_change(&mut self, now: Instant, owner: SocketAddr, early_life: Option<u32>) {
         if self.early.get(&owner).map(|early| early.life) == early_life {
             return;
@@ -69,6 +74,7 @@ impl NameWaits {
         if let Some(until) = self.early.remove(&owner).and_then(|early| early.until) {
             self.deadlines.remove(&(until, owner, Awaited::Life));
         }
+
         if let Some(life) = early_life {
             let until = now + SUCCESSION_MAX;
             self.early.insert(owner, EarlyState { life, until: Some(until) });
@@ -91,6 +97,7 @@ impl NameWaits {
             }
             owners.push(owner);
         }
+
         owners
     }
 

@@ -1,4 +1,5 @@
-//! The state that this agent owns.
+//! Keeps the state that this agent owns: the keys and values that only it changes, and that the other members
+//! replicate. It checks each change against the limits, and gives it the next version.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,10 +11,10 @@ use super::log::{Entry, Log};
 use super::wire::{Epoch, Head, KEY_MAX, is_key};
 use crate::Error;
 
-/// Most keys of one member.
+/// The maximum number of keys of one member.
 const KEYS_MAX: usize = 10_000;
 
-/// Memory that deleted keys may take in any case. Beyond it they may take as much as the others.
+/// The memory that deleted keys may always take, in bytes. Beyond it, they may take as much as the existing keys.
 const DELETED_MIN: usize = 16 << 10;
 
 /// New values by key. `None` deletes a key.
@@ -30,7 +31,8 @@ impl Own {
         Self { head: Head { owner, epoch, version: 0, size: 0 }, log: Log::default() }
     }
 
-    /// Makes all changes, or none if they would exceed `max` bytes. Returns the number of keys that have changed.
+    /// Applies all changes, or none if the keys and values would then exceed `max` bytes or another limit. Returns the
+    /// number of keys that have changed.
     pub(super) fn update(&mut self, mut changes: Changes, max: usize) -> Result<usize, Error> {
         let mut usage = self.log.live();
         for (key, value) in &changes {
@@ -40,12 +42,14 @@ impl Own {
             usage.bytes = usage.bytes + len(value.as_ref()) - len(old);
             usage.keys = usage.keys + usize::from(value.is_some()) - usize::from(old.is_some());
         }
+
         if usage.bytes > max {
             return Err(Error::StateTooLarge { len: usage.bytes, max });
         }
         if usage.keys > KEYS_MAX {
             return Err(Error::config("key", format!("a member can have at most {KEYS_MAX} keys: delete some")));
         }
+
         changes.retain(|key, value| self.log.get(key) != value.as_ref());
         let count = changes.len();
         changes.into_iter().for_each(|(key, value)| self.append(key.into(), value));
@@ -57,12 +61,13 @@ impl Own {
         self.head.size = self.log.size() as u32;
     }
 
-    /// Returns true if deleted keys take so much memory that a new epoch pays.
+    /// Returns true if deleted keys take so much memory that it pays to drop them with `rewrite`.
     pub(super) fn needs_compaction(&self) -> bool {
         self.log.deleted().size() > self.log.live().size().max(DELETED_MIN)
     }
 
-    /// Begins an epoch with the same keys, and without the deleted ones.
+    /// Begins a new epoch, which replaces the whole state at all members. It has the same keys, but not the deleted
+    /// ones.
     pub(super) fn rewrite(&mut self, epoch: Epoch) {
         let old = std::mem::replace(self, Self::new(self.head.owner, epoch));
         for (key, entry) in old.log.into_entries().filter(|(_, entry)| entry.value.is_some()) {
@@ -75,6 +80,7 @@ fn check_key(key: &str) -> Result<(), Error> {
     if is_key(key) {
         return Ok(());
     }
+
     let start: String = key.chars().take(32).collect();
     let reason = format!("{start:?} has {} bytes: a key is 1 to {KEY_MAX} bytes without control characters", key.len());
     Err(Error::config("key", reason))

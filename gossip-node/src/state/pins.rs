@@ -1,4 +1,7 @@
-//! States that transfers have begun with. A reader gets the rest of the same one, however often its owner writes.
+//! Keeps (pins) the copies of states that this agent is sending to other members, which are called readers here.
+//!
+//! A reader gets the rest of the same copy that its transfer began with, so the transfer ends however often the owner
+//! writes.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -8,39 +11,45 @@ use gossip_core::Instant;
 use super::log::Log;
 use super::wire::{Head, Rank};
 
-/// Most states, and most memory for them in bytes.
+/// The maximum number of pinned states.
 const STATES_MAX: usize = 256;
+/// The maximum memory for pinned states, in bytes.
 const MEMORY_MAX: usize = 16 << 20;
 
+/// A state that is kept for the readers that are fetching it.
 #[derive(Debug)]
 pub(super) struct Pin {
     pub(super) head: Head,
     pub(super) log: Log,
-    /// The last response reached its end, so it is needed only after a loss.
+    /// True if the last response reached the end of the state, so that the pin is needed again only after a loss.
     pub(super) is_sent: bool,
     readers: BTreeSet<SocketAddr>,
+    /// The time of the last request for this state.
     used: Instant,
 }
 
 impl Pin {
+    /// Returns true if this state is of `owner` and `epoch`, and goes beyond `version`.
     fn continues(&self, owner: SocketAddr, (epoch, version): Rank) -> bool {
         self.head.owner == owner && self.head.epoch == epoch && self.head.version > version
     }
 }
 
-/// The oldest comes first.
+/// The pinned states, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Pins(Vec<Pin>);
 
 impl Pins {
-    /// Returns the state whose transfer a request continues.
+    /// Returns the pinned state whose transfer a request of `reader` continues, if there is one.
     pub(super) fn get(&mut self, now: Instant, reader: SocketAddr, owner: SocketAddr, after: Rank) -> Option<&mut Pin> {
         let pin = self.0.iter_mut().find(|pin| pin.continues(owner, after) && pin.readers.contains(&reader))?;
         pin.used = now;
         Some(pin)
     }
 
-    /// Begins a transfer after a version. Without room, the reader shares the newest state that others are reading.
+    /// Pins a state for a reader that wants the records after `version`, and releases the reader's earlier pin of the
+    /// same owner. If there is no room, the reader shares the newest suitable state that others are reading. Returns
+    /// `None` if there is no such state either.
     pub(super) fn begin(
         &mut self,
         now: Instant,
@@ -50,20 +59,23 @@ impl Pins {
     ) -> Option<&mut Pin> {
         self.0
             .retain_mut(|pin| pin.head.owner != head.owner || !pin.readers.remove(&reader) || !pin.readers.is_empty());
+
         if self.0.iter().all(|pin| pin.head != head) && self.make_room(head) {
             self.0.push(Pin { head, log, is_sent: false, readers: BTreeSet::new(), used: now });
         }
+
         let pin = self.0.iter_mut().rfind(|pin| pin.continues(head.owner, (head.epoch, version)))?;
         pin.readers.insert(reader);
         pin.used = now;
         Some(pin)
     }
 
-    /// Drops the states that nobody has asked for since a time.
+    /// Drops the states that nobody has asked for since the time `since`.
     pub(super) fn expire(&mut self, since: Instant) {
         self.0.retain(|pin| pin.used >= since);
     }
 
+    /// Drops completely sent states, oldest first, until the state `head` fits. Returns false if it still does not fit.
     fn make_room(&mut self, head: Head) -> bool {
         let mut memory: usize = self.0.iter().map(|pin| pin.head).chain([head]).map(|head| head.size as usize).sum();
         while self.0.len() == STATES_MAX || memory > MEMORY_MAX {

@@ -1,9 +1,10 @@
-//! A queue with at most one item for each key.
+//! A bounded first-in, first-out queue with at most one item for each key. The replication of state uses it for waiting
+//! changes, offers and requests.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 
-/// Most items. Digests find what is left out.
+/// The maximum number of items. Further ones are dropped, and the periodic comparison of digests finds what was missed.
 const LEN_MAX: usize = 16_384;
 
 #[derive(Debug)]
@@ -21,7 +22,8 @@ impl<T, K: Copy + Ord> Queue<T, K> {
         self.order.is_empty()
     }
 
-    /// Appends an item, or merges it into the one that waits with the same key.
+    /// Appends an item, or merges it into the waiting item with the same key. A new item is dropped if the queue is
+    /// full.
     pub(super) fn push(&mut self, key: K, item: T, merge: impl FnOnce(&mut T, T)) {
         if let Some(waiting) = self.items.get_mut(&key) {
             merge(waiting, item);

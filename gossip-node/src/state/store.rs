@@ -1,4 +1,7 @@
-//! The replicas of all owners, within a memory limit.
+//! Stores this agent's replicas of the other members' states (their keys and values), within a memory limit.
+//!
+//! A *head* identifies one version of an owner's state, and its *rank* is greater for a newer state. A *life* is one
+//! run of a member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher as _;
@@ -14,10 +17,11 @@ use super::lag::Lags;
 use super::log::{Entries, Log};
 use super::wire::{BITS_MAX, Head, Rank};
 
-/// Memory that a replica takes beside its entries, bytes.
+/// The estimated memory that a replica takes beside its entries, in bytes.
 const REPLICA_OVERHEAD: usize = 1024;
 
-/// Time for which state is kept that arrived before the news of its owner.
+/// The time for which a state is kept while its owner is not in the member table. State can arrive before the news that
+/// its owner has joined.
 const STRANGER_LIFETIME: Duration = Duration::from_secs(10);
 
 type Members = Node<SocketAddr>;
@@ -25,24 +29,27 @@ type Members = Node<SocketAddr>;
 #[derive(Debug)]
 struct Replica {
     head: Head,
-    /// `None` if there was no room. The head stays, so that no older state is accepted.
+    /// The entries, or `None` if they did not fit into memory. The head stays, so that no older state is accepted.
     log: Option<Log>,
     stored: Instant,
 }
 
-/// The states of other members. Those of dead ones are hidden but kept, so that a return costs only the difference.
+/// The states of other members. The state of a dead member is hidden but kept, so that only the difference has to be
+/// fetched if the member returns.
 #[derive(Debug)]
 pub(super) struct Store {
     replicas: BTreeMap<SocketAddr, Replica>,
+    /// The memory that the replicas take, in bytes.
     used: usize,
     limit: usize,
-    /// The states of members that are dead or have left stay readable. They are in no digest.
+    /// True if the states of members that are dead or have left stay readable. They are still left out of digests.
     keeps_departed: bool,
     lags: Lags,
-    /// Owners of which readers may see something else than at the last reset.
+    /// The owners whose state may look different to readers since this set was last taken.
     pub(super) changed: BTreeSet<SocketAddr>,
-    /// States that found no room, and those that did not have their stated size.
+    /// The number of states that did not fit into memory.
     pub(super) refused: u64,
+    /// The number of fetched states that did not have the size that their head announced.
     pub(super) damaged: u64,
 }
 
@@ -71,26 +78,27 @@ impl Store {
         self.replicas.keys().copied()
     }
 
-    /// Returns a state that readers see. One that found no room has no entries.
+    /// Returns an owner's state if readers may see it. A state that did not fit into memory has no entries.
     pub(super) fn readable(&self, node: &Members, owner: SocketAddr) -> Option<(Head, Option<&Arc<Entries>>)> {
         let replica = self.replicas.get(&owner).filter(|it| is_visible(node, &it.head, self.keeps_departed))?;
         Some((replica.head, replica.log.as_ref().map(Log::entries)))
     }
 
-    /// Returns true for the state that readers would see, if only an older one is known.
+    /// Returns true if readers would see the state `head`, but only an older state or none is known.
     pub(super) fn lacks(&self, node: &Members, head: &Head) -> bool {
         is_visible(node, head, self.keeps_departed)
             && self.replicas.get(&head.owner).is_none_or(|it| it.head.rank() < head.rank())
     }
 
-    /// Returns the members that are dead or have left, each with the rank of its state here, if that is kept.
+    /// Returns the members that are dead or have left, each with the rank of its stored state. The list is empty unless
+    /// the states of such members are kept.
     pub(super) fn departed(&self, node: &Members) -> Vec<(SocketAddr, Rank)> {
         let members = self.keeps_departed.then(|| node.members()).into_iter().flatten();
         let rank = |owner| self.replicas.get(&owner).map(|replica| replica.head.rank()).unwrap_or_default();
         members.filter(|member| !member.state.is_live()).map(|member| (member.addr, rank(member.addr))).collect()
     }
 
-    /// Returns the owners of which a newer state is known, and the time since which it is.
+    /// Returns the live owners whose newest known state has not arrived, each with the time at which the lag began.
     pub(super) fn lags(&self, node: &Members) -> impl Iterator<Item = (SocketAddr, Instant)> {
         self.lags
             .oldest()
@@ -98,14 +106,15 @@ impl Store {
             .map(|(head, since)| (head.owner, since))
     }
 
-    /// Returns the states of the live members. Those that found no room have no entries.
+    /// Returns the states of the live members. A state that did not fit into memory has no entries.
     pub(super) fn visible(&self, node: &Members) -> impl Iterator<Item = (Head, Option<&Arc<Entries>>)> {
         let visible = self.replicas.values().filter(move |replica| is_visible(node, &replica.head, false));
         visible.map(|replica| (replica.head, replica.log.as_ref().map(Log::entries)))
     }
 
-    /// Returns the heads for digests. A state without room causes no exchanges. Once it fits, its head is one that no
-    /// holder has, so that they go on until it is fetched or its owner outbids it.
+    /// Returns the heads that go into digests. A state that does not fit into memory counts as held, so it causes no
+    /// exchanges. Once it fits, it gets a head that no member has, so that exchanges go on until the state is fetched
+    /// or its owner replaces it.
     pub(super) fn for_digests(&self, node: &Members) -> impl Iterator<Item = Head> {
         self.visible(node).map(|(head, entries)| match entries {
             None if self.fits(&head) => Head { version: !head.version, ..head },
@@ -113,16 +122,19 @@ impl Store {
         })
     }
 
-    /// Returns the version from which on a state is to be fetched, or `None` if it is old or finds no room.
+    /// Decides whether to fetch the state `head`. Returns the version after which to fetch it, or `None` if it is not
+    /// new or does not fit into memory. A state that does not fit displaces its owner's older replica.
     pub(super) fn admit(&mut self, now: Instant, node: &Members, head: Head) -> Option<u64> {
         if !is_current(node, &head) {
             return None;
         }
-        // At the same rank, only a state that found no room is wanted.
+
+        // A state of the same rank as the stored one is wanted only if the stored one has no entries.
         let is_known = |known: &Replica| (known.head.rank(), known.log.is_some()) > (head.rank(), false);
         if self.replicas.get(&head.owner).is_some_and(is_known) {
             return None;
         }
+
         if !self.fits(&head) {
             self.evict_hidden(node);
         }
@@ -134,23 +146,27 @@ impl Store {
             }
             return None;
         }
+
         if node.member(&head.owner).is_some() {
             self.lags.on_lacking(now, head);
         }
         Some(self.get(head.owner).filter(|(known, _)| known.epoch == head.epoch).map_or(0, |(known, _)| known.version))
     }
 
-    /// Applies a patch. Returns false if it no longer matches the replica, or finds no room.
+    /// Applies the result of a transfer. Returns false if it no longer matches the replica, does not fit into memory,
+    /// or yields a state of the wrong size.
     pub(super) fn apply(&mut self, now: Instant, node: &Members, Patch { head, base, mut log }: Patch) -> bool {
         if self.admit(now, node, head).is_none_or(|version| base != 0 && base != version) {
             return false;
         }
+
         if let Some(mut old) = self.remove(head.owner).and_then(|old| old.log).filter(|_| base != 0) {
             for (key, entry) in log.into_entries() {
                 old.put(key, entry);
             }
             log = old;
         }
+
         let is_whole = log.size() == head.size as usize;
         if is_whole {
             self.insert(Replica { head, log: Some(log), stored: now });
@@ -164,7 +180,8 @@ impl Store {
         self.remove(owner);
     }
 
-    /// Drops the states of former lives and of strangers, and those of dead members if live ones lack room.
+    /// Drops the states of former lives and of owners that have stayed unknown. If a live member's state lacks room, it
+    /// also drops the hidden states of departed members.
     pub(super) fn sweep(&mut self, now: Instant, node: &Members) {
         let is_obsolete = |replica: &&Replica| match node.member(&replica.head.owner) {
             Some(_) => !is_current(node, &replica.head),
@@ -172,17 +189,20 @@ impl Store {
         };
         let obsolete: Vec<_> = self.replicas.values().filter(is_obsolete).map(|replica| replica.head.owner).collect();
         obsolete.into_iter().for_each(|owner| self.forget(owner));
+
         self.lags.retain(|head| is_visible(node, head, false));
         if self.visible(node).any(|(_, entries)| entries.is_none()) {
             self.evict_hidden(node);
         }
     }
 
+    /// Returns true if the state `head` fits into memory in place of its owner's present replica.
     fn fits(&self, head: &Head) -> bool {
         let replaced = self.get(head.owner).map_or(0, |(known, _)| cost(&known));
         (self.used - replaced).saturating_add(cost(head)) <= self.limit
     }
 
+    /// Frees the entries of all states that readers do not see, and drops the replicas of unknown owners entirely.
     fn evict_hidden(&mut self, node: &Members) {
         self.replicas.retain(|owner, replica| {
             if !is_visible(node, &replica.head, self.keeps_departed) && replica.log.take().is_some() {
@@ -207,26 +227,32 @@ impl Store {
     }
 }
 
+/// Returns the memory that a replica of this state takes, in bytes.
 const fn cost(head: &Head) -> usize {
     REPLICA_OVERHEAD.saturating_add(head.size as usize)
 }
 
-/// Returns false for the state of a life that is known to be over.
+/// Returns true unless the state was written by a life that is known to be over.
 pub(super) fn is_current(node: &Members, head: &Head) -> bool {
     node.member(&head.owner).is_none_or(|owner| head.epoch.life >= owner.life())
 }
 
+/// Returns true if the state's owner is a known member and its life is not over. The owner must also be live, unless
+/// `if_departed` is set.
 fn is_visible(node: &Members, head: &Head, if_departed: bool) -> bool {
     let owner = node.member(&head.owner);
     owner.is_some_and(|owner| (if_departed || owner.state.is_live()) && head.epoch.life >= owner.life())
 }
 
-/// Returns the bucket of an owner among 2^`bits`, and the fingerprint of its head.
+/// Returns the number of the owner's bucket among 2^`bits` buckets, and the fingerprint of the head.
 pub(super) fn fingerprint(head: &Head, bits: u8) -> (usize, u64) {
     let (mut hasher, mut address) = (SipHasher13::new(), [0; SocketAddr::ENCODED_MAX]);
     let len = head.owner.encode(&mut address).unwrap_or(0);
     hasher.write(&address[..len]);
+
+    // The bucket depends only on the address, so that all versions of a state fall into the same one.
     let bucket = (hasher.finish() >> (64 - BITS_MAX)) as usize >> (BITS_MAX - bits);
+
     hasher.write(&head.epoch.number.to_be_bytes());
     hasher.write(&head.version.to_be_bytes());
     (bucket, hasher.finish())

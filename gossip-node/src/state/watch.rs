@@ -1,5 +1,8 @@
-//! Readers that follow the state. Each compares snapshots by itself, so a slow one skips values but misses no result.
-//! The driver notes for each the owners that have changed and have or had a key with its prefix.
+//! Lets applications follow the changes of the members' state (their keys and values).
+//!
+//! Each watch compares snapshots by itself, so a slow reader skips intermediate values but always gets the final ones.
+//! For each watch, the driver (the agent's main task) notes the owners that have changed and that have, or had, a key
+//! with the watch's prefix.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -17,13 +20,13 @@ use crate::handle::Handle;
 use crate::pending::Pending;
 use crate::{Agent, Driver};
 
-/// A key of a member has another value.
+/// A change of one key of a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct StateChange {
-    /// Name of the owner, or its address if it has no name.
+    /// The name of the owner, or its address if it has no name.
     pub who: String,
-    /// Address of the owner. Unlike a name, it is unique.
+    /// The address of the owner. Unlike a name, it is unique.
     pub address: SocketAddr,
     /// The key.
     pub key: String,
@@ -31,27 +34,31 @@ pub struct StateChange {
     pub value: Option<Bytes>,
 }
 
-/// The changes of the state, from [`Agent::watch_state`]. It is a [`Stream`], and keeps the agent running.
+/// The changes of the state, from [`Agent::watch_state`]. The watch is a [`Stream`], and keeps the agent running.
 #[derive(Debug)]
 pub struct StateWatch {
     handle: Handle,
     prefix: String,
-    /// `None` before the first look.
+    /// The watch's registration with the driver. It is `None` before the first request, and while a request is running.
     place: Option<Place>,
+    /// The running request for the owners that have changed.
     look: Pending<Option<(Place, Owners)>>,
+    /// The last snapshot of each owner that has a key with the prefix.
     seen: BTreeMap<SocketAddr, Snapshot>,
+    /// The changes that the reader has not taken yet.
     changes: VecDeque<StateChange>,
 }
 
-/// The number of a watch at the driver, and the signal for changes.
+/// A watch's registration with the driver: its number, and the channel on which the driver signals changes.
 type Place = (u64, watch::Receiver<()>);
 
-/// Owners that have changed. One without a snapshot has no key with the prefix.
+/// The owners that have changed, with their new snapshots. An owner without a snapshot has no key with the prefix.
 type Owners = BTreeMap<SocketAddr, Option<Snapshot>>;
 
-/// The driver's part of all watches.
+/// The driver's records of all watches.
 #[derive(Debug, Default)]
 pub(super) struct Watchers {
+    /// The number that was given to the newest watch.
     last: u64,
     by_number: BTreeMap<u64, Watcher>,
 }
@@ -59,18 +66,21 @@ pub(super) struct Watchers {
 #[derive(Debug)]
 struct Watcher {
     prefix: String,
-    /// Owners that had a key with the prefix at the last look, and those to look at next.
+    /// The owners that had a key with the prefix when the watch last fetched them.
     matching: BTreeSet<SocketAddr>,
+    /// The owners that have changed since the watch's last request.
     changed: BTreeSet<SocketAddr>,
     signal: watch::Sender<()>,
 }
 
 impl Driver {
+    /// Notifies the watches that a change of `owner` concerns, and drops the records of closed watches.
     pub(crate) fn tell_watchers(&mut self, owner: SocketAddr) {
         self.state.watchers.by_number.retain(|_, watcher| !watcher.signal.is_closed());
         if self.state.watchers.by_number.is_empty() {
             return;
         }
+
         let snapshot = self.snapshot_of(owner);
         for watcher in self.state.watchers.by_number.values_mut() {
             let matches = snapshot.as_ref().is_some_and(|it| it.with_prefix(&watcher.prefix).next().is_some());
@@ -82,7 +92,9 @@ impl Driver {
 
     fn add_watcher(&mut self, prefix: String) -> Place {
         let (signal, receiver) = watch::channel(());
+        // All owners count as changed, so that the watch begins with the present entries.
         let changed = self.state.replicator.owners().collect();
+
         let Watchers { last, by_number } = &mut self.state.watchers;
         by_number.retain(|_, watcher| !watcher.signal.is_closed());
         *last += 1;
@@ -90,22 +102,26 @@ impl Driver {
         (*last, receiver)
     }
 
+    /// Returns snapshots of the owners that have changed since the last request of the watch `number`.
     fn look(&mut self, number: u64) -> Option<Owners> {
         let mut watcher = self.state.watchers.by_number.remove(&number)?;
+
         let look = |owner| {
             let snapshot = self.snapshot_of(owner).filter(|it| it.with_prefix(&watcher.prefix).next().is_some());
             let _ = if snapshot.is_some() { watcher.matching.insert(owner) } else { watcher.matching.remove(&owner) };
             (owner, snapshot)
         };
         let owners = std::mem::take(&mut watcher.changed).into_iter().map(look).collect();
+
         self.state.watchers.by_number.insert(number, watcher);
         Some(owners)
     }
 }
 
 impl Agent {
-    /// Follows the keys with a prefix of all live members. The present entries come first, so the changes applied to an
-    /// empty map give what [`state`](Self::state) returns. Values that are replaced quickly may be skipped.
+    /// Returns a watch for the keys that begin with `prefix`, of all live members. The present entries come first, so
+    /// applying the changes to an empty map gives what [`state`](Self::state) returns. Values that are replaced quickly
+    /// may be skipped.
     #[must_use]
     pub fn watch_state(&self, prefix: impl Into<String>) -> StateWatch {
         let (look, seen, changes) = Default::default();
@@ -119,18 +135,21 @@ impl StateWatch {
         std::future::poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
     }
 
-    /// Queues the differences between the last snapshots and these: first what is gone.
+    /// Queues the differences between the last snapshots and the new ones in `owners`. Removed keys come first.
     fn compare(&mut self, owners: Owners) {
         let old: BTreeMap<_, _> = owners.keys().filter_map(|owner| self.seen.remove_entry(owner)).collect();
         let new: BTreeMap<_, _> = owners.into_iter().filter_map(|(owner, snapshot)| Some((owner, snapshot?))).collect();
+
         for (from, to, is_removal) in [(&old, &new, true), (&new, &old, false)] {
             for snapshot @ Snapshot { who, address, entries, .. } in from.values() {
                 let other = to.get(address).filter(|other| other.who == *who);
+                // Snapshots that share the same map cannot differ.
                 if other
                     .is_some_and(|other| other.entries.as_ref().map(Arc::as_ptr) == entries.as_ref().map(Arc::as_ptr))
                 {
                     continue;
                 }
+
                 for (key, value) in snapshot.with_prefix(&self.prefix) {
                     if other.and_then(|other| other.get(key)).is_none_or(|other| !is_removal && other != value) {
                         let (who, key, value) = (who.clone(), key.to_owned(), (!is_removal).then(|| value.clone()));
@@ -139,6 +158,7 @@ impl StateWatch {
                 }
             }
         }
+
         self.seen.extend(new);
     }
 }
@@ -154,15 +174,18 @@ impl Stream for StateWatch {
             this.place = Some(place);
             this.compare(owners);
         }
+
         Poll::Ready(this.changes.pop_front())
     }
 }
 
-/// Waits for a change, unless this is the first look.
+/// Waits for a change, and then fetches the owners that have changed. The first call, without a `place`, registers the
+/// watch and does not wait. Returns `None` if the agent has stopped.
 async fn look(handle: Handle, prefix: String, mut place: Option<Place>) -> Option<(Place, Owners)> {
     if let Some((_, signal)) = &mut place {
         signal.changed().await.ok()?;
     }
+
     let look = move |driver: &mut Driver| {
         let place = place.unwrap_or_else(|| driver.add_watcher(prefix));
         driver.look(place.0).map(|owners| (place, owners))

@@ -1,4 +1,6 @@
-//! Messages about state. A datagram holds several, each after its kind. `v` is a varint.
+//! Encodes and decodes the messages with which members replicate their state (keys and values).
+//!
+//! A datagram holds several messages, each of which begins with a byte for its kind. In this layout, `v` is a varint:
 //!
 //! ```text
 //!   1 Digest    u64
@@ -12,7 +14,8 @@
 //!   epoch       life v, number u64
 //!   record      distance from the previous version v, then 0, key, value | 1, key (deleted) | 2, more of the value
 //! ```
-//! Keys and values follow their length as a varint. Reading ends at a message that is unknown or invalid.
+//! Each key and value is preceded by its length as a varint. Reading stops at the first message that is unknown or
+//! invalid.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,30 +23,34 @@ use std::sync::Arc;
 use bytes::{BufMut as _, Bytes};
 use gossip_core::wire::{Reader, Writer};
 
-/// Longest key, bytes.
+/// The maximum length of a key, in bytes.
 pub(crate) const KEY_MAX: usize = 255;
 
-/// Most bytes of key and value in one record. With it a segment fits into the shortest datagram.
+/// The maximum bytes of key and value in one record. With this limit, a segment of one record fits into the shortest
+/// datagram.
 pub(super) const CHUNK_LEN: usize = 256;
 
-/// Log2 of the greatest number of buckets.
+/// The binary logarithm of the maximum number of buckets into which a comparison divides the owners.
 pub(super) const BITS_MAX: u8 = 6;
 
-/// Highest version that is accepted, so that sums of versions cannot overflow.
+/// The highest version that is accepted, so that sums of versions cannot overflow.
 const VERSION_MAX: u64 = 1 << 56;
 
+/// The flag for a fresh change, which the receiver should forward.
 const NEWS: u8 = 1;
+/// The flag for the last segment of a response.
 const LAST: u8 = 2;
 
-/// A higher epoch replaces all keys. Within one, each record has a higher version.
+/// A period of an owner's state. A state with a higher epoch replaces all keys. Within one epoch, each record has a
+/// higher version than the one before.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Epoch {
-    /// At least the owner's life as a member.
+    /// At least the number of the owner's life, which counts the runs of a member at its address.
     pub(super) life: u32,
     pub(super) number: u64,
 }
 
-/// Epoch and version. It is greater for a newer state.
+/// The epoch and the version of a state. A newer state has a greater rank.
 pub(super) type Rank = (Epoch, u64);
 
 /// Identifies one state that an owner has had.
@@ -52,12 +59,12 @@ pub(crate) struct Head {
     pub(super) owner: SocketAddr,
     pub(super) epoch: Epoch,
     pub(super) version: u64,
-    /// Memory that the state takes, as `Log::size` counts it.
+    /// The memory that the state takes, as `Log::size` counts it.
     pub(super) size: u32,
 }
 
 impl Head {
-    /// Like [`rank`](Self::rank), for other modules.
+    /// Returns the [`rank`](Self::rank) as an opaque value, so that code outside of `state` can compare heads.
     pub(crate) fn order(self) -> impl Ord {
         self.rank()
     }
@@ -67,6 +74,7 @@ impl Head {
     }
 }
 
+/// One change of a key, or a further part of a long value. Each record takes one version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Record {
     Set(Arc<str>, Bytes),
@@ -75,35 +83,37 @@ pub(super) enum Record {
     More(Bytes),
 }
 
-/// The records of a state whose versions are above `from` and at most `to`, except those that later ones replaced.
+/// The records of a state whose versions are above `from` and at most `to`, except for the records that later ones have
+/// replaced.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Segment {
     pub(super) head: Head,
     pub(super) from: u64,
     pub(super) to: u64,
     pub(super) records: Vec<(u64, Record)>,
-    /// The receiver is to pass the change on.
+    /// True if the receiver should forward the change to other members.
     pub(super) is_news: bool,
-    /// The response to a `Want` ends here.
+    /// True if this is the last segment of the response to a `Want`.
     pub(super) is_last: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Message {
-    /// Digest of all heads that the sender holds.
+    /// The digest of all heads that the sender holds.
     Digest(u64),
-    /// The same by bucket, in response to a digest that differs.
+    /// One digest for each bucket of owners, in response to a `Digest` that differs.
     Buckets(Vec<u32>),
-    /// Asks for the heads in some buckets.
+    /// Asks for the heads in the buckets whose bit is set in `buckets`, out of 2^`bits` buckets.
     List {
         bits: u8,
         buckets: u64,
     },
+    /// Announces that the sender holds a state. With `is_news`, the receiver should fetch and then forward it.
     Have {
         head: Head,
         is_news: bool,
     },
-    /// Asks for the records after a version.
+    /// Asks for the records of `owner`'s state that follow the epoch and version in `after`.
     Want {
         owner: SocketAddr,
         after: Rank,
@@ -155,7 +165,7 @@ impl Message {
 }
 
 impl Record {
-    /// Returns its length on the wire, at this distance from the previous version.
+    /// Returns the record's length on the wire, if its version is `distance` above the previous one.
     pub(super) fn len(&self, distance: u64) -> usize {
         let varint = |value: u64| (value | 1).ilog2() as usize / 7 + 1;
         self.parts().1.into_iter().flatten().map(|part| varint(part.len() as u64) + part.len()).sum::<usize>()
@@ -163,7 +173,7 @@ impl Record {
             + 1
     }
 
-    /// Returns its kind, its key and its value.
+    /// Returns the record's kind on the wire, its key if it has one, and its value if it has one.
     fn parts(&self) -> (u8, [Option<&[u8]>; 2]) {
         match self {
             Self::Set(key, value) => (0, [Some(key.as_bytes()), Some(value)]),
@@ -173,6 +183,7 @@ impl Record {
     }
 }
 
+/// Appends one address or number, which `write` encodes with the core's `Writer`.
 fn put(out: &mut Vec<u8>, write: impl FnOnce(&mut Writer<'_>) -> Option<()>) {
     let mut buffer = [0; 32];
     let mut writer = Writer::new(&mut buffer);
@@ -202,6 +213,7 @@ fn put_segment(out: &mut Vec<u8>, segment: &Segment) {
     for number in [segment.from, segment.to, segment.records.len() as u64] {
         put_varint(out, number);
     }
+
     let mut previous = segment.from;
     for (version, record) in &segment.records {
         put_varint(out, version - std::mem::replace(&mut previous, *version));
@@ -231,11 +243,13 @@ fn read_segment(reader: &mut Reader<'_>) -> Option<Segment> {
     let (flags, head) = (reader.u8().filter(|&flags| flags <= NEWS | LAST)?, read_head(reader)?);
     let from = read_version(reader)?;
     let to = read_version(reader).filter(|to| (from..=head.version).contains(to))?;
+
     let (mut version, mut records) = (from, Vec::new());
     for _ in 0..reader.varint()? {
         version += read_version(reader).filter(|distance| (1..=to - version).contains(distance))?;
         records.push((version, read_record(reader)?));
     }
+
     Some(Segment { head, from, to, records, is_news: flags & NEWS != 0, is_last: flags & LAST != 0 })
 }
 
@@ -244,6 +258,7 @@ fn read_record(reader: &mut Reader<'_>) -> Option<Record> {
     if kind == 2 {
         return Some(Record::More(Bytes::copy_from_slice(reader.string(CHUNK_LEN)?)));
     }
+
     let key = str::from_utf8(reader.string(KEY_MAX)?).ok().filter(|key| is_key(key))?;
     if kind == 1 {
         return Some(Record::Delete(key.into()));
@@ -251,11 +266,12 @@ fn read_record(reader: &mut Reader<'_>) -> Option<Record> {
     Some(Record::Set(key.into(), Bytes::copy_from_slice(reader.string(CHUNK_LEN - key.len())?)))
 }
 
+/// Returns true if `text` is valid as a key.
 pub(super) fn is_key(text: &str) -> bool {
     (1..=KEY_MAX).contains(&text.len()) && !text.contains(char::is_control)
 }
 
-/// Checks that reading accepts only what writing produces. Returns the number of messages.
+/// Asserts that decoding accepts only bytes that encoding would produce. Returns the number of decoded messages.
 #[cfg(any(test, fuzzing))]
 pub(super) fn check(bytes: &[u8]) -> usize {
     let mut reader = Reader::new(bytes);

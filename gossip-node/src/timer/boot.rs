@@ -1,4 +1,4 @@
-//! Linux's timer and clock, which go on while the machine sleeps.
+//! The agent's clock and timer on Linux. Both use `CLOCK_BOOTTIME`, which keeps running while the machine is suspended.
 
 use std::future::poll_fn;
 use std::io;
@@ -13,14 +13,15 @@ use rustix::time::{
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// The same deadline, computed from two readings of the clock, differs by less than this.
+/// The tolerance for comparing deadlines. The same deadline, computed from two readings of the clock, differs by less
+/// than this.
 const SLACK: Duration = Duration::from_micros(10);
 
-/// A timer of the kernel. One of the runtime would wake the thread several times for each deadline.
+/// A kernel timer (`timerfd`). A timer of the runtime would wake the thread several times for each deadline.
 #[derive(Debug)]
 pub(super) struct Timer {
     timer: AsyncFd<OwnedFd>,
-    /// The time at which it fires next.
+    /// The time at which the timer fires next, or `None` if it is not set.
     due: Option<Instant>,
 }
 
@@ -35,24 +36,26 @@ impl Timer {
         Ok(Self { timer, due: None })
     }
 
-    /// Waits until the timer has fired. It must be set afterwards.
+    /// Waits until the timer has fired. Call `set` before waiting again.
     pub(super) async fn fired(&mut self) {
         match poll_fn(|context| self.timer.poll_read_ready(context)).await {
             Ok(mut guard) => guard.clear_ready(),
-            // The runtime ends, and the driver with it.
+            // The runtime is shutting down, which also stops the agent's task.
             Err(_) => std::future::pending().await,
         }
         self.due = None;
     }
 
-    /// Lets the timer fire after `wait` or earlier. To move it costs more than to wake up too early now and then.
+    /// Sets the timer to fire after `wait`, unless it is already set to an earlier time. Postponing the timer would
+    /// cost more than waking up too early now and then.
     pub(super) fn set(&mut self, wait: Duration) {
         let due = clock() + wait;
         if self.due.is_some_and(|set| set <= due + SLACK) {
             return;
         }
+
         self.due = Some(due);
-        // A time of zero would stop it.
+        // A time of zero would disarm the timer.
         let wait = wait.max(Duration::from_nanos(1));
         let value = Timespec { tv_sec: wait.as_secs() as i64, tv_nsec: wait.subsec_nanos().into() };
         let once = Itimerspec { it_interval: Timespec::default(), it_value: value };
@@ -60,7 +63,8 @@ impl Timer {
     }
 }
 
-/// Reads the clock that goes on while the machine sleeps, so that old events do not seem young afterwards.
+/// Reads `CLOCK_BOOTTIME`. It keeps running while the machine is suspended, so that old events do not seem recent
+/// afterwards.
 pub(super) fn clock() -> Instant {
     let now = clock_gettime(ClockId::Boottime);
     Instant::from_nanos(now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64)
@@ -78,6 +82,7 @@ mod tests {
         }
         timer.fired().await;
         assert!(clock().since(start) >= Duration::from_millis(20));
+
         for wait in [Duration::ZERO, Duration::from_millis(1)] {
             timer.set(wait);
             timer.fired().await;

@@ -1,4 +1,5 @@
-//! The driver's clock, and its one timer.
+//! The clock and the single timer of the driver, which is the agent's main task. On Linux they come from the kernel; on
+//! other systems and with an application's transport, they come from the tokio runtime.
 
 #[cfg(target_os = "linux")]
 mod boot;
@@ -10,13 +11,13 @@ use std::time::Duration;
 use gossip_core::Instant;
 use tokio::time::{Sleep, sleep};
 
-/// A clock.
+/// The clock from which an agent takes its time.
 #[derive(Debug, Clone, Copy)]
 pub enum Time {
-    /// `CLOCK_BOOTTIME`.
+    /// Linux's `CLOCK_BOOTTIME`, which keeps running while the machine is suspended.
     #[cfg(target_os = "linux")]
     Boot,
-    /// The time of the runtime since this start, which a test can pause.
+    /// The runtime's time since the given instant. A test can pause it.
     Runtime(tokio::time::Instant),
 }
 
@@ -54,7 +55,7 @@ enum Kind {
 }
 
 impl Timer {
-    /// Makes a timer that must be set next.
+    /// Creates a timer on the given clock. Call `set` before waiting for it.
     pub fn new(time: Time) -> io::Result<Self> {
         Ok(Self(match time {
             #[cfg(target_os = "linux")]
@@ -63,7 +64,7 @@ impl Timer {
         }))
     }
 
-    /// Waits until the timer has fired. It must be set afterwards.
+    /// Waits until the timer has fired. Call `set` before waiting again.
     pub async fn fired(&mut self) {
         match &mut self.0 {
             #[cfg(target_os = "linux")]
@@ -72,7 +73,7 @@ impl Timer {
         }
     }
 
-    /// Lets the timer fire after `wait` or earlier.
+    /// Sets the timer to fire after `wait`. It may fire earlier, if it was already set to an earlier time.
     pub fn set(&mut self, wait: Duration) {
         match &mut self.0 {
             #[cfg(target_os = "linux")]

@@ -1,4 +1,5 @@
-//! The texts of troubles, for the log and for errors.
+//! Lists the problems that an agent can diagnose, with a text for the cause and the remedy of each. The texts appear in
+//! the log and in errors.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -6,26 +7,33 @@ use std::time::Duration;
 
 use crate::queries::ASKED_MAX;
 
-/// Something that keeps an agent from its members.
+/// A problem that keeps an agent from joining its members or from working with them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Trouble {
+    /// A seed does not respond.
     NoAnswer(SocketAddr),
+    /// The first lookup of a seed's name has not finished yet.
     Resolving(String),
+    /// The lookup of a seed's name has failed, and is repeated after `pause`.
     Unresolved {
         host: String,
         pause: Duration,
         reason: String,
     },
+    /// A seed or peer uses IPv6 while this agent uses IPv4, or the other way round.
     OtherFamily(String),
     SendFailed {
         from: SocketAddr,
         to: SocketAddr,
         reason: String,
     },
+    /// A peer has another network name, and so belongs to another cluster.
     OtherNetwork(SocketAddr),
     OtherKeys(SocketAddr),
+    /// A peer advertises the same address as this agent.
     SameAddress(SocketAddr),
-    /// A response arrived at the source of a datagram, but none at the advertised address.
+    /// The peer `by` reaches this agent at `seen`, the source address of its datagrams, but not at its advertised
+    /// address.
     NotReached {
         by: SocketAddr,
         advertised: SocketAddr,
@@ -36,16 +44,21 @@ pub(crate) enum Trouble {
         seed: SocketAddr,
         member: SocketAddr,
     },
-    /// These three are about agents that do not know envelopes.
+    /// A peer sees this agent at another address than the advertised one, and its release is too old to handle address
+    /// translation.
     OldSeesOther {
         by: SocketAddr,
         seen: SocketAddr,
     },
+    /// A seed leads to a member with another address, whose release is too old to handle address translation.
     OldBehind {
         seed: SocketAddr,
         member: SocketAddr,
     },
+    /// A peer's datagrams cannot be decrypted, and its release is too old to tell whether the cause is another key or
+    /// address translation.
     OldUndecryptable(SocketAddr),
+    /// This agent has a public address and no encryption keys.
     Open(SocketAddr),
     SameName {
         name: String,
@@ -53,20 +66,23 @@ pub(crate) enum Trouble {
     },
     /// A live member confirms no events.
     OutOfContact(String),
+    /// Queries of other members were dropped, because too many were open.
     QueriesDropped,
-    /// Without keys and a network name, the address of a former member has answered with another name.
+    /// In a cluster without keys and without a network name, the address of a former member has answered with another
+    /// name.
     AddressReused {
         address: SocketAddr,
         names: [String; 2],
     },
     /// The machine had no route when the agent derived its address.
     GuessedAddress(SocketAddr),
-    /// The kernel dropped datagrams.
+    /// The kernel dropped datagrams because the receive buffer was full.
     FullBuffer,
-    /// Members exchange their lists only with short datagrams.
+    /// Long datagrams get lost: members succeed in exchanging their lists only with short ones.
     LongLost,
+    /// The state of some members does not fit into `state_memory`.
     StateMemory,
-    /// A newer state of this member has been known for long.
+    /// A newer state of this member has been known for a long time, but has not arrived.
     StateLags(String),
     /// An event of this member exceeded this agent's `datagram_max`.
     EventTooLong(String),
@@ -74,7 +90,7 @@ pub(crate) enum Trouble {
 }
 
 impl Trouble {
-    /// Returns false if a delay or a lost datagram can look like this.
+    /// Returns true if the trouble is certain, and false if a mere delay or a lost datagram can look the same.
     pub(crate) const fn is_certain(&self) -> bool {
         !matches!(
             self,
@@ -86,7 +102,7 @@ impl Trouble {
         )
     }
 
-    /// Returns what is wrong. It identifies the trouble.
+    /// Returns the text that says what is wrong. It also identifies the trouble when repeated warnings are suppressed.
     pub(super) fn cause(&self) -> String {
         match self {
             Self::NoAnswer(seed) => format!("no answer from {seed}"),
@@ -159,6 +175,7 @@ impl Trouble {
             Self::ReceiveFailed(_) => "check this program's transport",
             Self::LongLost => &format!("set datagram_max = {} under [protocol] on all hosts", gossip_core::SHORT_LEN),
         };
+
         text.to_owned()
     }
 }

@@ -1,32 +1,34 @@
-//! Limits of the kernel's neighbour (ARP) table. All network namespaces of a machine share them. A full mesh of n
-//! nodes needs n·(n−1) entries. Above the limit datagrams are dropped silently: with the usual limit of 1024, 100
-//! nodes reached only 11 % of their pairs.
+//! Raises the limits of the kernel's neighbour (ARP) table, if they are too low for an experiment's cluster.
+//!
+//! All network namespaces of a machine share these limits, and a full mesh of n nodes needs n·(n−1) entries. Above the
+//! limit, datagrams are dropped silently: with the usual limit of 1024, 100 nodes reached only 11 % of their pairs.
 
 use std::fs;
 use std::io;
 use std::path::Path;
 
-/// Folder of the limits.
+/// The folder with the kernel's three limits, `gc_thresh1` to `gc_thresh3`. The third is the hard limit.
 const FOLDER: &str = "/proc/sys/net/ipv4/neigh/default";
 
-/// Limits with room for a full mesh of more than a thousand nodes.
+/// The values to which the limits are raised. They have room for a full mesh of about a thousand nodes, and are raised
+/// further for a larger one.
 const RAISED: [u64; 3] = [100_000, 400_000, 1_000_000];
 
-/// Result of [`make_room`].
+/// The result of [`make_room`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Neighbours {
     /// The limits are high enough.
     Enough,
     /// The limits were too low and have been raised.
     Raised {
-        /// The limits before.
+        /// The limits before they were raised.
         before: [u64; 3],
     },
     /// The limits are too low and cannot be changed.
     TooFew {
-        /// The present limit.
+        /// The present hard limit.
         limit: u64,
-        /// Reason why it cannot be changed.
+        /// The reason why the limit cannot be changed.
         why: String,
     },
 }
@@ -38,15 +40,17 @@ pub fn make_room(nodes: u32) -> Neighbours {
 }
 
 fn make_room_in(folder: &Path, nodes: u32) -> Neighbours {
-    // The other entries are for the master, which talks to every node, and for the machine's own neighbours.
+    // The entries beyond the mesh are for the master, which talks to every node, and for the machine's own neighbours.
     let needed = u64::from(nodes) * u64::from(nodes) + 2 * u64::from(nodes) + 256;
+
     let Ok(before) = read(folder) else {
-        // Another kernel, or a sandbox that hides the limits.
+        // This is another kind of kernel, or a sandbox that hides the limits.
         return Neighbours::Enough;
     };
     if before[2] >= needed {
         return Neighbours::Enough;
     }
+
     match write(folder, RAISED.map(|value| value.max(needed))) {
         Ok(()) => Neighbours::Raised { before },
         Err(error) => Neighbours::TooFew { limit: before[2], why: error.to_string() },
@@ -54,7 +58,7 @@ fn make_room_in(folder: &Path, nodes: u32) -> Neighbours {
 }
 
 impl Neighbours {
-    /// Returns a note for the user, if there is something to tell.
+    /// Returns a message for the user, unless the limits were already high enough.
     #[must_use]
     pub fn note(&self) -> Option<String> {
         let [one, two, three] = RAISED;
@@ -82,7 +86,8 @@ fn read(folder: &Path) -> io::Result<[u64; 3]> {
     Ok(values)
 }
 
-/// Writes the limits, the largest first. The kernel accepts any order, but this one is consistent at every moment.
+/// Writes the limits, the largest first. The kernel accepts any order, but this order keeps the limits consistent at
+/// every moment.
 fn write(folder: &Path, values: [u64; 3]) -> io::Result<()> {
     for (number, value) in [1, 2, 3].into_iter().zip(values).rev() {
         fs::write(folder.join(format!("gc_thresh{number}")), format!("{value}\n"))?;
@@ -105,10 +110,12 @@ mod tests {
         let folder = folder([128, 512, 1024]);
         assert_eq!(make_room_in(folder.path(), 16), Neighbours::Enough);
         assert_eq!(read(folder.path()).expect("readable"), [128, 512, 1024]);
+
         let raised = make_room_in(folder.path(), 64);
         assert_eq!(raised, Neighbours::Raised { before: [128, 512, 1024] });
         assert!(raised.note().is_some_and(|note| note.contains("128 512 1024")));
         assert_eq!(read(folder.path()).expect("readable"), RAISED);
+
         assert_eq!(make_room_in(folder.path(), 64), Neighbours::Enough);
     }
 

@@ -1,4 +1,8 @@
-//! Places where nodes run. All implement one small trait, each in a file of its own.
+//! The backends on which the master of an experiment runs its nodes: local processes, network namespaces and
+//! containers.
+//!
+//! Each backend implements the trait `Backend` in a module of its own. This file also has the addresses and names that
+//! they share.
 
 pub mod arp;
 pub mod docker;
@@ -14,24 +18,24 @@ use std::path::PathBuf;
 use event_log::token::Token;
 use thiserror::Error;
 
-/// UDP port of gossip, the same at every node.
+/// The UDP port for gossip, which is the same at every node.
 pub const GOSSIP_PORT: u16 = 7400;
 
-/// TCP port of the master, if it has an address of its own.
+/// The TCP port of the master, on backends where it has an IP address of its own.
 pub const CONTROL_PORT: u16 = 7401;
 
 /// A node to be started.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeSpec {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its gossip address.
+    /// The node's gossip address.
     pub addr: SocketAddr,
-    /// Command line arguments of the agent.
+    /// The command line arguments of the node's agent.
     pub arguments: Vec<String>,
-    /// Folder in which the agent runs, unless it has a file system of its own.
+    /// The folder in which the agent runs, unless it has a file system of its own.
     pub folder: PathBuf,
-    /// Token of the run, for the agent's environment.
+    /// The secret token of the run, which the agent gets in its environment.
     pub token: Token,
 }
 
@@ -46,60 +50,60 @@ pub struct BackendError {
 }
 
 impl BackendError {
-    /// Makes an error: `what` failed because of `why`.
+    /// Creates an error which says that the action `what` failed because of `why`.
     #[expect(clippy::needless_pass_by_value, reason = "callers hand over the error that they got")]
     pub fn new(what: impl Into<String>, why: impl ToString) -> Self {
         Self { what: what.into(), why: why.to_string() }
     }
 }
 
-/// A place where nodes run.
+/// An environment in which the master can start and stop nodes.
 pub trait Backend {
     /// Returns the gossip address of the node with this index (from 0).
     ///
     /// # Errors
-    /// If no address is left.
+    /// Fails if no address is left.
     fn gossip_addr(&self, index: u32) -> Result<SocketAddr, BackendError>;
 
-    /// Returns the address at which the master listens for its nodes. Port 0 means any.
+    /// Returns the address at which the master listens for its nodes. Port 0 means any free port.
     fn control_addr(&self) -> SocketAddr;
 
-    /// Returns the number of nodes that are started at a time. More would not be quicker.
+    /// Returns the number of nodes to start at a time. Starting more at once would not be quicker.
     fn batch(&self) -> usize;
 
-    /// Starts these nodes, including those that ran before and left or were killed.
+    /// Starts these nodes. They may include nodes that ran before, and have left or were killed.
     ///
     /// # Errors
-    /// [`BackendError`]. Some of the nodes may run then.
+    /// Returns a [`BackendError`] if a node cannot be started. Some of the nodes may be running then.
     fn start(&mut self, nodes: &[NodeSpec]) -> impl Future<Output = Result<(), BackendError>>;
 
-    /// Kills a node (SIGKILL), so that it says no goodbye. The node is dead when this returns.
+    /// Kills a node with SIGKILL, so that it cannot announce its departure. The node is dead when this returns.
     ///
     /// # Errors
     /// [`BackendError`].
     fn kill(&mut self, name: &str) -> impl Future<Output = Result<(), BackendError>>;
 
-    /// Returns the names of the nodes whose process has ended for any reason, with the known cause.
+    /// Returns the nodes whose process has exited for any reason, each as its name and the cause as far as it is known.
     fn ended(&mut self) -> impl Future<Output = Vec<(String, String)>>;
 
-    /// Ends these nodes, so that the next [`start`](Self::start) makes new ones, with new arguments.
+    /// Stops and discards these nodes, so that the next [`start`](Self::start) creates new ones, with new arguments.
     ///
     /// # Errors
     /// [`BackendError`].
     fn discard(&mut self, names: &[String]) -> impl Future<Output = Result<(), BackendError>> {
         async move {
             for name in names {
-                // It may have ended or been killed before.
+                // The error is ignored, because the node may have exited or been killed already.
                 let _ = self.kill(name).await;
             }
             Ok(())
         }
     }
 
-    /// Stops all nodes, saves their output, and removes everything that was made for them.
+    /// Stops all nodes, saves their output, and removes everything that was created for them.
     ///
     /// # Errors
-    /// [`BackendError`]. Something may be left then, which the next start removes.
+    /// Returns a [`BackendError`] if a step fails. The next start removes whatever is left behind then.
     fn stop_all(&mut self) -> impl Future<Output = Result<(), BackendError>>;
 }
 
@@ -110,7 +114,7 @@ pub struct Subnet {
     prefix: u8,
 }
 
-/// Reason why a subnet cannot be used.
+/// The error for a text that is not a usable subnet.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{0:?} is not a private IPv4 network of 8 to 28 bits such as 10.77.0.0/16")]
 pub struct SubnetError(String);
@@ -125,15 +129,17 @@ impl Subnet {
         let (address, prefix) = text.split_once('/').ok_or_else(wrong)?;
         let address: Ipv4Addr = address.parse().map_err(|_| wrong())?;
         let prefix: u8 = prefix.parse().map_err(|_| wrong())?;
+
         if !(8..=28).contains(&prefix) || !address.is_private() {
             return Err(wrong());
         }
+
         let subnet = Self { base: address.to_bits(), prefix };
         if subnet.base & (subnet.size() - 1) == 0 { Ok(subnet) } else { Err(wrong()) }
     }
 
-    /// Returns the network of an instance: 10.77.0.0/16 for the default one and another one for each other, so that
-    /// several can run at the same time.
+    /// Returns the network of an instance. The default instance has 10.77.0.0/16, and the others have a second octet
+    /// that depends on their name, so that several can run at the same time.
     #[must_use]
     pub fn of_instance(instance: &Instance) -> Self {
         Self { base: u32::from_be_bytes([10, instance.octet(), 0, 0]), prefix: 16 }
@@ -143,8 +149,8 @@ impl Subnet {
         1 << (32 - self.prefix)
     }
 
-    /// Returns the address of the node with this index. `None` if the network is full; its last four addresses are
-    /// not for nodes.
+    /// Returns the address of the node with this index, or `None` if the network is full. The last four addresses of
+    /// the network are not for nodes.
     #[must_use]
     pub fn node(self, index: u32) -> Option<IpAddr> {
         (index < self.size() - 5).then(|| IpAddr::V4(Ipv4Addr::from_bits(self.base + 1 + index)))
@@ -171,7 +177,7 @@ impl Subnet {
     /// Returns the gossip address of the node with this index.
     ///
     /// # Errors
-    /// If the network is full.
+    /// Fails if the network is full.
     pub fn gossip_addr(self, index: u32) -> Result<SocketAddr, BackendError> {
         let ip = self.node(index).ok_or_else(|| {
             BackendError::new(
@@ -189,8 +195,9 @@ impl std::fmt::Display for Subnet {
     }
 }
 
-/// Name of everything that one master makes: containers, namespaces, networks, and the folder of notes.
-/// Masters of different instances can run at the same time, two of the same instance cannot.
+/// The name under which one master creates everything: containers, namespaces, networks, and the folder of notes from
+/// which a later master finds leftover processes. Masters of different instances can run at the same time, but two
+/// masters of the same instance cannot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Instance(String);
 
@@ -198,10 +205,10 @@ impl Instance {
     /// The default instance.
     pub const DEFAULT: &'static str = "hearsay";
 
-    /// Checks the name: 1 to 20 lower-case letters, digits and `-`, starting with a letter.
+    /// Parses an instance name: 1 to 20 lower-case letters, digits and `-`, starting with a letter.
     ///
     /// # Errors
-    /// A description of valid names.
+    /// Returns a message that describes the valid names, if `text` is not one.
     pub fn parse(text: &str) -> Result<Self, String> {
         let valid = (1..=20).contains(&text.len())
             && text.starts_with(|c: char| c.is_ascii_lowercase())
@@ -219,18 +226,20 @@ impl Instance {
         &self.0
     }
 
-    /// Returns the second octet of the instance's addresses.
+    /// Returns the second octet of the instance's addresses: 77 for the default instance, and otherwise a number from
+    /// 80 to 249 that is derived from the name.
     #[must_use]
     pub fn octet(&self) -> u8 {
         if self.0 == Self::DEFAULT {
             return 77;
         }
+
         let below = netem::seed::child(0, &self.0) % 170;
         80 + u8::try_from(below).expect("a number below 170 fits into a byte")
     }
 
-    /// Returns the name of a network interface: `stem` and a tag of the instance. The kernel allows at most 15
-    /// bytes.
+    /// Returns the name of a network interface: `stem`, followed by a tag unless this is the default instance. The tag
+    /// is a short hash of the instance's name, because the kernel allows at most 15 bytes.
     #[must_use]
     pub fn interface(&self, stem: &str) -> String {
         if self.0 == Self::DEFAULT { stem.to_owned() } else { format!("{stem}-{:06x}", self.tag()) }
@@ -256,6 +265,7 @@ mod tests {
         assert_eq!(net.node(255), Some("10.77.1.0".parse().expect("an address")));
         assert_eq!(net.master().to_string(), "10.77.255.253");
         assert_eq!(net.gateway().to_string(), "10.77.255.254");
+
         let small = subnet("192.168.3.16/28");
         assert_eq!(small.node(10).map(|ip| ip.to_string()), Some("192.168.3.27".to_owned()));
         assert_eq!(small.node(11), None);
@@ -274,10 +284,12 @@ mod tests {
     fn instances_have_names_of_their_own() {
         let usual = Instance::parse("hearsay").expect("valid");
         let other = Instance::parse("test-17").expect("valid");
+
         assert_eq!(Subnet::of_instance(&usual).to_string(), "10.77.0.0/16");
         assert_ne!(other.octet(), 77);
         assert_eq!(usual.interface("hsv0"), "hsv0");
         assert!(other.interface("hsv0").len() <= 15 && other.interface("hsv0") != "hsv0");
+
         for text in ["", "Hearsay", "1a", "a/b", "a-name-that-is-too-long"] {
             assert!(Instance::parse(text).is_err(), "{text}");
         }

@@ -1,4 +1,7 @@
-//! Anti-entropy: two members find the owners of which one has a newer state.
+//! Anti-entropy for state: two members compare digests to find the owners of which one of them has a newer state.
+//!
+//! A digest covers the *heads*, each of which identifies one version of an owner's state. To narrow down a difference,
+//! the owners are hashed into buckets. The members A and B exchange these messages:
 //!
 //! ```text
 //!   A: Digest    B: Buckets, if its digest differs    A: Have for those that differ, List    B: Have
@@ -14,16 +17,18 @@ use super::{Replicator, View};
 use crate::state::store::fingerprint;
 use crate::state::wire::{BITS_MAX, Head, Message};
 
-/// Most heads in one list.
+/// The maximum number of heads that one list announces.
 const HEADS_MAX: usize = 1024;
 
-/// Most departed members whose state is asked for with one digest.
+/// The maximum number of departed members whose state is requested along with one digest.
 const DEPARTED_MAX: usize = 4;
 
-/// Expected number of members that greet one of which they only heard.
+/// The expected number of members that send a digest to a new member that they have only heard of through others.
 const GREETERS: u32 = 3;
 
 impl Replicator {
+    /// Once per probe interval, drops obsolete data and starts a comparison with a random member. Returns the time of
+    /// the next comparison, or `None` if no state is known.
     pub(super) fn advance_digests(&mut self, view: View<'_>) -> Option<Instant> {
         let next = view.now + view.node.config().probe_interval;
         if self.is_unused() {
@@ -32,23 +37,27 @@ impl Replicator {
             self.next_digest = Some(next);
             self.store.sweep(view.now, view.node);
             self.pins.expire(view.now - view.node.config().gossip_interval * FAILURES_MAX.into());
+
             if let Some(peer) = self.peers(view).next() {
                 self.send_digest(view, peer);
                 self.ask_for_departed(view, peer);
                 self.seek_confirmation(view, peer);
             }
         }
+
         self.next_digest
     }
 
-    /// Offers a comparison to a member that is new or back, so that it need not wait for one.
+    /// Sends a digest to a member that is new or back, so that it need not wait for a comparison. `has_met` is true if
+    /// this agent noticed the member itself. Otherwise the digest is sent only by chance, so that few members send one.
     pub(super) fn greet(&mut self, view: View<'_>, member: SocketAddr, has_met: bool) {
         if has_met || self.rng.next_u32() % view.node.live_members().max(1) < GREETERS {
             self.send_digest(view, member);
         }
     }
 
-    /// Latecomers do not know departed members, so digests omit their state. Those who keep it ask for news.
+    /// Asks a peer for newer states of some departed members, if this agent keeps such states. Digests omit them,
+    /// because members that joined later do not know the departed ones.
     fn ask_for_departed(&mut self, view: View<'_>, peer: SocketAddr) {
         let departed = self.store.departed(view.node);
         if !departed.is_empty() {
@@ -65,36 +74,42 @@ impl Replicator {
         }
     }
 
+    /// Responds to a digest that differs from this agent's with the digests of its buckets.
     pub(super) fn on_digest(&mut self, view: View<'_>, from: SocketAddr, digest: u64) {
         if self.digests(view, 0) != [digest] {
-            // About four owners in a bucket.
+            // The number of buckets is chosen so that each has about four owners.
             let bits = (self.heads(view).count() / 4).max(1).ilog2().min(BITS_MAX.into()) as u8;
             let digests = self.digests(view, bits).into_iter().map(|digest| digest as u32);
             self.send(view, from, &Message::Buckets(digests.collect()));
         }
     }
 
+    /// Compares another member's bucket digests with this agent's, and exchanges the heads in the buckets that differ.
     pub(super) fn on_buckets(&mut self, view: View<'_>, from: SocketAddr, theirs: &[u32]) {
         let bits = theirs.len().trailing_zeros() as u8;
         let pairs = self.digests(view, bits).into_iter().zip(theirs).enumerate();
         let buckets: u64 = pairs.map(|(bucket, (own, &theirs))| u64::from(own as u32 != theirs) << bucket).sum();
+
         if buckets != 0 {
             self.send(view, from, &Message::List { bits, buckets });
             self.list(view, from, bits, buckets);
         }
     }
 
-    /// Announces the states in some buckets. One without room is named only to its owner, who may have to outbid it.
+    /// Announces the states in the buckets whose bit is set in `buckets`, out of 2^`bits` buckets. A state that did not
+    /// fit into memory is announced only to its owner, which may have to replace it with a higher epoch.
     pub(super) fn list(&mut self, view: View<'_>, to: SocketAddr, bits: u8, buckets: u64) {
         let held = self.states(view.node).filter(|(head, entries)| entries.is_some() || head.owner == to);
         let sorted = held.map(|(head, _)| (fingerprint(&head, bits).0, head));
         let mut heads: Vec<_> = sorted.filter(|&(bucket, _)| buckets >> bucket & 1 == 1).collect();
+
         if heads.len() > HEADS_MAX {
-            // Whole buckets, so that the next comparison is smaller.
+            // Whole buckets are sent, so that the next comparison finds fewer that differ.
             heads.sort_by_key(|&(bucket, _)| bucket);
             let first = self.rng.next_u32() as usize % heads.len();
             heads.rotate_left(first);
         }
+
         for (_, head) in heads.into_iter().take(HEADS_MAX) {
             self.send(view, to, &Message::Have { head, is_news: false });
         }
@@ -104,6 +119,7 @@ impl Replicator {
         self.own.iter().map(|own| own.head).chain(self.store.for_digests(view.node))
     }
 
+    /// Returns the digest of each of the 2^`bits` buckets.
     fn digests(&self, view: View<'_>, bits: u8) -> Vec<u64> {
         let mut digests = vec![0; 1 << bits];
         for (bucket, fingerprint) in self.heads(view).map(|head| fingerprint(&head, bits)) {

@@ -1,5 +1,8 @@
-//! Before it leaves, an owner asks each member until it holds the last state. It asks for its own last record, which
-//! only a holder can send: digests and lists also cover states that found no room. Release 0.1.2 responds too.
+//! Confirms that the other members hold an agent's last state (its keys and values) before the agent leaves.
+//!
+//! The agent asks each member for the last record of that state, until the member sends it back. Only a member that
+//! holds the state can do so, whereas digests and lists also cover states that did not fit into memory. Agents of
+//! release 0.1.2 respond to this request too.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -10,22 +13,26 @@ use gossip_core::Instant;
 use super::{Replicator, View};
 use crate::state::wire::{Head, Message};
 
-/// Time between two rounds, and most members in one. Their responses fit into Linux's default receive buffer.
+/// The time between two rounds of requests.
 const ROUND_INTERVAL: Duration = Duration::from_millis(25);
+/// The maximum number of members that are asked in one round. Their responses fit into Linux's default receive buffer.
 const ROUND_MAX: usize = 64;
 
-/// Probe intervals after which comparisons have spread a state that one member holds.
+/// The number of probe intervals after which anti-entropy is assumed to have spread a state that one member holds.
 const SPREAD_PERIODS: u32 = 30;
 
 #[derive(Debug)]
 pub(super) struct Handover {
+    /// The members that have not yet confirmed that they hold the last state.
     unconfirmed: BTreeSet<SocketAddr>,
-    /// Members in the order in which they are asked, each with the earliest time.
+    /// The members in the order in which they are asked, each with the earliest time for its request.
     turns: VecDeque<(Instant, SocketAddr)>,
     next_round: Instant,
 }
 
 impl Replicator {
+    /// Starts the handover. It is skipped if this agent has no state, or if some member holds the state and there has
+    /// been time for it to spread.
     pub(in crate::state) fn begin_handover(&mut self, view: View<'_>) {
         let has_spread = view.now.since(self.written) > view.node.config().probe_interval * SPREAD_PERIODS;
         if self.handover.is_none() && self.own.is_some() && !(has_spread && self.is_handed_over()) {
@@ -35,7 +42,7 @@ impl Replicator {
         }
     }
 
-    /// Returns true if another member is known to hold this agent's last state, or there is none.
+    /// Returns true if another member is known to hold this agent's last state, or if this agent has no state.
     pub(in crate::state) fn is_handed_over(&self) -> bool {
         self.own.as_ref().is_none_or(|own| self.confirmed == Some(own.head))
     }
@@ -46,7 +53,7 @@ impl Replicator {
         members.filter(move |&member| view.replicates(member))
     }
 
-    /// Finds a holder of a state that has stopped changing, so that a later leave needs no response.
+    /// Asks `peer` to confirm a state that has stopped changing, so that a later leave need not wait for a response.
     pub(super) fn seek_confirmation(&mut self, view: View<'_>, peer: SocketAddr) {
         let is_quiet = view.now.since(self.written) >= view.node.config().probe_interval;
         if let Some(own) = self.own.as_ref().filter(|_| is_quiet && !self.is_handed_over()) {
@@ -54,7 +61,8 @@ impl Replicator {
         }
     }
 
-    /// A member has sent a part of a state of this address.
+    /// Handles a segment of this address's state that `member` has sent back. It confirms the state if `head` is the
+    /// present one.
     pub(super) fn on_confirmation(&mut self, member: SocketAddr, head: Head) {
         if self.own.as_ref().is_some_and(|own| own.head == head) {
             self.confirmed = Some(head);
@@ -64,8 +72,10 @@ impl Replicator {
         }
     }
 
+    /// Sends the round of requests that is due. Returns the time of the next round, or `None` if nobody is left to ask.
     pub(super) fn advance_handover(&mut self, view: View<'_>) -> Option<Instant> {
         let (head, handover) = (self.own.as_ref()?.head, self.handover.as_mut()?);
+
         let mut round = Vec::new();
         if handover.next_round <= view.now {
             handover.next_round = view.now + ROUND_INTERVAL;
@@ -76,6 +86,7 @@ impl Replicator {
             handover.turns.extend(round.iter().map(|&member| (again, member)));
         }
         let due = (!handover.turns.is_empty()).then_some(handover.next_round);
+
         for member in round {
             self.send(view, member, &Message::Have { head, is_news: false });
             self.send(view, member, &want_last_record(head));

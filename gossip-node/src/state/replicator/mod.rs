@@ -1,6 +1,11 @@
-//! Replication of state: a state machine without IO beside the core, from which it reads the members.
+//! Replicates each member's state (its keys and values) to all other members. The replicator is a state machine without
+//! IO, which runs beside the core and reads the core's member table.
 //!
-//! `news` forwards changes at once, `compare` finds what that missed, and `transfer` fetches it.
+//! `news` forwards changes at once, `compare` finds the changes that forwarding has missed, and `transfer` fetches them
+//! from `serve`. `handover` confirms that others hold the state of an agent that leaves.
+//!
+//! A *head* identifies one version of an owner's state. A state with a higher *epoch* replaces the whole earlier one,
+//! and a *life* is one run of a member.
 
 mod compare;
 mod handover;
@@ -29,7 +34,7 @@ use crate::Error;
 use handover::Handover;
 use news::News;
 
-/// The time of an input, and the members then.
+/// The time of an input, and the core's node with the members at that time.
 #[derive(Clone, Copy)]
 pub(super) struct View<'a> {
     pub(super) now: Instant,
@@ -37,7 +42,7 @@ pub(super) struct View<'a> {
 }
 
 impl View<'_> {
-    /// Returns the bytes that a datagram has for messages.
+    /// Returns the number of bytes that a datagram has for messages, after the leading `SERVICE` byte.
     fn room(self) -> usize {
         event_payload_max::<SocketAddr>(self.node.config()) - 1
     }
@@ -52,46 +57,58 @@ impl View<'_> {
     }
 }
 
-/// Most bytes of this agent's keys and values, and most memory for those of others.
+/// The limits of the replication, from the agent's configuration.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
+    /// The maximum bytes of this agent's own keys and values.
     pub(super) own: usize,
+    /// The maximum memory for the states of all other members, in bytes.
     pub(super) others: usize,
-    /// The states of members that are dead or have left stay readable, and count like the others.
+    /// True if the states of members that are dead or have left stay readable. They then count towards `others` like
+    /// the states of live members.
     pub(super) keeps_departed: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct Replicator {
-    /// `None` until there is something to state.
+    /// This agent's own state. It is `None` until a key is set, or until the state of a former life must be replaced.
     own: Option<Own>,
     own_max: usize,
-    /// Time of the last change, and the last head that another member was seen to hold.
+    /// The time of the last change of this agent's own state.
     written: Instant,
+    /// The last head of this agent's state that another member was seen to hold.
     confirmed: Option<Head>,
     handover: Option<Handover>,
-    /// The highest epoch that this address is known to have had. Its number begins at the wall clock.
+    /// The highest epoch that this address is known to have had. Its number starts from the wall clock's time.
     epoch: Epoch,
-    /// Earliest time at which this agent outbids the state of a former life again.
+    /// The earliest time at which this agent may again replace the state of a former life with a higher epoch.
     next_outbid: Instant,
     store: Store,
     rng: Xoshiro256PlusPlus,
+    /// The changes that wait to be forwarded, by owner.
     news: Queue<News>,
-    /// Time at which the flushes of news so far are paid for.
+    /// The clock that limits the rate of forwarding. Each flush of `news` advances it by one flush interval, and it may
+    /// run only a few intervals ahead of the present.
     paid: Instant,
-    /// `None` if it is to be searched.
+    /// The cached next member on the ring of addresses, or `None` if it has to be looked up again.
     successor: Option<SocketAddr>,
     next_digest: Option<Instant>,
+    /// The announced states whose transfer has not begun yet, by owner.
     offers: Queue<Offer>,
+    /// The transfers in progress, by owner.
     fetches: BTreeMap<SocketAddr, Fetch>,
-    /// End of the running interval, and the datagrams in its responses.
+    /// The end of the current interval for limiting responses, and the number of datagrams sent as responses in it.
     responses: (Instant, usize),
-    /// Requests that wait for the next interval, by reader and owner.
+    /// The `Want` requests that wait for the next interval, by requester and owner.
     wants: Queue<Rank, (SocketAddr, SocketAddr)>,
+    /// The copies of states that other members are fetching from this agent.
     pins: Pins,
     outbox: VecDeque<(SocketAddr, Vec<u8>)>,
+    /// The number of datagrams with an invalid message.
     invalid: u64,
+    /// The number of requests that exceeded the limit of responses.
     deferred: u64,
+    /// The number of transfers that were given up.
     abandoned: u64,
 }
 
@@ -123,7 +140,7 @@ impl Replicator {
         }
     }
 
-    /// Changes this agent's keys. Returns the number of those that had another value.
+    /// Changes this agent's keys. Returns the number of keys whose value has changed.
     pub(super) fn update(&mut self, view: View<'_>, changes: Changes) -> Result<usize, Error> {
         let was_stated = self.own.is_some();
         let mut own = self.own.take().unwrap_or_else(|| Own::new(view.node.local(), self.new_epoch(view)));
@@ -131,6 +148,7 @@ impl Replicator {
         let result = own.update(changes, self.own_max);
         let (has_changed, needs_compaction) = (own.head != before, own.needs_compaction());
         self.own = (was_stated || has_changed).then_some(own);
+
         if has_changed {
             self.written = view.now;
             self.store.changed.insert(before.owner);
@@ -139,15 +157,16 @@ impl Replicator {
         if needs_compaction {
             self.restate(view);
         }
+
         result
     }
 
-    /// Checks that these could be the first changes.
+    /// Checks that these changes would be accepted as the agent's initial state, without applying them.
     pub(super) fn check_first(&self, changes: Changes) -> Result<(), Error> {
         Own::new(([0; 4], 0).into(), self.epoch).update(changes, self.own_max).map(drop)
     }
 
-    /// Takes the messages in a datagram of a live member.
+    /// Handles the messages in a datagram from a live member.
     fn receive(&mut self, view: View<'_>, from: SocketAddr, bytes: &[u8]) {
         let mut reader = Reader::new(bytes);
         while !reader.rest().is_empty() {
@@ -155,6 +174,7 @@ impl Replicator {
                 self.invalid += 1;
                 return;
             };
+
             match message {
                 Message::Have { head, .. } if head.owner == view.node.local() => self.on_own_head(view, head),
                 Message::Have { head, is_news } => self.on_offer(view, Offer { head, source: from, is_news }),
@@ -168,7 +188,7 @@ impl Replicator {
         }
     }
 
-    /// Takes an event of the core.
+    /// Handles an event of the core: a datagram about state, or a change of a member.
     pub(super) fn on_event(&mut self, view: View<'_>, event: &Event<SocketAddr>) {
         let owner = match *event {
             Event::ServiceMessage { from, ref payload, .. } if let [SERVICE, messages @ ..] = &payload[..] => {
@@ -191,29 +211,31 @@ impl Replicator {
                 self.fetches.remove(&addr);
                 addr
             }
-            // Readers see names.
+            // Readers see the owner's name with each entry, so new metadata count as a change.
             Event::MetadataChanged { addr } => addr,
             _ => return,
         };
+
         self.store.changed.insert(owner);
     }
 
-    /// Does what is due, and returns the time at which something else is. Call it after all other inputs, and then take
-    /// the datagrams.
+    /// Does the work that is due, and returns the time at which it must be called again, if any. Call it after all
+    /// other inputs, and then take the datagrams with `poll_transmit`.
     pub(super) fn advance(&mut self, view: View<'_>) -> Option<Instant> {
         if self.own.as_ref().is_some_and(|own| own.head.epoch.life < view.own_life()) {
             self.restate(view);
         }
+
         let steps = [Self::advance_responses, Self::advance_fetches, Self::advance_news, Self::advance_handover];
         steps.map(|step| step(self, view)).into_iter().chain([self.advance_digests(view)]).flatten().min()
     }
 
-    /// Returns the payload of the next service message, and its receiver.
+    /// Returns the receiver and the payload of the next service message to send.
     pub(super) fn poll_transmit(&mut self) -> Option<(SocketAddr, Vec<u8>)> {
         self.outbox.pop_front()
     }
 
-    /// Returns the owners of which readers may see something else than at the last call.
+    /// Returns the owners whose state may look different to readers since the last call.
     pub(super) fn take_changed(&mut self) -> BTreeSet<SocketAddr> {
         std::mem::take(&mut self.store.changed)
     }
@@ -223,27 +245,29 @@ impl Replicator {
         self.own.iter().map(|own| own.head.owner).chain(self.store.owners())
     }
 
-    /// Returns a state as readers see it. One that found no room has no entries.
+    /// Returns an owner's state as readers see it. A state that did not fit into memory has a head but no entries.
     pub(super) fn state(&self, node: &Node<SocketAddr>, owner: SocketAddr) -> Option<(Head, Option<&Arc<Entries>>)> {
         let own = self.own.as_ref().filter(|own| own.head.owner == owner);
         own.map(|own| (own.head, Some(own.log.entries()))).or_else(|| self.store.readable(node, owner))
     }
 
-    /// Returns true for the state of another member that readers would see, if only an older one is known.
+    /// Returns true if readers would see the state `head` of another member, but this agent knows only an older state
+    /// or none.
     pub(super) fn lacks(&self, node: &Node<SocketAddr>, head: &Head) -> bool {
         head.owner != node.local() && self.store.lacks(node, head)
     }
 
-    /// Returns the live owners of which a newer state is known, and the time since which it is.
+    /// Returns the live owners whose newest known state has not arrived, each with the time at which the lag began.
     pub(super) fn lags(&self, node: &Node<SocketAddr>) -> impl Iterator<Item = (SocketAddr, Instant)> {
         self.store.lags(node)
     }
 
-    /// Returns the states of the live members. Those that found no room have no entries.
+    /// Returns the states of the live members. A state that did not fit into memory has no entries.
     pub(super) fn states(&self, node: &Node<SocketAddr>) -> impl Iterator<Item = (Head, Option<&Arc<Entries>>)> {
         self.own.iter().map(|own| (own.head, Some(own.log.entries()))).chain(self.store.visible(node))
     }
 
+    /// Returns the number of states that were refused for lack of memory.
     pub(super) const fn refused(&self) -> u64 {
         self.store.refused
     }
@@ -262,25 +286,28 @@ impl Replicator {
         self.store.used()
     }
 
-    /// A planted bug: transfers chase the newest state.
+    /// Plants a bug for the tests: without pins, transfers chase the newest state.
     #[cfg(test)]
     pub(super) fn lose_pins(&mut self) {
         self.pins = Pins::default();
     }
 
+    /// Returns true if this agent knows of no state at all, neither its own nor another member's.
     fn is_unused(&self) -> bool {
         self.own.is_none() && self.store.is_empty()
     }
 
+    /// Returns the state of any owner that this agent holds, whether or not readers see it.
     fn state_of(&self, owner: SocketAddr) -> Option<(Head, &Log)> {
         let own = self.own.as_ref().filter(|own| own.head.owner == owner);
         own.map(|own| (own.head, &own.log)).or_else(|| self.store.get(owner))
     }
 
-    /// Another member holds a state of this address. If that of a former life wins, this agent's has to replace it.
+    /// Handles the news that another member holds a state of this agent's address. If that state is from a former life
+    /// and outranks the present one, this agent outbids it by beginning a higher epoch.
     fn on_own_head(&mut self, view: View<'_>, head: Head) {
         let wins = self.own.as_ref().is_none_or(|own| head.rank() > own.head.rank());
-        // Two agents at one address would outbid each other for ever.
+        // The rate is limited, because two agents at one address would outbid each other for ever.
         if wins && is_current(view.node, &head) && view.now >= self.next_outbid {
             self.next_outbid = view.now + view.node.config().probe_interval;
             self.epoch = self.epoch.max(head.epoch);
@@ -288,7 +315,7 @@ impl Replicator {
         }
     }
 
-    /// Begins a new epoch with the same keys.
+    /// Begins a new epoch with the same keys, and announces it.
     fn restate(&mut self, view: View<'_>) {
         let (local, epoch) = (view.node.local(), self.new_epoch(view));
         self.own.get_or_insert_with(|| Own::new(local, epoch)).rewrite(epoch);
@@ -296,7 +323,8 @@ impl Replicator {
         self.announce(local, Default::default(), local);
     }
 
-    /// The random step keeps two processes apart whose clocks start at the same time.
+    /// Advances to a new, higher epoch. The step is random, so that two processes whose clocks start at the same time
+    /// get different epochs.
     fn new_epoch(&mut self, view: View<'_>) -> Epoch {
         let number = self.epoch.number.saturating_add(1 + (self.rng.next_u64() >> 44));
         self.epoch = Epoch { life: self.epoch.life.max(view.own_life()), number };
@@ -307,7 +335,8 @@ impl Replicator {
         self.send_bytes(view, to, &message.to_bytes());
     }
 
-    /// Adds a message to the last datagram, or begins another.
+    /// Appends a message to the last queued datagram if that has the same receiver and enough room, and otherwise
+    /// begins a new datagram.
     fn send_bytes(&mut self, view: View<'_>, to: SocketAddr, message: &[u8]) {
         match self.outbox.back_mut() {
             Some((last, bytes)) if *last == to && bytes.len() + message.len() <= 1 + view.room() => {

@@ -1,4 +1,5 @@
-//! Forwarding of changes, like that of events: at once, to the successor on the ring and to random members.
+//! Forwards changes of state in the same way as events: at once, to random members and to the successor, which is the
+//! next member on the ring of addresses.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -8,54 +9,68 @@ use gossip_core::{Fanout, Instant, MemberState};
 use super::{Replicator, View};
 use crate::state::wire::{Message, Rank, Segment};
 
-/// Time between two flushes in the long run, and those that may come at once. Changes in between travel together.
+/// The average time between two flushes, each of which sends waiting changes. Changes in between travel together.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(20);
+/// The number of flushes that may follow each other without a pause.
 const FLUSH_BURST: u32 = 8;
 
-/// Datagrams per receiver in a flush: those with changes, and all. The others only announce changes.
+/// The number of datagrams per receiver that a flush fills with the changes themselves. Further changes are only
+/// announced.
 const CHANGES_MAX: usize = 2;
+/// The number of datagrams per receiver that a flush fills in total.
 const DATAGRAMS_MAX: usize = 4;
 
 /// A change that is to be forwarded.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct News {
+    /// The epoch and version of the state before the change.
     before: Rank,
+    /// The member that the change came from, which need not be sent it again.
     source: SocketAddr,
 }
 
 impl Replicator {
+    /// Queues a change of `owner`'s state for forwarding. It is merged with a change of that owner that is still
+    /// waiting.
     pub(super) fn announce(&mut self, owner: SocketAddr, before: Rank, source: SocketAddr) {
         self.news.push(owner, News { before, source }, |waiting, later| waiting.source = later.source);
     }
 
+    /// Flushes the waiting changes as far as the rate limit allows. Returns the time of the next flush, if one has to
+    /// wait.
     pub(super) fn advance_news(&mut self, view: View<'_>) -> Option<Instant> {
         while !self.news.is_empty() && view.node.live_members() > 1 {
             let due = self.paid - FLUSH_INTERVAL * (FLUSH_BURST - 1);
             if due > view.now {
                 return Some(due);
             }
+
             self.paid = self.paid.max(view.now) + FLUSH_INTERVAL;
             self.flush(view);
         }
         None
     }
 
+    /// Sends one batch of waiting changes to the successor and to random members.
     fn flush(&mut self, view: View<'_>) {
         let (mut messages, mut len) = (Vec::new(), 0);
         while len < DATAGRAMS_MAX * view.room()
             && let Some((owner, News { before: (epoch, version), source })) = self.news.pop()
         {
             let Some((head, log)) = self.state_of(owner) else { continue };
+
             let segment = (len < CHANGES_MAX * view.room())
                 .then(|| log.segment(head, if epoch == head.epoch { version } else { 0 }, view.room()));
             let message = match segment.filter(|segment| segment.to == head.version) {
                 Some(segment) => Message::Segment(Segment { is_news: true, ..segment }),
                 None => Message::Have { head, is_news: true },
             };
+
             let bytes = message.to_bytes();
             len += bytes.len();
             messages.push(([owner, source], bytes));
         }
+
         let successor = self.successor(view);
         let count = Fanout::Logarithmic.calls(&view.node.local(), view.node.live_members()) as usize;
         let others = self.peers(view).filter(|&peer| Some(peer) != successor);
@@ -66,7 +81,8 @@ impl Replicator {
         }
     }
 
-    /// Unlike the core's ring, this one skips members that do not replicate state.
+    /// Returns the next alive member on the ring. Unlike the core's ring, this one skips members that do not replicate
+    /// state.
     fn successor(&mut self, View { node, .. }: View<'_>) -> Option<SocketAddr> {
         if self.successor.is_none_or(|member| node.lacks_extensions(&member)) {
             let alive = node.members().filter(|member| member.state == MemberState::Alive).map(|member| member.addr);

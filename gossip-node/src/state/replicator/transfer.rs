@@ -1,4 +1,5 @@
-//! Transfers of states. The receiver asks for each burst of segments; `serve` has the sender.
+//! The receiver's side of a transfer of state: it requests one burst of segments after another, and repeats requests
+//! that fail. The sender's side is in `serve`.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,56 +10,69 @@ use super::{Replicator, View};
 use crate::state::fetch::{BURST, Fetch, Offer};
 use crate::state::wire::Segment;
 
-/// Most datagrams that are asked for at a time. They fit into Linux's default receive buffer.
+/// The maximum number of datagrams that all transfers together request at a time. They fit into Linux's default receive
+/// buffer.
 const WINDOW: usize = 64;
 
-/// Requests without progress after which other members are asked: at first, and once something has arrived. Their state
-/// may be newer, and make that worthless.
+/// The number of failed requests after which other members are asked, if nothing has arrived yet.
 const FAILURES_PER_SOURCE: u8 = 2;
+/// The number of failed requests after which other members are asked, once something has arrived. It is higher because
+/// their state may be newer, which can make the received data worthless.
 const FAILURES_AFTER_PROGRESS: u8 = 8;
 
-/// Requests without progress after which a transfer is abandoned.
+/// The number of requests without progress after which a transfer is abandoned.
 pub(super) const FAILURES_MAX: u8 = 16;
 
-/// Time that a missing segment gets after the last one of its response.
+/// The time to wait for a missing segment after the last segment of its response has arrived.
 const REORDER_WINDOW: Duration = Duration::from_millis(5);
 
-/// Most memory for unfinished transfers, bytes.
+/// The maximum memory for unfinished transfers, in bytes.
 const UNFINISHED_MAX: usize = 16 << 20;
 
 impl Replicator {
+    /// Handles a member's announcement of a state. If the state is wanted, its transfer is queued, or follows the
+    /// running transfer of the same owner.
     pub(in crate::state) fn on_offer(&mut self, view: View<'_>, offer: Offer) {
         if self.store.admit(view.now, view.node, offer.head).is_none() {
             return;
         }
+
         match self.fetches.get_mut(&offer.head.owner) {
             Some(fetch) => merge(fetch.next.get_or_insert(offer), offer),
             None => self.offers.push(offer.head.owner, offer, merge),
         }
     }
 
+    /// Adds a segment to the transfer of its owner's state. The segment may be a requested one or a forwarded change.
     pub(super) fn on_segment(&mut self, view: View<'_>, source: SocketAddr, segment: Segment) {
         let offer = Offer { head: segment.head, source, is_news: segment.is_news };
         let Some(base) = self.store.admit(view.now, view.node, offer.head) else { return };
         let (owner, epoch) = (offer.head.owner, offer.head.epoch);
+
         if self.fetches.get(&owner).is_some_and(|fetch| sets_back(fetch, offer, &segment)) {
             return self.on_offer(view, offer);
         }
+
         let running = self.fetches.remove(&owner);
         let was_running = running.is_some();
         let mut fetch = running.filter(|it| it.offer.head.epoch >= epoch).unwrap_or(Fetch::new(offer, base, view.now));
         let progress = if fetch.offer.head.epoch == epoch { fetch.receive(segment) } else { None };
         fetch.offer.is_news |= offer.is_news;
+
         if fetch.is_complete() {
             return self.finish(view, fetch);
         }
+
+        // A segment that belongs to no transfer, and is not complete by itself, counts only as an announcement.
         if !was_running {
             return self.on_offer(view, offer);
         }
+
         if fetch.size() + self.fetches.values().map(Fetch::size).sum::<usize>() > UNFINISHED_MAX {
             self.abandoned += 1;
             return;
         }
+
         if let Some(has_ended) = progress {
             if fetch.newest == Some(offer.head) {
                 fetch.offer.source = source;
@@ -70,25 +84,32 @@ impl Replicator {
         } else if offer.is_news {
             merge(fetch.next.get_or_insert(offer), offer);
         }
+
         if fetch.has_new_gap() {
             fetch.due = fetch.due.min(view.now + REORDER_WINDOW);
         }
+
         self.fetches.insert(owner, fetch);
     }
 
+    /// Stores the result of a complete transfer, forwards it if it is new, and takes up the next offer for that owner.
     fn finish(&mut self, view: View<'_>, fetch: Fetch) {
         let (Offer { head, source, is_news }, next) = (fetch.offer, fetch.next);
         let before = self.store.get(head.owner).map(|(head, _)| head.rank()).unwrap_or_default();
         let is_applied = fetch.finish().is_some_and(|patch| self.store.apply(view.now, view.node, patch));
-        // What comes from its owner may be known to nobody else yet.
+
+        // A state that comes straight from its owner is forwarded too, because no other member may know it yet.
         if is_applied && (is_news || source == head.owner || next.is_some_and(|next| next.is_news)) {
             self.announce(head.owner, before, source);
         }
+
         if let Some(next) = next {
             self.on_offer(view, next);
         }
     }
 
+    /// Repeats the requests that are overdue, and starts waiting transfers as far as `WINDOW` allows. Returns the next
+    /// deadline.
     pub(super) fn advance_fetches(&mut self, view: View<'_>) -> Option<Instant> {
         let due = view.now + view.node.config().gossip_interval;
         let overdue: Vec<_> = self.fetches.extract_if(.., |_, fetch| fetch.due <= view.now).collect();
@@ -98,6 +119,9 @@ impl Replicator {
                 self.abandoned += 1;
                 continue;
             }
+
+            // After too many failures, the requests alternate between the source of the latest offer and a random
+            // member.
             let to = match (fetch.failures / patience(&fetch), fetch.failures % 2) {
                 (0, _) => fetch.offer.source,
                 (_, 0) => fetch.next.unwrap_or(fetch.offer).source,
@@ -107,6 +131,7 @@ impl Replicator {
             fetch.due = due;
             self.fetches.insert(owner, fetch);
         }
+
         let mut weight: usize = self.fetches.values().map(Fetch::weight).sum();
         while weight + BURST <= WINDOW
             && let Some((owner, offer)) = self.offers.pop()
@@ -117,25 +142,31 @@ impl Replicator {
             self.send(view, offer.source, &fetch.want());
             self.fetches.insert(owner, fetch);
         }
+
         self.fetches.values().map(|fetch| fetch.due).min()
     }
 }
 
+/// Returns the number of failed requests after which a transfer turns to other members.
 fn patience(fetch: &Fetch) -> u8 {
     if fetch.newest.is_some() { FAILURES_AFTER_PROGRESS } else { FAILURES_PER_SOURCE }
 }
 
-/// Returns true if a segment would move the goal of a transfer that is making progress.
+/// Returns true if a segment would set a transfer back, because it belongs to a newer state and does not complete it. A
+/// requested segment is accepted all the same if it comes from the transfer's source, or if the transfer is not making
+/// progress.
 fn sets_back(fetch: &Fetch, offer: Offer, segment: &Segment) -> bool {
     let goal = fetch.newest.unwrap_or(fetch.offer.head);
     let is_other_epoch = offer.head.epoch > goal.epoch;
     let is_end =
         if is_other_epoch { segment.from == 0 && segment.to == offer.head.version } else { fetch.ends_with(segment) };
     let is_asked = offer.source == fetch.offer.source || fetch.newest.is_none() || fetch.failures >= patience(fetch);
+
     offer.head.rank() > goal.rank() && !is_end && (offer.is_news || !is_asked)
 }
 
-/// Keeps the offer of the newer state. It is news if either is.
+/// Keeps the offer of the newer state in `waiting`. The result is marked for forwarding (`is_news`) if either offer
+/// was.
 fn merge(waiting: &mut Offer, later: Offer) {
     let is_news = waiting.is_news || later.is_news;
     *waiting = Offer { is_news, ..if later.head.rank() >= waiting.head.rank() { later } else { *waiting } };

@@ -1,4 +1,5 @@
-//! HTTP requests to the container engine, over its Unix socket.
+//! A minimal HTTP client for the API of the container engine (Docker), over its Unix socket. The master's Docker
+//! backend sends its requests through it.
 
 use std::io;
 use std::time::Duration;
@@ -9,21 +10,21 @@ use thiserror::Error;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
-/// Path of the engine's socket, unless `DOCKER_HOST` or a context names another.
+/// The path of the engine's socket, unless `DOCKER_HOST` or a Docker context names another.
 pub(super) const SOCKET: &str = "/var/run/docker.sock";
 
-/// Time limit for an answer that has an end.
+/// The timeout of a request whose response is read to its end. A streamed response has none.
 const ANSWER_LIMIT: Duration = Duration::from_secs(120);
 
-/// A container engine.
+/// A client of a container engine.
 #[derive(Debug, Clone)]
 pub struct Engine {
     socket: String,
-    /// Beginning of every path, such as `/v1.44`. Empty until the version is known.
+    /// The version prefix of every path, such as `/v1.44`. It is empty until the version is known.
     prefix: String,
 }
 
-/// Reason why a request failed.
+/// The reason why a request failed.
 #[derive(Debug, Error)]
 pub(super) enum ApiError {
     /// The engine cannot be reached, or its answer cannot be read.
@@ -32,20 +33,20 @@ pub(super) enum ApiError {
     /// The engine refused the request.
     #[error("{message} (status {status})")]
     Refused {
-        /// HTTP status code.
+        /// The HTTP status code.
         status: u16,
-        /// Reason that the engine gives.
+        /// The reason that the engine gives.
         message: String,
     },
 }
 
 impl Engine {
-    /// Returns the engine at a socket. With a `version`, all requests ask for that version of the API.
+    /// Creates a client for the engine at `socket`. With a `version`, all requests ask for that version of the API.
     pub(super) fn new(socket: &str, version: Option<&str>) -> Self {
         Self { socket: socket.to_owned(), prefix: version.map(|version| format!("/v{version}")).unwrap_or_default() }
     }
 
-    /// Returns the path of its socket.
+    /// Returns the path of the engine's socket.
     pub(super) fn socket(&self) -> &str {
         &self.socket
     }
@@ -57,6 +58,7 @@ impl Engine {
             self.open(method, path, body).await?.read_to_end(&mut text).await?;
             Ok(if text.is_empty() { Value::Null } else { serde_json::from_slice(&text).map_err(io::Error::from)? })
         };
+
         let late = |_| Err(io::Error::from(io::ErrorKind::TimedOut).into());
         tokio::time::timeout(ANSWER_LIMIT, answer).await.unwrap_or_else(late)
     }
@@ -64,8 +66,9 @@ impl Engine {
     /// Sends a request and returns the connection, from which the body of the answer can be read.
     pub(super) async fn open(&self, method: &str, path: &str, body: &Value) -> Result<BufReader<UnixStream>, ApiError> {
         let mut stream = BufReader::new(UnixStream::connect(&self.socket).await?);
+
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        // The end of the connection ends an answer in HTTP 1.0. In 1.1 it could come in chunks.
+        // HTTP/1.0 is used because its responses end with the connection. In HTTP/1.1 the body could come in chunks.
         let request = format!(
             "{method} {}{path} HTTP/1.0\r\nHost: docker\r\nContent-Type: application/json\r\n\
              Content-Length: {}\r\n\r\n{body}",
@@ -73,16 +76,20 @@ impl Engine {
             body.len()
         );
         stream.write_all(request.as_bytes()).await?;
+
         let mut line = String::new();
         stream.read_line(&mut line).await?;
         let status = line.split(' ').nth(1).and_then(|code| code.parse().ok()).unwrap_or(0);
+        // The headers are not needed. They end with an empty line.
         while !line.trim_end().is_empty() {
             line.clear();
             stream.read_line(&mut line).await?;
         }
+
         if (200..400).contains(&status) {
             return Ok(stream);
         }
+
         let mut text = String::new();
         stream.read_to_string(&mut text).await?;
         let reason = serde_json::from_str::<Value>(&text).ok();
@@ -91,11 +98,11 @@ impl Engine {
     }
 }
 
-/// Output of a container, as the engine sends it.
+/// A reader of a container's output, as the engine streams it.
 #[derive(Debug)]
 pub(super) struct Output {
     stream: BufReader<UnixStream>,
-    /// True if the container has a terminal. Its output is then not divided into pieces.
+    /// True if the container has a terminal. Its output is then a raw stream without frames.
     tty: bool,
 }
 
@@ -104,7 +111,8 @@ impl Output {
         Self { stream, tty }
     }
 
-    /// Returns the next piece, and whether it was written to the standard output. An empty piece is the end.
+    /// Returns whether the next piece of output was written to standard output, and that piece. With a terminal, the
+    /// flag is always false. An empty piece marks the end.
     pub(super) async fn next(&mut self) -> io::Result<(bool, Vec<u8>)> {
         let mut piece = Vec::new();
         if self.tty {
@@ -113,12 +121,14 @@ impl Output {
             self.stream.consume(piece.len());
             return Ok((false, piece));
         }
-        // Before each piece: the number of the file descriptor, three zeros, and the length.
+
+        // Each frame begins with the number of the file descriptor, three zeros, and the length.
         let mut head = [0; 8];
         match self.stream.read_exact(&mut head).await {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok((false, piece)),
             result => result?,
         };
+
         let length = u32::from_be_bytes([head[4], head[5], head[6], head[7]]);
         (&mut self.stream).take(length.into()).read_to_end(&mut piece).await?;
         Ok((head[0] == 1, piece))
@@ -136,10 +146,11 @@ mod tests {
     use super::*;
     use tokio::net::UnixListener;
 
-    /// Answers one request with these bytes, and returns an engine that sends it.
+    /// Starts a fake engine that answers one request with `answer`, and returns a client for it.
     fn answering(folder: &tempfile::TempDir, answer: &'static str) -> Engine {
         let socket = folder.path().join("socket");
         let listener = UnixListener::bind(&socket).expect("the folder is new");
+
         tokio::spawn(async move {
             let (mut stream, _) = listener.accept().await.expect("a request comes");
             let mut request = [0; 1000];
@@ -147,6 +158,7 @@ mod tests {
             assert!(request[..length].starts_with(b"GET /v1.44/x HTTP/1.0\r\n"));
             stream.write_all(answer.as_bytes()).await.expect("the other side reads");
         });
+
         Engine::new(&socket.to_string_lossy(), Some("1.44"))
     }
 
@@ -155,6 +167,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let engine = answering(&folder, "HTTP/1.0 200 OK\r\nServer: x\r\n\r\n[1]");
         assert_eq!(engine.call("GET", "/x", &Value::Null).await.expect("it is accepted"), serde_json::json!([1]));
+
         let folder = tempfile::tempdir().expect("a temporary folder");
         let engine = answering(&folder, "HTTP/1.0 404 Not Found\r\n\r\n{\"message\":\"no x\"}");
         let error = engine.call("GET", "/x", &Value::Null).await.expect_err("it is refused");

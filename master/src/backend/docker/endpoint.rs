@@ -1,4 +1,5 @@
-//! Finds the container engine as the command `docker` does, and decides whether experiments can run on it.
+//! Finds the container engine in the same way as the command `docker`, and checks whether the master can run
+//! experiments on it.
 
 use std::process::Stdio;
 
@@ -18,21 +19,24 @@ pub(super) struct Endpoint {
 }
 
 impl Endpoint {
-    /// Returns the engine of `DOCKER_HOST`, else that of the current context, else that of this machine.
+    /// Returns the engine that `DOCKER_HOST` names, or else the engine of the current Docker context. If the command
+    /// `docker` is missing, it returns the default socket.
     ///
     /// # Errors
-    /// If the context cannot be read.
+    /// Fails if the context cannot be read.
     pub(super) async fn find() -> Result<Self, String> {
         if let Some(host) = std::env::var("DOCKER_HOST").ok().filter(|host| !host.is_empty()) {
             return Ok(Self { host, source: "DOCKER_HOST".to_owned() });
         }
+
         let mut inspect = Command::new("docker");
         inspect.args(["context", "inspect", "--format", "{{.Name}} {{.Endpoints.docker.Host}}"]);
         let output = inspect.stdin(Stdio::null()).process_group(0).kill_on_drop(true).output().await;
-        // The master's own container has no command `docker`.
+        // The command `docker` is missing in the master's own container.
         let Ok(output) = output else {
             return Ok(Self { host: format!("unix://{SOCKET}"), source: "the default".to_owned() });
         };
+
         match String::from_utf8_lossy(&output.stdout).trim().split_once(' ').filter(|_| output.status.success()) {
             Some((name, host)) => Ok(Self { host: host.to_owned(), source: format!("the Docker context {name:?}") }),
             None => Err(format!("docker context inspect: {}", String::from_utf8_lossy(&output.stderr).trim())),
@@ -42,7 +46,7 @@ impl Endpoint {
     /// Returns the path of the engine's socket.
     ///
     /// # Errors
-    /// If the engine is not reached through one.
+    /// Fails if the engine's address is not a Unix socket.
     pub(super) fn socket(&self) -> Result<&str, String> {
         let Self { host, source } = self;
         host.strip_prefix("unix://").or_else(|| host.starts_with('/').then_some(host)).ok_or_else(|| {
@@ -55,7 +59,8 @@ impl Endpoint {
     }
 }
 
-/// Chooses the version of the API from the response to `GET /version`.
+/// Chooses the version of the API from the response to `GET /version`: the supported version that is closest to
+/// `API_VERSION`. Returns `None` if the response names no version.
 pub(super) fn api_version(response: &Value) -> Option<String> {
     let version = |key: &str| {
         let (major, minor) = response[key].as_str()?.split_once('.')?;
@@ -65,7 +70,8 @@ pub(super) fn api_version(response: &Value) -> Option<String> {
     Some(format!("{major}.{minor}"))
 }
 
-/// Returns the reason why the engine with this response to `GET /info` cannot have the nodes' macvlan network.
+/// Returns the reason why an engine cannot provide the nodes' macvlan network, or `None` if nothing speaks against it.
+/// `info` is the engine's response to `GET /info`.
 pub(super) fn objection(info: &Value) -> Option<&'static str> {
     let mut options = info["SecurityOptions"].as_array().into_iter().flatten().filter_map(Value::as_str);
     if options.any(|option| option.split(',').any(|part| part == "name=rootless")) {
@@ -74,6 +80,7 @@ pub(super) fn objection(info: &Value) -> Option<&'static str> {
              (DOCKER_HOST=unix:///var/run/docker.sock), or --backend local or sim, which need no root",
         );
     }
+
     (info["OperatingSystem"] == "Docker Desktop").then_some(
         "it is Docker Desktop, which runs in a virtual machine without this machine's network interfaces. Use Docker \
          Engine (DOCKER_HOST=unix:///var/run/docker.sock), or --backend local or sim",

@@ -1,7 +1,8 @@
-//! Runs nodes as containers on a macvlan network.
+//! Runs the nodes of an experiment as Docker containers on a macvlan network.
 //!
-//! The host cannot reach macvlan containers through their parent interface. So the master is a container on the
-//! same network, which [`host`] starts. There, [`Containers`] starts the nodes through the engine's API.
+//! The host cannot reach macvlan containers through their parent interface. The master therefore runs in a container on
+//! the same network, which [`host`] starts. From there, [`Containers`] starts the nodes through the API of the
+//! container engine.
 
 mod api;
 mod endpoint;
@@ -22,23 +23,24 @@ use self::engine::Spec;
 pub use self::engine::sweep;
 use super::{Backend, BackendError, CONTROL_PORT, Instance, NodeSpec, Subnet};
 
-/// Names of the two ends of the veth pair that is made if no parent interface is given.
+/// The name of one end of the veth pair that is created if no parent interface is given.
 pub const PARENT: &str = "hsp0";
+/// The name of the other end of that veth pair.
 pub(crate) const PARENT_PEER: &str = "hsp1";
 
-/// Number of containers that are started or removed at a time. Two are quicker than one; more do not help.
+/// The number of containers that are started or removed at a time. Two are quicker than one; more do not help.
 const PARALLEL: usize = 2;
 
-/// Least time between two questions to the engine about ended containers.
+/// The minimum time between two requests to the engine for the containers that have exited.
 const ENDED_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Time limit for a container that shall end by itself.
+/// The time that a node's container has to exit by itself before a restart. After that it is killed.
 const END_LIMIT: Duration = Duration::from_secs(8);
 
-/// User that the nodes run as. It owns nothing on the host.
+/// The id of the user that the nodes run as. That user owns nothing on the host.
 const NOBODY: u32 = 65_534;
 
-/// Path of the plan's folder in the containers of an application.
+/// The path at which the plan's folder is mounted, in the containers of nodes that run an application.
 const PLAN_FOLDER: &str = "/plan";
 
 /// The nodes' containers, managed from the master's container.
@@ -50,9 +52,11 @@ pub struct Containers {
     logs: PathBuf,
     /// A folder of the host that every node has under the same path.
     folder: Option<PathBuf>,
-    /// Set if the nodes have an application: the user that runs it.
+    /// The id of the user that the nodes run as, if they run an application (a program that the plan names).
     application_user: Option<u32>,
+    /// The names of the nodes for which a container may exist.
     created: BTreeSet<String>,
+    /// The time of the last request for the containers that have exited.
     asked_ended: Option<Instant>,
 }
 
@@ -60,7 +64,7 @@ impl Containers {
     /// Connects to the engine. The nodes' output is saved in `logs` when they are removed.
     ///
     /// # Errors
-    /// If no engine answers.
+    /// Fails if no engine answers.
     pub async fn connect(instance: &Instance, subnet: Subnet, logs: PathBuf) -> Result<Self, BackendError> {
         let engine = engine::connect().await?;
         let instance = instance.clone();
@@ -76,30 +80,35 @@ impl Containers {
         })
     }
 
-    /// Runs the nodes as this user and in the plan's folder, which their application can then read as on other backends.
+    /// Runs the nodes as this user and in the plan's folder, so that their application can read that folder as it can
+    /// on other backends. `None` means that the nodes have no application.
     pub(crate) fn with_application(self, user: Option<u32>) -> Self {
         Self { application_user: user, ..self }
     }
 
-    /// Gives every node this folder of the host, under the same path, to write to. Its files survive the node, and
+    /// Mounts this folder of the host in every node, writable and under the same path. Its files outlive the node, and
     /// do not travel over the network.
     ///
     /// # Errors
-    /// If the nodes' user cannot be made the owner of the folder.
+    /// Fails if the nodes' user cannot be made the owner of the folder.
     pub fn with_folder(mut self, folder: Option<PathBuf>) -> Result<Self, BackendError> {
         if let Some(folder) = &folder {
             let user = self.application_user.unwrap_or(NOBODY);
             std::os::unix::fs::chown(folder, Some(user), Some(user))
                 .map_err(|why| BackendError::new(format!("give {} to the nodes", folder.display()), why))?;
         }
+
         self.folder = folder;
         Ok(self)
     }
 
+    /// Returns the name of the container for the node `name`.
     fn container(&self, name: &str) -> String {
         format!("{}-{name}", self.instance.as_str())
     }
 
+    /// Starts a node's container. If the node has run before, it waits for the existing container to exit and reuses
+    /// it.
     async fn start_one(&self, node: &NodeSpec) -> Result<(), BackendError> {
         let container = self.container(&node.name);
         if self.created.contains(&node.name) {
@@ -108,6 +117,7 @@ impl Containers {
             let IpAddr::V4(ip) = node.addr.ip() else {
                 return Err(BackendError::new(format!("create {container}"), "its address is not IPv4"));
             };
+
             let plan = self.application_user.map(|_| format!("{}:{PLAN_FOLDER}:ro", node.folder.display()));
             let spec = Spec {
                 name: &container,
@@ -122,6 +132,7 @@ impl Containers {
             };
             engine::create_in(&self.engine, &self.instance, spec, self.application_user.map(|_| PLAN_FOLDER)).await?;
         }
+
         engine::start(&self.engine, &container).await
     }
 }
@@ -158,9 +169,11 @@ impl Backend for Containers {
             return Vec::new();
         }
         self.asked_ended = Some(Instant::now());
+
         let prefix = self.container("");
         // If the engine does not answer now, the next real request reports the error.
         let ended = engine::ended(&self.engine, &self.instance).await.unwrap_or_default();
+
         ended
             .into_iter()
             .filter_map(|(container, status)| {
@@ -176,6 +189,7 @@ impl Backend for Containers {
 
     async fn discard(&mut self, names: &[String]) -> Result<(), BackendError> {
         let created: Vec<String> = names.iter().filter_map(|name| self.created.take(name)).collect();
+
         let save_and_remove = async |name: &String| {
             let container = self.container(name);
             let log = self.logs.join(format!("{name}.log"));
@@ -184,11 +198,12 @@ impl Backend for Containers {
             }
             engine::remove(&self.engine, &container).await
         };
+
         in_pairs(&created, save_and_remove).await
     }
 }
 
-/// Does the same with all items, two at a time. Returns the first error, after everything is done.
+/// Runs `act` on all items, two at a time. It goes on after an error, and returns the first error at the end.
 async fn in_pairs<T>(items: &[T], act: impl AsyncFn(&T) -> Result<(), BackendError>) -> Result<(), BackendError> {
     let mut result = Ok(());
     for pair in items.chunks(PARALLEL) {
