@@ -1,4 +1,5 @@
-//! The three figures of `experiments/FINDINGS.md`, from the tables in `experiments/answer/`.
+//! Draws the three figures of `experiments/FINDINGS.md` from the CSV tables in `experiments/answer/`. This is the
+//! command `gossip-analysis answer`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,7 +15,7 @@ use crate::stats::Interval;
 /// `cost.svg` into `out`. Returns their paths. Nothing is written unless all tables are valid.
 ///
 /// # Errors
-/// The problem in words, with file and line.
+/// Returns a message that describes the problem, with its file and line.
 pub fn write(folder: &Path, out: &Path) -> Result<Vec<PathBuf>, String> {
     write_with(folder, out, Titles::Shown)
 }
@@ -22,7 +23,7 @@ pub fn write(folder: &Path, out: &Path) -> Result<Vec<PathBuf>, String> {
 /// Same as [`write()`], with or without titles.
 ///
 /// # Errors
-/// The problem in words, with file and line.
+/// Returns a message that describes the problem, with its file and line.
 pub fn write_with(folder: &Path, out: &Path, titles: Titles) -> Result<Vec<PathBuf>, String> {
     let containers = containers(&folder.join("containers.csv"))?;
     let path = folder.join("rounds.csv");
@@ -31,6 +32,7 @@ pub fn write_with(folder: &Path, out: &Path, titles: Titles) -> Result<Vec<PathB
     let cost = input::read(&folder.join("cost.csv"), &columns, |row| {
         point(row, ["datagrams", "all_know_ms", "low_ms", "high_ms"])
     })?;
+
     fs::create_dir_all(out).map_err(|error| format!("{}: {error}", out.display()))?;
     let mut paths = Vec::new();
     for figure in [answer::informed(&containers), answer::rounds(&rounds), answer::cost(&cost)] {
@@ -39,10 +41,11 @@ pub fn write_with(folder: &Path, out: &Path, titles: Titles) -> Result<Vec<PathB
         fs::write(&path, &figure.with(titles).svg).map_err(|error| format!("{}: {error}", path.display()))?;
         paths.push(path);
     }
+
     Ok(paths)
 }
 
-/// Reads the table of rounds from the contents of the file called `file`.
+/// Parses `contents` as the table of rounds against the number of nodes. `file` names the table in error messages.
 pub(crate) fn rounds(file: &str, contents: &[u8]) -> Result<Vec<Point>, String> {
     input::parse(file, contents, &["strategy", "loss", "nodes", "rounds", "low", "high"], |row| {
         let point = point(row, ["nodes", "rounds", "low", "high"])?;
@@ -50,17 +53,22 @@ pub(crate) fn rounds(file: &str, contents: &[u8]) -> Result<Vec<Point>, String> 
     })
 }
 
+/// Reads one point of a figure from `row`. The array names the columns that hold its coordinates and the two ends of
+/// its interval.
 fn point(row: &Row<'_>, [x, y, low, high]: [&str; 4]) -> Result<Point, String> {
     let loss = row.finite("loss")?;
     if loss > 1.0 {
         return Err(format!("loss = {loss} is not a probability (0 to 1)"));
     }
+
     let interval = Interval { low: row.finite(low)?, high: row.finite(high)? };
     Ok(Point { strategy: row.text("strategy").to_owned(), loss, x: row.finite(x)?, y: row.finite(y)?, interval })
 }
 
-/// Reads the `curves.csv` of a result. Returns the curves of its first setting by size.
+/// Reads a table in the format of a result's `curves.csv`. Returns the spread curves of the table's first setting (a
+/// named variant of the experiment), by cluster size.
 fn containers(path: &Path) -> Result<BTreeMap<u32, Vec<Curve>>, String> {
+    // The times of receipt in milliseconds, by cluster size, run and event.
     let mut events: BTreeMap<(u32, u32, u32), Vec<f64>> = BTreeMap::new();
     let mut first = None;
     input::read(path, &["run", "size", "setting", "event", "time_s"], |row| {
@@ -70,11 +78,13 @@ fn containers(path: &Path) -> Result<BTreeMap<u32, Vec<Curve>>, String> {
         }
         Ok(())
     })?;
+
     let mut sizes: BTreeMap<u32, Vec<Curve>> = BTreeMap::new();
     for ((size, _, event), mut reached_ms) in events {
         reached_ms.sort_unstable_by(f64::total_cmp);
         let expected = reached_ms.len().max(size as usize);
         sizes.entry(size).or_default().push(Curve { event, expected, reached_ms, all_ms: Vec::new() });
     }
+
     Ok(sizes)
 }

@@ -1,4 +1,7 @@
-//! Converts the nodes' time stamps to the master's clock.
+//! Converts the nodes' timestamps to the clock of the master, the program that conducts an experiment.
+//!
+//! The master measures the offset of each node's clock, and writes it into the log. The loader collects these offsets
+//! first, and then corrects the timestamp of every line.
 
 use std::collections::BTreeMap;
 
@@ -6,17 +9,18 @@ use event_log::record::{Line, RecordBody};
 
 use crate::load::Nanos;
 
-/// Greatest stamp that is accepted, ± 73 years. Later ones are clamped, so that differences of stamps cannot
-/// overflow.
+/// The greatest magnitude of a corrected timestamp, about 73 years. Timestamps beyond it are clamped, so that their
+/// differences cannot overflow.
 pub(crate) const STAMP_MAX: Nanos = Nanos::MAX / 4;
 
-/// All measured clock offsets of a log, by node, each with its place in the log.
+/// All clock offsets that a log records for its nodes.
 #[derive(Debug, Clone, Default)]
 pub struct Offsets {
     /// Number of lines seen so far.
     lines: usize,
+    /// The offsets of each node, by its name, as pairs of the line's position in the log and the offset in nanoseconds.
     of: BTreeMap<String, Vec<(usize, i64)>>,
-    /// Largest error bound of each node.
+    /// The largest error bound of each node's offsets, in nanoseconds.
     error: BTreeMap<String, u64>,
 }
 
@@ -29,7 +33,8 @@ impl Offsets {
         offsets
     }
 
-    /// Adds the next line of a log.
+    /// Takes the next line of a log, and stores its offset if it has one. Every line must be passed, so that the
+    /// positions are right.
     pub fn add(&mut self, line: &Line) {
         if let RecordBody::ClockOffset { name, offset_ns, error_ns } = &line.record.what {
             self.of.entry(name.clone()).or_default().push((self.lines, *offset_ns));
@@ -39,7 +44,10 @@ impl Offsets {
         self.lines += 1;
     }
 
-    /// Converts `at_ns`, a stamp of `node` in line `position`, to the master's clock.
+    /// Converts `at_ns`, a timestamp of `node` in line `position`, to the master's clock.
+    ///
+    /// The node's latest offset up to that line applies, or its first offset if the log has none that early. A node
+    /// without any offset shares the master's clock.
     #[must_use]
     pub fn correct(&self, position: usize, node: &str, at_ns: u64) -> Nanos {
         let offset = self.of.get(node).map_or(0, |list| {
@@ -49,7 +57,7 @@ impl Offsets {
         Nanos::try_from(at_ns).unwrap_or(Nanos::MAX).saturating_add(offset).clamp(-STAMP_MAX, STAMP_MAX)
     }
 
-    /// Counts the nodes with a clock of their own: those whose offset or error is not zero.
+    /// Counts the nodes that have a clock of their own, that is, whose offset or error bound is not zero.
     #[must_use]
     pub fn foreign(&self) -> usize {
         let shared = |name: &String, list: &Vec<(usize, i64)>| {
@@ -58,7 +66,8 @@ impl Offsets {
         self.of.iter().filter(|(name, list)| !shared(name, list)).count()
     }
 
-    /// Largest possible error between the stamps of two nodes: the sum of the two largest errors.
+    /// Returns the largest possible error between the timestamps of two nodes, which is the sum of the two largest
+    /// error bounds.
     #[must_use]
     pub fn pair_error_ns(&self) -> u64 {
         let mut errors: Vec<u64> = self.error.values().copied().collect();
@@ -84,6 +93,7 @@ mod tests {
             Line { run: 0, node: "a".into(), record: Record { number: 0, at_ns: 0, what: RecordBody::NodeStopped } };
         let lines = [stopped.clone(), offset("a", 10, 3), stopped.clone(), offset("a", -20, 5), stopped];
         let offsets = Offsets::of(&lines);
+
         assert_eq!(offsets.correct(0, "a", 100), 110);
         assert_eq!(offsets.correct(2, "a", 100), 110);
         assert_eq!(offsets.correct(4, "a", 100), 80);

@@ -1,7 +1,9 @@
-//! Statistics whose unit is the cluster.
+//! Computes the report's statistics over the repetitions of a run, each of which is measured on a cluster of its own.
 //!
-//! The events of one cluster share its phases, so they are not independent. A cluster's value is the median of its
-//! events' times until all knew, where an unfinished event is infinite. Clusters with different seeds are independent.
+//! Each node gossips at a fixed moment of the gossip interval, its phase. All events of one cluster meet the same
+//! phases, so they are not independent samples, whereas clusters with different seeds are. The statistics therefore
+//! take one value from each cluster: the median of its events' times until all nodes knew them. An event that missed
+//! its deadline is *unfinished*, and its time is infinite.
 
 use std::f64::consts::FRAC_PI_2;
 
@@ -15,46 +17,46 @@ use crate::metrics::timely::Timely;
 use crate::stats::{Interval, mean_sd, median, quantile};
 use crate::study::{Study, by_size};
 
-/// Least number of clusters for an interval.
+/// The minimum number of clusters for which a confidence interval is computed.
 pub(crate) const CLUSTERS_MIN: usize = 3;
 
-/// Least number of events for a 99 % value. Of fewer, the slowest is given.
+/// The minimum number of events for a 99th percentile. With fewer events, the slowest event is reported instead.
 pub(crate) const TAIL_EVENTS: usize = 100;
 
-/// All clusters of one size under one setting.
+/// All clusters of one size under one setting (a named variant of the experiment).
 #[derive(Debug, Clone)]
 pub(crate) struct Group {
     /// Size and setting.
     pub key: RunKey,
-    /// The setting in words.
+    /// The name of the setting as the report shows it.
     pub label: String,
-    /// The program of its nodes, unless they ran Hearsay.
+    /// The program that the nodes ran. `None` if they ran Hearsay.
     pub program: Option<String>,
-    /// The traffic of its nodes.
+    /// The traffic that the nodes sent.
     pub cost: Cost,
-    /// Indices of its runs in the log.
+    /// The indices of the group's runs in `Experiment::runs`.
     pub runs: Vec<usize>,
     /// Index of the setting in [`Study::settings`].
     pub setting: usize,
-    /// The value of each cluster, milliseconds.
+    /// The value of each cluster: the median time until all nodes knew an event, in milliseconds.
     pub clusters: Vec<f64>,
     /// The events of all clusters.
     pub events: Timely,
-    /// Deliveries that nodes missed in their sleep and never got.
+    /// The number of deliveries that sleeping nodes missed and never caught up on.
     pub lost_to_sleepers: u64,
 }
 
 /// The clusters of a group whose median event reached all nodes in time.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FinishedClusters {
-    /// Their number.
+    /// The number of these clusters.
     pub count: usize,
-    /// The mean of their values, milliseconds.
+    /// The mean of their median times until all nodes knew an event, in milliseconds.
     pub all_know_ms: f64,
 }
 
 impl Group {
-    /// Returns the groups of `study` by setting and size. `timely` has an entry for each run.
+    /// Returns the groups of `study`, ordered by setting and then by size. `timely` has an entry for each run.
     pub(crate) fn all(study: &Study, extras: &Extras, timely: &[Timely]) -> Vec<Self> {
         let mut groups = Vec::new();
         for (index, setting) in study.settings.iter().enumerate() {
@@ -63,6 +65,7 @@ impl Group {
                 let curves: Vec<Curve> = runs().flat_map(|run| run.curves.iter().cloned()).collect();
                 let sum = |of: fn(&Timely) -> u64| runs().map(of).sum();
                 let deliveries = places.iter().map(|place| &study.metrics[*place].delivery);
+
                 groups.push(Self {
                     key: RunKey { size, setting: setting.name.clone() },
                     label: label::setting(&study.experiment.manifest.plan, &setting.name),
@@ -84,13 +87,14 @@ impl Group {
         groups
     }
 
-    /// Returns the mean of the clusters' values, milliseconds.
+    /// Returns the mean of the clusters' median times until all nodes knew an event, in milliseconds.
     pub(crate) fn all_know_ms(&self) -> f64 {
         self.clusters.iter().sum::<f64>() / self.clusters.len() as f64
     }
 
-    /// Returns the clusters whose median event finished, if those of others did not. [`Self::all_know_ms`] is infinite
-    /// then, and says nothing about them.
+    /// Summarises the clusters whose median event finished. Returns `None` if all clusters or none are of that kind.
+    ///
+    /// If only some clusters finished, [`Self::all_know_ms`] is infinite and says nothing about them.
     pub(crate) fn partly_finished(&self) -> Option<FinishedClusters> {
         let times: Vec<f64> = self.clusters.iter().copied().filter(|ms| ms.is_finite()).collect();
         let count = times.len();
@@ -98,72 +102,80 @@ impl Group {
         is_partial.then(|| FinishedClusters { count, all_know_ms: times.iter().sum::<f64>() / count as f64 })
     }
 
-    /// Returns the 95 % interval of the mean of the clusters' values. `None` with too few clusters, or if one is
-    /// infinite.
+    /// Returns the 95 % interval of the mean of the clusters' values. Returns `None` if there are too few clusters, or
+    /// if a value is infinite.
     pub(crate) fn interval(&self) -> Option<Interval> {
         mean_interval(&self.clusters)
     }
 
-    /// Returns the number of events that a node still lacked at their deadline.
+    /// Returns the number of events that some node had not received by the event's deadline.
     pub(crate) fn unfinished(&self) -> usize {
         self.events.all_know_ms().iter().filter(|ms| ms.is_infinite()).count()
     }
 
-    /// Returns true if there are enough events for a 99 % value.
+    /// Returns true if there are enough events for a 99th percentile.
     pub(crate) fn has_percentile(&self) -> bool {
         self.events.curves.len() >= TAIL_EVENTS
     }
 
-    /// Returns the 99 % value of all events, or the slowest of fewer than [`TAIL_EVENTS`], milliseconds.
+    /// Returns the 99th percentile of the events' times until all nodes knew them, in milliseconds. With fewer than
+    /// [`TAIL_EVENTS`] events, returns the time of the slowest.
     pub(crate) fn tail_ms(&self) -> f64 {
         let share = if self.has_percentile() { 0.99 } else { 1.0 };
         quantile(&mut self.events.all_know_ms(), share).unwrap_or(f64::INFINITY)
     }
 }
 
-/// Returns the group of each setting at its largest size.
+/// Returns the group of each setting at its largest size. `groups` must be in the order that `Group::all` returns.
 pub(crate) fn largest_of_each_setting(groups: &[Group]) -> Vec<&Group> {
     groups.chunk_by(|a, b| a.setting == b.setting).filter_map(<[Group]>::last).collect()
 }
 
-/// Returns mean and squared standard error of enough finite values.
+/// Returns the mean of `values` and its squared standard error. Returns `None` if there are fewer than `CLUSTERS_MIN`
+/// values, or if one is not finite.
 fn moments(values: &[f64]) -> Option<(f64, f64)> {
     let is_usable = values.len() >= CLUSTERS_MIN && values.iter().all(|value| value.is_finite());
     mean_sd(values).filter(|_| is_usable).map(|(mean, sd)| (mean, sd * sd / values.len() as f64))
 }
 
-/// Returns mean ± t · s / √C.
+/// Returns the 95 % confidence interval of the mean: mean ± t · s / √C, for C values with standard deviation s and
+/// Student's t.
 fn mean_interval(values: &[f64]) -> Option<Interval> {
     let (mean, variance) = moments(values)?;
     let half = student(values.len() - 1, 0.95) * variance.sqrt();
     Some(Interval { low: mean - half, high: mean + half })
 }
 
-/// Returns the ratio of the geometric means of `b` and `a`, with its 95 % interval: Welch's interval of the
-/// logarithms. `None` if a side has too few values, or one that is not positive and finite.
+/// Returns the geometric mean of `b` divided by that of `a`, with its 95 % interval, which is Welch's interval of the
+/// logarithms. Returns `None` if a side has too few values, or a value that is not positive and finite.
 pub(crate) fn ratio(a: &[f64], b: &[f64]) -> Option<(f64, Interval)> {
     let logarithms = |values: &[f64]| moments(&values.iter().map(|value| value.ln()).collect::<Vec<f64>>());
     let ((mean_a, variance_a), (mean_b, variance_b)) = (logarithms(a)?, logarithms(b)?);
+
     let variance = variance_a + variance_b;
     let part = |variance: f64, values: &[f64]| variance * variance / (values.len() - 1) as f64;
-    // Rounding down widens the interval. The tolerance keeps a whole number whole.
+    // The degrees of freedom follow Welch and Satterthwaite. Rounding them down widens the interval. The tolerance
+    // keeps a floating-point error from rounding a whole number down to the next.
     let freedom = (variance * variance / (part(variance_a, a) + part(variance_b, b)) + 1e-9) as usize;
+
     let (difference, half) = (mean_b - mean_a, student(freedom.max(1), 0.95) * variance.sqrt());
     Some((difference.exp(), Interval { low: (difference - half).exp(), high: (difference + half).exp() }))
 }
 
-/// Returns the range in which the mean of `further` clusters lies with probability `level`, if they are of the same
-/// kind as `known`: Student's prediction interval of the logarithms. `None` as for [`ratio`].
+/// Returns the range in which the mean of `further` new clusters lies with probability `level`, if they are of the same
+/// kind as the `known` clusters. This is Student's prediction interval of the logarithms. Returns `None` in the same
+/// cases as [`ratio`].
 pub(crate) fn prediction(known: &[f64], further: usize, level: f64) -> Option<Interval> {
     let (mean, variance) = moments(&known.iter().map(|value| value.ln()).collect::<Vec<f64>>())?;
     let half = student(known.len() - 1, level) * (variance * (1.0 + known.len() as f64 / further as f64)).sqrt();
     Some(Interval { low: (mean - half).exp(), high: (mean + half).exp() })
 }
 
-/// Returns the t within ± which Student's distribution with `freedom` ≥ 1 degrees of freedom has the share `level`.
+/// Returns the two-sided quantile of Student's distribution with `freedom` ≥ 1 degrees of freedom: the t for which the
+/// range from −t to t has the probability `level`.
 fn student(freedom: usize, level: f64) -> f64 {
     // With t = √freedom · tan θ, the density of θ is proportional to cos^(freedom − 1) θ. Integration by parts gives
-    // its integral from that of the power two below.
+    // the integral of cos^n θ from the integral of cos^(n − 2) θ.
     let integral = |angle: f64| {
         let (sin, cos) = angle.sin_cos();
         let (first, start) = if freedom % 2 == 1 { (2, angle) } else { (3, sin) };
@@ -172,11 +184,14 @@ fn student(freedom: usize, level: f64) -> f64 {
             .map(|power| power as f64)
             .fold(start, |lower, power| (cos.powf(power - 1.0) * sin + (power - 1.0) * lower) / power)
     };
+
+    // Bisection finds the angle at which the integral reaches the wanted share.
     let (wanted, mut low, mut high) = (level * integral(FRAC_PI_2), 0.0, FRAC_PI_2);
     for _ in 0..60 {
         let middle = (low + high) / 2.0;
         *(if integral(middle) < wanted { &mut low } else { &mut high }) = middle;
     }
+
     (freedom as f64).sqrt() * low.tan()
 }
 
@@ -210,6 +225,7 @@ mod tests {
         let mut draw = |median: f64, sigma, count| -> Vec<f64> {
             LogNormal::new(median.ln(), sigma).expect("a distribution").sample_iter(&mut rng).take(count).collect()
         };
+
         let covered = (0..2000).filter(|_| {
             let (_, interval) = ratio(&draw(500.0, 0.05, 5), &draw(600.0, 0.1, 8)).expect("enough clusters");
             (interval.low..interval.high).contains(&1.2)
@@ -236,6 +252,7 @@ mod tests {
                 events,
             }
         };
+
         assert_eq!((group(99).tail_ms(), group(201).tail_ms()), (98.0, 198.0));
     }
 }

@@ -1,8 +1,11 @@
-//! Compares results run by run: the same plan on two backends, above all a real cluster and the simulator.
+//! Compares the results of experiments run by run, for the command `gossip-analysis compare`. The main use is to
+//! compare the same plan on two backends, above all on real nodes and in the simulator. A run measures one setting (a
+//! named variant of the plan) at one cluster size.
 //!
-//! Each side may have several clusters: results of other seeds, or repetitions within a result. Then the permutation
-//! test exchanges whole clusters. Clusters of one kind differ by their phases and seeds, and the events of a single
-//! cluster do not show that difference.
+//! Each side of the comparison may have several clusters, either from results with other seeds or from repetitions
+//! within a result. In that case the permutation test exchanges whole clusters instead of events. The reason is that
+//! clusters of the same kind differ by their seeds and by the moments at which their nodes gossip, and the events of a
+//! single cluster do not show that difference.
 
 use event_log::plan::{RunKey, Setting};
 
@@ -18,72 +21,75 @@ use crate::twosample::{
     Area, Distance, Test, Unit, area_between, distance, energy, holm, kolmogorov_smirnov, lag_one, mean_of, median_of,
 };
 
-/// Permutations per p-value, and bootstrap replicates per interval.
+/// The number of permutations behind each p-value.
 pub const PERMUTATIONS: usize = 9_999;
+
+/// The number of bootstrap replicates behind each interval.
 const REPLICATES: usize = 4_000;
 
-/// Accepted probability of a false alarm.
+/// The significance level of the tests: the accepted probability of a false alarm.
 pub const LEVEL: f64 = 0.05;
 
-/// Two results, or two sets of results.
+/// The comparison of two results, or of two sets of results.
 #[derive(Debug, Clone)]
 pub struct Comparison {
     /// Names of the two sides: their backends, or the names of their folders if the backends are equal.
     pub names: [String; 2],
-    /// Runs that have events in all results.
+    /// The comparisons of the runs that have events in all results.
     pub runs: Vec<RunComparison>,
     /// Notes for the reader, such as runs that only some results have.
     pub notes: Vec<String>,
 }
 
-/// One run on both sides.
+/// The comparison of the two sides at one cluster size and setting.
 #[derive(Debug, Clone)]
 pub struct RunComparison {
     /// Size and setting, in words.
     pub title: String,
-    /// The title as a part of a file name.
+    /// The size and setting in a form that can be part of a file name.
     pub slug: String,
     /// Number of nodes.
     pub size: u32,
     /// Number of clusters on each side.
     pub clusters: [usize; 2],
-    /// Spread curves of each side, one per event.
+    /// The spread curves (informed nodes against time) of each side, one per event.
     pub curves: [Vec<Curve>; 2],
-    /// The test over whole curves. It decides whether the sides differ.
+    /// The energy test, which compares whole curves. It decides whether the sides differ.
     pub energy: Test,
-    /// Area between the mean curves.
+    /// The area between the mean curves of the two sides.
     pub area: Area,
     /// The mean time to receive an event, and the times to inform a share of the nodes, each tested by itself.
     pub times: Vec<TimeComparison>,
-    /// Datagrams and bytes.
+    /// The comparisons of the datagrams and bytes that the nodes sent.
     pub rates: Vec<RateComparison>,
 }
 
-/// One time per event.
+/// The comparison of a time that is measured once per event, such as the time to inform half of the nodes.
 #[derive(Debug, Clone)]
 pub struct TimeComparison {
-    /// Its name.
+    /// The name of the time, such as `mean` or `t50`.
     pub name: &'static str,
-    /// Medians over the events, milliseconds.
+    /// The median over the events of each side, in milliseconds.
     pub medians: [f64; 2],
-    /// Difference of the medians. `None` if half of the events never reached that share.
+    /// The difference of the medians. `None` if half of a side's events never reached the required share of the nodes.
     pub distance: Option<Distance>,
     /// Kolmogorov-Smirnov test.
     pub test: Test,
-    /// Its p-value, adjusted for the number of times that are tested.
+    /// The p-value of `test`, adjusted by Holm's method for the number of times that are tested.
     pub adjusted_p: f64,
-    /// Least and greatest median of the single clusters, if a side has several.
+    /// The least and the greatest median among the clusters of each side. `None` for a side with only one cluster.
     pub of_clusters: [Option<Interval>; 2],
-    /// Correlation of each event with the next one, if single events were exchanged.
+    /// The correlation of each event's time with that of the next event, for each side. It is computed only if the test
+    /// exchanged single events.
     pub lag_one: [Option<f64>; 2],
 }
 
-/// One rate per node.
+/// The comparison of a traffic rate that is measured once per node.
 #[derive(Debug, Clone)]
 pub struct RateComparison {
-    /// Its name and unit.
+    /// The name of the rate, with its unit.
     pub name: &'static str,
-    /// Means over the nodes.
+    /// The mean over the nodes of each side.
     pub means: [f64; 2],
     /// Difference of the means.
     pub distance: Option<Distance>,
@@ -100,7 +106,7 @@ impl Comparison {
         Self::with(sides, &extras.iter().collect::<Vec<_>>())
     }
 
-    /// Same as [`of`](Self::of), with notes on the programs and protocols of single settings.
+    /// Compares two sides as [`of`](Self::of) does, and adds notes on settings that have their own program or protocol.
     ///
     /// # Panics
     /// Panics if a side has no result.
@@ -110,6 +116,7 @@ impl Comparison {
         Self::with([a.experiments(), b.experiments()], &extras)
     }
 
+    /// Compares the two sides. `extras` has an entry for each result, those of the first side first.
     fn with(sides: [&[Experiment]; 2], extras: &[&Extras]) -> Self {
         let firsts = sides.map(|side| &side.first().expect("a side has a result").manifest);
         let mut names = if firsts[0].backend == firsts[1].backend {
@@ -117,6 +124,7 @@ impl Comparison {
         } else {
             firsts.map(|manifest| manifest.backend.to_string())
         };
+
         let all = || sides.into_iter().flatten();
         let mut notes = nodes(&all().zip(extras.iter().copied()).collect::<Vec<_>>());
         let mut commits: Vec<&str> = all().map(|result| result.manifest.commit.as_str()).collect();
@@ -126,6 +134,7 @@ impl Comparison {
             notes.push(format!("The programs were built from different commits: {}.", commits.join(", ")));
         }
         notes.extend(all().map(circumstances));
+
         let usable = |run: &&Run| !run.events.is_empty();
         let mut keys: Vec<&RunKey> = Vec::new();
         for run in all().flat_map(|result| result.runs.iter().filter(usable)) {
@@ -133,6 +142,7 @@ impl Comparison {
                 keys.push(&run.key);
             }
         }
+
         let mut runs: Vec<RunComparison> = Vec::new();
         for key in keys {
             let has = all().filter(|result| Cluster::all(result, key).next().is_some());
@@ -144,19 +154,23 @@ impl Comparison {
                 notes.push(format!("{}: only in {}.", label::compared(sides, key), has.join(", ")));
             }
         }
+
         for (side, name) in names.iter_mut().enumerate() {
             let clusters = runs.iter().map(|run| run.clusters[side]).max().unwrap_or(sides[side].len());
             if clusters > 1 {
                 *name = format!("{name} ({clusters} clusters)");
             }
         }
+
         Self { names, runs, notes }
     }
 }
 
-/// Returns notes on what the nodes of `results` ran, if it differs or is not today's Hearsay.
+/// Returns notes that warn the reader if the results' nodes were configured differently, used a behaviour that has
+/// since been removed, or ran another program than Hearsay.
 fn nodes(results: &[(&Experiment, &Extras)]) -> Vec<String> {
     let removed = |extras: &Extras| event_log::compat::manifest::removed(&extras.plan.plan);
+    // Returns true if the plans that run Hearsay in this setting differ in protocol, traffic or removed behaviour.
     let differs = |name: &str| {
         let all = results
             .iter()
@@ -165,19 +179,23 @@ fn nodes(results: &[(&Experiment, &Extras)]) -> Vec<String> {
         let all: Vec<_> = all.map(|it| (it.plan.protocol(name), it.plan.traffic(name), removed(it))).collect();
         all.windows(2).any(|pair| pair[0] != pair[1])
     };
+
     let mut notes = Vec::new();
     if results[0].1.plan.plan.settings.iter().any(|setting| differs(&setting.name)) {
         notes.push("The plans configure the protocol differently, which may explain a difference.".to_owned());
     }
+
     for (Experiment { manifest, .. }, extras) in results {
         notes.extend(removed(extras).map(|it| format!("{} was made with {it}, which was removed.", manifest.name)));
         notes.extend(manifest.plan.settings.iter().filter_map(|Setting { name, .. }| {
             Some(format!("{}: the nodes of \"{name}\" ran {}.", manifest.name, extras.program(name)?))
         }));
     }
+
     notes
 }
 
+/// Describes the backend, seed, start time and machine of a result in one sentence.
 fn circumstances(result: &Experiment) -> String {
     let manifest = &result.manifest;
     let machine = &manifest.machine;
@@ -187,14 +205,14 @@ fn circumstances(result: &Experiment) -> String {
     )
 }
 
-/// A run of one result.
+/// One cluster of a side: a run, with the result that it belongs to.
 struct Cluster<'a> {
     result: &'a Experiment,
     run: &'a Run,
 }
 
 impl<'a> Cluster<'a> {
-    /// Returns the runs of `result` that have this size and setting, and events.
+    /// Returns the runs of `result` that have this size and setting and at least one event.
     fn all(result: &'a Experiment, key: &RunKey) -> impl Iterator<Item = Self> {
         result
             .runs
@@ -205,16 +223,19 @@ impl<'a> Cluster<'a> {
 }
 
 impl RunComparison {
+    /// Compares the clusters of two sides at one size and setting. Returns `None` if a side has no events.
     fn of(title: String, sides: &[Vec<Cluster<'_>>; 2]) -> Option<Self> {
         let Cluster { result: first, run } = sides[0].first()?;
         let key = &run.key;
         let label = |what: &str| format!("analysis/compare/{}/{}/{what}", key.size, key.setting);
         let rng = |what: &str| rng(first.manifest.seed, &label(what));
+
         let curves_of = |Cluster { result, run }: &Cluster<'_>| -> Vec<Curve> {
             run.events.iter().map(|event| Curve::of(result, run, event)).collect()
         };
         let curves = sides.each_ref().map(|side| side.iter().map(curves_of).collect::<Vec<Vec<Curve>>>());
         let [a, b] = &curves;
+
         let mut times: Vec<TimeComparison> = std::iter::once(("mean", None))
             .chain(SHARE_NAMES.into_iter().zip(SHARES.map(Some)))
             .filter_map(|(name, share)| {
@@ -224,10 +245,13 @@ impl RunComparison {
                 TimeComparison::of(name, &[columns(a), columns(b)], &mut rng(name))
             })
             .collect();
+
         let adjusted = holm(&times.iter().map(|time| time.test.p).collect::<Vec<f64>>());
         times.iter_mut().zip(adjusted).for_each(|(time, p)| time.adjusted_p = p);
+
         let spent_by = |cluster: &Cluster<'_>| per_node(cluster.result, cluster.run);
         let spent = sides.each_ref().map(|side| side.iter().map(spent_by).collect::<Vec<Vec<NodeTraffic>>>());
+
         Some(Self {
             title,
             slug: format!("{}-{}", key.size, slug(&key.setting)),
@@ -247,15 +271,15 @@ impl RunComparison {
         Unit::of(self.clusters)
     }
 
-    /// Returns true if the test over whole curves tells the sides apart.
+    /// Returns true if the energy test finds a significant difference between the sides.
     #[must_use]
     pub fn differs(&self) -> bool {
         self.energy.p <= LEVEL
     }
 }
 
-/// The time to inform a share of the nodes, or the mean time to receive the event. Infinite if too few nodes
-/// received it.
+/// Returns the time to inform `share` of the nodes or, if `share` is `None`, the mean time to receive the event. The
+/// time is infinite if too few nodes received the event.
 fn time_of(curve: &Curve, share: Option<f64>) -> f64 {
     match share {
         Some(share) => curve.time_to(share),
@@ -265,10 +289,13 @@ fn time_of(curve: &Curve, share: Option<f64>) -> f64 {
 }
 
 impl TimeComparison {
+    /// Compares one time between the sides. `columns` holds its values by side, cluster and event. Returns `None` if a
+    /// side has no values.
     fn of(name: &'static str, columns: &[Vec<Vec<f64>>; 2], rng: &mut impl rand_core::Rng) -> Option<Self> {
         let [a, b] = columns;
         let test = kolmogorov_smirnov(a, b, PERMUTATIONS, rng)?;
         let unit = Unit::of([a.len(), b.len()]);
+
         Some(Self {
             name,
             medians: columns.each_ref().map(|side| median_of(&mut side.concat())),
@@ -283,14 +310,18 @@ impl TimeComparison {
     }
 }
 
+/// Returns the least and the greatest of the clusters' medians, or `None` if there is only one cluster.
 fn range_of_medians(clusters: &[Vec<f64>]) -> Option<Interval> {
     let medians = clusters.iter().map(|cluster| median_of(&mut cluster.clone()));
     let (low, high) = medians.fold((f64::INFINITY, 0.0_f64), |(low, high), median| (low.min(median), high.max(median)));
     (clusters.len() > 1).then_some(Interval { low, high })
 }
 
+/// Computes a rate from the traffic of one node. A rate per event is `None` if the run had no events.
 type Rate = fn(&NodeTraffic) -> Option<f64>;
 
+/// Compares the traffic rates of the two sides, and omits a rate that one side lacks. `spent` holds the traffic by
+/// side, cluster and node.
 fn rates(spent: &[Vec<Vec<NodeTraffic>>; 2], rng: &mut impl rand_core::Rng) -> Vec<RateComparison> {
     let all: [(&'static str, Rate); 4] = [
         ("datagrams per node and second", |node| Some(node.datagrams as f64 / node.seconds)),
@@ -298,6 +329,7 @@ fn rates(spent: &[Vec<Vec<NodeTraffic>>; 2], rng: &mut impl rand_core::Rng) -> V
         ("datagrams per node and event", |node| node.events.map(|events| node.datagrams as f64 / events)),
         ("bytes per node and event", |node| node.events.map(|events| node.bytes as f64 / events)),
     ];
+
     all.into_iter()
         .filter_map(|(name, rate)| {
             let of = |nodes: &Vec<NodeTraffic>| nodes.iter().filter_map(rate).collect::<Vec<f64>>();
@@ -306,6 +338,7 @@ fn rates(spent: &[Vec<Vec<NodeTraffic>>; 2], rng: &mut impl rand_core::Rng) -> V
             if all_a.is_empty() || all_b.is_empty() {
                 return None;
             }
+
             let means = [mean_of(&mut all_a), mean_of(&mut all_b)];
             Some(RateComparison { name, means, distance: distance(&a, &b, mean_of, REPLICATES, rng) })
         })

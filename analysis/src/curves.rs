@@ -1,37 +1,45 @@
-//! Number of informed nodes against time: one step curve per event, the median, and the 10–90 % band over the
-//! events.
+//! Computes spread curves, which give the number of nodes that have received an event against time. There is one step
+//! curve per event, and a median and a 10–90 % band over the events. The origin, which started the event, counts as
+//! informed at time 0.
 //!
-//! The origin counts as informed at time 0. A curve keeps two lists. `expected` holds the nodes that had to receive
-//! the event at once: they were in the cluster from its start until its deadline, and did not sleep
-//! in between. If events do not wait for each other, a node that had the event before its outage is among them too.
-//! `all` holds every node that was in the cluster when the event started, including sleepers and nodes
-//! that left. The thin curves show `all`.
+//! A curve keeps two lists of times:
+//!
+//! - `reached_ms` covers the *expected* nodes, which had to receive the event at once. They were in the cluster from
+//!   the event's start until its deadline, and did not sleep in between (a sleep is a fault that silences a node). If
+//!   the plan's events do not wait for each other, a node that received the event before its outage is expected too.
+//! - `all_ms` covers every node that was in the cluster when the event started, including nodes that slept or left. The
+//!   thin curves in the figures show this list.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::load::{Event, Experiment, Gone, Nanos, Run, Settled, Stay, StayId};
 use crate::stats::quantile;
 
-/// The nodes that an event had to reach.
+/// The nodes of a cluster, grouped by whether an event had to reach them. A `StayId` identifies a node from one start
+/// to its end.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Audience {
     /// Nodes that were in the cluster and awake throughout, the origin included.
     pub awake: Vec<StayId>,
     /// Nodes that were in the cluster throughout but slept at some time. They are expected to catch up.
     pub asleep: Vec<StayId>,
-    /// Nodes that were in the cluster at the start, but gone before the event's deadline, or still joining. Not
-    /// waited for.
+    /// Nodes that were in the cluster at the start, but were gone before the event's deadline or were still joining.
+    /// The event did not have to reach them.
     pub gone: Vec<StayId>,
 }
 
-/// Returns the end of the wait for `event`: when the master stopped waiting, or the end of the run.
+/// Returns the time at which the master, which conducts the experiment, stopped waiting for `event`. Without such a
+/// record, returns the end of the run.
 #[must_use]
 pub fn waited_until(run: &Run, event: &Event) -> Nanos {
     event.settled.as_ref().map_or(run.to, |settled| settled.at).max(event.t0)
 }
 
-/// Returns the time after which a delivery of `event` is late: the plan's `limit` after its start, or the end of the
-/// wait if that came first. With `every`, the master waits for all events together, far beyond an early one's limit.
+/// Returns the time after which a delivery of `event` is late: the plan's `limit` after the event's start, or the end
+/// of the master's wait if that came first.
+///
+/// The end of the wait alone is not enough. If the plan sets `every`, the master waits for all events together, far
+/// beyond the limit of an early event.
 pub(crate) fn deadline(experiment: &Experiment, run: &Run, event: &Event) -> Nanos {
     let limit = experiment.manifest.plan.events.limit.get();
     let limit = Nanos::try_from(limit.as_nanos()).unwrap_or(Nanos::MAX);
@@ -43,15 +51,19 @@ pub(crate) fn deadline(experiment: &Experiment, run: &Run, event: &Event) -> Nan
 pub fn audience(experiment: &Experiment, run: &Run, event: &Event) -> Audience {
     let until = deadline(experiment, run, event);
     let naps = run.naps().into_iter().filter(|nap| nap.from <= until && nap.to.is_none_or(|to| to >= event.t0));
-    // With `every` the wait does not end when all know. An outage long after a receipt must not remove that receipt.
+
+    // If the plan sets `every`, the wait does not end when all nodes know the event. An outage long after a node's
+    // receipt must not remove that receipt from the curve.
     let is_stream = experiment.manifest.plan.events.every.is_some();
     let had_it = |id: StayId, by: Nanos| is_stream && event.learnt.get(&id).is_some_and(|learning| learning.at <= by);
     let sleepers: BTreeSet<StayId> = naps.filter(|nap| !had_it(nap.node, nap.from)).map(|nap| nap.node).collect();
+
     let mut audience = Audience::default();
     for (id, stay) in experiment.stays.iter().enumerate() {
         if id != event.origin && !stay.present(event.t0) {
             continue;
         }
+
         if id == event.origin {
             audience.awake.push(id);
         } else if !(stay.covers(event.t0, until) || had_it(id, until))
@@ -64,16 +76,20 @@ pub fn audience(experiment: &Experiment, run: &Run, event: &Event) -> Audience {
             audience.awake.push(id);
         }
     }
+
     audience
 }
 
-/// Returns true if a node joined during `run`, or left or crashed by `until`. The master may or may not wait for it.
+/// Returns true if a node was only a temporary member: it joined during `run`, or had left or crashed by `until`. The
+/// master may or may not wait for such a node.
 pub(crate) fn is_passing(stay: &Stay, run: &Run, until: Nanos) -> bool {
     stay.from > run.from || stay.gone.is_some_and(|(at, how)| at <= until && how != Gone::Stopped)
 }
 
-/// Returns true if the master did not wait for a node: it lacked the event at the end, and is not among the missing.
+/// Returns true if the master evidently did not wait for a node: the node lacked the event at `until`, and yet the
+/// master did not list it as missing.
 fn was_passed_over(event: &Event, id: StayId, stay: &Stay, until: Nanos) -> bool {
+    // The list of missing nodes is limited in length, so it proves something only if it is complete.
     let is_omitted =
         |end: &Settled| end.missing.len() as u32 + end.informed == end.expected && !end.missing.contains(&stay.name);
     event.learnt.get(&id).is_none_or(|learning| learning.at > until) && event.settled.as_ref().is_some_and(is_omitted)
@@ -84,12 +100,12 @@ fn was_passed_over(event: &Event, id: StayId, stay: &Stay, until: Nanos) -> bool
 pub struct Curve {
     /// Index of the event within its run.
     pub event: u32,
-    /// Number of nodes that had to be reached.
+    /// The number of expected nodes, which the event had to reach.
     pub expected: usize,
-    /// Times at which these nodes received the event, milliseconds since T0, sorted. Shorter than `expected` if
-    /// some never did.
+    /// The times at which the expected nodes received the event, in milliseconds since its start, sorted. The list is
+    /// shorter than `expected` if some nodes never received it.
     pub reached_ms: Vec<f64>,
-    /// Times at which any node of the cluster received the event, milliseconds since T0, sorted.
+    /// The times at which any node of the cluster received the event, in milliseconds since its start, sorted.
     pub all_ms: Vec<f64>,
 }
 
@@ -101,29 +117,35 @@ impl Curve {
         Self::build(experiment, run, event, |id| if *id == event.origin { Some(event.t0) } else { received(id) })
     }
 
-    /// Builds the curve of `event` up to its deadline. A node that the master missed at the end of its wait is late,
-    /// even if it received the event while the master wrote that down.
+    /// Builds the curve of `event` from the deliveries up to its deadline. A node that the master listed as missing at
+    /// the end of its wait counts as late, even if it received the event while the master was writing that record.
     pub(crate) fn in_time(experiment: &Experiment, run: &Run, event: &Event) -> Self {
         let until = deadline(experiment, run, event).saturating_add_unsigned(experiment.clock_error_ns);
         let missed =
             |id: &StayId| event.settled.as_ref().is_some_and(|end| end.missing.contains(&experiment.stays[*id].name));
         let received =
             |id: &StayId| event.learnt.get(id).map(|learning| learning.at).filter(|at| *at <= until && !missed(id));
+
         Self::build(experiment, run, event, |id| if *id == event.origin { Some(event.t0) } else { received(id) })
     }
 
-    /// Builds the curve of the applications: each is informed at its first note between `event` and the next one.
+    /// Builds the curve of the applications that run on the nodes. An application counts as informed when it first
+    /// records a note between the start of `event` and the start of the next event.
     #[must_use]
     pub fn of_notes(experiment: &Experiment, run: &Run, event: &Event) -> Self {
         let next = run.events.iter().map(|event| event.t0).filter(|t0| *t0 > event.t0).min().unwrap_or(Nanos::MAX);
+
         let mut first: BTreeMap<StayId, Nanos> = BTreeMap::new();
         for (id, at) in run.notes.iter().filter(|(_, at)| (event.t0..next).contains(at)) {
             let earliest = first.entry(*id).or_insert(*at);
             *earliest = (*earliest).min(*at);
         }
+
         Self::build(experiment, run, event, |id| first.get(id).copied())
     }
 
+    /// Builds the curve of `event` from `informed`, which returns the time at which a node was informed, if it ever
+    /// was.
     fn build(experiment: &Experiment, run: &Run, event: &Event, informed: impl Fn(&StayId) -> Option<Nanos>) -> Self {
         let audience = audience(experiment, run, event);
         let time = |id: &StayId| informed(id).map(|at| (at - event.t0) as f64 / 1e6);
@@ -131,6 +153,7 @@ impl Curve {
             times.sort_unstable_by(f64::total_cmp);
             times
         };
+
         Self {
             event: event.index,
             expected: audience.awake.len(),
@@ -141,8 +164,8 @@ impl Curve {
         }
     }
 
-    /// Returns the time at which the share `q` of the expected nodes was informed: that of node ⌈q·expected⌉ in the
-    /// order of receipt. `f64::INFINITY` if fewer nodes were ever informed.
+    /// Returns the time at which the share `q` of the expected nodes was informed, which is the time of receipt number
+    /// ⌈q·expected⌉. Returns `f64::INFINITY` if fewer nodes were ever informed.
     #[must_use]
     pub fn time_to(&self, q: f64) -> f64 {
         // The tolerance keeps 0.9·10 from becoming node 10, because 0.9 has no exact binary form.
@@ -156,7 +179,7 @@ impl Curve {
         self.reached_ms.partition_point(|time| *time <= ms) as f64 / self.expected.max(1) as f64
     }
 
-    /// Returns the number of all nodes that were informed at `ms`.
+    /// Returns the number of nodes, expected or not, that were informed at `ms`.
     #[must_use]
     pub fn informed_at(&self, ms: f64) -> usize {
         self.all_ms.partition_point(|time| *time <= ms)
@@ -166,7 +189,7 @@ impl Curve {
 /// The median curve and the band of the middle 80 % of the events, as values at given times.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Band {
-    /// Times, milliseconds.
+    /// The times at which the curves were sampled, in milliseconds.
     pub at_ms: Vec<f64>,
     /// 10 % quantile over events.
     pub low: Vec<f64>,
@@ -183,6 +206,7 @@ impl Band {
         if curves.is_empty() {
             return band;
         }
+
         let mut column = vec![0.0; curves.len()];
         for point in 0..=points {
             let at = until_ms * f64::from(point) / f64::from(points);
@@ -194,13 +218,15 @@ impl Band {
             band.median.push(median);
             band.high.push(high);
         }
+
         band
     }
 }
 
-/// Returns a right end for the time axis and the number of curves that it cuts off. The end is the latest time at
-/// which an expected node received an event, but at most three times the median over the events. So one late event
-/// does not compress all others.
+/// Returns the right end of the time axis in milliseconds, and the number of curves that it cuts off.
+///
+/// The end is the latest time at which an expected node received an event, plus a margin of 4 %. That time is capped at
+/// three times the median of the events' last receipts, so that one late event does not compress all others.
 #[must_use]
 pub fn axis_end(curves: &[Curve]) -> (f64, usize) {
     let mut ends: Vec<f64> = curves.iter().filter_map(|curve| curve.reached_ms.last().copied()).collect();
@@ -238,6 +264,7 @@ mod tests {
     fn the_band_holds_the_quantiles_over_events_at_each_time() {
         let curves: Vec<Curve> = (1..=11).map(|late| curve(2, &[0.0, f64::from(late)])).collect();
         let band = Band::of(&curves, 11.0, 11, Curve::share_at);
+
         assert_eq!(band.at_ms[6], 6.0);
         assert_eq!(band.median[5], 0.5, "at 5 ms five of eleven events have reached both nodes");
         assert_eq!(band.median[6], 1.0, "at 6 ms six have");

@@ -1,4 +1,4 @@
-//! Writes the numbers behind the plots as CSV.
+//! Writes the numbers behind a report's plots as the CSV files `curves.csv`, `times.csv` and `departures.csv`.
 
 use std::path::Path;
 
@@ -27,8 +27,9 @@ impl Names {
     }
 }
 
-/// Writes `curves.csv`: one row for each node that receives an event, in the order of receipt. `informed` is the
-/// number of informed nodes from `time_s` on. It includes the origin and nodes that slept or left.
+/// Writes `curves.csv`, which has one row for each node that receives an event, in the order of receipt. The column
+/// `informed` is the number of informed nodes from `time_s` on. It includes the event's origin and nodes that slept or
+/// left.
 ///
 /// # Errors
 /// Fails if the file cannot be written.
@@ -43,6 +44,7 @@ pub fn curves(study: &Study, path: &Path) -> Result<(), csv::Error> {
 pub fn curves_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::Error> {
     let mut out = csv::Writer::from_path(path)?;
     out.write_record(["run", "size", "setting", "event", "time_s", "informed"])?;
+
     for (run, metrics) in study.experiment.runs.iter().zip(&study.metrics) {
         for curve in &metrics.curves {
             for (place, ms) in curve.all_ms.iter().enumerate() {
@@ -57,11 +59,14 @@ pub fn curves_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::
             }
         }
     }
+
     out.flush().map_err(csv::Error::from)
 }
 
-/// Writes `times.csv`: one row per event. The cell of a time that was never reached is empty. `in_time` and
-/// `late` divide `informed` at the end of the wait for the event, and `all_in_time_s` is `t100_s` without the late.
+/// Writes `times.csv`, which has one row per event. The cell of a time that was never reached is empty.
+///
+/// The columns `in_time` and `late` split `informed` into the nodes that received the event by its deadline and after
+/// it. `all_in_time_s` is the same as `t100_s`, except that it does not count late deliveries.
 ///
 /// # Errors
 /// Fails if the file cannot be written.
@@ -82,6 +87,7 @@ pub fn times_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::E
     head.extend(SHARE_NAMES.iter().map(|name| format!("{name}_s")));
     head.extend(["in_time", "late", "all_in_time_s"].map(str::to_owned));
     out.write_record(&head)?;
+
     let seconds = |ms: f64| if ms.is_finite() { format!("{:.9}", ms / 1e3) } else { String::new() };
     for (run, metrics) in study.experiment.runs.iter().zip(&study.metrics) {
         let timely = Timely::of(&study.experiment, run);
@@ -100,15 +106,18 @@ pub fn times_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::E
                 event.duplicates.to_string(),
             ];
             row.extend(times.map(seconds));
+
             let made = in_time.reached_ms.len();
             row.extend([made.to_string(), (curve.reached_ms.len() - made).to_string(), seconds(in_time.time_to(1.0))]);
             out.write_record(&row)?;
         }
     }
+
     out.flush().map_err(csv::Error::from)
 }
 
-/// Writes `departures.csv`: for each leave and crash a row at its time, and one for each survivor that learns of it.
+/// Writes `departures.csv`. Each leave or crash has one row at time 0, and one row for each surviving node that learns
+/// of it. `departed` holds the departures of each run.
 pub(crate) fn departures(
     study: &Study,
     departed: &[Vec<Departed>],
@@ -117,6 +126,7 @@ pub(crate) fn departures(
 ) -> Result<(), csv::Error> {
     let mut out = csv::Writer::from_path(path)?;
     out.write_record(["run", "size", "setting", "departure", "kind", "node", "survivors", "time_s", "informed"])?;
+
     for (run, departed) in study.experiment.runs.iter().zip(departed) {
         for (index, departed) in departed.iter().enumerate() {
             for (informed, ms) in [0.0].into_iter().chain(departed.curve().reached_ms).enumerate() {
@@ -134,6 +144,7 @@ pub(crate) fn departures(
             }
         }
     }
+
     out.flush().map_err(csv::Error::from)
 }
 
@@ -146,6 +157,7 @@ mod tests {
         for text in ["+20 ms", "-0.5 %", "+20 ms, fanout 2", "a=b"] {
             assert_eq!(Names::Escaped.cell(text), text);
         }
+
         for text in ["=1", " =1", "+1+1", "-2+3", "+A1", "@SUM(1)", "-1|a!A0", "\t1"] {
             assert_eq!(Names::Escaped.cell(text), format!("'{text}"));
             assert_eq!(Names::Plain.cell(text), text);

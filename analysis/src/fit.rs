@@ -1,11 +1,14 @@
-//! Fits times against N: reference curves in log2 N and in log2 log2 N, and whether the measured sizes can tell
-//! them apart.
+//! Fits two laws of growth, one in log2 N and one in log2 log2 N, to the measured times against the cluster size N. It
+//! also computes whether the measured sizes can tell the two laws apart. The appendix of a report shows the result.
 //!
-//! The points are the medians over the events at each size, each with the bootstrap variance of its median. Both
-//! laws have two parameters and are fitted by weighted least squares, so the difference of their AIC is the
-//! difference of their χ². Intervals of the coefficients come from fits to events that are resampled within each
-//! size. The power is a parametric bootstrap: data sets are drawn from one fitted law with the measured scatter,
-//! both laws are fitted to them, and the data sets for which the wrong law is preferred are counted.
+//! The points are the medians over the events at each size, each with the bootstrap variance of its median. Both laws
+//! have two parameters and are fitted by weighted least squares, so the difference of their AIC (Akaike's information
+//! criterion) is the difference of their χ². The intervals of the coefficients come from fits to events that are
+//! resampled within each size.
+//!
+//! The statistical power is estimated by a parametric bootstrap. Data sets are drawn from one fitted law with the
+//! measured scatter, both laws are fitted to each of them, and the data sets for which the wrong law is preferred are
+//! counted.
 
 use rand_core::Rng;
 
@@ -23,7 +26,7 @@ pub enum Law {
 }
 
 impl Law {
-    /// Returns the law's variable at N nodes.
+    /// Returns the term that the law is linear in, log2 N or log2 log2 N, for N = `nodes`.
     #[must_use]
     pub fn variable(self, nodes: f64) -> f64 {
         match self {
@@ -32,7 +35,7 @@ impl Law {
         }
     }
 
-    /// Returns its formula.
+    /// Returns the law's formula, for the report.
     #[must_use]
     pub fn formula(self) -> &'static str {
         match self {
@@ -41,7 +44,7 @@ impl Law {
         }
     }
 
-    /// Returns its name.
+    /// Returns the law's short name, for the report.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -54,9 +57,9 @@ impl Law {
 /// The times of all events at one size.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SizeTimes {
-    /// N.
+    /// The number of nodes, N.
     pub size: u32,
-    /// One time per event, milliseconds; infinite when never reached.
+    /// One time per event, in milliseconds. It is infinite if the event never reached the required share of the nodes.
     pub times_ms: Vec<f64>,
 }
 
@@ -71,7 +74,7 @@ pub struct Fitted {
     pub a: Interval,
     /// 95 % bootstrap interval of the slope.
     pub b: Interval,
-    /// Akaike's criterion.
+    /// Akaike's information criterion. The law with the lower value fits better.
     pub aic: f64,
 }
 
@@ -86,9 +89,10 @@ impl Fitted {
 /// Both fitted laws and what the data say about them.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Comparison {
-    /// Sizes that were used, with the median and the standard error of the median, milliseconds.
+    /// The points of the fit. Each is a size, the median time at that size, and the median's standard error, both in
+    /// milliseconds.
     pub points: Vec<(u32, f64, f64)>,
-    /// Sizes that were left out: too few events, or a median that was never reached.
+    /// The sizes that were left out because they have too few events or an infinite median.
     pub left_out: Vec<u32>,
     /// The log law.
     pub log: Fitted,
@@ -108,28 +112,31 @@ pub struct Comparison {
     pub loglog_mistaken: f64,
 }
 
-/// Bootstrap replicates for the coefficients, and data sets drawn from each law for the power.
+/// The number of bootstrap replicates for the coefficients, and also the number of data sets that are drawn from each
+/// law to estimate the power.
 pub const REPLICATES: usize = 1000;
 
-/// Fewest events of a size that is used.
+/// The minimum number of events that a size needs to take part in the fit.
 const EVENTS_MIN: usize = 3;
 
-/// Least standard error of a median, milliseconds. The nodes' timers are no finer.
+/// The lower bound on the standard error of a median, in milliseconds. The nodes' timers have no finer resolution.
 const ERROR_FLOOR_MS: f64 = 0.1;
 
-/// Compares the laws on `sizes`. The label seeds the bootstrap.
+/// Fits both laws to `sizes` and compares them. `seed` and `label` seed the bootstrap.
 ///
 /// # Errors
-/// The reason why nothing can be fitted, as a sentence for the report.
+/// Returns the reason why nothing can be fitted, as a sentence for the report.
 pub fn compare(sizes: &[SizeTimes], seed: u64, label: &str) -> Result<Comparison, String> {
     let mut rng = rng(seed, &format!("analysis/fit/{label}"));
+
     let (mut used, mut left_out): (Vec<&SizeTimes>, Vec<u32>) = (Vec::new(), Vec::new());
     for size in sizes {
         let usable =
             size.size >= 2 && size.times_ms.len() >= EVENTS_MIN && median(&size.times_ms).is_some_and(f64::is_finite);
         if usable { used.push(size) } else { left_out.push(size.size) }
     }
-    // log2 log2 2 = 0 is fine; the laws need N ≥ 2.
+
+    // The laws need N ≥ 2. N = 2 itself is usable, because log2 log2 2 = 0.
     let points: Vec<(u32, f64, f64)> = used.iter().map(|size| point(size, &mut rng)).collect();
     if points.len() < 2 {
         return Err(match (points.len(), left_out.is_empty()) {
@@ -144,12 +151,14 @@ pub fn compare(sizes: &[SizeTimes], seed: u64, label: &str) -> Result<Comparison
             _ => "No law is fitted: there are no times.".to_owned(),
         });
     }
+
     let errors: Vec<f64> = points.iter().map(|(_, _, error)| *error).collect();
     let resampled: Vec<Vec<f64>> = (0..REPLICATES).map(|_| resample(&used, &mut rng)).collect();
     let fitted = |law| fit(law, &points, &errors, &resampled);
     let (Some(log), Some(loglog)) = (fitted(Law::Log), fitted(Law::LogLog)) else {
         return Err("No law is fitted: the sizes do not differ enough to fix a line.".to_owned());
     };
+
     let scatter: Vec<f64> = used.iter().filter_map(|size| finite_sd(&size.times_ms)).collect();
     let mistaken = |truth: &Fitted, rng: &mut _| mistaken(truth, &used, &points, rng);
     Ok(Comparison {
@@ -166,7 +175,7 @@ pub fn compare(sizes: &[SizeTimes], seed: u64, label: &str) -> Result<Comparison
     })
 }
 
-/// Result of a comparison.
+/// The conclusion from comparing the two laws.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Conclusion {
     /// There are only two sizes, and both laws pass exactly through them.
@@ -185,7 +194,7 @@ pub const CAVEAT: &str = "Even where the data decide between these two curves, t
     other. More events sharpen the medians; only larger N separate the laws.";
 
 impl Comparison {
-    /// Returns what the measured sizes can tell.
+    /// Concludes which law the data prefer, or why they cannot decide.
     #[must_use]
     pub fn conclusion(&self) -> Conclusion {
         if self.points.len() == 2 {
@@ -223,6 +232,7 @@ impl Comparison {
             }
             Conclusion::Prefers(law) => format!("Of these two curves the data prefer {}. ", law.name()),
         };
+
         let (better, worse) = if self.delta_aic > 0.0 { (Law::Log, Law::LogLog) } else { (Law::LogLog, Law::Log) };
         text.push_str(&format!(
             "Over N = {first} to {last} the two fitted curves are at most {:.1} ms apart, while single events scatter by {:.1} ms (standard \
@@ -237,6 +247,7 @@ impl Comparison {
             percent(self.log_mistaken),
             percent(self.loglog_mistaken)
         ));
+
         if let Some((log, loglog)) = self.misfit() {
             text.push_str(&format!(
                 " The residuals (χ² {:.1} for log N, {:.1} for log log N with {} degrees of freedom) say that {log}{loglog}.",
@@ -245,13 +256,16 @@ impl Comparison {
                 self.points.len() - 2
             ));
         }
+
         text
     }
 
-    /// Describes whether each law fits. A law fits if its χ² is at most two standard deviations above the mean.
+    /// Describes whether each law fits, as two parts of a sentence. A law fits if its χ² is at most two standard
+    /// deviations above the mean of the χ² distribution. Returns `None` if the fit has no degrees of freedom.
     fn misfit(&self) -> Option<(&'static str, &'static str)> {
         let free = self.points.len().checked_sub(2).filter(|free| *free > 0)? as f64;
         let limit = free + 2.0 * (2.0 * free).sqrt();
+
         Some(match (self.log.line.chi2 > limit, self.loglog.line.chi2 > limit) {
             (false, false) => ("both laws fit within the errors", ""),
             (true, false) => ("log N misses the points by more than their errors", ", log log N does not"),
@@ -263,11 +277,13 @@ impl Comparison {
     }
 }
 
+/// Joins the sizes with commas.
 fn list(sizes: &[u32]) -> String {
     sizes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// Formats a share as a percentage. A share of zero is only known to be below one in the number of data sets.
+/// Formats a share of the drawn data sets as a percentage. A share of zero is shown as an upper bound, because it only
+/// proves that the true share is below about one in `REPLICATES`.
 fn percent(share: f64) -> String {
     if share == 0.0 {
         format!("fewer than {:.1} %", 100.0 / REPLICATES as f64)
@@ -276,12 +292,14 @@ fn percent(share: f64) -> String {
     }
 }
 
+/// Returns the standard deviation of the finite times, or `None` if there are fewer than two.
 fn finite_sd(times: &[f64]) -> Option<f64> {
     let finite: Vec<f64> = times.iter().copied().filter(|time| time.is_finite()).collect();
     mean_sd(&finite).map(|(_, sd)| sd)
 }
 
-/// Returns size, median and the median's standard error (the standard deviation of its bootstrap replicates).
+/// Returns the size, the median time, and the median's standard error (the standard deviation of its bootstrap
+/// replicates).
 fn point(size: &SizeTimes, rng: &mut impl Rng) -> (u32, f64, f64) {
     let centre = median(&size.times_ms).expect("a size that is used has events");
     let medians = bootstrap_medians(&size.times_ms, REPLICATES, rng);
@@ -289,12 +307,13 @@ fn point(size: &SizeTimes, rng: &mut impl Rng) -> (u32, f64, f64) {
     (size.size, centre, error.max(ERROR_FLOOR_MS))
 }
 
-/// Draws the events of each size anew and returns the medians. One may be infinite if nearly half of the events are
-/// censored.
+/// Resamples the events of each size with replacement, and returns the median of each size. A median may be infinite if
+/// nearly half of the events have an infinite time.
 fn resample(sizes: &[&SizeTimes], rng: &mut impl Rng) -> Vec<f64> {
     sizes.iter().map(|size| bootstrap_medians(&size.times_ms, 1, rng)[0]).collect()
 }
 
+/// Fits `law` to `medians` with the standard errors `errors`. Only the sizes are taken from `points`.
 fn line(law: Law, points: &[(u32, f64, f64)], medians: &[f64], errors: &[f64]) -> Option<Line> {
     let row = |((point, median), error): ((&(u32, f64, f64), &f64), &f64)| {
         (law.variable(f64::from(point.0)), *median, error * error)
@@ -302,18 +321,23 @@ fn line(law: Law, points: &[(u32, f64, f64)], medians: &[f64], errors: &[f64]) -
     weighted_line(&points.iter().zip(medians).zip(errors).map(row).collect::<Vec<_>>())
 }
 
+/// Fits `law` to `points`. The intervals of the coefficients come from further fits to each set of medians in
+/// `resampled`.
 fn fit(law: Law, points: &[(u32, f64, f64)], errors: &[f64], resampled: &[Vec<f64>]) -> Option<Fitted> {
     let medians: Vec<f64> = points.iter().map(|(_, median, _)| *median).collect();
     let best = line(law, points, &medians, errors)?;
+
     let lines: Vec<Line> = resampled.iter().filter_map(|medians| line(law, points, medians, errors)).collect();
     let interval = |of: fn(&Line) -> f64| {
         let mut values: Vec<f64> = lines.iter().map(of).collect();
         values.sort_unstable_by(f64::total_cmp);
         percentile_interval(&values)
     };
+
     Some(Fitted { law, line: best, a: interval(|line| line.a)?, b: interval(|line| line.b)?, aic: aic(best.chi2, 2) })
 }
 
+/// Returns the greatest distance between the two fitted curves in milliseconds, sampled over the measured range of N.
 fn gap(log: &Fitted, loglog: &Fitted, points: &[(u32, f64, f64)]) -> f64 {
     let (Some(first), Some(last)) = (points.first(), points.last()) else { return 0.0 };
     let (low, high) = (f64::from(first.0).log2(), f64::from(last.0).log2());
@@ -323,8 +347,8 @@ fn gap(log: &Fitted, loglog: &Fitted, points: &[(u32, f64, f64)]) -> f64 {
         .fold(0.0, f64::max)
 }
 
-/// Returns the share of data sets drawn from `truth` for which the other law fits better. Their scatter is that of
-/// the events around their medians.
+/// Draws data sets from the law `truth`, and returns the share of them that the other law fits better. The data sets
+/// scatter as the measured events do around their medians.
 fn mistaken(truth: &Fitted, sizes: &[&SizeTimes], points: &[(u32, f64, f64)], rng: &mut impl Rng) -> f64 {
     let residuals: Vec<Vec<f64>> = sizes
         .iter()
@@ -333,6 +357,7 @@ fn mistaken(truth: &Fitted, sizes: &[&SizeTimes], points: &[(u32, f64, f64)], rn
         .collect();
     let errors: Vec<f64> = points.iter().map(|point| point.2).collect();
     let other = if truth.law == Law::Log { Law::LogLog } else { Law::Log };
+
     let mut wrong = 0;
     for _ in 0..REPLICATES {
         let medians: Vec<f64> = residuals
@@ -343,11 +368,13 @@ fn mistaken(truth: &Fitted, sizes: &[&SizeTimes], points: &[(u32, f64, f64)], rn
                 truth.at(f64::from(point.0)) + median(&draw).unwrap_or(0.0)
             })
             .collect();
+
         let chi2 = |law| line(law, points, &medians, &errors).map_or(f64::INFINITY, |line| line.chi2);
         if chi2(other) < chi2(truth.law) {
             wrong += 1;
         }
     }
+
     f64::from(wrong) / REPLICATES as f64
 }
 

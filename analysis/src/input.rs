@@ -1,4 +1,5 @@
-//! Reads CSV files by the names of their columns. Errors name file and line.
+//! Reads the CSV files that the analysis takes as input, and finds their cells by column name. Error messages name the
+//! file and the line.
 
 use std::path::Path;
 use std::str::FromStr;
@@ -7,34 +8,37 @@ use csv::{ReaderBuilder, StringRecord, Trim};
 
 /// One line of a table.
 pub(crate) struct Row<'a> {
+    /// The table's header, with the names of the columns.
     head: &'a StringRecord,
     cells: StringRecord,
 }
 
 impl Row<'_> {
-    /// Returns the cell of `column`, which is one of those given to [`read`].
+    /// Returns the cell of `column`, which should be one of the columns given to [`read`]. An unknown column gives
+    /// empty text.
     pub(crate) fn text(&self, column: &str) -> &str {
         self.head.iter().position(|name| name == column).and_then(|place| self.cells.get(place)).unwrap_or_default()
     }
 
-    /// Returns a whole number.
+    /// Parses the cell of `column` as a whole number.
     pub(crate) fn whole<T: FromStr>(&self, column: &str) -> Result<T, String> {
         self.text(column).parse().map_err(|_| format!("{column} = {:?} is not a whole number", self.text(column)))
     }
 
-    /// Returns a number that is not negative. It may be infinite.
+    /// Parses the cell of `column` as a number that is not negative. It may be infinite.
     pub(crate) fn amount(&self, column: &str) -> Result<f64, String> {
         let value = self.text(column).parse::<f64>().ok().filter(|value| *value >= 0.0);
         value.ok_or_else(|| format!("{column} = {:?} is not a number from 0 on", self.text(column)))
     }
 
-    /// Returns a finite number that is not negative.
+    /// Parses the cell of `column` as a finite number that is not negative.
     pub(crate) fn finite(&self, column: &str) -> Result<f64, String> {
         Some(self.amount(column)?).filter(|value| value.is_finite()).ok_or_else(|| format!("{column} is infinite"))
     }
 }
 
-/// Turns each row of the table at `path` into a value. The table must have `columns` and a row, and may have more.
+/// Reads the table at `path`, and turns each row into a value with `convert`. The table must have at least one row and
+/// all of `columns`. It may have further columns.
 pub(crate) fn read<T>(
     path: &Path,
     columns: &[&str],
@@ -48,7 +52,7 @@ pub(crate) fn bytes(path: &Path) -> Result<Vec<u8>, String> {
     std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-/// Same as [`read`] for the contents of the file called `file`.
+/// Parses a table from `contents`, as [`read`] does from a file. `file` names the table in error messages.
 pub(crate) fn parse<T>(
     file: &str,
     contents: &[u8],
@@ -61,11 +65,13 @@ pub(crate) fn parse<T>(
     if let Some(lacking) = columns.iter().find(|column| !head.iter().any(|name| name == **column)) {
         return Err(format!("{file}:1: there is no column {lacking}; the columns must be {}", columns.join(",")));
     }
+
     let mut values = Vec::new();
     for cells in reader.records() {
         let cells = cells.map_err(fail)?;
         let line = cells.position().map_or(0, csv::Position::line);
         values.push(convert(&Row { head: &head, cells }).map_err(|what| format!("{file}:{line}: {what}"))?);
     }
+
     if values.is_empty() { Err(format!("{file}: the table has no rows")) } else { Ok(values) }
 }

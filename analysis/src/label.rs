@@ -1,17 +1,22 @@
-//! Names of settings for readers.
+//! Chooses the names under which reports show the settings of an experiment's plan. A setting is a named variant of the
+//! plan, with its own faults.
 
 use event_log::plan::{Plan, RunKey};
 
 use crate::load::Experiment;
 
-/// Name of the setting of a plan that has none. It seeds the runs, so the records have it whatever the network does.
+/// The name of the single setting that a plan without settings gets. The seeds of the runs are derived from this name,
+/// so the records keep it even if the plan's network has faults.
 pub(crate) const DEFAULT: &str = "no faults";
 
-/// Returns the name of a setting, unless it says "no faults" of a network that loses, repeats or reorders datagrams.
+/// Returns the name to show for a setting. This is the setting's own name, except that "no faults" is replaced by a
+/// description of the network if that network loses, duplicates or reorders datagrams.
 pub(crate) fn setting(plan: &Plan, name: &str) -> String {
     let Some(network) = plan.setting(name).filter(|_| name == DEFAULT).map(|setting| plan.network(setting)) else {
         return name.to_owned();
     };
+
+    // Rounding to six decimals hides the floating-point error of the multiplication.
     let percent = |probability: f64| (probability * 1e8).round() / 1e6;
     let faults = [
         (network.loss.value() > 0.0).then(|| format!("loss {} %", percent(network.loss.value()))),
@@ -19,10 +24,12 @@ pub(crate) fn setting(plan: &Plan, name: &str) -> String {
         (!network.reorder.get().is_zero()).then(|| format!("disorder {}", network.reorder)),
     ];
     let faults: Vec<String> = faults.into_iter().flatten().collect();
+
     if faults.is_empty() { name.to_owned() } else { format!("network {}", faults.join(", ")) }
 }
 
-/// Returns a size and setting of the results on two sides in words.
+/// Describes a size and setting for a comparison of two sets of results. If the results would show the setting under
+/// different names, it is called "default setting".
 pub(crate) fn compared(sides: [&[Experiment]; 2], key: &RunKey) -> String {
     let mut labels = sides.into_iter().flatten().map(|result| setting(&result.manifest.plan, &key.setting));
     let first = labels.next().unwrap_or_default();

@@ -1,13 +1,16 @@
-//! Turns a log into curves, tables, fits, plots and a report.
+//! Turns the log of a laboratory experiment into curves, tables, fits, plots and a report. This is the library behind
+//! the program `gossip-analysis`.
 //!
-//! This crate reads logs only; it talks to no node, no master and no clock. [`load`] turns the lines into a model
-//! of what happened. [`curves`] and [`metrics`] measure it. [`fit`] and [`theory`] compare the times with N.
-//! [`plot`] and [`report`] show the results. All random numbers are seeded by the log, so a log always gives the
-//! same report. [`result`] does all this for a result folder, and [`answer`] draws the figures of the findings.
+//! This crate only reads logs: it talks neither to the nodes nor to the master that conducts the experiment, and reads
+//! no clock. [`load`] turns the lines of a log into a model of what happened, and [`curves`] and [`metrics`] measure
+//! that model. [`fit`] and [`theory`] relate the measured times to the number of nodes N. [`plot`] and [`report`] show
+//! the results. All random numbers are seeded by the log, so a log always gives the same report. [`result`] runs all
+//! these steps for a result folder, and [`answer`] draws the figures of `experiments/FINDINGS.md`.
 //!
-//! [`compare`] compares two logs, with the statistics in [`twosample`]; [`slower`] and [`unfinished`] make checks of
-//! that. [`goodness`] compares any number of logs with the model, and [`peers`] this agent's logs with another agent's.
-//! [`laws`] reads the runs of the simulator's kernel instead.
+//! [`compare`] compares two logs, with the statistics in [`twosample`]. [`slower`] and [`unfinished`] turn such a
+//! comparison into checks that pass or fail. [`goodness`] compares any number of logs with a theoretical model, and
+//! [`peers`] compares the logs of Hearsay's agent with those of another agent, such as Serf. [`laws`] reads no logs,
+//! but the output of the simulator's kernel, which computes gossip in synchronous rounds.
 
 #![forbid(unsafe_code)]
 

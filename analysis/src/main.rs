@@ -1,4 +1,6 @@
-//! The command `gossip-analysis`: turns a result folder into a report.
+//! The program `gossip-analysis`, which turns the result folder of a laboratory experiment into a report. Its
+//! subcommands compare and merge results, and run further studies. This file parses the arguments and prints the
+//! summaries, and the library `analysis` does the work.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -160,6 +162,7 @@ enum Task {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
+
     let done = match (&arguments.task, &arguments.result) {
         (Some(Task::Laws { runs, out, seed }), _) => laws(runs, out, *seed),
         (Some(Task::Goodness { results, out }), _) => goodness(results, out),
@@ -169,6 +172,7 @@ fn main() -> ExitCode {
         (Some(Task::Compare(task)), _) => match compare(task) {
             Ok(failures) if failures.is_empty() => Ok(()),
             Ok(failures) => Err(format!("the second side {}", failures.join(", and "))),
+            // With a check, exit code 1 means that the check failed, so an error needs a different code.
             Err(message) if task.fail_if_slower.is_some() || task.fail_if_unfinished => return fail(&message, 2),
             Err(message) => Err(message),
         },
@@ -181,14 +185,17 @@ fn main() -> ExitCode {
         }
         (None, None) => unreachable!("one of the two is required"),
     };
+
     done.map_or_else(|message| fail(&message, 1), |()| ExitCode::SUCCESS)
 }
 
+/// Prints `message` to standard error, and returns `code` as the exit code.
 fn fail(message: &str, code: u8) -> ExitCode {
     let _ = writeln!(std::io::stderr(), "gossip-analysis: {message}");
     ExitCode::from(code)
 }
 
+/// Prints the summary of a report, a note on each retired option that its plan used, and the path of its HTML page.
 fn say(analysis: &Analysis, page: &Path) -> std::io::Result<()> {
     let (mut out, study) = (std::io::stdout().lock(), analysis.study());
     write!(out, "{}", analysis.terminal())?;
@@ -198,15 +205,18 @@ fn say(analysis: &Analysis, page: &Path) -> std::io::Result<()> {
     writeln!(out, "report: {}", page.display())
 }
 
+/// Writes the report of one result into `out`, or into the result's own folder, and prints its summary.
 fn run(result: &Path, out: Option<&Path>, options: Options) -> Result<(), String> {
     let analysis = Analysis::read(result).map_err(|error| error.to_string())?;
     let folder = out.map_or_else(|| folder_of(result), Path::to_path_buf);
     let page = analysis.write_with_options(&folder, options).map_err(|error| error.to_string())?;
-    // The report is written already, so a closed terminal is no failure.
+
+    // The report has already been written, so a closed standard output is not a failure.
     let _ = say(&analysis, &page);
     Ok(())
 }
 
+/// Draws the figures of `FINDINGS.md`, and prints their paths.
 fn answer(tables: &Path, out: &Path, titles: Titles) -> Result<(), String> {
     for path in analysis::answer::write_with(tables, out, titles)? {
         let _ = writeln!(std::io::stdout(), "{}", path.display());
@@ -214,13 +224,17 @@ fn answer(tables: &Path, out: &Path, titles: Titles) -> Result<(), String> {
     Ok(())
 }
 
+/// Fits laws of growth to the kernel sweep in the file `runs`, writes the report, and prints the verdict on each
+/// strategy.
 fn laws(runs: &Path, out: &Path, seed: u64) -> Result<(), String> {
     let place = |error: &dyn std::fmt::Display| format!("{}: {error}", runs.display());
     let file = event_log::file::open(runs).map_err(|error| place(&error))?;
     let series = laws::runs::read(file).map_err(|error| place(&error))?;
+
     let studies: Vec<laws::study::Study> =
         series.into_iter().map(|series| laws::study::Study::of(series, seed)).collect();
     let page = laws::report::write(&studies, out).map_err(|error| error.to_string())?;
+
     let mut text = String::new();
     for study in &studies {
         text.push_str(&format!("{}: {}\n", study.series.title(), study.all.verdict().words()));
@@ -229,6 +243,7 @@ fn laws(runs: &Path, out: &Path, seed: u64) -> Result<(), String> {
     Ok(())
 }
 
+/// Tests `results` against the theoretical model, writes the report, and prints the p-values and the verdict.
 fn goodness(results: &[PathBuf], out: &Path) -> Result<(), String> {
     let results = results.iter().map(|path| load_plain(path)).collect::<Result<Vec<_>, _>>()?;
     let judged = Goodness::of(&results, |cell| {
@@ -239,6 +254,7 @@ fn goodness(results: &[PathBuf], out: &Path) -> Result<(), String> {
         let _ = writeln!(std::io::stdout().lock(), "{line} {} of {} events complete", cell.complete, cell.events);
     });
     let page = goodness::report::write(&judged, out).map_err(|error| error.to_string())?;
+
     let mut text = String::new();
     for setting in judged.settings() {
         let wrong = goodness::report::wrong_order(&judged.under(setting));
@@ -251,11 +267,13 @@ fn goodness(results: &[PathBuf], out: &Path) -> Result<(), String> {
         };
         text.push_str(&format!("order under {setting}: {order}\n"));
     }
+
     text.push_str(&goodness::report::verdict(&judged));
     let _ = writeln!(std::io::stdout().lock(), "{text}\nreport: {}", page.display());
     Ok(())
 }
 
+/// Writes the report that compares Hearsay's results with those of the agent called `name`.
 fn peers(ours: &[PathBuf], theirs: &[PathBuf], name: &str, out: &Path, options: Options) -> Result<(), String> {
     let [ours, theirs] = [read_all(ours)?, read_all(theirs)?];
     let page = Peers::of(["hearsay".to_owned(), name.to_owned()], [&ours, &theirs]).write_with_options(out, options);
@@ -268,27 +286,32 @@ fn read_all(results: &[PathBuf]) -> Result<Vec<Experiment>, String> {
     results.iter().map(|path| load(path).map_err(|error| error.to_string())).collect()
 }
 
-/// Writes the comparison. Returns the checks that the second side fails, in words.
+/// Writes the comparison, and prints its summary. Returns a phrase for each requested check that the second side fails.
 fn compare(task: &Compare) -> Result<Vec<String>, String> {
     let read = |paths: &[PathBuf]| Side::read(paths).map_err(|error| error.to_string());
     let (first, second) = (read(&[std::slice::from_ref(&task.a), &task.beside].concat())?, read(&task.b)?);
+
     let verdicts = task.fail_if_slower.map_or(Ok(Vec::new()), |tolerance| judge(&first, &second, tolerance))?;
     let unfinished = Unfinished::all(&first, &second);
     let compared = Comparison::of_sides(&first, &second);
+
     let last = task.b.last().expect("one is required");
     let folder = task.out.clone().unwrap_or_else(|| folder_of(last).join("comparison"));
     let options = task.csv_files.options(task.figures.titles());
     let page = comparison::write_with_options(&compared, &verdicts, &unfinished, &folder, options);
     let page = page.map_err(|error| error.to_string())?;
+
     let lines: Vec<String> = if verdicts.is_empty() {
         unfinished.iter().filter(|it| it.is_any() || task.fail_if_unfinished).map(ToString::to_string).collect()
     } else {
         verdicts.iter().map(ToString::to_string).collect()
     };
     let _ = say_comparison(&compared, &lines, &page);
+
     if compared.runs.is_empty() && verdicts.is_empty() {
         return Err("there is no run with events that all results have".to_owned());
     }
+
     let mut failures = Vec::new();
     if verdicts.iter().any(Verdict::is_slower) {
         failures.push("is slower than --fail-if-slower allows".to_owned());
@@ -300,6 +323,7 @@ fn compare(task: &Compare) -> Result<Vec<String>, String> {
     Ok(failures)
 }
 
+/// Prints the notes of a comparison, the result of each run, the verdicts of the checks, and the path of the HTML page.
 fn say_comparison(compared: &Comparison, verdicts: &[String], page: &Path) -> std::io::Result<()> {
     let mut out = std::io::stdout().lock();
     for note in &compared.notes {

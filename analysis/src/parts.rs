@@ -1,4 +1,5 @@
-//! Finds the parts of a sweep, and joins them into one result.
+//! Joins the results of an experiment that was split with `--part` into one result. This is the command
+//! `gossip-analysis merge`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,35 +10,42 @@ use event_log::read::extended_manifest_of;
 use crate::result::folder_of;
 use crate::simulated;
 
-/// Joins the parts at `given` into a new result in the folder `out`, and returns its folder. Each path is a part, or a
-/// folder that contains parts. The simulated clusters of a part are those of the whole plan, so they are copied.
+/// Joins the parts at `given` into a new result in the folder `out`, and returns the new result's folder. Each path is
+/// either a part or a folder that contains parts.
+///
+/// A part's `simulated.csv` covers the whole plan, so the first such file is copied unchanged.
 ///
 /// # Errors
-/// The problem in words, such as the parts that are missing.
+/// Returns a message that describes the problem, such as the parts that are missing.
 pub fn merge(given: &[PathBuf], out: &Path) -> Result<PathBuf, String> {
     let parts = given.iter().map(|path| find(path)).collect::<Result<Vec<_>, _>>()?.concat();
     let whole = event_log::sweep::merge(&parts, out).map_err(|error| error.to_string())?;
+
     if let Some(band) = parts.iter().map(|part| folder_of(part).join(simulated::FILE)).find(|band| band.is_file()) {
         fs::copy(&band, whole.join(simulated::FILE)).map_err(|error| format!("{}: {error}", band.display()))?;
     }
+
     Ok(whole)
 }
 
-/// Returns the parts in the folder `path`, or `path` itself if it is no folder of results.
+/// Returns the parts in the folder `path`, sorted. Returns `path` itself if it is a single result or a file.
 fn find(path: &Path) -> Result<Vec<PathBuf>, String> {
     if !path.is_dir() || path.join(RECORDS).exists() {
         return Ok(vec![path.to_owned()]);
     }
+
     let fail = |error: std::io::Error| format!("{}: {error}", path.display());
     let mut parts = Vec::new();
     for entry in fs::read_dir(path).map_err(fail)? {
         let folder = entry.map_err(fail)?.path();
-        // A part whose log has no manifest yet is then named as missing.
+        // A part whose log has no manifest yet is skipped here, and the merge then reports it as missing.
         let is_part = extended_manifest_of(&folder.join(RECORDS)).is_ok_and(|manifest| manifest.part.is_some());
+        // `latest` is a link to the newest result, which would otherwise be counted twice.
         if is_part && !folder.ends_with("latest") {
             parts.push(folder);
         }
     }
+
     if parts.is_empty() {
         return Err(format!("{} is no result and contains no part: name the results of --part", path.display()));
     }

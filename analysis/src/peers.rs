@@ -1,4 +1,5 @@
-//! Compares this agent with another one under the same plans: the times and costs of both, and their ratio.
+//! Compares Hearsay's agent with another gossip agent, such as Serf, in experiments with the same plans. It writes the
+//! report of `gossip-analysis peers`, which has the times and costs of both agents, and the ratios of their times.
 
 use std::path::{Path, PathBuf};
 
@@ -15,32 +16,34 @@ use crate::report::sheet::{Cell, Columns, Sheet};
 use crate::report::{Block, Options, Report, ReportError};
 use crate::stats::{Interval, bootstrap_medians, median, percentile_interval, rng};
 
-/// Runs with fewer events, and those with crashes, are in the table but not in the figure, since their subject is
-/// another one.
+/// The minimum number of events that a run needs to appear in the figure. Runs with fewer events, and runs with
+/// crashes, appear only in the tables, because they study something other than the spread of events.
 const EVENTS_MIN: usize = 5;
 
-/// Names of the values of a ratio.
+/// The names of the CSV columns for a ratio and the two ends of its interval.
 const RATIO: &str = "ratio ratio_low ratio_high";
 
-/// A column for each agent: head, names of the values, and cell.
+/// Describes a pair of columns, one for each agent: their heading on the page, the names of their values in the CSV
+/// file (separated by spaces), and the function that computes a cell.
 type Pair<'a> = (&'a str, &'a str, &'a dyn Fn(&Row, &Side) -> Cell);
 
 /// Results of one agent in one run.
 #[derive(Debug, Clone)]
 struct Side {
-    /// True if every node saw every node, so that the run began.
+    /// True if the cluster converged, so that the run began.
     begun: bool,
     /// Time that joining took in milliseconds, and the number of new nodes.
     joined: Option<(f64, u32)>,
     metrics: RunMetrics,
 }
 
-/// One size under one setting of one plan.
+/// The results of both agents at one cluster size, under one setting (a named variant) of one plan.
 #[derive(Debug, Clone)]
 struct Row {
     plan: String,
     size: u32,
     setting: String,
+    /// The results of our agent and of the other agent. `None` if that agent has no such run.
     sides: [Option<Side>; 2],
 }
 
@@ -49,12 +52,14 @@ struct Row {
 pub struct Peers {
     names: [String; 2],
     rows: Vec<Row>,
+    /// A line for each result that names its plan, seed, backend, start time, machine load and commit.
     circumstances: Vec<String>,
+    /// The seed of the bootstrap, which is taken from the first result.
     seed: u64,
 }
 
 impl Peers {
-    /// Pairs the runs of both agents. `names` are their names.
+    /// Pairs the runs of the two agents by plan, size and setting. `names` are the names of the agents.
     #[must_use]
     pub fn of(names: [String; 2], sides: [&[Experiment]; 2]) -> Self {
         let mut rows: Vec<Row> = Vec::new();
@@ -73,6 +78,7 @@ impl Peers {
                 }
             }
         }
+
         let circumstances = sides
             .into_iter()
             .zip(&names)
@@ -91,6 +97,7 @@ impl Peers {
                 )
             })
             .collect();
+
         let seed = sides.into_iter().flatten().next().map_or(1, |experiment| experiment.manifest.seed);
         Self { names, rows, circumstances, seed }
     }
@@ -103,7 +110,7 @@ impl Peers {
         self.write_with_options(folder, Options::default())
     }
 
-    /// Same as [`write`](Self::write), with all choices for the files.
+    /// Writes the report as [`write`](Self::write) does, with the given options for its figures and CSV files.
     ///
     /// # Errors
     /// [`ReportError`].
@@ -123,9 +130,11 @@ impl Peers {
         self.names.join(" beside ")
     }
 
+    /// Builds the contents of the report, with sections on events, membership and cost.
     fn page(&self) -> Result<Page, PlotError> {
         let [a, b] = &self.names;
         let mut page = Page::from(vec![Block::List(self.circumstances.clone())]);
+
         page.heading(2, "Events");
         let lines: Vec<Line> = self.lines();
         if !lines.is_empty() {
@@ -137,6 +146,7 @@ impl Peers {
              did not reach everybody within the plan's limit counts as later than all others. Ratio: {b}'s median by \
              {a}'s, its interval from drawing the events of both again."
         ));
+
         page.heading(2, "Joining, crashes, false alarms");
         page.table("peers-membership", self.membership());
         page.text(
@@ -144,6 +154,7 @@ impl Peers {
              dead, with its 95 % bootstrap interval; a crash that some node never detected counts as later than all \
              others.",
         );
+
         page.heading(2, "What they cost");
         page.table("peers-cost", self.costs());
         page.text(
@@ -151,9 +162,12 @@ impl Peers {
              All traffic of the run, events included. Memory is the median over the nodes of what is resident at the \
              end.",
         );
+
         Ok(page)
     }
 
+    /// Returns the lines of the figure that plots the time until all nodes know against the cluster size. There is one
+    /// line for each agent, plan and setting that has at least two points.
     fn lines(&self) -> Vec<Line> {
         let mut lines: Vec<Line> = Vec::new();
         for row in &self.rows {
@@ -162,6 +176,7 @@ impl Peers {
                     side.metrics.times.events.len() >= EVENTS_MIN && side.metrics.detection.crashes.is_empty()
                 });
                 let Some(summary) = drawn.and_then(|measured| measured.time(3)) else { continue };
+
                 let same = |line: &Line| line.side == side && line.setting == row.setting && line.plan == row.plan;
                 let place = lines.iter().position(same).unwrap_or_else(|| {
                     let (plan, setting) = (row.plan.clone(), row.setting.clone());
@@ -171,11 +186,13 @@ impl Peers {
                 lines[place].points.push((row.size, *summary));
             }
         }
+
         lines.retain(|line| line.points.len() > 1);
         lines
     }
 
-    /// Returns the columns that name `rows`, and `pairs` of columns with one for each agent.
+    /// Builds a table of `rows`. The first columns give the plan, size and setting, and each of `pairs` adds one column
+    /// per agent.
     fn columns<'a>(&self, rows: Vec<&'a Row>, pairs: &[Pair<'_>]) -> Columns<&'a Row> {
         let mut columns = Columns::of(rows)
             .add("plan", "plan", |row| Cell::text(&row.plan))
@@ -187,6 +204,7 @@ impl Peers {
         columns
     }
 
+    /// Adds one column per agent to `columns`.
     fn pair<'a>(&self, mut columns: Columns<&'a Row>, (head, names, cell): &Pair<'_>) -> Columns<&'a Row> {
         for (side, prefix) in ["ours", "theirs"].into_iter().enumerate() {
             let names: Vec<String> = names.split(' ').map(|name| format!("{prefix}_{name}")).collect();
@@ -197,6 +215,7 @@ impl Peers {
         columns
     }
 
+    /// Builds the table of the events' times, for the runs that have events.
     fn events(&self) -> Sheet {
         let rows =
             self.rows.iter().filter(|row| row.sides.iter().flatten().any(|side| !side.metrics.curves.is_empty()));
@@ -205,16 +224,19 @@ impl Peers {
                 Cell::new(format!("{} {}", ms(*median), interval(*range)), &[*median, range.low, range.high])
             })
         };
+
         let pairs: [Pair<'_>; 3] = [
             ("complete", "complete events", &|_, side| side.complete()),
             ("t50 ms", "t50_ms t50_low_ms t50_high_ms", &|_, side| time(side, 0)),
             ("t100 ms", "t100_ms t100_low_ms t100_high_ms", &|_, side| time(side, 3)),
         ];
+
         let columns = self.columns(rows.collect(), &pairs);
         columns.add("ratio of t100", RATIO, |row| self.ratio(row, "t100", |side| side.metrics.times.column(3))).sheet
     }
 
-    /// Returns the ratio of the second agent's median to the first one's, for the values that `of` selects.
+    /// Returns a cell with the ratio of the second agent's median to the first agent's, and its bootstrap interval.
+    /// `of` selects the values, and `what` names them in the seed of the bootstrap.
     fn ratio(&self, row: &Row, what: &str, of: fn(&Side) -> Vec<f64>) -> Cell {
         let [ours, theirs] = [0, 1].map(|side| row.sides[side].as_ref().map(of).unwrap_or_default());
         let Some((one, other)) = median(&ours).zip(median(&theirs)).filter(|(one, _)| one.is_finite()) else {
@@ -223,16 +245,20 @@ impl Peers {
         if other.is_infinite() {
             return Cell::new("∞".to_owned(), &[other]);
         }
+
         let mut rng = rng(self.seed, &format!("analysis/peers/{what}/{}/{}/{}", row.plan, row.size, row.setting));
         let replicates = 2_000;
         let mut shuffled = bootstrap_medians(&theirs, replicates, &mut rng);
-        // Sorted values would not be independent pairs, so they are shuffled.
+        // The replicates come back sorted. One side's are shuffled, because two sorted lists would not form independent
+        // pairs.
         for place in (1..shuffled.len()).rev() {
             shuffled.swap(place, crate::stats::below(&mut rng, place + 1));
         }
+
         let drawn = bootstrap_medians(&ours, replicates, &mut rng);
         let mut ratios: Vec<f64> = shuffled.iter().zip(&drawn).map(|(theirs, ours)| theirs / ours).collect();
         ratios.sort_unstable_by(f64::total_cmp);
+
         Cell::maybe(percentile_interval(&ratios), |range| {
             Cell::new(
                 format!("{} {}", significant(other / one), interval(range)),
@@ -241,11 +267,13 @@ impl Peers {
         })
     }
 
+    /// Builds the table of the time to join, the detection of crashes, and false declarations of death.
     fn membership(&self) -> Sheet {
         let crash = |row: &Row, what: &str, times: &[f64]| {
             let label = format!("analysis/peers/{what}/{}/{}/{}", row.plan, row.size, row.setting);
             Cell::maybe(summarise(times, self.seed, &label).as_ref(), seconds)
         };
+
         let pairs: [Pair<'_>; 4] = [
             ("joined in, s", "joined_s new_nodes", &|_, side| side.joined()),
             ("crashes", "crashes", &|_, side| side.crashes()),
@@ -256,6 +284,7 @@ impl Peers {
                 crash(row, "last", &side.crash_last())
             }),
         ];
+
         let columns = self
             .columns(self.rows.iter().collect(), &pairs)
             .add("ratio of the last", RATIO, |row| self.ratio(row, "crash", Side::crash_last));
@@ -263,6 +292,7 @@ impl Peers {
         self.pair(columns, &("living declared dead", "false_deaths", &deaths)).sheet
     }
 
+    /// Builds the table of traffic, processor time and memory.
     fn costs(&self) -> Sheet {
         let size = |value: Option<f64>| Cell::maybe(value, |value| Cell::new(bytes(value), &[value]));
         let pairs: [Pair<'_>; 4] = [
@@ -278,6 +308,7 @@ impl Peers {
             }),
             ("memory", "memory_bytes", &|_, side| size(side.metrics.traffic.and_then(|it| it.resident_median))),
         ];
+
         self.columns(self.rows.iter().collect(), &pairs).sheet
     }
 }
@@ -288,16 +319,20 @@ impl Side {
         Self { begun: run.begun, joined, metrics: RunMetrics::of(experiment, run) }
     }
 
+    /// Returns the summary of the time to inform a share of the nodes. `share` is 0, 1, 2 or 3 for 50, 90, 99 or 100 %.
     fn time(&self, share: usize) -> Option<&Summary> {
         self.metrics.times.summary.get(share)
     }
 
+    /// Returns a cell that says how many of the events reached all nodes that they had to reach.
     fn complete(&self) -> Cell {
         let all = |curve: &&Curve| curve.reached_ms.len() == curve.expected;
         let curves = &self.metrics.curves;
         Cell::share(curves.iter().filter(all).count(), curves.len())
     }
 
+    /// Returns a cell with the seconds that joining took and the number of new nodes. It says "never" if the cluster
+    /// did not converge, and has no value unless several nodes joined.
     fn joined(&self) -> Cell {
         if !self.begun {
             return Cell::new("never".to_owned(), &[f64::INFINITY]);
@@ -312,19 +347,20 @@ impl Side {
         if crashes == 0 { Cell::whole(0).shown_as(NONE) } else { Cell::whole(crashes) }
     }
 
-    /// Times until the first node detected each crash, milliseconds.
+    /// Returns the time until the first node detected each crash, in milliseconds. It is infinite if no node did.
     fn crash_first(&self) -> Vec<f64> {
         self.metrics.detection.crashes.iter().map(|crash| crash.first_ms.unwrap_or(f64::INFINITY)).collect()
     }
 
-    /// Times until all nodes had detected each crash. Infinite if some never did.
+    /// Returns the time until all surviving nodes had detected each crash, in milliseconds. It is infinite if some node
+    /// never did.
     fn crash_last(&self) -> Vec<f64> {
         let known = |crash: &Departure| crash.last_ms.filter(|_| crash.declared_dead >= crash.survivors);
         self.metrics.detection.crashes.iter().map(|crash| known(crash).unwrap_or(f64::INFINITY)).collect()
     }
 }
 
-/// Formats the median and interval of times in milliseconds, in seconds.
+/// Returns a cell that shows the median and interval of `summary` in seconds. The summary itself is in milliseconds.
 fn seconds(summary: &Summary) -> Cell {
     let range = Interval { low: summary.interval.low / 1e3, high: summary.interval.high / 1e3 };
     let never = if summary.censored > 0 { format!(" ({} never)", summary.censored) } else { String::new() };

@@ -1,18 +1,20 @@
-//! The result of judging a datagram, and the identity of its sender or receiver.
+//! The decision that the fault models take about a datagram (deliver or drop), and the index by which they identify its
+//! sender or receiver.
 
 use core::time::Duration;
 
-/// Index of a node in the fault models. The caller maps addresses to indices and keeps the mapping for the whole
-/// run, because the random streams of a link are derived from the indices of its two ends.
+/// The index of a node in the fault models. The caller maps addresses to indices. It must keep the mapping for the
+/// whole run, because the random streams of a link are derived from the indices of its two ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Endpoint(pub u64);
 
-/// The fate of a datagram. It is a value, and the caller carries it out.
+/// The decision whether a datagram is delivered or dropped. The fault models only return it, and the caller carries it
+/// out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fate {
     /// The datagram is delivered after a delay.
     Deliver {
-        /// Extra one-way delay; zero means at once.
+        /// The extra one-way delay. Zero means that the datagram is delivered at once.
         delay: Duration,
     },
     /// The datagram is dropped.
@@ -24,16 +26,18 @@ impl Fate {
     pub const AT_ONCE: Self = Self::Deliver { delay: Duration::ZERO };
 }
 
-/// Reason why a datagram is dropped. If several faults would drop it, the first in this list is the reason. The
-/// later models do not see the datagram, and it does not count for "drop the next".
+/// The reason why a datagram is dropped.
+///
+/// If several faults would drop a datagram, the reason is the first one in this list. The later fault models do not see
+/// the datagram, so a datagram dropped by a sleep or partition does not count towards a `DropNext` fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Cause {
-    /// The node sleeps: [`crate::spec::Sleep`].
+    /// The node sleeps, that is, it sends and receives nothing: see [`crate::spec::Sleep`].
     Asleep,
     /// The peer is on the other side of a partition: [`crate::Impairment::Block`].
     Partitioned,
-    /// [`crate::spec::DropNext`].
+    /// A [`crate::spec::DropNext`] fault dropped the datagram as one of the next few.
     DropNext,
-    /// [`crate::spec::Loss`], or the full queue of a [`crate::Bandwidth`].
+    /// A random [`crate::spec::Loss`] struck the datagram, or the queue of a [`crate::Bandwidth`] limit was full.
     Loss,
 }

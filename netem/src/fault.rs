@@ -1,4 +1,7 @@
-//! A fault with its links and its end: what the simulator, a node and the reflector are told to start.
+//! Describes a network fault: its effect, the links that it affects, and its duration.
+//!
+//! In the laboratory's experiments, faults are started in this form in the simulator, in a real node, and in the
+//! reflector, which injects faults in the network outside the nodes.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,40 +13,43 @@ use crate::{Bandwidth, Burst};
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Effect {
-    /// It may be lost: independently of the others, or in bursts.
+    /// The datagram may be lost. Losses come in bursts if a `Burst` is given, and are independent of each other
+    /// otherwise.
     Loss(Loss, Option<Burst>),
-    /// It is delayed.
+    /// The datagram is delayed.
     Delay(Delay),
-    /// The next ones are dropped.
+    /// The next few datagrams are dropped.
     DropNext(DropNext),
-    /// It is dropped because the node sleeps. This affects all links.
+    /// The datagram is dropped because the node sleeps. A sleep affects all links.
     Sleep,
-    /// It is dropped because of a partition, in one direction or in both.
+    /// The datagram is dropped because of a partition. The partition blocks the given direction, or both directions if
+    /// it is `None`.
     Block(Option<Direction>),
-    /// It waits for a link of limited bandwidth.
+    /// The datagram waits in the queue of a link with limited bandwidth.
     Bandwidth(Bandwidth),
 }
 
-/// A fault of one node. `P` identifies its peers.
+/// A fault of one node. `P` is the type that identifies the node's peers.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Fault<P> {
-    /// Its effect.
+    /// The effect of the fault on datagrams.
     pub effect: Effect,
-    /// The peers whose links it affects. `None` means all.
+    /// The peers whose links the fault affects. `None` means all peers.
     pub peers: Option<Vec<P>>,
-    /// Time after which it ends. `None` means that it lasts until it is healed or used up.
+    /// The time after which the fault ends. `None` means that it lasts until it is healed or, for `DropNext`, until it
+    /// has dropped all its datagrams.
     pub duration: Option<Span>,
 }
 
 impl<P> Fault<P> {
-    /// Makes a fault of all links that has no end.
+    /// Creates a fault that affects all links and has no time limit.
     #[must_use]
     pub fn new(effect: Effect) -> Self {
         Self { effect, peers: None, duration: None }
     }
 
-    /// Returns the same fault with other identities of the peers.
+    /// Returns a copy of the fault in which `convert` has translated the identity of each peer.
     #[must_use]
     pub fn map<Q>(&self, convert: impl FnMut(&P) -> Q) -> Fault<Q> {
         let peers = self.peers.as_ref().map(|peers| peers.iter().map(convert).collect());

@@ -1,4 +1,4 @@
-//! Bernoulli loss: each datagram is lost with the same probability, independently of all others.
+//! Models Bernoulli loss: each datagram is lost with the same probability, independently of all others.
 
 use rand_core::Rng;
 
@@ -10,8 +10,10 @@ pub(crate) fn combined(probabilities: impl IntoIterator<Item = Probability>) -> 
     probabilities.into_iter().fold(0.0, |p, another| p + (1.0 - p) * another.value())
 }
 
-/// Draws whether a loss occurs. This always takes one draw, so the n-th trial on a link uses the n-th draw for any
-/// probability.
+/// Draws a random number, and returns true if the datagram is lost.
+///
+/// Every call takes exactly one draw, so the n-th trial on a link uses the n-th random number whatever the probability
+/// is.
 pub(crate) fn strikes(probability: f64, rng: &mut impl Rng) -> bool {
     unit(rng) < probability
 }
@@ -23,6 +25,7 @@ mod tests {
 
     use super::*;
 
+    /// Returns the combined probability of independent losses with the given probabilities.
     fn p(values: &[f64]) -> f64 {
         combined(values.iter().map(|&value| Probability::new(value).expect("a probability")))
     }

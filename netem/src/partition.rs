@@ -1,9 +1,11 @@
-//! Partitions: sets of nodes that cannot reach each other.
+//! Computes which nodes cannot reach each other during a network partition.
 //!
-//! A node only knows the peers that it cannot reach ([`crate::Impairment::Block`]). Nothing is sent to or received
-//! from them during the block. [`blocked`] derives these peers for each node from the two sides of a partition. If
-//! every node blocks, a datagram is dropped at its sender. The receiver's block stops datagrams that were delayed
-//! when the partition began.
+//! A node does not know the whole partition, only the peers that it cannot reach ([`crate::Impairment::Block`]). It
+//! neither sends to them nor receives from them while the block lasts. [`blocked`] derives these peers for each node
+//! from the two sides of a partition.
+//!
+//! If every node applies its block, a datagram is dropped at its sender. The receiver's block catches the datagrams
+//! that were already being delayed when the partition began.
 
 use std::collections::BTreeSet;
 
@@ -35,6 +37,7 @@ mod tests {
     fn each_side_blocks_the_other_and_nobody_else() {
         let side = set(&[1, 2]);
         let all = || (0..5).map(Endpoint);
+
         for (local, expected) in [(0, &[1, 2][..]), (1, &[0, 3, 4]), (2, &[0, 3, 4]), (3, &[1, 2]), (4, &[1, 2])] {
             assert_eq!(blocked(Endpoint(local), &side, all()), set(expected), "node {local}");
         }

@@ -1,9 +1,12 @@
-//! The active faults of a node and their ends.
+//! Keeps the active faults of one node, and tracks when each of them ends. `Netem` consults this schedule for every
+//! datagram that it judges.
 //!
-//! Sleeps and blocks end by time: they are active for `start ≤ now < start + duration`. "Drop the next n" ends when
-//! it is used up. Loss and delay last until all faults are healed, or to an end that the caller sets. The number of
-//! entries is the number of orders, usually one to ten, and the network cannot raise it. So they are kept in a plain
-//! list.
+//! Sleeps and blocks end by time: they are active for `start ≤ now < start + duration`. A `DropNext` fault ends when it
+//! has dropped all its datagrams. Loss and delay last until all faults are healed, or until an end that the caller
+//! sets.
+//!
+//! The faults are kept in a plain list, because there is only one entry for each fault that the caller has started
+//! (usually one to ten), and network traffic cannot add entries.
 
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
@@ -26,15 +29,16 @@ pub enum Impairment {
     Sleep(Sleep),
     /// Nothing is sent to or received from these peers.
     Block {
-        /// Nodes on the other side of the partition.
+        /// The nodes on the other side of the partition.
         peers: BTreeSet<Endpoint>,
-        /// Duration.
+        /// The time after which the block ends.
         duration: Duration,
     },
 }
 
 impl Impairment {
-    /// Returns the model, the links that it affects, and the duration.
+    /// Splits the impairment into its model, the peers whose links it affects (`None` for all), and its duration
+    /// (`None` for no time limit).
     fn into_parts(self) -> (Model, Option<BTreeSet<Endpoint>>, Option<Duration>) {
         match self {
             Self::Loss(loss) => (Model::Loss(loss, None), None, None),
@@ -46,24 +50,28 @@ impl Impairment {
     }
 }
 
-/// An [`Effect`](crate::Effect) with its state.
+/// An [`Effect`](crate::Effect) together with the state that it needs while it is active.
 #[derive(Debug, Clone)]
 pub(crate) enum Model {
+    /// A loss. It has a Markov chain if it comes in bursts.
     Loss(Loss, Option<Chain>),
     Delay(Delay),
+    /// Drops the next datagrams. Its `count` is the number that remain to be dropped.
     DropNext(DropNext),
     Sleep,
+    /// A partition that blocks the given direction, or both directions if it is `None`.
     Block(Option<Direction>),
     Bandwidth(Link),
 }
 
+/// A fault that is in effect.
 #[derive(Debug, Clone)]
 struct Active {
     id: u32,
-    /// First instant at which it is no longer active. `None` if it does not end by time.
+    /// The first instant at which the fault is no longer active. `None` if it has no time limit.
     end: Option<Duration>,
     model: Model,
-    /// `None` if it affects all links.
+    /// The peers whose links the fault affects. `None` means all peers.
     peers: Option<BTreeSet<Endpoint>>,
 }
 
@@ -73,22 +81,24 @@ impl Active {
     }
 }
 
-/// The active faults, in the order of their start, and those that ended by themselves.
+/// The faults of one node.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Schedule {
+    /// The active faults, in the order in which they started.
     active: Vec<Active>,
+    /// The ids of the faults that have ended by themselves and have not been polled yet.
     ended: VecDeque<u32>,
 }
 
 impl Schedule {
-    /// Same as [`Self::start_model`], for an impairment.
+    /// Starts an impairment, as [`Self::start_model`] starts a model.
     pub(crate) fn start(&mut self, now: Duration, id: u32, impairment: Impairment) {
         let (model, peers, duration) = impairment.into_parts();
         self.start_model(now, id, model, peers, duration);
     }
 
-    /// Starts a fault. An active one with the same id is replaced, so that an order that is repeated after a lost
-    /// connection counts once.
+    /// Starts a fault. An active fault with the same id is replaced, so that a request which is repeated after a lost
+    /// connection takes effect only once.
     pub(crate) fn start_model(
         &mut self,
         now: Duration,
@@ -99,25 +109,28 @@ impl Schedule {
     ) {
         self.expire(now);
         self.active.retain(|active| active.id != id);
+
         let is_used_up = matches!(model, Model::DropNext(DropNext { count: 0, .. }));
         let end = if is_used_up { Some(now) } else { duration.map(|duration| now.saturating_add(duration)) };
         self.active.push(Active { id, end, model, peers });
+
+        // A fault that lasts no time, or has nothing to drop, ends at once.
         self.expire(now);
     }
 
-    /// Ends the fault `id` at `end`, unless it ends before.
+    /// Makes the fault `id` end at `end`, unless it ends earlier.
     pub(crate) fn end_at(&mut self, id: u32, end: Duration) {
         for active in self.active.iter_mut().filter(|active| active.id == id) {
             active.end = Some(active.end.map_or(end, |own| own.min(end)));
         }
     }
 
-    /// Ends all faults. Those that ended by themselves before can still be polled.
+    /// Ends all faults without reporting these ends. Faults that had already ended by themselves can still be polled.
     pub(crate) fn heal(&mut self) {
         self.active.clear();
     }
 
-    /// Moves the faults that ended until `now` to the ended ones, in the order of their ends.
+    /// Moves the faults that have ended by `now` to the queue of ended faults, the earliest end first.
     pub(crate) fn expire(&mut self, now: Duration) {
         while let Some(index) = self.due(now) {
             let Active { id, .. } = self.active.remove(index);
@@ -125,16 +138,18 @@ impl Schedule {
         }
     }
 
-    /// Returns the index of the fault that ended first, if one ended until `now`.
+    /// Returns the index of the active fault with the earliest end, if that end is not after `now`.
     fn due(&self, now: Duration) -> Option<usize> {
         let ends = self.active.iter().enumerate().filter_map(|(index, active)| Some((active.end?, index)));
         ends.filter(|(end, _)| *end <= now).min().map(|(_, index)| index)
     }
 
+    /// Takes the id of the next fault that has ended by itself.
     pub(crate) fn poll_ended(&mut self) -> Option<u32> {
         self.ended.pop_front()
     }
 
+    /// Returns the earliest end of an active fault, or `None` if no fault has a time limit.
     pub(crate) fn next_end(&self) -> Option<Duration> {
         self.active.iter().filter_map(|active| active.end).min()
     }
@@ -152,11 +167,13 @@ impl Schedule {
         self.active.iter().any(|active| matches!(active.model, Model::Sleep))
     }
 
+    /// Returns true if a partition blocks the link to `peer` in this direction.
     pub(crate) fn blocks(&self, direction: Direction, peer: Endpoint) -> bool {
         self.models(peer).any(|model| matches!(model, Model::Block(only) if only.is_none_or(|only| only == direction)))
     }
 
-    /// Uses up one datagram of the oldest "drop the next" of this direction. Returns false if there is none.
+    /// Counts one datagram against the oldest `DropNext` fault of this link and direction. Returns true if there is
+    /// such a fault, in which case the datagram must be dropped.
     pub(crate) fn take_next(&mut self, direction: Direction, peer: Endpoint) -> bool {
         let mut affecting = self.active.iter_mut().enumerate().filter(|(_, active)| active.affects(peer));
         let next = affecting.find_map(|(index, active)| match &mut active.model {
@@ -164,15 +181,18 @@ impl Schedule {
             _ => None,
         });
         let Some((index, next)) = next else { return false };
+
         next.count -= 1;
         if next.count == 0 {
             let Active { id, .. } = self.active.remove(index);
             self.ended.push_back(id);
         }
+
         true
     }
 
-    /// Returns the probabilities of the losses, each with true if it comes in bursts.
+    /// Returns the probability of each loss on this link and direction, with a flag that is true if the loss comes in
+    /// bursts.
     pub(crate) fn losses(&self, direction: Direction, peer: Endpoint) -> impl Iterator<Item = (Probability, bool)> {
         self.models(peer).filter_map(move |model| match model {
             Model::Loss(loss, chain) if loss.direction == direction => Some((loss.probability, chain.is_some())),
@@ -180,7 +200,8 @@ impl Schedule {
         })
     }
 
-    /// Advances all chains of this direction by one datagram. Returns true if one of them loses it.
+    /// Advances the Markov chain of each bursty loss on this link and direction by one datagram. Returns true if any
+    /// chain loses the datagram.
     pub(crate) fn step_chains(&mut self, direction: Direction, peer: Endpoint) -> bool {
         let mut lost = false;
         for model in self.models_mut(peer) {
@@ -191,6 +212,7 @@ impl Schedule {
         lost
     }
 
+    /// Returns the delay faults on this link and direction.
     pub(crate) fn delays(&self, direction: Direction, peer: Endpoint) -> impl Iterator<Item = &Delay> {
         self.models(peer).filter_map(move |model| match model {
             Model::Delay(delay) if delay.direction == direction => Some(delay),
@@ -198,6 +220,7 @@ impl Schedule {
         })
     }
 
+    /// Returns the bandwidth limits, each with its queue, that apply to `peer` in this direction.
     pub(crate) fn links(&mut self, direction: Direction, peer: Endpoint) -> impl Iterator<Item = &mut Link> {
         self.models_mut(peer).filter_map(move |model| match model {
             Model::Bandwidth(link) if link.bandwidth.direction == direction => Some(link),
@@ -230,9 +253,11 @@ mod tests {
         let mut schedule = Schedule::default();
         schedule.start(ms(100), 4, sleep(50));
         assert_eq!(schedule.next_end(), Some(ms(150)));
+
         schedule.expire(ms(150) - NS);
         assert!(schedule.is_asleep());
         assert_eq!(schedule.poll_ended(), None);
+
         schedule.expire(ms(150));
         assert!(!schedule.is_asleep());
         assert_eq!(schedule.poll_ended(), Some(4));
@@ -246,6 +271,7 @@ mod tests {
         for (id, millis) in [(1, 30), (2, 10), (3, 30), (4, 20), (5, 40)] {
             schedule.start(ms(0), id, sleep(millis));
         }
+
         schedule.expire(ms(30));
         let told: Vec<u32> = core::iter::from_fn(|| schedule.poll_ended()).collect();
         assert_eq!(told, [2, 4, 1, 3]);
@@ -258,9 +284,11 @@ mod tests {
         schedule.start(ms(0), 1, drop_next(1, Direction::Out));
         schedule.start(ms(0), 2, drop_next(2, Direction::In));
         schedule.start(ms(0), 3, drop_next(1, Direction::In));
+
         let taken: Vec<bool> = (0..4).map(|_| schedule.take_next(Direction::In, Endpoint(1))).collect();
         assert_eq!(taken, [true, true, true, false]);
         assert_eq!([schedule.poll_ended(), schedule.poll_ended(), schedule.poll_ended()], [Some(2), Some(3), None]);
+
         assert!(schedule.take_next(Direction::Out, Endpoint(1)));
     }
 
@@ -269,6 +297,7 @@ mod tests {
         let mut schedule = Schedule::default();
         schedule.start(ms(5), 1, drop_next(0, Direction::In));
         schedule.start(ms(5), 2, sleep(0));
+
         assert!(!schedule.is_asleep());
         assert!(!schedule.take_next(Direction::In, Endpoint(1)));
         assert_eq!([schedule.poll_ended(), schedule.poll_ended()], [Some(1), Some(2)]);
@@ -279,8 +308,10 @@ mod tests {
         let mut schedule = Schedule::default();
         schedule.start(ms(0), 1, sleep(10));
         schedule.start(ms(5), 1, sleep(10));
+
         schedule.expire(ms(10));
         assert!(schedule.is_asleep());
+
         schedule.expire(ms(15));
         assert_eq!([schedule.poll_ended(), schedule.poll_ended()], [Some(1), None]);
     }
@@ -290,11 +321,14 @@ mod tests {
         let mut schedule = Schedule::default();
         let loss = Loss { probability: Probability::new(0.5).unwrap(), direction: Direction::Out };
         schedule.start(ms(0), 1, Impairment::Loss(loss));
+
         schedule.end_at(1, ms(20));
         schedule.end_at(1, ms(30));
         assert_eq!(schedule.next_end(), Some(ms(20)), "the earlier end counts");
+
         schedule.expire(ms(20) - NS);
         assert_eq!(schedule.losses(Direction::Out, Endpoint(1)).count(), 1);
+
         schedule.expire(ms(20));
         assert_eq!((schedule.losses(Direction::Out, Endpoint(1)).count(), schedule.poll_ended()), (0, Some(1)));
     }
@@ -304,8 +338,10 @@ mod tests {
         let mut schedule = Schedule::default();
         schedule.start(ms(0), 1, sleep(10));
         schedule.start(ms(0), 2, drop_next(3, Direction::In));
+
         schedule.heal();
         schedule.expire(ms(20));
+
         assert!(!schedule.is_asleep());
         assert!(!schedule.take_next(Direction::In, Endpoint(1)));
         assert_eq!(schedule.poll_ended(), None);
@@ -316,6 +352,7 @@ mod tests {
         let mut schedule = Schedule::default();
         schedule.start(Duration::MAX - NS, 1, sleep(10));
         assert!(schedule.is_asleep());
+
         schedule.expire(Duration::MAX);
         assert!(!schedule.is_asleep());
     }

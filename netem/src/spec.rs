@@ -1,4 +1,6 @@
-//! The TOML form of the faults. Values are checked when they are read, so a value of one of these types is valid.
+//! The parameters of network faults, in the form in which an experiment's TOML plan states them.
+//!
+//! Values are checked when they are read, so every value of these types is valid.
 
 use core::fmt;
 use core::time::Duration;
@@ -17,10 +19,10 @@ pub enum SpecError {
     Time {
         /// The text in the file.
         text: String,
-        /// Reason why it cannot be read.
+        /// The reason why the text cannot be read.
         reason: String,
     },
-    /// A time above one day. No experiment needs it, and it would overflow sums of delays.
+    /// A time of more than one day. No experiment needs such a time, and it would overflow sums of delays.
     #[error("{} is longer than one day", humantime::format_duration(*.0))]
     TooLong(Duration),
 }
@@ -31,7 +33,7 @@ pub enum SpecError {
 pub struct Probability(f64);
 
 impl Probability {
-    /// Checks the range.
+    /// Creates a probability, after checking its range.
     ///
     /// # Errors
     /// [`SpecError::Probability`] if `value` is outside 0..=1 or not a number.
@@ -39,7 +41,7 @@ impl Probability {
         if (0.0..=1.0).contains(&value) { Ok(Self(value)) } else { Err(SpecError::Probability(value)) }
     }
 
-    /// Returns the number.
+    /// Returns the probability as a number from 0 to 1.
     #[must_use]
     pub fn value(self) -> f64 {
         self.0
@@ -59,8 +61,8 @@ impl From<Probability> for f64 {
     }
 }
 
-/// A length of time of at most one day: `"200ms"`, `"1.5s"`, `"1s 500ms"`, `"2m"`. A number needs its unit, except
-/// `"0"`. `m` is a minute. `M` would be a month, which is refused as too long.
+/// A length of time of at most one day, written as `"200ms"`, `"1.5s"`, `"1s 500ms"` or `"2m"`. Every number except
+/// `"0"` needs a unit. `m` is a minute. `M` would be a month, which is refused as too long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Span(Duration);
@@ -68,15 +70,15 @@ pub struct Span(Duration);
 impl Span {
     const MAX: Duration = Duration::from_secs(86_400);
 
-    /// Checks the limit of one day.
+    /// Creates a span, after checking the limit of one day.
     ///
     /// # Errors
-    /// [`SpecError::TooLong`].
+    /// [`SpecError::TooLong`] if `value` is longer than one day.
     pub fn new(value: Duration) -> Result<Self, SpecError> {
         if value <= Self::MAX { Ok(Self(value)) } else { Err(SpecError::TooLong(value)) }
     }
 
-    /// Makes a span of `millis` milliseconds, but at most one day.
+    /// Creates a span of `millis` milliseconds. A longer time than one day is clamped to one day.
     #[must_use]
     pub const fn from_millis(millis: u32) -> Self {
         Self(Duration::from_millis(if millis > 86_400_000 { 86_400_000 } else { millis as u64 }))
@@ -117,26 +119,27 @@ impl fmt::Display for Span {
     }
 }
 
-/// Direction of a datagram, seen from the node that judges it.
+/// The direction of a datagram, seen from the node that applies the fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Direction {
-    /// The node sends it.
+    /// The node sends the datagram.
     #[default]
     Out,
-    /// The node receives it.
+    /// The node receives the datagram.
     In,
 }
 
-/// Each datagram is lost with the same probability, independently of all others (Bernoulli loss).
+/// A fault that loses each datagram with the same probability, independently of all others (Bernoulli loss).
 ///
-/// With the default direction `out`, a link between two nodes with this fault loses datagrams only at the sender.
+/// With the default direction `out`, a datagram between two nodes that both have this fault can be lost only at its
+/// sender.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Loss {
     /// Probability that one datagram is lost.
     pub probability: Probability,
-    /// Side of the node on which datagrams are lost.
+    /// The direction in which datagrams are lost. Outgoing by default.
     #[serde(default)]
     pub direction: Direction,
 }
@@ -145,16 +148,16 @@ pub struct Loss {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Distribution {
-    /// Always the mean; `jitter` must be zero.
+    /// The delay is always the mean. `jitter` must be zero.
     #[default]
     Fixed,
     /// Uniform on mean − jitter ..= mean + jitter.
     Uniform,
-    /// Normal with standard deviation `jitter`, cut at zero.
+    /// Normal with standard deviation `jitter`, cut off at zero.
     Normal,
 }
 
-/// Each datagram is delayed by a random time.
+/// A fault that delays each datagram by a random time.
 ///
 /// Delays are independent, so datagrams overtake each other if the jitter exceeds the time between them.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -162,37 +165,39 @@ pub enum Distribution {
 pub struct Delay {
     /// Mean one-way delay.
     pub mean: Span,
-    /// Half width (uniform) or standard deviation (normal); zero for fixed.
+    /// The half width of a uniform distribution, or the standard deviation of a normal one. It is zero for a fixed
+    /// delay.
     #[serde(default)]
     pub jitter: Span,
     /// Shape of the distribution.
     #[serde(default)]
     pub distribution: Distribution,
-    /// Side of the node on which datagrams are delayed.
+    /// The direction in which datagrams are delayed. Outgoing by default.
     #[serde(default)]
     pub direction: Direction,
 }
 
-/// The next `count` datagrams are dropped.
+/// A fault that drops the next `count` datagrams.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DropNext {
-    /// Number of datagrams.
+    /// The number of datagrams to drop.
     pub count: u32,
     /// Direction of the datagrams. Incoming by default.
     #[serde(default = "incoming")]
     pub direction: Direction,
 }
 
+/// Returns the default direction of `DropNext`, for serde.
 fn incoming() -> Direction {
     Direction::In
 }
 
-/// The node sends and receives nothing for a while.
+/// A fault under which the node sends and receives nothing for a while.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sleep {
-    /// Duration.
+    /// The time after which the node wakes up.
     pub duration: Span,
 }
 
@@ -231,8 +236,10 @@ mod tests {
             assert!(error.starts_with(&format!("{text:?} is not a time such as")), "{error}");
             assert!(error.contains(reason), "{error}");
         }
+
         assert_eq!("1d 1s".parse::<Span>(), Err(SpecError::TooLong(Duration::from_secs(86_401))));
-        // For the parser "M" is a month. People may write it for a minute, and the limit of one day catches it.
+        // The parser reads "M" as a month. People may write it for a minute, and the limit of one day catches that
+        // mistake.
         assert!(matches!("1M".parse::<Span>(), Err(SpecError::TooLong(_))));
     }
 
@@ -249,9 +256,11 @@ mod tests {
         for value in [0.0, 0.1, 1.0] {
             assert_eq!(Probability::new(value).map(Probability::value), Ok(value));
         }
+
         for value in [-0.1, 1.4, 1.000_001, f64::INFINITY] {
             assert_eq!(Probability::new(value), Err(SpecError::Probability(value)));
         }
+
         assert!(Probability::new(f64::NAN).is_err());
         assert_eq!(Probability::new(1.4).expect_err("above 1").to_string(), "1.4 is not a probability (0 to 1)");
     }
@@ -260,8 +269,10 @@ mod tests {
     fn defaults_are_the_documented_ones() {
         let loss: Loss = toml::from_str("probability = 0.1").expect("a loss");
         assert_eq!(loss.direction, Direction::Out);
+
         let delay: Delay = toml::from_str("mean = \"20ms\"").expect("a delay");
         assert_eq!((delay.jitter.get(), delay.distribution), (Duration::ZERO, Distribution::Fixed));
+
         let next: DropNext = toml::from_str("count = 1").expect("a drop_next");
         assert_eq!(next.direction, Direction::In);
     }

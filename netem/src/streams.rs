@@ -1,8 +1,10 @@
-//! Random streams, one for each directed link and model.
+//! Gives each fault model (such as loss or delay) a separate stream of random numbers for each directed link, so that
+//! traffic on one link does not change the draws on another.
 //!
-//! The stream of a model on a link is seeded by `child(seed, "link/<from>/<to>/<out|in>/<model>")`. `out` or `in`
-//! is the side that judges the datagram. Both ends of a link may have fault models with the same master seed, and
-//! their draws must differ. A stream is created at its first draw, so a link without faults costs nothing.
+//! The stream of a model on a link is seeded by `child(seed, "link/<from>/<to>/<out|in>/<model>")`. `out` or `in` says
+//! whether the sender or the receiver applies the fault. The label includes it because both ends of a link may have
+//! fault models with the same master seed, and their draws must differ. A stream is created at its first draw, so a
+//! link without faults costs nothing.
 
 use std::collections::BTreeMap;
 
@@ -13,21 +15,25 @@ use crate::fate::Endpoint;
 use crate::seed;
 use crate::spec::Direction;
 
-/// Most links of one node and model with a stream of their own. Further links share one stream per direction. The
-/// bound is far above the largest cluster of an experiment. It prevents forged sender addresses from growing the
-/// table beyond about 4 MiB (65,536 streams of 32 bytes and the table around them). Draws of a shared stream are
-/// still independent, but a draw for one of its links changes those for the others.
+/// The maximum number of links that get a random stream of their own, for one node and one fault model. Further links
+/// share one stream per direction.
+///
+/// The bound is far above the largest cluster of an experiment. It prevents forged sender addresses from growing the
+/// table beyond about 4 MiB (65,536 streams of 32 bytes and the table around them). The draws from a shared stream are
+/// still independent, but a draw for one of its links changes the draws for the other links.
 pub const LINKS_MAX: usize = 65_536;
 
-/// The streams of one model at one node.
+/// The random streams of one fault model at one node.
 #[derive(Debug, Clone)]
 pub(crate) struct Streams {
+    /// The master seed of the experiment.
     seed: u64,
     local: Endpoint,
+    /// The name of the fault model, which is part of each stream's label.
     model: &'static str,
     links_max: usize,
     links: BTreeMap<(Endpoint, Direction), Xoshiro256PlusPlus>,
-    /// Shared streams: outgoing, incoming.
+    /// The outgoing and the incoming stream that all links beyond `links_max` share.
     shared: [Xoshiro256PlusPlus; 2],
 }
 
@@ -37,13 +43,15 @@ impl Streams {
         Self::bounded(seed, local, model, LINKS_MAX)
     }
 
+    /// Creates the streams with a given limit on the number of links that have their own stream.
     fn bounded(seed: u64, local: Endpoint, model: &'static str, links_max: usize) -> Self {
         let Endpoint(node) = local;
         let shared = |side| stream(seed, &format!("shared/{node}/{side}/{model}"));
         Self { seed, local, model, links_max, links: BTreeMap::new(), shared: [shared("out"), shared("in")] }
     }
 
-    /// Returns the stream of the link between this node and `peer` in this direction.
+    /// Returns the stream of the link between this node and `peer` in this direction. Returns the shared stream if the
+    /// link is new and the table is full.
     pub(crate) fn of(&mut self, peer: Endpoint, direction: Direction) -> &mut Xoshiro256PlusPlus {
         let key = (peer, direction);
         if self.links.len() >= self.links_max && !self.links.contains_key(&key) {
@@ -52,6 +60,7 @@ impl Streams {
                 Direction::In => &mut self.shared[1],
             };
         }
+
         let (seed, Endpoint(local), Endpoint(peer), model) = (self.seed, self.local, peer, self.model);
         self.links.entry(key).or_insert_with(|| {
             let label = match direction {
@@ -63,11 +72,12 @@ impl Streams {
     }
 }
 
+/// Creates the random number generator that `label` names under the master seed.
 fn stream(seed: u64, label: &str) -> Xoshiro256PlusPlus {
     Xoshiro256PlusPlus::seed_from_u64(seed::child(seed, label))
 }
 
-/// Draws a number 0 ≤ u < 1: a multiple of 2⁻⁵³, exact on every machine.
+/// Draws a uniform number 0 ≤ u < 1. It is a multiple of 2⁻⁵³, so it is exact on every machine.
 pub(crate) fn unit(rng: &mut impl Rng) -> f64 {
     const STEP: f64 = 1.0 / (1_u64 << 53) as f64;
     (rng.next_u64() >> 11) as f64 * STEP
@@ -77,6 +87,7 @@ pub(crate) fn unit(rng: &mut impl Rng) -> f64 {
 mod tests {
     use super::*;
 
+    /// Draws the next number from the stream of a link.
     fn first(streams: &mut Streams, peer: u64, direction: Direction) -> u64 {
         streams.of(Endpoint(peer), direction).next_u64()
     }
@@ -91,6 +102,7 @@ mod tests {
             one(7, "delay", 2, Direction::Out),
             one(8, "loss", 2, Direction::Out),
         ];
+
         for (i, word) in words.iter().enumerate() {
             assert!(!words[i + 1..].contains(word), "stream {i} is repeated");
         }
@@ -107,18 +119,22 @@ mod tests {
     fn beyond_the_bound_links_share_a_stream_and_the_earlier_ones_keep_theirs() {
         let mut bounded = Streams::bounded(7, Endpoint(0), "loss", 2);
         let mut free = Streams::new(7, Endpoint(0), "loss");
+
         for peer in 1..=2 {
             assert_eq!(first(&mut bounded, peer, Direction::Out), first(&mut free, peer, Direction::Out));
         }
+
         let (third, fourth) = (first(&mut bounded, 3, Direction::Out), first(&mut bounded, 4, Direction::Out));
         let mut shared = stream(7, "shared/0/out/loss");
         assert_eq!([third, fourth], [shared.next_u64(), shared.next_u64()]);
+
         assert_eq!(first(&mut bounded, 1, Direction::Out), first(&mut free, 1, Direction::Out));
         assert_eq!(bounded.links.len(), 2);
     }
 
     #[test]
     fn unit_covers_its_interval_and_never_reaches_one() {
+        /// A generator that always returns the same number.
         struct Constant(u64);
         impl rand_core::TryRng for Constant {
             type Error = core::convert::Infallible;
@@ -133,6 +149,7 @@ mod tests {
                 Ok(())
             }
         }
+
         assert_eq!(unit(&mut Constant(0)), 0.0);
         assert_eq!(unit(&mut Constant(1 << 63)), 0.5);
         assert_eq!(unit(&mut Constant(u64::MAX)), 1.0 - f64::EPSILON / 2.0);

@@ -1,4 +1,5 @@
-//! Figures of all strategies under one setting: time against N, and against load.
+//! Draws the figures of the report of `gossip-analysis goodness`. Each figure compares all gossip strategies under one
+//! setting (a named variant of the experiment), and each `Cell` holds the measurements of one run.
 
 use plotters::element::{Circle, PathElement};
 use plotters::prelude::{DashedLineSeries, LineSeries};
@@ -9,10 +10,11 @@ use crate::laws::figures::{label_ends, label_points};
 use crate::plot::style::{Axis, Drawn, INK, Mark, chart, legend, mark_sizes, plain, qualitative, stroke, titled};
 use crate::plot::{Figure, PlotError, slug};
 
-/// Width for the names at the right ends of the lines, pixels.
+/// The width of the margin for the names at the right ends of the lines, in pixels.
 const NAMES: i32 = 330;
 
-/// Draws t100 against N with both axes logarithmic: measured values as points, the model as lines.
+/// Draws the time until all nodes know an event against the cluster size N, with both axes logarithmic. Measured values
+/// are points, and the model's predictions are dashed lines.
 ///
 /// # Errors
 /// [`PlotError::Draw`].
@@ -23,6 +25,7 @@ pub fn times(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
          median of the model without fitted parameters, where there is one."
     );
     let alt = format!("Time to all against N, one line per strategy, {setting}");
+
     Figure::draw(format!("times-{}", slug(setting)), alt, caption, (1800, 1000), |area| {
         let rest = titled(area, title, &format!("setting: {setting}"))?;
         let rest = legend(
@@ -37,19 +40,23 @@ pub fn times(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
     })
 }
 
-/// Returns the model's median time until all nodes know, if it has one.
+/// Returns the model's median time until all nodes know an event. Returns `None` if the model has no finite prediction
+/// for this run.
 fn predicted(cell: &Cell) -> Option<f64> {
     let test = cell.tests.as_ref().ok()?.iter().find(|test| test.quantity == Quantity::All)?;
     test.model.is_finite().then_some(test.model)
 }
 
+/// Draws the chart of `times` into `rest`, the area below the title and legend.
 fn paint(rest: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
+    // Index 3 holds the time to inform 100 % of the nodes.
     let all = |cell: &&Cell| cell.times.get(3).filter(|summary| summary.median.is_finite()).copied();
     let shown: Vec<(&Cell, crate::metrics::times::Summary)> =
         cells.iter().filter_map(|cell| Some((*cell, all(cell)?))).collect();
     if shown.is_empty() {
         return Ok(());
     }
+
     let mut sizes: Vec<u32> = shown.iter().map(|(cell, _)| cell.size).collect();
     sizes.sort_unstable();
     sizes.dedup();
@@ -59,6 +66,7 @@ fn paint(rest: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
         (low.min(summary.interval.low), high.max(summary.top()))
     });
     let (low, high) = (y(least).floor(), y(most) + 0.08);
+
     let (_, height) = rest.dim_in_pixel();
     let (plot, names) = rest.split_horizontally(rest.dim_in_pixel().0 as i32 - NAMES);
     let blank = |_: &f64| String::new();
@@ -70,6 +78,7 @@ fn paint(rest: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
         &Axis { range: low..high, title: "time (ms, log scale)", label: &power, labels: 6 },
     )?;
     mark_sizes(&plot, &chart, &sizes, low)?;
+
     let strategies: Vec<String> =
         firsts(cells.iter().map(|cell| cell.strategy.as_str())).into_iter().map(str::to_owned).collect();
     let mut ends = Vec::new();
@@ -78,7 +87,8 @@ fn paint(rest: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
         let mut own: Vec<&(&Cell, crate::metrics::times::Summary)> =
             shown.iter().filter(|(cell, _)| cell.strategy == *strategy).collect();
         own.sort_unstable_by_key(|(cell, _)| cell.size);
-        // Real nodes share processors, simulated ones do not. One line through both would go up and down.
+
+        // Real nodes share processors and simulated nodes do not, so one line through both kinds would zigzag.
         for simulated in [false, true] {
             let tier = own.iter().filter(|(cell, _)| cell.simulated == simulated);
             let measured = tier.clone().map(|(cell, summary)| (x(cell.size), y(summary.median)));
@@ -87,27 +97,31 @@ fn paint(rest: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
                 tier.filter_map(|(cell, _)| Some((x(cell.size), y(predicted(cell)?)))).collect();
             chart.draw_series(DashedLineSeries::new(model, 12, 8, stroke(color, 3)))?;
         }
+
         for (cell, summary) in &own {
             let bar = vec![(x(cell.size), y(summary.interval.low)), (x(cell.size), y(summary.top()))];
             chart.draw_series([PathElement::new(bar, stroke(color, 3))])?;
             let style = if cell.simulated { stroke(color, 3) } else { color.filled() };
             chart.draw_series([Circle::new((x(cell.size), y(summary.median)), 7, style)])?;
         }
+
         if let Some((cell, summary)) = own.last() {
             ends.push((chart.backend_coord(&(x(cell.size), y(summary.median))), strategy, color));
         }
     }
+
     label_ends(&names, &plot, ends, height as i32)
 }
 
-/// Returns the largest size of real nodes, or of simulated ones if there are no others.
+/// Returns the largest cluster size that was measured on real nodes, or the largest simulated size if no nodes were
+/// real.
 fn largest(cells: &[&Cell]) -> u32 {
     let (_, size) = cells.iter().map(|cell| (!cell.simulated, cell.size)).max().unwrap_or_default();
     size
 }
 
-/// Draws the share of uninformed nodes against time, on a log scale. Exponential decay is a straight line; a doubly
-/// exponential end bends down.
+/// Draws the share of uninformed nodes against time at the largest size, on a log scale. Exponential decay appears as a
+/// straight line, and doubly exponential decay bends down.
 ///
 /// # Errors
 /// [`PlotError::Draw`].
@@ -120,27 +134,33 @@ pub fn uninformed(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
          the line bends down."
     );
     let alt = format!("Share of uninformed nodes against time, one line per strategy, {setting}");
+
     let strategies = firsts(cells.iter().map(|cell| cell.strategy.as_str()));
     let shown: Vec<&&Cell> = cells.iter().filter(|cell| cell.size == size && !cell.uninformed.is_empty()).collect();
+
     Figure::draw(format!("uninformed-{}", slug(setting)), alt, caption, (1800, 1000), |area| {
         let rest = titled(area, title, &format!("N = {size} · setting: {setting}"))?;
         let color =
             |cell: &Cell| qualitative(strategies.iter().position(|strategy| *strategy == cell.strategy).unwrap_or(0));
         let entries: Vec<_> = shown.iter().map(|cell| (cell.strategy.clone(), color(cell), Mark::Line(4))).collect();
         let plot = legend(&rest, &entries)?;
-        // A share below a tenth of a node comes from a single late event among more than ten.
+
+        // The axis ends at a tenth of a node, because a smaller share comes from a single late event among more than
+        // ten.
         let floor = (0.1 / f64::from(size.max(1))).log10();
         let end = |cell: &Cell| {
             let above = cell.uninformed.iter().rev().find(|(_, share)| *share > 0.0 && share.log10() >= floor);
             above.map_or(1.0, |(ms, _)| *ms)
         };
         let last = shown.iter().map(|cell| end(cell)).fold(1.0, f64::max);
+
         let power = |value: &f64| if value.fract().abs() < 1e-9 { plain(&10_f64.powf(*value)) } else { String::new() };
         let mut chart = chart(
             &plot,
             &Axis { range: 0.0..last * 1.02, title: "time since the start (ms)", label: &plain, labels: 9 },
             &Axis { range: floor..0.05, title: "share of uninformed nodes (log scale)", label: &power, labels: 5 },
         )?;
+
         for cell in &shown {
             let line: Vec<(f64, f64)> = cell
                 .uninformed
@@ -155,7 +175,8 @@ pub fn uninformed(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
     })
 }
 
-/// Draws t100 against the load of the busiest node, at the largest size.
+/// Draws the time until all nodes know an event against the datagrams per second of the busiest node, at the largest
+/// size.
 ///
 /// # Errors
 /// [`PlotError::Draw`].
@@ -164,18 +185,22 @@ pub fn load(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
     let size = largest(cells);
     let strategies = firsts(cells.iter().map(|cell| cell.strategy.as_str()));
     let point = |cell: &&Cell| {
+        // Index 3 holds the time to inform 100 % of the nodes.
         let time = cell.times.get(3).filter(|summary| summary.median.is_finite())?.median;
         let traffic = cell.traffic.as_ref()?;
         (cell.size == size).then(|| (cell.strategy.clone(), traffic.datagrams_per_second_max, time))
     };
     let points: Vec<(String, f64, f64)> = cells.iter().filter_map(point).collect();
+
     let caption = format!(
         "{title}: median time until all of {size} nodes know against the datagrams that the busiest node sent in a second, all its traffic \
          counted; setting \"{setting}\"."
     );
     let alt = format!("Time to all against load, a point per strategy, {setting}");
+
     Figure::draw(format!("load-{}", slug(setting)), alt, caption, (1800, 900), |area| {
         let rest = titled(area, title, &format!("N = {size} · setting: {setting}"))?;
+
         let most = points.iter().map(|point| point.1).fold(1.0, f64::max) * 1.35;
         let (low, high) =
             points.iter().fold((f64::INFINITY, 1.0_f64), |(low, high), point| (low.min(point.2), high.max(point.2)));
@@ -191,6 +216,7 @@ pub fn load(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
                 labels: 6,
             },
         )?;
+
         let mut named = Vec::new();
         for (name, load, time) in &points {
             let color = qualitative(strategies.iter().position(|strategy| strategy == name).unwrap_or(0));

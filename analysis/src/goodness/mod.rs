@@ -1,10 +1,13 @@
-//! Compares clusters with the model without fitted parameters: goodness of fit, and the cost of each strategy.
+//! Tests how well measured clusters agree with a theoretical model that has no fitted parameters, and collects the cost
+//! of each gossip strategy. This is the command `gossip-analysis goodness`.
 //!
-//! For every run, the model of the plan ([`crate::theory`]) simulates many clusters. Each has the events of the
-//! run: the same number, at the same times, from the same nodes. χ² over the model's deciles measures the distance
-//! of the run from the model. The events of one cluster share its phases and calls, so χ² scatters more than its
-//! textbook distribution says. The p-value is therefore the share of the simulated clusters whose distance is as
-//! great.
+//! A run measures one setting (a named variant of the plan) at one cluster size. For every run, the model of the plan
+//! ([`crate::theory`]) simulates many clusters. Each of them gets the events of the run: the same number, at the same
+//! times, from the same nodes. A χ² statistic over the model's deciles measures the distance of the run from the model.
+//!
+//! The events of one cluster are not independent, because they meet the same gossip calls at the same moments. χ²
+//! therefore scatters more than its textbook distribution says, and the p-value is instead the share of the simulated
+//! clusters whose distance is at least as great.
 
 pub mod figures;
 pub mod report;
@@ -21,8 +24,8 @@ use crate::study::calls;
 use crate::theory;
 use crate::theory::phases::How;
 
-/// Returns the number of clusters that the model simulates for a run of `size` nodes. Large clusters cost more and
-/// scatter less. Above 20,000 nodes there are none.
+/// Returns the number of clusters that the model simulates for a run of `size` nodes. Large clusters get fewer, because
+/// they cost more and scatter less. Above 20,000 nodes the number is zero.
 #[must_use]
 pub const fn clusters(size: u32) -> usize {
     match size {
@@ -33,10 +36,10 @@ pub const fn clusters(size: u32) -> usize {
     }
 }
 
-/// Bins of χ², before those with too few expected events are merged.
+/// The number of bins of χ², before bins with too few expected events are merged.
 const BINS: usize = 10;
 
-/// Fewest expected events in a bin.
+/// The minimum number of expected events in a bin.
 const EXPECTED_MIN: f64 = 5.0;
 
 /// Quantity of an event that is compared with the model.
@@ -46,14 +49,15 @@ pub enum Quantity {
     Half,
     /// Time until all nodes are informed, milliseconds.
     All,
-    /// Number of nodes informed a quarter of a gossip interval after the start. For strategies that do not wait for
-    /// rounds: the duration of a hop depends on the machine, the number of nodes that the hops reach depends on the
-    /// strategy.
+    /// The number of nodes that are informed a quarter of a gossip interval after the start.
+    ///
+    /// It is used for strategies that do not wait for rounds. Their times depend on how fast the machine makes a hop,
+    /// whereas the number of nodes that the hops reach depends on the strategy.
     Soon,
 }
 
 impl Quantity {
-    /// Returns its name.
+    /// Returns the quantity's name in the report. T_g is the gossip interval.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -72,7 +76,8 @@ impl Quantity {
         }
     }
 
-    /// Returns its value for an event that reached the nodes at these sorted times.
+    /// Returns the quantity's value for an event that reached the nodes at the sorted `times_ms`, in a cluster of
+    /// `size` nodes with the gossip interval `interval_ms`.
     fn of(self, times_ms: &[f64], size: usize, interval_ms: f64) -> f64 {
         let nth = |nth: usize| times_ms.get(nth.max(1) - 1).copied().unwrap_or(f64::INFINITY);
         match self {
@@ -83,26 +88,26 @@ impl Quantity {
     }
 }
 
-/// One quantity of one run, and the same quantity of the model.
+/// The test of one quantity of a run against the same quantity in the model.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Test {
     /// The quantity.
     pub quantity: Quantity,
-    /// Its value over the run's events.
+    /// The quantity's median and interval over the run's events.
     pub measured: Summary,
-    /// Median over the simulated clusters of their medians.
+    /// The model's prediction: the median of the simulated clusters' medians.
     pub model: f64,
-    /// Middle 95 % of those medians.
+    /// The middle 95 % of the simulated clusters' medians.
     pub model_interval: Interval,
     /// χ² of the run's events over the model's bins.
     pub chi2: f64,
     /// Number of bins.
     pub bins: usize,
-    /// Share of the simulated clusters whose χ² is as great.
+    /// The p-value: the share of the simulated clusters whose χ² is at least as great as the run's.
     pub p: f64,
 }
 
-/// One run.
+/// The measurements and tests of one run.
 #[derive(Debug, Clone)]
 pub struct Cell {
     /// True if the nodes were simulated.
@@ -117,9 +122,10 @@ pub struct Cell {
     pub events: usize,
     /// Number of events that reached every node that they had to reach.
     pub complete: usize,
-    /// Time to 50, 90, 99 and 100 %, milliseconds.
+    /// The times to inform 50, 90, 99 and 100 % of the nodes, in milliseconds.
     pub times: Vec<Summary>,
-    /// Share of uninformed nodes against the time in milliseconds, mean over the events, until all are informed.
+    /// Pairs of a time in milliseconds and the mean share of uninformed nodes at that time, up to the last receipt of
+    /// any event.
     pub uninformed: Vec<(f64, f64)>,
     /// Datagrams, bytes, processor time and memory.
     pub traffic: Option<crate::metrics::traffic::TrafficSummary>,
@@ -135,7 +141,7 @@ pub struct Goodness {
 }
 
 impl Goodness {
-    /// Tests all runs of `results`. Calls `progress` after each.
+    /// Tests every run of `results` that has events and more than one node. Calls `progress` after each run.
     pub fn of(results: &[Experiment], mut progress: impl FnMut(&Cell)) -> Self {
         let mut cells = Vec::new();
         for experiment in results {
@@ -181,6 +187,7 @@ impl Cell {
     fn of(experiment: &Experiment, run: &Run) -> Self {
         let metrics = RunMetrics::of(experiment, run);
         let complete = metrics.times.events.iter().filter(|times| times[SHARES.len() - 1].is_finite()).count();
+
         Self {
             simulated: experiment.manifest.backend == Backend::Sim,
             strategy: strategy(experiment),
@@ -196,7 +203,8 @@ impl Cell {
     }
 }
 
-/// Returns the mean share of uninformed nodes at 400 times, until the last event has reached all nodes.
+/// Samples the mean share of uninformed nodes in 400 equal steps, from 0 to the last receipt of any event. Returns
+/// pairs of milliseconds and share.
 fn uninformed(curves: &[Curve]) -> Vec<(f64, f64)> {
     let last = curves.iter().filter_map(|curve| curve.reached_ms.last()).copied().fold(0.0, f64::max);
     let mean = |ms: f64| curves.iter().map(|curve| 1.0 - curve.share_at(ms)).sum::<f64>() / curves.len().max(1) as f64;
@@ -212,9 +220,11 @@ fn strategy(experiment: &Experiment) -> String {
         Strategy::PushPull => "push-pull",
         Strategy::Eager => "eager",
     };
+
     if let Some(removed) = event_log::compat::manifest::removed(&experiment.manifest.plan) {
         return if removed.contains("strategy =") { removed } else { format!("{name}, {removed}") };
     }
+
     match config.fanout {
         Fanout::Fixed(fanout) => format!("{name} {fanout}"),
         Fanout::Growing => format!("{name}, growing"),
@@ -223,6 +233,8 @@ fn strategy(experiment: &Experiment) -> String {
     }
 }
 
+/// Simulates the run with the model, and tests each quantity of its strategy. The error is a sentence that says why the
+/// model cannot simulate this run.
 fn tests(experiment: &Experiment, run: &Run, metrics: &RunMetrics) -> Result<Vec<Test>, String> {
     let plan = &experiment.manifest.plan;
     let setting = run.setting.as_ref().ok_or("The plan has no such setting.")?;
@@ -232,42 +244,52 @@ fn tests(experiment: &Experiment, run: &Run, metrics: &RunMetrics) -> Result<Vec
     if clusters == 0 {
         return Err(format!("N = {size} is too large to be simulated by the model."));
     }
+
     let calls = calls(&model, experiment, run);
     let starts = starts(experiment, run, size);
     let label = format!("analysis/goodness/{}/{}", run.key.size, run.key.setting);
     let mut rng = rng(experiment.manifest.seed, &label);
+    // The times of receipt, by simulated cluster and event.
     let played: Vec<Vec<Vec<f64>>> = (0..clusters).map(|_| model.cluster(&calls, &starts, &mut rng)).collect();
+
     let one = |quantity: Quantity| {
         let of = |times: &[f64]| quantity.of(times, size, model.interval_ms);
         let observed: Vec<f64> = metrics.curves.iter().map(|curve| of(&curve.reached_ms)).collect();
         let expected: Vec<Vec<f64>> =
             played.iter().map(|cluster| cluster.iter().map(|event| of(event)).collect()).collect();
+
         let label = format!("{label}/{}", quantity.name());
         let measured = summarise(&observed, experiment.manifest.seed, &label)?;
         let (chi2, bins, p) = chi_square(&observed, &expected)?;
+
         let mut medians: Vec<f64> = expected.iter().filter_map(|cluster| median(cluster)).collect();
         medians.sort_unstable_by(f64::total_cmp);
         let (model, model_interval) = (median(&medians)?, percentile_interval(&medians)?);
         Some(Test { quantity, measured, model, model_interval, chi2, bins, p })
     };
+
     Ok(Quantity::of_strategy(model.how).iter().filter_map(|quantity| one(*quantity)).collect())
 }
 
-/// Returns time and origin of the run's events in the model's terms: milliseconds since the first event, and the
-/// index of the node among those that were in the cluster.
+/// Returns the start of each event of the run in the form that the model takes: the milliseconds since the first event,
+/// and the index of the event's origin among the nodes that were in the cluster when the run began.
 fn starts(experiment: &Experiment, run: &Run, size: usize) -> Vec<(f64, usize)> {
     let there: Vec<usize> =
         (0..experiment.stays.len()).filter(|stay| experiment.stays[*stay].present(run.from)).collect();
     let first = run.events.iter().map(|event| event.t0).min().unwrap_or(0);
+
     let ms = |nanos: Nanos| nanos as f64 / 1e6;
     let place = |stay: usize| there.iter().position(|id| *id == stay).filter(|place| *place < size).unwrap_or(0);
     run.events.iter().map(|event| (ms(event.t0 - first), place(event.origin))).collect()
 }
 
-/// Returns χ² of `observed` over bins that hold about equal shares of all values in `clusters`, the number of bins,
-/// and the p-value. The p-value is the share of the clusters, including the run, whose own χ² is as great. If
-/// nearly all values of the model are equal, there are no two bins; then the squared distance of the means replaces
-/// χ². `None` without clusters.
+/// Tests `observed` against the model's `clusters`, and returns χ², the number of bins and the p-value.
+///
+/// The bins hold about equal shares of all values in `clusters`. The p-value is the share of the clusters, counting the
+/// observed run as one, whose own χ² is at least as great. If nearly all values of the model are equal, they do not
+/// fill two bins, and the squared distance of the means replaces χ².
+///
+/// Returns `None` if there are no clusters, or if the means are needed and a value is infinite.
 #[must_use]
 pub fn chi_square(observed: &[f64], clusters: &[Vec<f64>]) -> Option<(f64, usize, f64)> {
     let mut pooled: Vec<f64> = clusters.iter().flatten().copied().collect();
@@ -276,7 +298,8 @@ pub fn chi_square(observed: &[f64], clusters: &[Vec<f64>]) -> Option<(f64, usize
     pooled.sort_unstable_by(f64::total_cmp);
     let (total, n) = (pooled.len() as f64, observed.len() as f64);
     let below = |bound: f64| pooled.partition_point(|value| *value <= bound) as f64 / total;
-    // Upper ends of the bins, inclusive. The last bin has no upper end.
+
+    // These are the inclusive upper ends of the bins. The last bin has no upper end.
     let mut bounds: Vec<f64> = Vec::new();
     let mut taken = 0.0;
     for cut in 1..BINS {
@@ -287,11 +310,14 @@ pub fn chi_square(observed: &[f64], clusters: &[Vec<f64>]) -> Option<(f64, usize
             taken = share;
         }
     }
+
+    // Returns the p-value: the share of the clusters, and of the run itself, whose `statistic` reaches `value`.
     let as_far = |value: f64, statistic: &dyn Fn(&[f64]) -> f64| {
         // The tolerance allows for rounding, since the sums are formed in another order.
         let far = clusters.iter().filter(|cluster| statistic(cluster) >= value - 1e-9).count();
         (far + 1) as f64 / (clusters.len() + 1) as f64
     };
+
     if bounds.is_empty() {
         let mean = |sample: &[f64]| sample.iter().sum::<f64>() / sample.len() as f64;
         let centre = mean(&pooled);
@@ -299,12 +325,14 @@ pub fn chi_square(observed: &[f64], clusters: &[Vec<f64>]) -> Option<(f64, usize
         let value = distance(observed);
         return (finite && !pooled.is_empty()).then(|| (value, 1, as_far(value, &distance)));
     }
+
     let shares: Vec<f64> = bounds.iter().map(|bound| below(*bound)).chain([1.0]).collect();
     let statistic = |sample: &[f64]| {
         let mut counts = vec![0.0; shares.len()];
         for value in sample {
             counts[bounds.partition_point(|bound| bound < value)] += 1.0;
         }
+
         let mut before = 0.0;
         let mut chi2 = 0.0;
         for (share, count) in shares.iter().zip(counts) {
@@ -314,13 +342,16 @@ pub fn chi_square(observed: &[f64], clusters: &[Vec<f64>]) -> Option<(f64, usize
         }
         chi2
     };
+
     let chi2 = statistic(observed);
     Some((chi2, shares.len(), as_far(chi2, &statistic)))
 }
 
-/// Returns pairs of strategies that the cluster shows in the opposite order of the model, at one size and setting.
-/// The order of the model counts if it holds for nearly all single clusters, that of the cluster if the intervals
-/// of both medians are apart.
+/// Returns the pairs of runs whose strategies were measured in the opposite order to the model's. The first run of a
+/// pair is the one that the model predicts to be quicker. `cells` should have one size and setting.
+///
+/// The model's order counts only if the middle 95 % of its clusters do not overlap for the two runs. The measured order
+/// counts only if the intervals of the two medians do not overlap.
 #[must_use]
 pub fn swapped<'a>(cells: &[&'a Cell], quantity: Quantity) -> Vec<(&'a Cell, &'a Cell)> {
     let value = |cell: &'a Cell| {
@@ -328,6 +359,7 @@ pub fn swapped<'a>(cells: &[&'a Cell], quantity: Quantity) -> Vec<(&'a Cell, &'a
         tests.iter().find(|test| test.quantity == quantity).map(|test| (cell, test))
     };
     let all: Vec<(&Cell, &Test)> = cells.iter().copied().filter_map(value).collect();
+
     let mut swapped = Vec::new();
     for (place, (a, of_a)) in all.iter().enumerate() {
         for (b, of_b) in &all[place + 1..] {
@@ -339,6 +371,7 @@ pub fn swapped<'a>(cells: &[&'a Cell], quantity: Quantity) -> Vec<(&'a Cell, &'a
             }
         }
     }
+
     swapped
 }
 
@@ -347,15 +380,18 @@ mod tests {
     use super::*;
     use crate::theory::phases::Model;
 
-    /// The four bins are 1..=25, ..50, ..75, ..100 of 400 values. The 40 observations are worked out by hand.
+    /// The model has 400 values, four times each number from 1 to 100. The χ² of 40 observations is worked out by hand.
     #[test]
     fn chi_square_is_that_of_the_hand() {
         let clusters: Vec<Vec<f64>> = (0..4).map(|_| (1..=100).map(f64::from).collect()).collect();
-        // Deciles would expect four events each, which is too few. So every second bound is taken: five bins of 8.
+        // Deciles would expect only four events each, which is too few. Every second bound is therefore taken, which
+        // gives five bins of about 8 events.
         let observed: Vec<f64> = (0..40).map(|i| if i < 20 { 5.0 } else { 95.0 }).collect();
+
         let (chi2, bins, p) = chi_square(&observed, &clusters).expect("bins");
-        // The bounds are the values at places 80, 160, 240 and 320 of 400 from 0: 21, 41, 61 and 81. 21 % of 40 are 8.4, 20 % are 8.0
-        // and 19 % are 7.6.
+
+        // The bounds are the values at the indices 80, 160, 240 and 320 of the 400, namely 21, 41, 61 and 81. Of 40
+        // events, the first bin expects 21 % (8.4), the middle bins 20 % (8.0) each, and the last 19 % (7.6).
         let by_hand = (20.0_f64 - 8.4).powi(2) / 8.4 + 3.0 * 8.0 + (20.0_f64 - 7.6).powi(2) / 7.6;
         assert_eq!(bins, 5);
         assert!((chi2 - by_hand).abs() < 1e-9, "{chi2} {by_hand}");
@@ -366,14 +402,16 @@ mod tests {
     fn where_the_model_always_says_the_same_the_means_are_compared() {
         let clusters = vec![vec![32.0; 50]; 19];
         assert_eq!(chi_square(&[32.0; 50], &clusters), Some((0.0, 1, 1.0)));
+
         let (distance, bins, p) = chi_square(&[31.0; 50], &clusters).expect("clusters");
         assert_eq!((distance, bins), (1.0, 1));
         assert!((p - 0.05).abs() < 1e-12, "none of 19 is as far out: 1 / 20, not {p}");
+
         assert_eq!(chi_square(&[1.0], &[]), None);
     }
 
-    /// Compares runs of the model with the model itself: p is uniform, so about one in twenty is at most 0.05. The
-    /// limit on their number is four standard deviations above that. Runs of another model are detected.
+    /// Compares runs of the model with the model itself. The p-values are then uniform, so about one in twenty is at
+    /// most 0.05. The test allows four standard deviations more than that. Runs of a different model must be detected.
     #[test]
     fn runs_of_the_model_fit_it_and_runs_of_another_do_not() {
         let model = Model::plain(100.0, 1);
@@ -385,11 +423,13 @@ mod tests {
             let half = |times: &Vec<f64>| Quantity::Half.of(times, 16, 100.0);
             (0..clusters).map(|_| model.cluster(&calls, &starts, &mut rng).iter().map(half).collect()).collect()
         };
+
         let clusters = play(&model, test_support::size(99, 199));
         let (runs, rejected_max) = test_support::size((40, 8), (200, 22));
         let same = play(&model, runs);
         let rejected = same.iter().filter(|run| chi_square(run, &clusters).expect("bins").2 <= 0.05).count();
         assert!(rejected <= rejected_max, "{rejected} of {runs}");
+
         let other = play(&slower, 20);
         let found = other.iter().filter(|run| chi_square(run, &clusters).expect("bins").2 <= 0.05).count();
         assert!(found >= 16, "{found} of 20");

@@ -1,4 +1,6 @@
-//! The report on goodness of fit.
+//! Writes the report of `gossip-analysis goodness`, which shows how well measured clusters agree with a theoretical
+//! model. It has a section for each setting (a named variant of the experiment), and each `Cell` holds the measurements
+//! and tests of one run.
 
 use std::path::{Path, PathBuf};
 
@@ -27,6 +29,7 @@ pub fn write(goodness: &Goodness, folder: &Path) -> Result<PathBuf, ReportError>
 pub fn report(goodness: &Goodness) -> Result<Report, PlotError> {
     let mut blocks = vec![Block::Text(verdict(goodness))];
     blocks.extend(incomplete(goodness).map(Block::Warning));
+
     for setting in goodness.settings() {
         let cells = goodness.under(setting);
         blocks.push(Block::Heading(2, format!("Setting: {setting}")));
@@ -38,6 +41,7 @@ pub fn report(goodness: &Goodness) -> Result<Report, PlotError> {
         blocks.push(Block::Table(costs(&cells)));
         blocks.push(Block::List(reasons(&cells)));
     }
+
     blocks.push(Block::Heading(2, "Method".to_owned()));
     blocks.push(Block::Text(format!(
         "The model has no fitted parameter: nodes, strategy, interval, loss, probes and anti-entropy are the plan's, the moments and origins of \
@@ -48,10 +52,12 @@ pub fn report(goodness: &Goodness) -> Result<Report, PlotError> {
         clusters(8),
         1.0 / (clusters(8) + 1) as f64
     )));
+
     Ok(Report { title: "Real clusters against the model".to_owned(), blocks })
 }
 
-/// Summarises the tests: how many p-values of each quantity are small, and how likely so many are by chance.
+/// Summarises the tests in words: how many p-values of each quantity are significant, and how likely that many are by
+/// chance alone.
 #[must_use]
 pub fn verdict(goodness: &Goodness) -> String {
     let events: usize = goodness.cells.iter().map(|cell| cell.events).sum();
@@ -60,6 +66,7 @@ pub fn verdict(goodness: &Goodness) -> String {
         "{} runs, {events} events, {complete} of them reached all nodes in the end. Tests of the model without fitted parameters:",
         goodness.cells.len()
     );
+
     let mut words = Vec::new();
     for quantity in [Quantity::Half, Quantity::All, Quantity::Soon] {
         let p: Vec<f64> =
@@ -67,6 +74,7 @@ pub fn verdict(goodness: &Goodness) -> String {
         if p.is_empty() {
             continue;
         }
+
         let small = p.iter().filter(|p| **p <= LEVEL).count();
         words.push(format!(
             "of {} of {} {small} have p ≤ {LEVEL} ({} expected; so many or more by chance alone with probability {})",
@@ -76,12 +84,15 @@ pub fn verdict(goodness: &Goodness) -> String {
             significant(binomial_tail(p.len(), LEVEL, small)),
         ));
     }
+
     text.push_str(&format!(" {}.", if words.is_empty() { "none".to_owned() } else { words.join("; ") }));
     text
 }
 
-/// Returns P(X ≥ least) for X ~ Bin(n, p). Runs of different clusters are independent. The quantities of one run
-/// are not, so each quantity has its own count.
+/// Returns P(X ≥ least) for X ~ Bin(n, p).
+///
+/// The binomial distribution applies because the runs of different clusters are independent. The quantities of one run
+/// are not independent, so the caller counts each quantity separately.
 fn binomial_tail(n: usize, p: f64, least: usize) -> f64 {
     let mut term = (1.0 - p).powi(n as i32);
     let mut below = 0.0;
@@ -92,6 +103,8 @@ fn binomial_tail(n: usize, p: f64, least: usize) -> f64 {
     (1.0 - below).clamp(0.0, 1.0)
 }
 
+/// Returns a warning that lists the runs in which some events did not reach all nodes, or `None` if there is no such
+/// run.
 fn incomplete(goodness: &Goodness) -> Option<String> {
     let short: Vec<String> = goodness
         .cells
@@ -107,12 +120,14 @@ fn incomplete(goodness: &Goodness) -> Option<String> {
     (!short.is_empty()).then(|| format!("Not every event reached all nodes: {}.", short.join("; ")))
 }
 
-/// Lists pairs of strategies in another order than the model's. Real and simulated nodes are compared separately.
+/// Describes each pair of strategies that was measured in the opposite order to the model's. Each size is compared
+/// separately, and so are real and simulated nodes.
 #[must_use]
 pub fn wrong_order(cells: &[&Cell]) -> Vec<String> {
     let mut tiers: Vec<(bool, u32)> = cells.iter().map(|cell| (cell.simulated, cell.size)).collect();
     tiers.sort_unstable();
     tiers.dedup();
+
     let mut wrong = Vec::new();
     for (simulated, size) in tiers {
         let same = |cell: &&Cell| cell.size == size && cell.simulated == simulated;
@@ -123,14 +138,16 @@ pub fn wrong_order(cells: &[&Cell]) -> Vec<String> {
             }));
         }
     }
+
     wrong
 }
 
-/// Returns the same as a sentence.
+/// Returns a sentence that says whether the strategies were measured in the order that the model predicts.
 fn order(cells: &[&Cell]) -> String {
     if cells.iter().all(|cell| cell.tests.is_err()) {
         return "The order of the strategies was not tested: there is no model for these results.".to_owned();
     }
+
     let wrong = wrong_order(cells);
     if wrong.is_empty() {
         return "The strategies come in the order that the model says, at every size, as far as the intervals tell them apart.".to_owned();
@@ -138,9 +155,11 @@ fn order(cells: &[&Cell]) -> String {
     format!("Not in the order that the model says: {}.", wrong.join("; "))
 }
 
+/// Builds the table that compares each measured quantity with the model.
 fn table(cells: &[&Cell]) -> Table {
     let mut table =
         Table::new(&["strategy", "N", "events", "quantity", "measured", "model", "difference", "χ² (bins)", "p"]);
+
     for cell in cells {
         for test in cell.tests.iter().flatten() {
             let difference = (test.measured.median / test.model - 1.0) * 100.0;
@@ -161,9 +180,11 @@ fn table(cells: &[&Cell]) -> Table {
             ]);
         }
     }
+
     table
 }
 
+/// Builds the table of each run's times and traffic.
 fn costs(cells: &[&Cell]) -> Table {
     let mut table = Table::new(&[
         "strategy",
@@ -179,11 +200,13 @@ fn costs(cells: &[&Cell]) -> Table {
         "busiest node's",
         "bytes per node and s",
     ]);
+
     for cell in cells {
         let time = |share: usize| or_none(cell.times.get(share), |summary: &Summary| ms(summary.median));
         let spent = |of: fn(&crate::metrics::traffic::TrafficSummary) -> Option<f64>| {
             or_none(cell.traffic.as_ref().and_then(of), significant)
         };
+
         table.row(vec![
             cell.strategy.clone(),
             cell.size.to_string(),
@@ -199,10 +222,11 @@ fn costs(cells: &[&Cell]) -> Table {
             or_none(cell.traffic.as_ref(), |traffic| bytes(traffic.bytes_per_second)),
         ]);
     }
+
     table
 }
 
-/// Lists the reasons why some runs have no model, each once.
+/// Lists the reasons why the model could not simulate some runs, without repetitions.
 fn reasons(cells: &[&Cell]) -> Vec<String> {
     let mut reasons: Vec<String> = Vec::new();
     for cell in cells {
@@ -222,11 +246,12 @@ mod tests {
 
     #[test]
     fn the_tail_of_the_binomial_is_that_of_the_hand() {
-        // Of three with p = 1/2: 1, 7/8, 4/8, 1/8, 0.
+        // For three trials with p = 1/2, the tails are 1, 7/8, 4/8, 1/8 and 0.
         for (least, tail) in [(0, 1.0), (1, 0.875), (2, 0.5), (3, 0.125), (4, 0.0)] {
             assert!((binomial_tail(3, 0.5, least) - tail).abs() < 1e-12, "{least}");
         }
-        // 1 − 0.95²⁰
+
+        // At least one success in 20 trials has the probability 1 − 0.95²⁰.
         assert!((binomial_tail(20, 0.05, 1) - 0.641_514).abs() < 1e-6);
     }
 }

@@ -1,8 +1,10 @@
-//! Fits laws of growth by weighted least squares, and computes what the sizes can tell apart.
+//! Fits laws of growth to the number of gossip rounds against the number of nodes N, by weighted least squares. It also
+//! computes which laws the measured sizes can tell apart. The command `gossip-analysis laws` uses these fits.
 //!
-//! A point is the mean over the runs at one size. Its variance is s²/R + 0.1². The second term allows for the steps
-//! of the mean, since rounds are whole numbers. Without it the points at large N, which hardly vary, would outweigh
-//! all others. The errors are taken as known, so AIC and BIC are χ² plus a penalty.
+//! A point is the mean over the R runs at one size. Its variance is s²/R + 0.1², where s is the standard deviation of
+//! the runs. The second term allows for the fact that the mean rises in steps, since rounds are whole numbers. Without
+//! it the points at large N, which hardly vary, would outweigh all others. The errors are taken as known, so the
+//! information criteria AIC and BIC are χ² plus a penalty.
 
 use rand_core::Rng;
 use rand_distr::{Distribution as _, StandardNormal};
@@ -10,7 +12,7 @@ use rand_distr::{Distribution as _, StandardNormal};
 use super::runs::{Quantity, Series};
 use crate::stats::{Interval, below, mean_sd, percentile_interval};
 
-/// A law a + b·f(N), chosen before the data were seen.
+/// The function f of a law a + b·f(N). These candidates were chosen before the data were seen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
     /// No growth.
@@ -42,7 +44,7 @@ impl Form {
         }
     }
 
-    /// Returns its formula.
+    /// Returns the formula of f(N), for the report.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -54,17 +56,18 @@ impl Form {
         }
     }
 
+    /// Returns the law's row of the design matrix for a cluster of `nodes` nodes: 1 for the constant, then f(N).
     fn row(self, nodes: f64) -> Vec<f64> {
         if self == Self::Constant { vec![1.0] } else { vec![1.0, self.of(nodes)] }
     }
 }
 
-/// Mean over the runs at one size.
+/// The mean number of rounds over the runs at one size.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Point {
     /// Number of nodes.
     pub nodes: f64,
-    /// Mean over the runs, rounds.
+    /// The mean number of rounds.
     pub mean: f64,
     /// Standard deviation of one run.
     pub sd: f64,
@@ -72,7 +75,7 @@ pub struct Point {
     pub runs: usize,
 }
 
-/// Least standard error of a mean, since rounds are whole numbers.
+/// The error that is added in quadrature to the standard error of every mean, because rounds are whole numbers.
 const LATTICE: f64 = 0.1;
 
 impl Point {
@@ -83,8 +86,8 @@ impl Point {
     }
 }
 
-/// Returns the means of a quantity by size. Uses sizes above 4 (where log log N > 1) with at least two runs that
-/// all reached the quantity.
+/// Returns the mean of `quantity` at each size. A size is used only if it is above 4 (where log log N > 1), has at
+/// least two runs, and has a finite value in every run.
 #[must_use]
 pub fn points(series: &Series, quantity: Quantity) -> Vec<Point> {
     let point = |cell: &super::runs::Cell| {
@@ -103,21 +106,22 @@ pub struct Fit {
     pub coefficients: Vec<f64>,
     /// Σ (residual² / variance).
     pub chi2: f64,
-    /// Akaike's criterion, up to a constant.
+    /// Akaike's information criterion, up to a constant.
     pub aic: f64,
-    /// Schwarz's criterion, up to the same constant.
+    /// Schwarz's (Bayesian) information criterion, up to the same constant.
     pub bic: f64,
 }
 
-/// Fits `y` to the rows of `x` by weighted least squares (normal equations). `None` if they do not determine the
-/// coefficients.
+/// Fits `y` to the rows of `x` by weighted least squares, using the normal equations. Returns `None` if the rows do not
+/// determine the coefficients.
 #[must_use]
 pub fn least_squares(x: &[Vec<f64>], y: &[f64], variance: &[f64]) -> Option<Fit> {
     let width = x.first()?.len();
     if x.len() < width {
         return None;
     }
-    // [XᵀWX | XᵀWy], solved by elimination with pivots.
+
+    // The normal equations form the augmented matrix `[XᵀWX | XᵀWy]`, where W holds the weights 1 / variance.
     let mut system = vec![vec![0.0; width + 1]; width];
     for ((row, y), variance) in x.iter().zip(y).zip(variance) {
         for i in 0..width {
@@ -127,6 +131,9 @@ pub fn least_squares(x: &[Vec<f64>], y: &[f64], variance: &[f64]) -> Option<Fit>
             system[i][width] += row[i] * y / variance;
         }
     }
+
+    // Gauss-Jordan elimination with partial pivoting solves the system. A pivot that is tiny beside the original
+    // diagonal means that the system is singular.
     let scale: Vec<f64> = (0..width).map(|i| system[i][i]).collect();
     for column in 0..width {
         let pivot = (column..width).max_by(|&a, &b| system[a][column].abs().total_cmp(&system[b][column].abs()))?;
@@ -134,12 +141,14 @@ pub fn least_squares(x: &[Vec<f64>], y: &[f64], variance: &[f64]) -> Option<Fit>
         if system[column][column].abs() <= 1e-12 * scale[column] || scale[column] == 0.0 {
             return None;
         }
+
         let pivot_row = system[column].clone();
         for row in system.iter_mut().enumerate().filter(|(other, _)| *other != column).map(|(_, row)| row) {
             let factor = row[column] / pivot_row[column];
             row.iter_mut().zip(&pivot_row).for_each(|(value, pivot)| *value -= factor * pivot);
         }
     }
+
     let coefficients: Vec<f64> = (0..width).map(|i| system[i][width] / system[i][i]).collect();
     let chi2 = x
         .iter()
@@ -147,6 +156,7 @@ pub fn least_squares(x: &[Vec<f64>], y: &[f64], variance: &[f64]) -> Option<Fit>
         .zip(variance)
         .map(|((row, y), variance)| (y - dot(row, &coefficients)).powi(2) / variance)
         .sum::<f64>();
+
     let parameters = width as f64;
     Some(Fit { coefficients, chi2, aic: chi2 + 2.0 * parameters, bic: chi2 + parameters * (x.len() as f64).ln() })
 }
@@ -155,22 +165,24 @@ fn dot(a: &[f64], b: &[f64]) -> f64 {
     a.iter().zip(b).map(|(a, b)| a * b).sum()
 }
 
-/// Fits one law.
+/// Fits the law `form` to `points`. Returns `None` if they do not determine its coefficients.
 #[must_use]
 pub fn fit(form: Form, points: &[Point]) -> Option<Fit> {
     fit_rows(|nodes| form.row(nodes), points)
 }
 
-/// Fits a + b·log₂ N + c·log₂ log₂ N.
+/// Fits the two-term law a + b·log₂ N + c·log₂ log₂ N. Returns `None` if the points do not determine its coefficients.
 #[must_use]
 pub fn fit_both(points: &[Point]) -> Option<Fit> {
     fit_rows(both, points)
 }
 
+/// Returns the row of the design matrix for the two-term law.
 fn both(nodes: f64) -> Vec<f64> {
     vec![1.0, Form::Log.of(nodes), Form::LogLog.of(nodes)]
 }
 
+/// Fits the law whose row of the design matrix `row` computes from the number of nodes.
 fn fit_rows(row: impl Fn(f64) -> Vec<f64>, points: &[Point]) -> Option<Fit> {
     let x: Vec<Vec<f64>> = points.iter().map(|point| row(point.nodes)).collect();
     let y: Vec<f64> = points.iter().map(|point| point.mean).collect();
@@ -178,13 +190,13 @@ fn fit_rows(row: impl Fn(f64) -> Vec<f64>, points: &[Point]) -> Option<Fit> {
     least_squares(&x, &y, &variance)
 }
 
-/// Returns the value of a fitted law.
+/// Returns the rounds that a fitted law predicts for a cluster of `nodes` nodes.
 #[must_use]
 pub fn predict(form: Form, fit: &Fit, nodes: f64) -> f64 {
     dot(&form.row(nodes), &fit.coefficients)
 }
 
-/// The two-term law, fitted to all sizes from a given one on.
+/// The two-term law a + b·log₂ N + c·log₂ log₂ N, fitted to a *window*: all sizes from a given one upwards.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Window {
     /// The smallest N of the window.
@@ -193,35 +205,39 @@ pub struct Window {
     pub b: (f64, Interval),
     /// Coefficient of log₂ log₂ N and its 95 % interval.
     pub c: (f64, Interval),
-    /// p-value of the likelihood ratio test against a + c·log₂ log₂ N, which is nested. Small if the term in log₂ N
-    /// is needed. The variances include the term for whole rounds, so the p-value is rather too large.
+    /// The p-value of the likelihood ratio test against the nested law a + c·log₂ log₂ N. It is small if the term in
+    /// log₂ N is needed. The variances include the allowance for whole rounds, so the p-value errs on the large side.
     pub p_no_log: f64,
-    /// The same against a + b·log₂ N. Small if the term in log₂ log₂ N is needed.
+    /// The p-value of the same test against a + b·log₂ N. It is small if the term in log₂ log₂ N is needed.
     pub p_no_loglog: f64,
 }
 
-/// Fewest sizes of a window. With fewer decades both coefficients depend on chance, since log N and log log N
-/// differ by less than the steps of whole rounds.
+/// The minimum number of sizes in a window. With fewer decades of N both coefficients depend on chance, because log N
+/// and log log N then differ by less than the steps that whole rounds cause.
 pub const WINDOW_MIN: usize = 9;
 
-/// Bootstrap replicates for intervals, and simulated data sets for the power.
+/// The number of bootstrap replicates for an interval, and also the number of data sets that are simulated to estimate
+/// the statistical power.
 pub const REPLICATES: usize = 1000;
 
-/// Fits the two-term law to the windows that begin at each size and hold at least [`WINDOW_MIN`] sizes. With fewer
-/// sizes there is one window of all.
+/// Fits the two-term law to each window that holds at least [`WINDOW_MIN`] sizes, the widest window first. If the
+/// series has fewer sizes, there is a single window with all of them.
 #[must_use]
 pub fn windows(series: &Series, quantity: Quantity, rng: &mut impl Rng) -> Vec<Window> {
     let all = points(series, quantity);
     let replicates: Vec<Vec<Point>> = (0..REPLICATES).map(|_| resample(series, quantity, &all, rng)).collect();
+
     let window = |start: usize| {
         let fitted = fit_both(&all[start..])?;
         let chi2_without = |form| fit(form, &all[start..]).map(|fit| fit.chi2);
+
         let fits: Vec<Fit> = replicates.iter().filter_map(|points| fit_both(&points[start..])).collect();
         let interval = |place: usize| {
             let mut values: Vec<f64> = fits.iter().map(|fit| fit.coefficients[place]).collect();
             values.sort_unstable_by(f64::total_cmp);
             percentile_interval(&values)
         };
+
         Some(Window {
             from: all[start].nodes,
             b: (fitted.coefficients[1], interval(1)?),
@@ -230,10 +246,11 @@ pub fn windows(series: &Series, quantity: Quantity, rng: &mut impl Rng) -> Vec<W
             p_no_loglog: chi2_tail_one(chi2_without(Form::Log)? - fitted.chi2),
         })
     };
+
     (0..=all.len().saturating_sub(WINDOW_MIN)).filter_map(window).collect()
 }
 
-/// Draws the runs of each size anew and returns the means.
+/// Resamples the runs of each size with replacement, and returns `points` with the new means.
 fn resample(series: &Series, quantity: Quantity, points: &[Point], rng: &mut impl Rng) -> Vec<Point> {
     let drawn = |point: &Point| {
         let cell = series.cells.iter().find(|cell| cell.nodes == point.nodes).expect("a point is that of a cell");
@@ -249,8 +266,9 @@ pub fn chi2_tail_one(x: f64) -> f64 {
     libm::erfc((x.max(0.0) / 2.0).sqrt())
 }
 
-/// Returns the slope in log₂ N from 10¹⁴ to 10¹⁸, divided by that from 10² to 10⁵: 1 for log N, 0 for bounded
-/// growth.
+/// Returns the slope of the rounds in log₂ N between 10¹⁴ and 10¹⁸ nodes, divided by the slope between 10² and 10⁵
+/// nodes. The ratio is 1 for growth like log N, and 0 for bounded growth. Returns `None` if either range has fewer than
+/// three points.
 #[must_use]
 pub fn slope_ratio(points: &[Point]) -> Option<f64> {
     let slope = |low: f64, high: f64| {
@@ -261,8 +279,8 @@ pub fn slope_ratio(points: &[Point]) -> Option<f64> {
     Some(slope(1e14, 1e18)? / slope(1e2, 1e5)?)
 }
 
-/// Fits the laws to sizes up to `known` and returns the error of their predictions for larger sizes (root mean
-/// square, rounds).
+/// Fits each law to the sizes up to `known`, and returns the root mean square error, in rounds, of its predictions for
+/// the larger sizes. The list is empty if there are no larger sizes.
 #[must_use]
 pub fn out_of_sample(points: &[Point], known: f64) -> Vec<(Form, f64)> {
     let (below, above): (Vec<Point>, Vec<Point>) = points.iter().partition(|point| point.nodes <= known);
@@ -274,11 +292,13 @@ pub fn out_of_sample(points: &[Point], known: f64) -> Vec<(Form, f64)> {
     if above.is_empty() { Vec::new() } else { Form::ALL.into_iter().filter_map(miss).collect() }
 }
 
-/// Returns how often `other` fits better by AIC, although the data were drawn from `truth` with these sizes,
-/// scatter and numbers of runs.
+/// Estimates the probability that the law `other` fits better by AIC although `truth` is the true law. The data sets
+/// are drawn from `truth` with the sizes, scatter and numbers of runs of `points`. Returns `None` if a law cannot be
+/// fitted.
 #[must_use]
 pub fn mistaken(truth: Form, other: Form, points: &[Point], rng: &mut impl Rng) -> Option<f64> {
     let fitted = fit(truth, points)?;
+
     let mut wrong = 0_usize;
     for _ in 0..REPLICATES {
         let made: Vec<Point> = points
@@ -290,5 +310,6 @@ pub fn mistaken(truth: Form, other: Form, points: &[Point], rng: &mut impl Rng) 
             .collect();
         wrong += usize::from(fit(other, &made)?.aic < fit(truth, &made)?.aic);
     }
+
     Some(wrong as f64 / REPLICATES as f64)
 }

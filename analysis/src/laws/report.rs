@@ -1,4 +1,5 @@
-//! The report on laws of growth.
+//! Writes the report of `gossip-analysis laws`, which shows how the number of gossip rounds grows with the number of
+//! nodes N. Each `Study` holds the runs and fitted laws of one strategy at one probability of loss.
 
 use std::path::{Path, PathBuf};
 
@@ -33,6 +34,7 @@ pub fn report(studies: &[Study]) -> Result<Report, PlotError> {
          clusters do is in the other reports."
             .to_owned(),
     )];
+
     blocks.push(Block::Heading(2, "Growth by strategy".to_owned()));
     blocks.push(Block::Table(verdicts(studies)));
     blocks.push(Block::Text(format!(
@@ -40,12 +42,15 @@ pub fn report(studies: &[Study]) -> Result<Report, PlotError> {
          c: a + b·log₂ N + c·log₂ log₂ N over all sizes, with 95 % intervals (bootstrap of the runs within each size), and b over the last \
          window. Predicts: the law of one term that, fitted on N ≤ {KNOWN:e}, misses the larger sizes least, and by how much."
     )));
+
     let all: Vec<&Study> = studies.iter().collect();
     let mut shown: Vec<&Study> = all.iter().copied().filter(|study| study.all.points.len() > 2).collect();
-    // The first figure shows the strategies of the question beside those that they beat.
+    // This order puts the loss-free strategies that grow more slowly than log N into the first figure, beside the
+    // strategies that they beat.
     shown.sort_by_key(|study| {
         (study.series.loss > 0.0, study.all.verdict() != Verdict::BelowLog, study.all.slope_ratio.is_none())
     });
+
     for axis in [Form::LogLog, Form::Log] {
         for (part, chunk) in shown.chunks(LINES_MAX).enumerate() {
             let mut figure = growth(chunk, axis)?;
@@ -55,8 +60,9 @@ pub fn report(studies: &[Study]) -> Result<Report, PlotError> {
             blocks.push(Block::Figure(figure));
         }
     }
+
     blocks.push(Block::Heading(2, "The end phase by itself".to_owned()));
-    // Push-pull at every loss, and its two halves, push and pull.
+    // This section shows push-pull at every loss, and its two halves, push and pull.
     let ended: Vec<&Study> = shown
         .iter()
         .copied()
@@ -66,6 +72,7 @@ pub fn report(studies: &[Study]) -> Result<Report, PlotError> {
         blocks.push(Block::Figure(end_phase(&ended[..ended.len().min(LINES_MAX)])?));
         blocks.push(Block::Table(phases(&ended)));
     }
+
     blocks.push(Block::Heading(2, "Laws of one term".to_owned()));
     blocks.push(Block::Table(criteria(studies)));
     blocks.push(Block::Text(
@@ -74,25 +81,29 @@ pub fn report(studies: &[Study]) -> Result<Report, PlotError> {
          That is why the coefficient b over ever later windows decides."
             .to_owned(),
     ));
+
     for study in studies.iter().filter(|study| study.all.windows.len() > 1) {
         blocks.push(Block::Heading(3, format!("{}: windows", study.series.title())));
         blocks.push(Block::Table(windows(&study.all)));
     }
+
     costs(studies, &mut blocks)?;
+
     blocks.push(Block::Heading(2, "Rounds".to_owned()));
     for quantity in [Quantity::Half, Quantity::Ninety, Quantity::NinetyNine, Quantity::All] {
         blocks.push(Block::Heading(3, format!("Rounds {}", quantity.name())));
         blocks.push(Block::Table(rounds(studies, quantity)));
     }
+
     Ok(Report { title: "How rounds grow with N".to_owned(), blocks })
 }
 
-/// Adds the section on messages and copies per node.
+/// Adds the section that compares the strategies' costs: the calls of the busiest node, and the copies per node.
 fn costs(studies: &[Study], blocks: &mut Vec<Block>) -> Result<(), PlotError> {
     let all: Vec<Cost> = studies.iter().filter_map(cost).collect();
     if !all.is_empty() {
         blocks.push(Block::Heading(2, "What it costs".to_owned()));
-        // The table has the costs under loss. In the figure there would be too many names.
+        // Only the table includes the runs with loss, because the figures would have too many names.
         let lossless = studies.iter().filter(|study| study.series.loss == 0.0);
         let drawn: Vec<Cost> = lossless.filter_map(cost).collect();
         blocks.push(Block::Figure(trade_off(&drawn, COSTS_AT, Price::Load)?));
@@ -102,12 +113,13 @@ fn costs(studies: &[Study], blocks: &mut Vec<Block>) -> Result<(), PlotError> {
     Ok(())
 }
 
-/// Strategies whose end phase is shown.
+/// The strategies whose end phase (the rounds from half of the nodes to all) is shown.
 const END_PHASE: [&str; 3] = ["push-pull, k=1", "pull, k=1", "push, k=1"];
 
-/// Most lines in a figure: the palette has no more colours.
+/// The maximum number of lines in a figure, which is the number of colours in the palette.
 const LINES_MAX: usize = 8;
 
+/// Builds the table with the verdict on each strategy's growth, and the figures behind it.
 fn verdicts(studies: &[Study]) -> Table {
     let mut table = Table::new(&[
         "strategy",
@@ -121,6 +133,7 @@ fn verdicts(studies: &[Study]) -> Table {
         "log taken for log log",
         "the other way round",
     ]);
+
     for study in studies {
         let all = &study.all;
         let (first, last) = (all.points.first(), all.points.last());
@@ -138,9 +151,11 @@ fn verdicts(studies: &[Study]) -> Table {
             or_none(all.mistaken, |(_, loglog)| share(loglog)),
         ]);
     }
+
     table
 }
 
+/// Formats a coefficient with its interval.
 fn estimate((value, Interval { low, high }): (f64, Interval)) -> String {
     format!("{} [{}, {}]", rounded(value, 3), rounded(low, 3), rounded(high, 3))
 }
@@ -151,6 +166,7 @@ fn rounded(value: f64, decimals: usize) -> String {
     if text.bytes().all(|byte| b"-0.".contains(&byte)) { text.replace('-', "") } else { text.replace('-', "−") }
 }
 
+/// Builds the table of how much worse than the best law each law fits, by Akaike's information criterion.
 fn criteria(studies: &[Study]) -> Table {
     let heads: Vec<&str> = std::iter::once("strategy").chain(Form::ALL.map(Form::name)).collect();
     let mut table = Table::new(&heads);
@@ -161,6 +177,7 @@ fn criteria(studies: &[Study]) -> Table {
     table
 }
 
+/// Builds the table of the two-term fits over windows, the ranges of sizes that begin at ever larger N.
 fn windows(growth: &Growth) -> Table {
     let mut table = Table::new(&["from N", "b (log₂ N)", "c (log₂ log₂ N)", "p, no log N", "p, no log log N"]);
     let row = |window: &Window| {
@@ -172,14 +189,17 @@ fn windows(growth: &Growth) -> Table {
             p_value(window.p_no_loglog),
         ]
     };
+
     // Every second window is enough for the table.
     growth.windows.iter().step_by(2).for_each(|window| table.row(row(window)));
     table
 }
 
+/// Builds the table that gives the best law separately for the rounds to half of the nodes, and from half to all.
 fn phases(studies: &[&Study]) -> Table {
     let mut table =
         Table::new(&["strategy", "to 50 %: best law", "slope in log₂ N", "50 % to all: best law", "ΔAIC of log N"]);
+
     for study in studies {
         let slope = study.half.fits.iter().find(|(form, _)| *form == Form::Log).map(|(_, fit)| fit.coefficients[1]);
         table.row(vec![
@@ -190,9 +210,12 @@ fn phases(studies: &[&Study]) -> Table {
             or_none(study.end.delta_aic(Form::Log), |delta| format!("{delta:.1}")),
         ]);
     }
+
     table
 }
 
+/// Returns a strategy's mean rounds and costs at `COSTS_AT` nodes. Returns `None` if it has no runs of that size, or if
+/// a run never informed all nodes.
 fn cost(study: &Study) -> Option<Cost> {
     let cell: &Cell = study.series.cells.iter().find(|cell| cell.nodes == COSTS_AT)?;
     let mean = |of: fn(&Run) -> f64| cell.runs.iter().map(of).sum::<f64>() / cell.runs.len() as f64;
@@ -202,6 +225,7 @@ fn cost(study: &Study) -> Option<Cost> {
     rounds.is_finite().then_some(cost)
 }
 
+/// Builds the table of each strategy's rounds and costs.
 fn prices(costs: &[Cost]) -> Table {
     let mut table = Table::new(&["strategy", "rounds", "calls of the busiest node", "copies per node"]);
     for cost in costs {
@@ -211,14 +235,17 @@ fn prices(costs: &[Cost]) -> Table {
     table
 }
 
+/// Builds the table of the mean of `quantity` and its standard error, with a row per strategy and a column per size.
 fn rounds(studies: &[Study], quantity: Quantity) -> Table {
     let mut sizes: Vec<f64> =
         studies.iter().flat_map(|study| study.series.cells.iter().map(|cell| cell.nodes)).collect();
     sizes.sort_unstable_by(f64::total_cmp);
     sizes.dedup();
+
     let heads: Vec<String> =
         std::iter::once("strategy".to_owned()).chain(sizes.iter().map(|size| format!("{size:e}"))).collect();
     let mut table = Table::new(&heads.iter().map(String::as_str).collect::<Vec<_>>());
+
     for study in studies {
         let cell = |&size: &f64| {
             let cell = study.series.cells.iter().find(|cell| cell.nodes == size)?;
@@ -230,5 +257,6 @@ fn rounds(studies: &[Study], quantity: Quantity) -> Table {
         let cells = sizes.iter().map(|size| cell(size).unwrap_or_else(|| NONE.to_owned()));
         table.row(std::iter::once(study.series.title()).chain(cells).collect());
     }
+
     table
 }

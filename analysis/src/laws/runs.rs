@@ -1,11 +1,14 @@
-//! Reads the runs of the simulator's kernel.
+//! Reads the output of `gossip-sim kernel sweep` for the command `gossip-analysis laws`.
+//!
+//! The kernel is the part of the simulator that spreads one rumor in synchronous rounds. Each line of its output
+//! describes one such run.
 
 use std::io::{BufRead, BufReader, Read};
 
 use serde_json::Value;
 
-/// Rounds until shares of the nodes were informed in one run, and its cost. Infinite if the share was never
-/// reached.
+/// The result of one run: the rounds until given shares of the nodes were informed, and the cost. A number of rounds is
+/// infinite if its share was never reached.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Run {
     /// Rounds to 50 %.
@@ -20,9 +23,9 @@ pub struct Run {
     pub copies: f64,
     /// Datagrams sent, per node.
     pub datagrams: f64,
-    /// Most calls that one node made in one round.
+    /// The greatest number of calls that one node made in one round.
     pub out_max: f64,
-    /// Most datagrams that one node received in one round, if they were counted.
+    /// The greatest number of datagrams that one node received in one round, if the kernel counted them.
     pub in_max: Option<f64>,
 }
 
@@ -42,7 +45,7 @@ pub enum Quantity {
 }
 
 impl Quantity {
-    /// Returns its value in a run.
+    /// Returns the quantity's value in `run`.
     #[must_use]
     pub fn of(self, run: &Run) -> f64 {
         match self {
@@ -54,7 +57,7 @@ impl Quantity {
         }
     }
 
-    /// Returns its name.
+    /// Returns the quantity's name, which follows the word "Rounds" in the report.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -76,7 +79,7 @@ pub struct Cell {
     pub runs: Vec<Run>,
 }
 
-/// One strategy under one loss, by size.
+/// The runs of one strategy at one probability of loss, by size.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Series {
     /// The strategy's name with its parameters.
@@ -91,16 +94,17 @@ impl Series {
     /// Returns strategy and loss in words.
     #[must_use]
     pub fn title(&self) -> String {
-        // Plans write it without the root, which not every font has.
+        // The title spells out the root sign, as plans do, because not every font has it.
         let strategy = self.strategy.replace("√-", "sqrt-");
         if self.loss == 0.0 { strategy } else { format!("{strategy}, p={}", self.loss) }
     }
 }
 
-/// Reads JSON Lines. The strategies are in the order of their first line.
+/// Reads one run from each line of JSON, and groups the runs by strategy and loss. The series are in the order of their
+/// first lines.
 ///
 /// # Errors
-/// The line number and the problem.
+/// Returns a message with the line number and the problem, or a message that there are no runs.
 pub fn read(input: impl Read) -> Result<Vec<Series>, String> {
     let mut all: Vec<Series> = Vec::new();
     for (number, line) in BufReader::new(input).lines().enumerate() {
@@ -109,6 +113,7 @@ pub fn read(input: impl Read) -> Result<Vec<Series>, String> {
         if line.trim().is_empty() {
             continue;
         }
+
         let value: Value = serde_json::from_str(&line).map_err(|error| wrong(&error.to_string()))?;
         let missing = |key: &str| wrong(&format!("no \"{key}\": this is not a line of `gossip-sim kernel sweep`"));
         let number = |key: &str| value[key].as_f64().filter(|number| number.is_finite()).ok_or_else(|| missing(key));
@@ -117,6 +122,7 @@ pub fn read(input: impl Read) -> Result<Vec<Series>, String> {
             Value::Null if value.get(key).is_some() => Ok(f64::INFINITY),
             _ => number(key),
         };
+
         let run = Run {
             half: rounds("rounds_50")?,
             ninety: rounds("rounds_90")?,
@@ -132,11 +138,13 @@ pub fn read(input: impl Read) -> Result<Vec<Series>, String> {
         if nodes < 2.0 {
             return Err(wrong("fewer than two nodes"));
         }
+
         let place = all.iter().position(|series| series.strategy == strategy && series.loss == loss);
         let place = place.unwrap_or_else(|| {
             all.push(Series { strategy: strategy.to_owned(), loss, cells: Vec::new() });
             all.len() - 1
         });
+
         let cells = &mut all[place].cells;
         let cell = cells.partition_point(|cell| cell.nodes < nodes);
         if cells.get(cell).is_none_or(|cell| cell.nodes != nodes) {
@@ -144,5 +152,6 @@ pub fn read(input: impl Read) -> Result<Vec<Series>, String> {
         }
         cells[cell].runs.push(run);
     }
+
     if all.is_empty() { Err("there are no runs".to_owned()) } else { Ok(all) }
 }

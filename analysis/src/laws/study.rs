@@ -1,45 +1,48 @@
-//! Results for each strategy.
+//! Fits the laws of growth to the runs of each gossip strategy, and concludes whether its rounds grow like log N or
+//! more slowly, where N is the number of nodes. The report of `gossip-analysis laws` shows these results.
 
 use super::fits::{Fit, Form, Point, Window, fit, mistaken, out_of_sample, points, slope_ratio, windows};
 use super::runs::{Quantity, Series};
 use crate::stats::rng;
 
-/// Growth of one quantity of a strategy with N.
+/// The growth with N of one quantity, such as the rounds until all nodes are informed, for one strategy.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Growth {
     /// The quantity.
     pub quantity: Quantity,
-    /// The means.
+    /// The mean of the quantity at each size.
     pub points: Vec<Point>,
-    /// The laws of one term, in the order of [`Form::ALL`], without those that cannot be fitted.
+    /// The fits of the laws a + b·f(N), in the order of [`Form::ALL`]. Laws that cannot be fitted are omitted.
     pub fits: Vec<(Form, Fit)>,
-    /// The law of two terms, on windows that begin at ever larger sizes.
+    /// The fits of a + b·log₂ N + c·log₂ log₂ N over windows, which are ranges of sizes that begin at ever larger N.
     pub windows: Vec<Window>,
-    /// See [`slope_ratio`].
+    /// The slope in log N at the largest sizes, divided by the slope at the smallest: see [`slope_ratio`].
     pub slope_ratio: Option<f64>,
-    /// See [`out_of_sample`], for sizes above [`KNOWN`].
+    /// The error with which each law predicts the sizes above [`KNOWN`]: see [`out_of_sample`].
     pub out_of_sample: Vec<(Form, f64)>,
-    /// Probability that log N is taken for log log N, and the reverse.
+    /// The probability that growth like log N is mistaken for log log N, and the probability of the reverse mistake.
     pub mistaken: Option<(f64, f64)>,
 }
 
-/// Largest N to which laws are fitted to predict the rest.
+/// The largest N to which the laws are fitted when they are tested on predicting the larger sizes.
 pub const KNOWN: f64 = 1e6;
 
 impl Growth {
-    /// Studies a quantity. `seed` seeds the bootstrap.
+    /// Fits all laws to one quantity of `series`. `seed` seeds the bootstrap.
     #[must_use]
     pub fn of(series: &Series, quantity: Quantity, seed: u64) -> Self {
         let mut rng = rng(seed, &format!("laws/{}/{}", series.title(), quantity.name()));
         let points = points(series, quantity);
         let fits: Vec<(Form, Fit)> =
             Form::ALL.into_iter().filter_map(|form| Some((form, fit(form, &points)?))).collect();
+
         let power = mistaken(Form::Log, Form::LogLog, &points, &mut rng).zip(mistaken(
             Form::LogLog,
             Form::Log,
             &points,
             &mut rng,
         ));
+
         Self {
             quantity,
             windows: windows(series, quantity, &mut rng),
@@ -51,13 +54,13 @@ impl Growth {
         }
     }
 
-    /// Returns the law that Akaike's criterion prefers.
+    /// Returns the law that Akaike's information criterion (AIC) prefers.
     #[must_use]
     pub fn preferred(&self) -> Option<Form> {
         self.fits.iter().min_by(|a, b| a.1.aic.total_cmp(&b.1.aic)).map(|(form, _)| *form)
     }
 
-    /// Returns the AIC of a law minus that of the best.
+    /// Returns the AIC of the law `form` minus the AIC of the best law. Returns `None` if `form` was not fitted.
     #[must_use]
     pub fn delta_aic(&self, form: Form) -> Option<f64> {
         let best = self.fits.iter().map(|(_, fit)| fit.aic).min_by(f64::total_cmp)?;
@@ -70,18 +73,22 @@ impl Growth {
         self.out_of_sample.iter().copied().min_by(|a, b| a.1.total_cmp(&b.1))
     }
 
-    /// Returns the last window, that of the largest sizes.
+    /// Returns the last window, which covers only the largest sizes.
     #[must_use]
     pub fn last_window(&self) -> Option<&Window> {
         self.windows.last()
     }
 
-    /// Returns the conclusion from the criteria.
+    /// Concludes how the quantity grows.
+    ///
+    /// A slope ratio of at least 0.8 means log N. A ratio below 0.5 means slower growth, provided that the coefficient
+    /// of log N falls over the windows or that AIC prefers another law than log N.
     #[must_use]
     pub fn verdict(&self) -> Verdict {
         let Some(ratio) = self.slope_ratio else { return Verdict::TooSmall };
         let falls =
             self.windows.first().zip(self.windows.last()).is_some_and(|(first, last)| last.b.0 < 0.6 * first.b.0);
+
         match ratio {
             ratio if ratio >= 0.8 => Verdict::Log,
             ratio if ratio < 0.5 && (falls || self.preferred() != Some(Form::Log)) => Verdict::BelowLog,
@@ -93,11 +100,11 @@ impl Growth {
 /// Conclusion about a strategy's growth.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// The slope in log N at 10¹⁸ is that at 10⁵: Θ(log N).
+    /// The slope in log N is about the same near 10¹⁸ nodes as below 10⁵, so the growth is Θ(log N).
     Log,
-    /// The slope in log N keeps falling: o(log N).
+    /// The slope in log N keeps falling, so the growth is o(log N).
     BelowLog,
-    /// Neither is clear.
+    /// The criteria support neither conclusion clearly.
     Undecided,
     /// The sizes are too small to separate the laws.
     TooSmall,
@@ -121,16 +128,16 @@ impl Verdict {
 pub struct Study {
     /// The runs.
     pub series: Series,
-    /// Rounds to all.
+    /// The growth of the rounds until all nodes are informed.
     pub all: Growth,
-    /// Rounds to half: the growth phase.
+    /// The growth of the rounds until half of the nodes are informed.
     pub half: Growth,
-    /// Rounds from half to all: the end phase.
+    /// The growth of the rounds from half of the nodes to all, which is the end phase.
     pub end: Growth,
 }
 
 impl Study {
-    /// Studies one strategy.
+    /// Fits the laws to the runs of one strategy. `seed` seeds the bootstrap.
     #[must_use]
     pub fn of(series: Series, seed: u64) -> Self {
         let growth = |quantity| Growth::of(&series, quantity, seed);

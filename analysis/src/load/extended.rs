@@ -1,5 +1,6 @@
-//! The contents of a log that [`Experiment`] has no place for: the plan's extensions, idle traffic, and the records of
-//! the reflector.
+//! Holds the contents of a log that [`Experiment`] has no field for: the extensions of the experiment's plan, the
+//! traffic of idle clusters, and the records of the reflector. The reflector is the component that injects faults in
+//! the network, outside the nodes. A setting is a named variant of the plan.
 
 use std::collections::BTreeMap;
 
@@ -9,24 +10,25 @@ use event_log::record::FaultCounts;
 
 use super::{Experiment, Snapshot, StayId, Traffic};
 
-/// The rest of a log beside its [`Experiment`].
+/// The contents of a log that its [`Experiment`] does not hold.
 #[derive(Debug, Clone)]
 pub(crate) struct Extras {
     /// The plan with its extensions.
     pub plan: ExtendedPlan,
     /// All runs of the plan, by index.
     pub planned: Vec<plan::Run>,
-    /// Set if the log has only some of these.
+    /// The part of the plan's runs that the log covers, if the experiment was split into parts.
     pub part: Option<Part>,
-    /// Description of the nodes, if another engine started them.
+    /// A description of the nodes, if another engine than the laboratory's master started them.
     pub awaited: Option<String>,
     /// The program that took the place of Hearsay's node, if the manifest names one.
     pub node_program: Option<NodeProgram>,
-    /// True if the nodes were Serf agents, which older manifests do not say.
+    /// True if the nodes were Serf agents. It is taken from the nodes' records, because older manifests do not name the
+    /// program.
     pub is_serf: bool,
     /// True if any node recorded the state of a member.
     pub has_changes: bool,
-    /// A node's counts at the beginning of the idle time before a run, by run and node.
+    /// Each node's traffic counts at the beginning of the idle time before a run, by run and node.
     pub idle: BTreeMap<(u32, StayId), Snapshot<Traffic>>,
     /// The records of the reflector, by run.
     pub reflected: BTreeMap<u32, Reflected>,
@@ -35,16 +37,16 @@ pub(crate) struct Extras {
 /// The reflector's records of one run.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Reflected {
-    /// First and last cumulative counts of the faults of each node, by its name.
+    /// The first and the last cumulative fault counts for each node, by the node's name.
     pub faults: BTreeMap<String, [FaultCounts; 2]>,
-    /// Its last counters for each node, by the node's name.
+    /// The reflector's last named counters for each node, by the node's name.
     pub nodes: BTreeMap<String, BTreeMap<String, u64>>,
-    /// Its own counters.
+    /// The reflector's counters about itself.
     pub counters: BTreeMap<String, u64>,
 }
 
 impl Extras {
-    /// Returns the extras of a log of `plan` without records.
+    /// Creates the extras for a log of `plan`, before any record has been read.
     pub(crate) fn new(plan: ExtendedPlan, part: Option<Part>) -> Self {
         Self {
             planned: plan.runs(),
@@ -64,7 +66,7 @@ impl Extras {
         Self::new(manifest.plan.clone().into(), None)
     }
 
-    /// Describes the program that the nodes of a setting ran. `None` if they ran Hearsay.
+    /// Describes the program that the nodes of a setting ran. Returns `None` if they ran Hearsay.
     pub(crate) fn program(&self, setting: &str) -> Option<String> {
         match (self.plan.program(setting), &self.node_program) {
             (Some(words), _) => Some(format!("{}, topology {}", words.join(" "), self.plan.topology(setting))),
@@ -73,19 +75,20 @@ impl Extras {
         }
     }
 
-    /// Returns true if the nodes of a setting tell what they know of members. A Maelstrom program never does, and
-    /// another node program may.
+    /// Returns true if the nodes of a setting record the states of members. Hearsay's nodes do, and a program that
+    /// speaks Maelstrom's protocol never does. Any other node program counts if the log has such a record.
     pub(crate) fn has_membership(&self, setting: &str) -> bool {
         self.plan.program(setting).is_none() && (self.has_changes || self.program(setting).is_none())
     }
 
-    /// Returns the plan for the model of a setting, which has the setting's protocol.
+    /// Returns the plan with the protocol of `setting` in place of its own, as the theoretical model needs it.
     ///
     /// # Errors
-    /// The part of the setting that the model does not know.
+    /// Names the feature of the setting that the model cannot simulate.
     pub(crate) fn modelled(&self, setting: &Setting) -> Result<Plan, String> {
         let (plan, name) = (&self.plan, &setting.name);
         let mut texts = (0..).zip(plan.describe_faults(name));
+
         if let Some(program) = self.program(name) {
             Err(format!("the program {program}"))
         } else if plan.traffic(name).is_some() {

@@ -1,10 +1,13 @@
-//! Turns the lines of a log into what happened: which nodes were in the cluster, which events started where and
-//! reached which nodes, and which faults took effect.
+//! Turns the lines of an experiment's log into a model of what happened: which nodes were in the cluster, which events
+//! started where and reached which nodes, and which faults took effect. The module `metrics` evaluates this model.
 //!
-//! This module does not judge; the metrics do. Times are nanoseconds on the master's clock: the stamp of a node
-//! plus its latest `ClockOffset` above that line. If there is none above, the first one below counts; if there is
-//! none at all, the offset is zero. If the master's clock goes back between two runs, as in a resumed or merged log,
-//! the later runs are moved behind the earlier ones.
+//! The *master* is the program that conducts the experiment. An *event* is a message that one node, its origin,
+//! broadcasts to the cluster. A *setting* is a named variant of the experiment's plan, with its own faults.
+//!
+//! Times are nanoseconds on the master's clock. A node's timestamp is corrected by the node's latest `ClockOffset`
+//! record before that line, or by its first such record if none comes before. Without any such record the offset is
+//! zero. If the master's clock goes back between two runs, as in a resumed or merged log, the later runs are shifted so
+//! that they follow the earlier ones.
 
 mod extended;
 mod reader;
@@ -25,22 +28,22 @@ pub use self::reader::understand;
 /// Nanoseconds on the master's clock.
 pub type Nanos = i64;
 
-/// A whole log.
+/// Everything that the log of one experiment says.
 #[derive(Debug, Clone)]
 pub struct Experiment {
     /// The manifest of the experiment.
     pub manifest: Manifest,
     /// True if the log's last line is incomplete.
     pub truncated: bool,
-    /// Every stay of a node in the cluster, over all runs. The index of a [`Stay`] identifies the node everywhere
-    /// else.
+    /// Every stay of a node in the cluster, over all runs. The other types identify a node by the index of its [`Stay`]
+    /// in this list.
     pub stays: Vec<Stay>,
     /// The runs in the log, by index.
     pub runs: Vec<Run>,
-    /// Largest possible error between the stamps of two nodes, nanoseconds: the bound in the manifest, or the sum
-    /// of the two largest errors of the measured offsets if that is greater.
+    /// The largest possible error between the timestamps of two nodes, in nanoseconds. It is the bound in the manifest,
+    /// or the sum of the two largest errors of the measured offsets if that sum is greater.
     pub clock_error_ns: u64,
-    /// Nodes with another clock than the master's, whose stamps were corrected.
+    /// The number of nodes that do not share the master's clock, and whose timestamps were therefore corrected.
     pub foreign_clocks: usize,
     /// Notes for the reader about the log itself.
     pub notes: Vec<String>,
@@ -49,22 +52,22 @@ pub struct Experiment {
 /// Index of a [`Stay`].
 pub type StayId = usize;
 
-/// One stay of a node in the cluster, from its start to its end.
+/// One stay of a node in the cluster, from its start to its end. A node that the master restarts gets a new stay.
 #[derive(Debug, Clone)]
 pub struct Stay {
     /// Name of the node.
     pub name: String,
     /// Gossip address, if it is in the log.
     pub addr: Option<SocketAddr>,
-    /// Time of its start.
+    /// The time at which the node started.
     pub from: Nanos,
-    /// Time and cause of its end, if it ended.
+    /// The time and cause of the node's end, if it ended.
     pub gone: Option<(Nanos, Gone)>,
-    /// Time at which its process reported a regular end, if it did.
+    /// The time at which the node's process reported a regular exit, if it did.
     pub stopped: Option<Nanos>,
     /// Traffic counts, oldest first.
     pub traffic: Vec<Snapshot<Traffic>>,
-    /// Counts of the fault shim, oldest first.
+    /// The counts of the fault shim (the layer that applies faults to the node's datagrams), oldest first.
     pub faults: Vec<Snapshot<FaultCounts>>,
     /// Counters of the protocol, oldest first.
     pub counters: Vec<Snapshot<BTreeMap<String, u64>>>,
@@ -73,22 +76,23 @@ pub struct Stay {
 /// Cause of a node's end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Gone {
-    /// The master killed it.
+    /// The master killed the node.
     Killed,
-    /// It was ordered to leave and said goodbye.
+    /// The node was ordered to leave the cluster gracefully.
     Left,
-    /// Its process ended for another reason (the end of the experiment, as a rule).
+    /// The node's process stopped for another reason, usually the end of the experiment.
     Stopped,
 }
 
-/// Cumulative counts at one time.
+/// A node's cumulative counts at one time.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Snapshot<T> {
-    /// The run whose lines contain it.
+    /// The index of the run in which the snapshot was recorded.
     pub run: u32,
-    /// Time at which it was taken.
+    /// The time at which the snapshot was taken.
     pub at: Nanos,
-    /// Life of the node's process. Counts begin anew with each life.
+    /// The number of times that the node's process had been restarted within this stay. Counts begin anew with each
+    /// such life.
     pub life: u32,
     /// The counts since the life began.
     pub counts: T,
@@ -109,22 +113,23 @@ pub struct Traffic {
     pub overflows: u64,
     /// Processor time, nanoseconds, if the node has a process of its own.
     pub cpu_ns: Option<u64>,
-    /// Resident memory, bytes (a level, not a count), if the node has a process of its own.
+    /// The resident memory in bytes, if the node has a process of its own. Unlike the other fields, it is not
+    /// cumulative.
     pub resident_bytes: Option<u64>,
 }
 
-/// End of a run.
+/// The way in which a run ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     /// The run is complete.
     Complete,
-    /// The master broke it off, and recorded so.
+    /// The master aborted the run, and recorded that.
     BrokenOff,
-    /// The log ends within it.
+    /// The log ends before the run does.
     Unfinished,
 }
 
-/// One size under one setting.
+/// The measurement of one setting at one cluster size.
 #[derive(Debug, Clone)]
 pub struct Run {
     /// Index within the plan.
@@ -137,33 +142,33 @@ pub struct Run {
     pub fault_words: Vec<String>,
     /// False if the cluster never converged, so that the run did not begin.
     pub begun: bool,
-    /// Time of its first record.
+    /// The time of the run's first record.
     pub first: Nanos,
-    /// Time of its beginning, or of its first record if it did not begin.
+    /// The time at which the run began, or the time of its first record if it did not begin.
     pub from: Nanos,
-    /// Time of its end, or of its last record if it did not end.
+    /// The time at which the run ended, or the time of its last record if it did not end.
     pub to: Nanos,
-    /// Its end: complete or broken off.
+    /// The way in which the run ended.
     pub outcome: Outcome,
-    /// Convergence after nodes joined.
+    /// An entry for each time that the cluster converged after nodes had joined.
     pub converged: Vec<Convergence>,
     /// The master's warnings.
     pub warnings: Vec<String>,
-    /// Events, ordered by their start.
+    /// The events, in the order in which the log records their starts.
     pub events: Vec<Event>,
-    /// Number of receipts of events that have no start in the log, because their origin's records were lost.
+    /// The number of receipts of each event whose start is not in the log, because its origin's records were lost.
     pub orphans: BTreeMap<EventKey, u64>,
     /// Faults that the master ordered.
     pub orders: Vec<Order>,
-    /// Faults that took effect or ended at a node.
+    /// The beginnings and ends of faults at single nodes.
     pub applied: Vec<Applied>,
-    /// Notes of the applications: node and time.
+    /// The node and time of each note that an application on a node recorded.
     pub notes: Vec<(StayId, Nanos)>,
     /// Changes of member states as the nodes saw them.
     pub changes: Vec<Change>,
 }
 
-/// Every node saw every node.
+/// The convergence of a cluster: the state in which every node sees every other node as a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Convergence {
     /// Number of nodes.
@@ -177,21 +182,22 @@ pub struct Convergence {
 /// An event and the nodes that received it.
 #[derive(Debug, Clone)]
 pub struct Event {
-    /// Its identity.
+    /// The key that identifies the event within its cluster.
     pub key: EventKey,
     /// Index within the run.
     pub index: u32,
-    /// The node that started it.
+    /// The node that started the event.
     pub origin: StayId,
-    /// T0, the time of its start.
+    /// The time at which the event started.
     pub t0: Nanos,
     /// Length of the payload, bytes.
     pub payload_bytes: u32,
-    /// First receipt of each node, in the order of the log. The origin is not among them.
+    /// The first receipt of the event by each node other than the origin. If a node recorded several receipts, the
+    /// first in the log counts.
     pub learnt: BTreeMap<StayId, Learning>,
-    /// Deliveries beyond the first within one life of a node's process.
+    /// The number of repeated deliveries: those beyond the first within one life of a node's process.
     pub duplicates: u64,
-    /// The state in which the master stopped waiting.
+    /// The state of the event when the master stopped waiting for it, if the log has that record.
     pub settled: Option<Settled>,
 }
 
@@ -202,53 +208,53 @@ pub struct Learning {
     pub at: Nanos,
     /// Hops from the origin.
     pub hops: u32,
-    /// Kind of message that brought it.
+    /// The kind of message that brought the event.
     pub via: Via,
 }
 
-/// The master stopped waiting for an event.
+/// The state of an event at the moment when the master stopped waiting for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settled {
-    /// Time at which it stopped.
+    /// The time at which the master stopped waiting.
     pub at: Nanos,
-    /// Number of nodes that it waited for.
+    /// The number of nodes that the master waited for.
     pub expected: u32,
-    /// Number of informed nodes among them.
+    /// The number of these nodes that had received the event.
     pub informed: u32,
-    /// Names of at most 32 of the others.
+    /// The names of the nodes that had not received the event, but at most 32 of them.
     pub missing: Vec<String>,
 }
 
-/// The master ordered a fault.
+/// The master's order to apply a fault to one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Order {
     /// Index of the fault within the setting.
     pub fault: u32,
     /// The fault in words.
     pub text: String,
-    /// Name of the node that shall suffer it.
+    /// The name of the node that the fault is to affect.
     pub target: String,
     /// Time of the order.
     pub at: Nanos,
 }
 
-/// A fault took effect or ended.
+/// The beginning or the end of a fault at one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Applied {
     /// Index of the fault within the setting.
     pub fault: u32,
     /// The node.
     pub node: StayId,
-    /// True at the beginning, false at the end.
+    /// True if the fault began, false if it ended.
     pub active: bool,
-    /// Time at which it happened.
+    /// The time at which the fault began or ended.
     pub at: Nanos,
 }
 
-/// A node changed the state of a member in its table.
+/// A change of a member's state in the member table of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Change {
-    /// The node with the table.
+    /// The node whose table changed.
     pub observer: StayId,
     /// Address of the member.
     pub member: SocketAddr,
@@ -260,21 +266,22 @@ pub struct Change {
     pub at: Nanos,
 }
 
-/// A period during which a node slept.
+/// A period during which a node slept, that is, a fault kept it from sending and receiving.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Nap {
     /// The node.
     pub node: StayId,
-    /// Time at which it fell asleep.
+    /// The time at which the node fell asleep.
     pub from: Nanos,
-    /// Time at which it woke up. `None` if the log does not show it.
+    /// The time at which the node woke up. `None` if the log does not show it.
     pub to: Option<Nanos>,
-    /// Ordered duration, nanoseconds.
+    /// The duration that the master ordered, in nanoseconds.
     pub asked: Nanos,
 }
 
 impl Order {
-    /// Returns the sleep, leave or crash that an application ordered. Only the text of the order names it.
+    /// Returns the sleep, leave or crash that an application ordered. Such a fault is not in the plan, so its kind is
+    /// parsed from the text of the order. Returns `None` for any other kind.
     fn of_application(&self) -> Option<Action> {
         let mut words = self.text.split([' ', ',']);
         match words.next()? {
@@ -290,8 +297,8 @@ impl Order {
 }
 
 impl Run {
-    /// Returns the action of fault number `fault`: one of the setting, or a sleep, leave or crash that an application
-    /// ordered.
+    /// Returns the action of fault number `fault`, which is either a fault of the run's setting, or a sleep, leave or
+    /// crash that an application ordered. Returns `None` if the fault is unknown or has no `Action`.
     #[must_use]
     pub fn action(&self, fault: u32) -> Option<Action> {
         if fault < APPLICATION_FAULTS {
@@ -300,7 +307,7 @@ impl Run {
         self.orders.iter().find(|order| order.fault == fault)?.of_application()
     }
 
-    /// Returns true if all nodes of this run were started for it.
+    /// Returns true if all nodes of this run were started for it, and none was kept from an earlier run.
     pub(crate) fn has_fresh_cluster(&self) -> bool {
         self.converged.first().is_some_and(|converged| converged.joined == converged.size)
     }
@@ -323,8 +330,8 @@ impl Run {
 }
 
 impl Stay {
-    /// Returns true if the node was in the cluster during all of `from..=to`. This includes a node that ended
-    /// exactly at `to`: in virtual time the last wait of a run and the stop of its nodes coincide.
+    /// Returns true if the node was in the cluster during all of `from..=to`. A node that ended exactly at `to` counts,
+    /// because in virtual time the last wait of a run ends at the same instant as its nodes stop.
     #[must_use]
     pub fn covers(&self, from: Nanos, to: Nanos) -> bool {
         self.from <= from && self.gone.is_none_or(|(gone, _)| gone > from && gone >= to)
@@ -351,30 +358,34 @@ pub fn load(path: &Path) -> Result<Experiment, ReadError> {
     load_extended(path).map(|(experiment, _)| experiment)
 }
 
-/// Same as [`load`] for studies that take the protocol and the faults from [`Manifest::plan`] alone.
+/// Reads a log as [`load`] does, for studies that take the protocol and the faults from [`Manifest::plan`] alone.
 ///
 /// # Errors
-/// The cause in words, also if a setting is not what that plan says.
+/// Returns a message if the log cannot be read. Also fails if a setting has something that this plan does not describe,
+/// such as its own protocol or program.
 #[doc(hidden)]
 pub fn load_plain(path: &Path) -> Result<Experiment, String> {
     let (experiment, extras) = load_extended(path).map_err(|error| error.to_string())?;
     let plan = &experiment.manifest.plan;
+
     for setting in &plan.settings {
         let what = match extras.modelled(setting) {
             Ok(own) if own.protocol == plan.protocol => continue,
             Ok(_) => "its own protocol".to_owned(),
             Err(what) => what,
         };
+
         return Err(format!(
             "{}: setting {:?} has {what}, which this study does not know: see the result's own report",
             path.display(),
             setting.name
         ));
     }
+
     Ok(experiment)
 }
 
-/// Same as [`load`], with the rest of the log.
+/// Reads a log as [`load`] does, and also returns the parts of it that `Experiment` has no field for.
 pub(crate) fn load_extended(path: &Path) -> Result<(Experiment, Extras), ReadError> {
     reader::load(&log_path(path))
 }

@@ -1,4 +1,8 @@
-//! Reads the lines of a log once and sorts them into runs, stays and events.
+//! Reads the lines of an experiment's log, and sorts them into the runs, stays and events of an `Experiment`. A stay is
+//! the time that a node spends in the cluster, from its start to its end.
+//!
+//! A line comes from a node, from the master that conducts the experiment, or from the reflector, which injects faults
+//! in the network.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -15,27 +19,29 @@ use super::{
 };
 use crate::clock::{Offsets, STAMP_MAX};
 
-/// First minor version of the schema with idle time before a run, and with several real clusters in one log.
+/// The first minor version of the log's schema that has idle time before a run, and several real clusters in one log.
 const SWEEPS_MINOR: u32 = 4;
 
-/// Time between two runs whose stamps had to be moved apart.
+/// The gap that is left between two runs when the later run's timestamps have to be shifted.
 const GAP: Nanos = 1_000_000_000;
 
-/// Identifies an event in a log: the number of its cluster, and its key. Fresh clusters may use a key again.
+/// Identifies an event in a log by the number of its cluster and its key. The key alone is not enough, because a fresh
+/// cluster may use it again.
 type EventId = (u32, EventKey);
 
-/// Turns the lines of `log` into an experiment.
+/// Turns a log that is already in memory into an experiment.
 #[must_use]
 pub fn understand(log: Log) -> Experiment {
     let mut offsets = Offsets::default();
     log.lines.iter().for_each(|line| offsets.add(line));
+
     let mut loader = Loader::new(Extras::plain(&log.manifest), log.manifest, offsets);
     log.lines.into_iter().for_each(|line| loader.line(&line));
     loader.finish(log.truncated, log.unknown).0
 }
 
-/// Reads the log at `path` twice, first for the clocks and then for the rest, so that it is never in memory as a
-/// whole.
+/// Loads the log at `path`. The file is read twice, first for the clock offsets and then for the rest, so that it is
+/// never in memory as a whole.
 pub(super) fn load(path: &Path) -> Result<(Experiment, Extras), ReadError> {
     let extended = extended_manifest_of(path)?;
     let extras = Extras {
@@ -43,13 +49,16 @@ pub(super) fn load(path: &Path) -> Result<(Experiment, Extras), ReadError> {
         node_program: extended.node_program.clone(),
         ..Extras::new(extended.plan(), extended.part)
     };
+
     let mut clocks = Clocks(Offsets::default());
     let Summary { manifest, .. } = visit(path, &mut clocks)?;
+
     let mut loader = Loader::new(extras, manifest, clocks.0);
     let Summary { truncated, unknown, .. } = visit(path, &mut loader)?;
     Ok(loader.finish(truncated, unknown))
 }
 
+/// The visitor of the first pass, which collects the clock offsets.
 struct Clocks(Offsets);
 
 impl Visit for Clocks {
@@ -64,24 +73,26 @@ impl Visit for Loader {
     }
 }
 
-/// State of a node while the lines are read.
+/// The state of a node while the lines are read.
 #[derive(Debug, Clone, Copy)]
 struct Current {
     stay: StayId,
+    /// The number of times that the node's process has been restarted within this stay.
     life: u32,
-    /// Least number of the next record of this life.
+    /// The lowest number that the next record of this life can have.
     next: u64,
     /// The run in which the stay began.
     since: u32,
 }
 
+/// The visitor of the second pass, which builds the experiment line by line.
 struct Loader {
     manifest: Manifest,
     extras: Extras,
     offsets: Offsets,
     /// Number of lines read so far.
     position: usize,
-    /// Time that is added to all stamps, so that the runs follow each other.
+    /// The time that is added to all timestamps, so that the runs follow each other.
     shift: Nanos,
     /// Run and time of the master's latest line.
     master: Option<(u32, Nanos)>,
@@ -89,19 +100,22 @@ struct Loader {
     before: Nanos,
     /// Latest time of any line.
     latest: Nanos,
-    /// Number of the cluster, and the run in which it was started.
+    /// The number of the current cluster, and the run in which that cluster was started.
     cluster: (u32, u32),
     stays: Vec<Stay>,
+    /// The state of each node, by its name.
     current: BTreeMap<String, Current>,
     runs: BTreeMap<u32, Run>,
-    /// Run and index of each event that has a start.
+    /// The run of each event whose start has been read, and the event's index in that run's list.
     events: BTreeMap<EventId, (u32, usize)>,
-    /// Deliveries seen: node, life, event.
+    /// The deliveries that have been seen, as (node, life, event). They reveal duplicates.
     delivered: BTreeSet<(StayId, u32, EventKey)>,
-    /// Receipts, kept until all starts are known. The lines of several nodes have no particular order.
+    /// The receipts of events, as (run, node, life, event, receipt). They are kept until all starts are known, because
+    /// the lines of different nodes have no particular order.
     pending: Vec<(u32, StayId, u32, EventId, Learning)>,
-    /// The master's records about the end of waiting, kept for the same reason.
+    /// The master's records of when it stopped waiting for an event. They too are kept until all starts are known.
     settled: Vec<(EventId, Settled)>,
+    /// Notes for the report's reader about oddities of the log.
     notes: Vec<String>,
 }
 
@@ -128,6 +142,8 @@ impl Loader {
         }
     }
 
+    /// Attaches the deferred records to their events, and returns the result. `truncated` says that the log's last line
+    /// is incomplete, and `unknown` is the number of records of unknown kinds.
     fn finish(mut self, truncated: bool, unknown: u64) -> (Experiment, Extras) {
         if unknown > 0 {
             let text = format!(
@@ -136,8 +152,10 @@ impl Loader {
             );
             self.notes.insert(0, text);
         }
+
         self.place_settled();
         self.place_learnings();
+
         let experiment = Experiment {
             clock_error_ns: self.offsets.pair_error_ns().max(self.manifest.clock_error_ns),
             foreign_clocks: self.offsets.foreign(),
@@ -150,10 +168,12 @@ impl Loader {
         (experiment, self.extras)
     }
 
+    /// Processes the next line of the log.
     fn line(&mut self, line: &Line) {
         let at = self.time_of(line);
         self.position += 1;
         self.run(line.run, at);
+
         if line.node == MASTER {
             self.master_line(line, at);
         } else if line.node == NETWORK || network_victim(&line.node).is_some() {
@@ -164,10 +184,12 @@ impl Loader {
         }
     }
 
-    /// Returns the time of a line. The master's first line of a run shows whether its clock went back.
+    /// Returns the time of a line on the master's clock. If the master's first line of a run is earlier than its
+    /// previous line, its clock went back, and this line and all later ones are shifted.
     fn time_of(&mut self, line: &Line) -> Nanos {
         let stamp = self.offsets.correct(self.position, &line.node, line.record.at_ns);
         let moved = |shift: Nanos| stamp.saturating_add(shift).clamp(-STAMP_MAX, STAMP_MAX);
+
         if line.node == MASTER {
             if let Some((_, last)) = self.master.filter(|(run, _)| *run != line.run) {
                 self.before = self.latest;
@@ -177,11 +199,13 @@ impl Loader {
             }
             self.master = Some((line.run, moved(self.shift)));
         }
+
         self.latest = self.latest.max(moved(self.shift));
         moved(self.shift)
     }
 
-    /// Notes that `run` has a fresh cluster. Nodes of earlier runs end before it, even if the log lacks their end.
+    /// Registers that `run` has a fresh cluster. The nodes of earlier runs are marked as stopped before this run, even
+    /// if the log lacks their end.
     fn fresh_cluster(&mut self, run: u32) {
         if self.cluster.1 != run {
             self.cluster = (self.cluster.0 + 1, run);
@@ -191,16 +215,19 @@ impl Loader {
         }
     }
 
-    /// Returns true if `run` is being prepared, in a log that can have idle time and fresh clusters.
+    /// Returns true if `run` has not begun yet, and the log's schema is new enough to have idle time and fresh
+    /// clusters.
     fn prepares(&self, run: u32) -> bool {
         self.manifest.schema.minor >= SWEEPS_MINOR && self.runs.get(&run).is_some_and(|run| !run.begun)
     }
 
+    /// Returns the identity of `event` in the current cluster.
     fn id(&self, event: &EventKey) -> EventId {
         (self.cluster.0, event.clone())
     }
 
-    /// Returns the run with this index. Adds it if it is new.
+    /// Returns the run with this index, and adds it if it is new. A run that has not ended is extended to the time
+    /// `at`.
     fn run(&mut self, index: u32, at: Nanos) -> &mut Run {
         let planned = self.extras.planned.get(index as usize).map(|run| &run.key);
         let manifest = &self.manifest;
@@ -226,16 +253,19 @@ impl Loader {
                 changes: Vec::new(),
             }
         });
+
         if run.outcome == Outcome::Unfinished {
             run.to = run.to.max(at);
         }
         run
     }
 
+    /// Processes a record of the master.
     fn master_line(&mut self, line: &Line, at: Nanos) {
         match &line.record.what {
             RecordBody::NodeAdded { name, addr } => self.added(line.run, name, *addr, at),
             RecordBody::NodeKilled { name } => self.gone(name, at, Gone::Killed),
+
             RecordBody::FaultOrdered { fault, text, target } => {
                 let order = Order { fault: *fault, text: text.clone(), target: target.clone(), at };
                 let run = self.run(line.run, at);
@@ -244,6 +274,7 @@ impl Loader {
                     self.gone(target, at, Gone::Left);
                 }
             }
+
             RecordBody::RunStarted { key, faults } => {
                 let setting = self.manifest.plan.setting(&key.setting).cloned();
                 let run = self.run(line.run, at);
@@ -252,11 +283,14 @@ impl Loader {
                 run.fault_words.clone_from(faults);
                 run.begun = true;
                 run.from = at;
-                // A preloaded cluster has no record of convergence.
+
+                // A preloaded cluster, whose nodes know each other from the start, has no record of convergence that
+                // would mark it as fresh.
                 if self.manifest.plan.cluster.start == Start::Preloaded {
                     self.fresh_cluster(line.run);
                 }
             }
+
             RecordBody::Converged { size, took_ns, joined } => {
                 let converged = Convergence { size: *size, joined: *joined, took_ns: *took_ns };
                 self.run(line.run, at).converged.push(converged);
@@ -264,24 +298,31 @@ impl Loader {
                     self.fresh_cluster(line.run);
                 }
             }
+
             RecordBody::RunEnded { complete } => {
                 let run = self.run(line.run, at);
                 run.outcome = if *complete { Outcome::Complete } else { Outcome::BrokenOff };
                 run.to = at;
             }
+
             RecordBody::Warning { text } => self.run(line.run, at).warnings.push(text.clone()),
+
             RecordBody::EventCompleted { event, expected, informed, missing } => {
                 let settled = Settled { at, expected: *expected, informed: *informed, missing: missing.clone() };
                 self.settled.push((self.id(event), settled));
             }
+
+            // The first pass has already collected the offsets.
             RecordBody::ClockOffset { .. } => {}
             _ => self.notes.push(format!("Record {} of the master is one that only nodes write.", line.record.number)),
         }
     }
 
-    /// Takes a record of the reflector. A fault that it applies for a node counts as that node's.
+    /// Processes a record of the reflector. A fault that the reflector applies on behalf of a node, the `victim`,
+    /// counts as a fault of that node.
     fn network_line(&mut self, line: &Line, at: Nanos) {
         let reflected = self.extras.reflected.entry(line.run).or_default();
+
         match (&line.record.what, network_victim(&line.node)) {
             (RecordBody::Counters { counts }, None) => reflected.counters.clone_from(counts),
             (RecordBody::Counters { counts }, Some(victim)) => {
@@ -291,7 +332,8 @@ impl Loader {
                 reflected.faults.entry(victim.to_owned()).or_insert([*counts; 2])[1] = *counts;
             }
             (RecordBody::FaultApplied { fault, active }, Some(victim)) if self.current.contains_key(victim) => {
-                // These records come at the end of a run, when the node may have been restarted.
+                // These records come at the end of a run, when the node may have been restarted. The fault belongs to
+                // the stay that had begun by the record's time.
                 let then = self.stays.iter().rposition(|stay| stay.name == victim && stay.from <= at);
                 let node = then.unwrap_or(self.current[victim].stay);
                 let applied = Applied { fault: *fault, node, active: *active, at };
@@ -301,25 +343,31 @@ impl Loader {
         }
     }
 
+    /// Processes a record of a node.
     fn node_line(&mut self, line: &Line, at: Nanos, current: Current) {
         let Current { stay, life, .. } = current;
         let run = line.run;
+
         match &line.record.what {
             RecordBody::NodeStarted { addr, version, .. } => {
                 self.extras.is_serf |= version == "serf";
                 self.stays[stay].addr.get_or_insert(*addr);
             }
+
             RecordBody::NodeStopped => {
                 self.stays[stay].stopped = Some(at);
                 self.gone(&line.node, at, Gone::Stopped);
             }
+
             RecordBody::EventStarted { event, index, payload_bytes } => {
+                // The origin knows its own event, so a receipt by the origin counts as a duplicate.
                 self.delivered.insert((stay, life, event.clone()));
                 let id = self.id(event);
                 let events = &mut self.runs.get_mut(&run).expect("a line's run is in the table").events;
                 if self.events.insert(id, (run, events.len())).is_some() {
                     self.notes.push(format!("Event {} starts twice in the log.", event.0));
                 }
+
                 events.push(Event {
                     key: event.clone(),
                     index: *index,
@@ -331,33 +379,40 @@ impl Loader {
                     settled: None,
                 });
             }
+
             RecordBody::EventReceived { event, hops, via, .. } => {
                 let learning = Learning { at, hops: u32::from(*hops), via: *via };
                 self.pending.push((run, stay, life, self.id(event), learning));
             }
+
             RecordBody::MemberChanged { member, state, incarnation, .. } => {
                 self.extras.has_changes = true;
                 let (member, state, incarnation) = (*member, *state, *incarnation);
                 self.run(run, at).changes.push(Change { observer: stay, member, state, incarnation, at });
             }
+
             RecordBody::FaultApplied { fault, active } => {
                 let applied = Applied { fault: *fault, node: stay, active: *active, at };
                 self.run(run, at).applied.push(applied);
             }
+
             RecordBody::Noted { .. } => self.run(run, at).notes.push((stay, at)),
             RecordBody::Traffic { .. } | RecordBody::Faults(_) | RecordBody::Counters { .. } => {
                 self.counted(line, at, current);
             }
+
             _ => self
                 .notes
                 .push(format!("Record {} of {} is one that only the master writes.", line.record.number, line.node)),
         }
     }
 
-    /// Adds counts to the node that reported them.
+    /// Stores a snapshot of traffic, fault counts or counters with the node that reported it. Traffic from before the
+    /// run's beginning is stored as the start of the idle time instead.
     fn counted(&mut self, line: &Line, at: Nanos, Current { stay, life, .. }: Current) {
         let (run, id, is_idle) = (line.run, stay, self.prepares(line.run));
         let stay = &mut self.stays[id];
+
         match &line.record.what {
             RecordBody::Traffic {
                 datagrams_sent,
@@ -377,6 +432,7 @@ impl Loader {
                     cpu_ns: *cpu_ns,
                     resident_bytes: *resident_bytes,
                 };
+
                 let snapshot = Snapshot { run, at, life, counts };
                 if is_idle {
                     self.extras.idle.insert((run, id), snapshot);
@@ -384,6 +440,7 @@ impl Loader {
                     stay.traffic.push(snapshot);
                 }
             }
+
             RecordBody::Faults(counts) => stay.faults.push(Snapshot { run, at, life, counts: *counts }),
             RecordBody::Counters { counts } => {
                 stay.counters.push(Snapshot { run, at, life, counts: counts.clone() });
@@ -392,14 +449,15 @@ impl Loader {
         }
     }
 
-    /// Returns the stay and the life that a node's line belongs to. A number below the expected one means that the
-    /// node's process was started again.
+    /// Updates and returns the state of the node that wrote `line`, with the stay and the life that the line belongs
+    /// to. A record number below the expected one means that the node's process was restarted.
     fn follow(&mut self, line: &Line, at: Nanos) -> Current {
         let number = line.record.number;
         let (mut current, known) = match self.current.get(&line.node) {
             Some(current) => (*current, true),
             None => (self.open(line.run, &line.node, None, at), false),
         };
+
         if known && number < current.next {
             if self.stays[current.stay].gone.is_some() {
                 current = self.open(line.run, &line.node, None, at);
@@ -412,25 +470,31 @@ impl Loader {
                 ));
             }
         }
+
         current.next = number.saturating_add(1);
         self.current.insert(line.node.clone(), current);
         current
     }
 
+    /// Handles the master's record that it added a node. A new stay begins unless the node has one that has not ended.
     fn added(&mut self, run: u32, name: &str, addr: SocketAddr, at: Nanos) {
+        // If a node of an earlier run is added again before this run begins, the whole cluster has been replaced.
         let lives_on = |current: &Current| current.since != run && self.stays[current.stay].gone.is_none();
         let is_repeated = self.current.get(name).is_some_and(lives_on);
         if is_repeated && self.prepares(run) {
             self.fresh_cluster(run);
         }
+
         let stay = match self.current.get(name) {
             Some(current) if self.stays[current.stay].gone.is_none() => current.stay,
             _ => self.open(run, name, Some(addr), at).stay,
         };
+
         self.stays[stay].addr = Some(addr);
         self.stays[stay].from = self.stays[stay].from.min(at);
     }
 
+    /// Begins a new stay for the node called `name`, and returns the node's new state.
     fn open(&mut self, run: u32, name: &str, addr: Option<SocketAddr>, at: Nanos) -> Current {
         let stay = self.stays.len();
         self.stays.push(Stay {
@@ -443,13 +507,17 @@ impl Loader {
             faults: Vec::new(),
             counters: Vec::new(),
         });
+
         let current = Current { stay, life: 0, next: 0, since: run };
         self.current.insert(name.to_owned(), current);
         current
     }
 
-    /// Records the end of a stay. The first record counts, since the process of a node that left also stops. But
-    /// the master may learn of an application's order only after the node has stopped.
+    /// Records the end of a stay.
+    ///
+    /// The first record counts, because a node that has left also reports that its process stopped. However, the cause
+    /// `Stopped` can still be replaced, because the master may learn of a fault that an application ordered only after
+    /// the node has stopped.
     fn gone(&mut self, name: &str, at: Nanos, how: Gone) {
         match self.current.get(name) {
             Some(current) => {
@@ -462,6 +530,7 @@ impl Loader {
         }
     }
 
+    /// Attaches to each event the master's record of when it stopped waiting for that event.
     fn place_settled(&mut self) {
         for (key, settled) in std::mem::take(&mut self.settled) {
             match self.events.get(&key) {
@@ -477,12 +546,15 @@ impl Loader {
         }
     }
 
+    /// Attaches the pending receipts to their events, and counts duplicates. A receipt of an event whose start is not
+    /// in the log is counted as an orphan.
     fn place_learnings(&mut self) {
         for (run, stay, life, key, learning) in std::mem::take(&mut self.pending) {
             let Some(&(home, place)) = self.events.get(&key) else {
                 *self.runs.get_mut(&run).expect("a line's run is in the table").orphans.entry(key.1).or_default() += 1;
                 continue;
             };
+
             let first = self.delivered.insert((stay, life, key.1));
             let event = &mut self.runs.get_mut(&home).expect("an event's run is in the table").events[place];
             if first && stay != event.origin {

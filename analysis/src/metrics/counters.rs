@@ -1,39 +1,43 @@
-//! The named counters of the nodes and of the reflector, summed over one run.
+//! Sums the named counters that the nodes and the reflector recorded during one run of an experiment. The reflector is
+//! the component that injects faults in the network, outside the nodes.
 
 use std::collections::BTreeMap;
 
 use crate::load::{Experiment, Extras, Run};
 
-/// Returns what the counter `name` of all nodes added from the first event of `run` on, with the reflector's counts
-/// for them. `None` if no record of the run has it. Counters are cumulative over a node's life, and may be omitted
-/// if 0.
+/// Returns the increase of the counter `name` from the first event of `run` on, summed over all nodes. The counts that
+/// the reflector keeps for the nodes are included. Returns `None` if no record of the run has this counter.
+///
+/// Counters are cumulative since a node's process started, and a record may omit a counter that is 0.
 pub(crate) fn sum(experiment: &Experiment, extras: &Extras, run: &Run, name: &str) -> Option<u64> {
     let added = |last: &BTreeMap<String, u64>, base: Option<&BTreeMap<String, u64>>| {
         Some(last.get(name)?.saturating_sub(base.and_then(|base| base.get(name)).copied().unwrap_or(0)))
     };
+
     let start = run.events.iter().map(|event| event.t0).min().unwrap_or(run.from);
     let at_nodes = experiment.stays.iter().filter_map(|stay| {
         let last = stay.counters.iter().rfind(|snapshot| snapshot.run == run.index)?;
         let base = stay.counters.iter().rfind(|it| it.run <= run.index && it.at <= start && it.life == last.life);
         added(&last.counts, base.map(|base| &base.counts))
     });
+
     let reflected = extras.reflected.get(&run.index).into_iter().flat_map(|reflected| reflected.nodes.values());
     at_nodes.chain(reflected.filter_map(|counts| added(counts, None))).reduce(u64::saturating_add)
 }
 
-/// Counts of the queues of limited bandwidth in one run.
+/// The counts of one run for the queues of links with limited bandwidth.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Queued {
     /// Datagrams that passed a queue.
     pub passed: u64,
-    /// Datagrams that found it full.
+    /// Datagrams that were dropped because a queue was full.
     pub dropped: u64,
-    /// Sum of the waits of those that passed, nanoseconds.
+    /// The total waiting time of the datagrams that passed, in nanoseconds.
     pub wait_ns: u64,
 }
 
 impl Queued {
-    /// Sums up the counters of `run`. `None` if no datagram met a queue.
+    /// Sums the counters of `run`. Returns `None` if no datagram met a queue.
     pub(crate) fn of(experiment: &Experiment, extras: &Extras, run: &Run) -> Option<Self> {
         let [passed, dropped, wait_ns] = ["bandwidth_passed", "bandwidth_dropped", "bandwidth_wait_ns"]
             .map(|name| sum(experiment, extras, run, name).unwrap_or(0));
@@ -46,25 +50,28 @@ impl Queued {
     }
 }
 
-/// The adapter's counts for the program of one run, summed over the nodes.
+/// The message counts of a run whose nodes ran another program than Hearsay, summed over the nodes. They come from the
+/// adapter that connects each such program to the network.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Messages {
     /// Messages sent to other nodes.
     pub sent: u64,
-    /// Messages received from them.
+    /// Messages received from other nodes.
     pub received: u64,
-    /// The adapter's requests to `read`.
+    /// The number of `read` requests, with which the adapter polls its program for the values that it has received.
     pub reads: u64,
-    /// Mean time until a program responded to them, milliseconds. `None` in the logs of 0.1.3 and earlier.
+    /// The mean time until a program responded to a `read`, in milliseconds. `None` in the logs of 0.1.3 and earlier.
     pub read_ms: Option<f64>,
     /// Messages sent per event. `None` without events.
     pub per_event: Option<f64>,
 }
 
 impl Messages {
-    /// Sums up the counters of `run`. `None` unless it ran a program of the plan and has counters.
+    /// Sums the counters of `run`. Returns `None` unless the run's setting names a program and the log has its
+    /// counters.
     pub(crate) fn of(experiment: &Experiment, extras: &Extras, run: &Run) -> Option<Self> {
         extras.plan.program(&run.key.setting)?;
+
         let counts = ["messages_sent", "messages_received", "reads"].map(|name| sum(experiment, extras, run, name));
         let [sent, received, reads] = counts.map(Option::unwrap_or_default);
         let per_event = (!run.events.is_empty()).then(|| sent as f64 / run.events.len() as f64);

@@ -1,4 +1,6 @@
-//! Delivery: whether every event reached every node that it had to reach, exactly once, and how sleepers caught up.
+//! Checks for one run of an experiment whether every event was delivered exactly once to every node that it had to
+//! reach. It also measures how nodes caught up after a *sleep*, a fault under which a node sends and receives nothing.
+//! The *master* is the program that conducts the experiment, and waits for each event to spread.
 
 use crate::curves::{audience, deadline, is_passing, waited_until};
 use crate::load::{Experiment, Run};
@@ -13,54 +15,56 @@ pub struct Delivery {
     pub planned: usize,
     /// Deliveries due to nodes that were in the cluster and awake throughout, including the origins.
     pub expected_awake: u64,
-    /// Number of these that were made.
+    /// The number of the deliveries in `expected_awake` that were made.
     pub delivered_awake: u64,
-    /// Deliveries due to nodes that slept for a while. They have until the end of the log.
+    /// Deliveries due to nodes that slept for a while. These nodes have until the end of the log to catch up.
     pub expected_asleep: u64,
-    /// Number of these that were made.
+    /// The number of the deliveries in `expected_asleep` that were made.
     pub delivered_asleep: u64,
-    /// Deliveries to nodes that left or crashed before the wait ended. Not due.
+    /// Deliveries to nodes that left or crashed before the master's wait ended. These deliveries were not due.
     pub delivered_gone: u64,
-    /// Deliveries to nodes that joined after the event's start; not due.
+    /// Deliveries to nodes that joined after the event's start. These deliveries were not due.
     pub joined_later: u64,
-    /// Second and further deliveries within one life of a process.
+    /// Repeated deliveries of an event to a node whose process was not restarted in between.
     pub duplicates: u64,
     /// Receipts of events without a start in the log.
     pub orphans: u64,
-    /// Events for which the master stopped waiting before all nodes were informed, with the number of missing
-    /// nodes.
+    /// The events for which the master stopped waiting before all nodes were informed, as pairs of the event's index
+    /// and the number of missing nodes.
     pub unsettled: Vec<(u32, u32)>,
-    /// Number of events for which the master waited for another number of nodes than the log accounts for (those
-    /// awake, with or without the sleepers, the nodes that joined during the run, and an origin that is gone).
+    /// The number of events for which the master waited for a number of nodes that the log does not explain.
+    ///
+    /// The master must have waited for the nodes that were awake. It may or may not have waited for sleepers, for nodes
+    /// that joined during the run, and for an origin that is gone.
     pub disagreements: usize,
-    /// Deliveries after their event's limit, or after the master had stopped waiting.
+    /// Deliveries that came after their event's time limit, or after the master had stopped waiting.
     pub late: u64,
-    /// Missed deliveries: event index and node name. At most [`MISSES_SHOWN`].
+    /// The missed deliveries, as pairs of the event's index and the node's name. At most [`MISSES_SHOWN`] are listed.
     pub missing: Vec<(u32, String)>,
     /// One entry per sleep.
     pub sleepers: Vec<Sleeper>,
 }
 
-/// Most missed deliveries that are listed by name.
+/// The maximum number of missed deliveries that are listed by name.
 pub const MISSES_SHOWN: usize = 40;
 
-/// One sleep and the time after it.
+/// One sleep of a node, and how the node caught up afterwards.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Sleeper {
     /// Name of the node.
     pub name: String,
     /// Duration of the sleep, milliseconds. `None` if the log does not show its end.
     pub slept_ms: Option<f64>,
-    /// Ordered duration, milliseconds.
+    /// The duration that the master ordered, in milliseconds.
     pub asked_ms: f64,
-    /// Events that started before it woke up and that it had not received by then.
+    /// The number of events that started before the node woke up, and that it had not received by then.
     pub missed: usize,
-    /// Number of these that it received later.
+    /// The number of missed events that the node received later.
     pub caught_up: usize,
-    /// Time from its awakening until it had received the last of them, milliseconds. `None` if one is still
-    /// missing, 0 if it missed none.
+    /// The time from waking up until the node had received the last missed event, in milliseconds. It is 0 if the node
+    /// missed no event, and `None` if an event is still missing or the log does not show the end of the sleep.
     pub catch_up_ms: Option<f64>,
-    /// Events received while asleep. Must be 0 if it really slept.
+    /// The number of events that the node received while asleep. It must be 0 if the node really slept.
     pub learnt_asleep: usize,
 }
 
@@ -75,16 +79,19 @@ impl Delivery {
             sleepers: sleepers(experiment, run),
             ..Self::default()
         };
+
         for event in &run.events {
             let audience = audience(experiment, run, event);
             let knows = |id: &usize| *id == event.origin || event.learnt.contains_key(id);
             let count = |ids: &[usize]| ids.iter().filter(|id| knows(id)).count() as u64;
+
             delivery.expected_awake += audience.awake.len() as u64;
             delivery.expected_asleep += audience.asleep.len() as u64;
             delivery.delivered_awake += count(&audience.awake);
             delivery.delivered_asleep += count(&audience.asleep);
             delivery.delivered_gone += count(&audience.gone);
             delivery.duplicates += event.duplicates;
+
             let until = waited_until(run, event);
             let late_after = deadline(experiment, run, event);
             for (id, learning) in &event.learnt {
@@ -94,21 +101,26 @@ impl Delivery {
                     delivery.late += 1;
                 }
             }
+
             for id in audience.awake.iter().chain(&audience.asleep).filter(|id| !knows(id)) {
                 if delivery.missing.len() < MISSES_SHOWN {
                     delivery.missing.push((event.index, experiment.stays[*id].name.clone()));
                 }
             }
+
             let (awake, asleep) = (audience.awake.len() as u32, audience.asleep.len() as u32);
             let is_optional = |id: &&usize| is_passing(&experiment.stays[**id], run, until);
+            // This is the range in which the number of nodes that the master waited for should lie.
             let accounted = awake - audience.awake.iter().filter(is_optional).count() as u32..=awake + asleep;
             if event.settled.as_ref().is_some_and(|settled| !accounted.contains(&settled.expected)) {
                 delivery.disagreements += 1;
             }
+
             if let Some(settled) = event.settled.as_ref().filter(|settled| settled.informed < settled.expected) {
                 delivery.unsettled.push((event.index, settled.expected - settled.informed));
             }
         }
+
         delivery
     }
 
@@ -118,7 +130,7 @@ impl Delivery {
         self.expected_awake + self.expected_asleep
     }
 
-    /// Returns the number of these that were made.
+    /// Returns the number of due deliveries that were made.
     #[must_use]
     pub fn delivered(&self) -> u64 {
         self.delivered_awake + self.delivered_asleep
@@ -130,19 +142,21 @@ impl Delivery {
         self.expected() - self.delivered()
     }
 
-    /// Returns true if every delivery that was due was made exactly once.
+    /// Returns true if the run has events, and every delivery that was due was made exactly once.
     #[must_use]
     pub fn exactly_once(&self) -> bool {
         self.events > 0 && self.missed() == 0 && self.duplicates == 0
     }
 }
 
+/// Returns an entry for each sleep in `run`, with the events that the node missed and caught up on.
 fn sleepers(experiment: &Experiment, run: &Run) -> Vec<Sleeper> {
     let mut sleepers = Vec::new();
     for nap in run.naps() {
         let woke = nap.to.unwrap_or(run.to);
         let (mut missed, mut caught_up, mut learnt_asleep, mut last) = (0, 0, 0, woke);
         let since = experiment.stays[nap.node].from;
+
         for event in run.events.iter().filter(|event| (since..woke).contains(&event.t0) && event.origin != nap.node) {
             let at = event.learnt.get(&nap.node).map(|learning| learning.at);
             match at {
@@ -156,6 +170,7 @@ fn sleepers(experiment: &Experiment, run: &Run) -> Vec<Sleeper> {
                 None => missed += 1,
             }
         }
+
         sleepers.push(Sleeper {
             name: experiment.stays[nap.node].name.clone(),
             slept_ms: nap.to.map(|to| ms(to - nap.from)),
@@ -166,5 +181,6 @@ fn sleepers(experiment: &Experiment, run: &Run) -> Vec<Sleeper> {
             learnt_asleep,
         });
     }
+
     sleepers
 }

@@ -1,4 +1,5 @@
-//! Leaves and crashes as news: when each survivor learnt of them.
+//! Measures how the news of a node's leave or crash spread during a run of an experiment: when each surviving node
+//! learnt of it.
 
 use std::collections::BTreeMap;
 
@@ -8,33 +9,37 @@ use crate::curves::Curve;
 use crate::load::{Change, Experiment, Gone, Nanos, Run, StayId};
 use crate::metrics::times::ms;
 
-/// The end of a node within a run, and the survivors' reactions.
+/// A node that left or crashed within a run, and the reactions of the surviving nodes.
 #[derive(Debug, Clone)]
 pub(crate) struct Departed {
     /// The node.
     pub node: StayId,
-    /// [`Gone::Killed`] or [`Gone::Left`].
+    /// The cause, which is either [`Gone::Killed`] or [`Gone::Left`].
     pub how: Gone,
-    /// Time of its end.
+    /// The time of the departure.
     pub at: Nanos,
-    /// Number of nodes that stayed from then until the end of the run, or until the node's next departure.
+    /// The number of nodes that stayed in the cluster from the departure until the end of the run, or until the next
+    /// departure of a node with the same address.
     pub survivors: usize,
-    /// Their changes of its state in that time.
+    /// The changes that the survivors made to the node's member state during that time.
     changes: Vec<Change>,
 }
 
 impl Departed {
-    /// Returns the nodes that were killed or said goodbye in `run`.
+    /// Returns the nodes that were killed or left gracefully during `run`.
     pub(crate) fn all(experiment: &Experiment, run: &Run) -> Vec<Self> {
         let stays = &experiment.stays;
         let end =
             |id: StayId| stays[id].gone.filter(|(at, how)| (run.from..=run.to).contains(at) && *how != Gone::Stopped);
         let ends: Vec<(StayId, (Nanos, Gone))> = (0..stays.len()).filter_map(|id| Some((id, end(id)?))).collect();
+
         let departed = |&(node, (at, how)): &(StayId, (Nanos, Gone))| {
             let addr = stays[node].addr;
+            // A later node may reuse the address. Changes after that node's departure are not about this one.
             let later =
                 ends.iter().filter(|(other, (end, _))| *end > at && addr.is_some() && stays[*other].addr == addr);
             let until = later.map(|(_, (end, _))| *end).fold(run.to, Nanos::min);
+
             let survives = |other: StayId| other != node && stays[other].covers(at, until);
             let is_about = |change: &&Change| {
                 Some(change.member) == addr && (at..=until).contains(&change.at) && survives(change.observer)
@@ -42,16 +47,19 @@ impl Departed {
             let survivors = (0..stays.len()).filter(|other| survives(*other)).count();
             Self { node, how, at, survivors, changes: run.changes.iter().filter(is_about).copied().collect() }
         };
+
         ends.iter().map(departed).collect()
     }
 
-    /// Returns the times after which survivors first gave the node one of `states`, milliseconds, sorted.
+    /// Returns, for each survivor, the time from the departure until it first gave the node one of `states`. The times
+    /// are in milliseconds and sorted. Survivors that never did so are omitted.
     pub(crate) fn times_ms(&self, states: &[MemberState]) -> Vec<f64> {
         let mut first: BTreeMap<StayId, Nanos> = BTreeMap::new();
         for change in self.changes.iter().filter(|change| states.contains(&change.state)) {
             let earliest = first.entry(change.observer).or_insert(change.at);
             *earliest = (*earliest).min(change.at);
         }
+
         let mut times: Vec<f64> = first.values().map(|at| ms(at - self.at)).collect();
         times.sort_unstable_by(f64::total_cmp);
         times

@@ -1,4 +1,6 @@
-//! Failure detection: detected crashes, received goodbyes, false suspicions and refutations.
+//! Evaluates failure detection in one run of an experiment: which crashes were detected, which graceful leaves
+//! (*goodbyes*) were noticed, and how many suspicions were false or refuted. A *sleeper* is a node that a fault keeps
+//! from sending and receiving for a while.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -10,7 +12,7 @@ use crate::load::{Change, Experiment, Gone, Nanos, Run, StayId};
 use crate::metrics::departures::Departed;
 use crate::metrics::times::ms;
 
-/// Member states that the nodes of one run reported.
+/// A summary of the member states that the nodes of one run reported.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Detection {
     /// Crashes of the run, and the nodes that detected them.
@@ -25,8 +27,8 @@ pub struct Detection {
     pub suspicions: u64,
     /// Number of suspicions that ended because the suspect was alive.
     pub refutations: u64,
-    /// Number of death reports about an earlier node at the same address, received after a new one had taken its
-    /// place.
+    /// The number of declarations of death that concerned an earlier node at the same address, but came after a new
+    /// node had taken its place.
     pub old_news: u64,
     /// Number of sleepers that were suspected while they slept, and number of sleepers.
     pub sleepers_suspected: (usize, usize),
@@ -39,30 +41,32 @@ pub struct Detection {
 pub struct Departure {
     /// Name of the node.
     pub name: String,
-    /// Number of nodes that were in the cluster from then to the end of the run, or to its next departure.
+    /// The number of nodes that were in the cluster from the departure to the end of the run, or to the node's next
+    /// departure.
     pub survivors: usize,
-    /// Number of survivors that declared it dead.
+    /// The number of survivors that declared the node dead.
     pub declared_dead: usize,
-    /// Number of survivors that recorded it as having left.
+    /// The number of survivors that recorded the node as having left.
     pub heard_left: usize,
-    /// Time from its end to the first suspicion, milliseconds.
+    /// The time from the departure to the first suspicion, in milliseconds.
     pub first_suspect_ms: Option<f64>,
-    /// Time from its end until the first survivor knew (dead for a crash, left for a goodbye), milliseconds.
+    /// The time from the departure until the first survivor knew of it, in milliseconds. A survivor knows of a crash
+    /// when it declares the node dead, and of a goodbye when it records the node as having left.
     pub first_ms: Option<f64>,
-    /// The same until the last survivor that ever knew, milliseconds.
+    /// The time from the departure until the last survivor that ever knew of it did so, in milliseconds.
     pub last_ms: Option<f64>,
 }
 
-/// A living node was declared dead.
+/// A declaration of death about a node that was alive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FalseDeath {
-    /// Name of the node that declared it.
+    /// The name of the node that made the declaration.
     pub observer: String,
     /// Name of the living node.
     pub member: String,
     /// True if the living node was asleep, so that the declaration was unavoidable.
     pub asleep: bool,
-    /// Time since the run's start, milliseconds, rounded.
+    /// The time since the run's start, in whole milliseconds.
     pub at_ms: i64,
 }
 
@@ -73,15 +77,21 @@ impl Detection {
         let mut detection = Self::default();
         let by_addr = Stays::of(experiment, run.index);
         detection.add_departures(experiment, run);
+
         let naps = run.naps();
         let asleep = |id: StayId, at: Nanos| {
             naps.iter().any(|nap| nap.node == id && nap.from <= at && nap.to.is_none_or(|to| at <= to))
         };
+
+        // These sets hold the sleepers that were suspected, and that were declared dead, while they slept.
         let (mut suspected, mut buried) = (BTreeSet::new(), BTreeSet::new());
+        // This set holds the open suspicions, as pairs of the observer and the suspect's address.
         let mut suspects: BTreeSet<(StayId, SocketAddr)> = BTreeSet::new();
+
         for change in &run.changes {
             let member = by_addr.at(change.member, change.at);
             let pair = (change.observer, change.member);
+
             match change.state {
                 MemberState::Suspect => {
                     suspects.insert(pair);
@@ -93,11 +103,13 @@ impl Detection {
                         }
                     }
                 }
+
                 MemberState::Alive => {
                     if suspects.remove(&pair) {
                         detection.refutations += 1;
                     }
                 }
+
                 MemberState::Dead => {
                     suspects.remove(&pair);
                     if member.is_some_and(|id| by_addr.is_old_news(id, change)) {
@@ -115,11 +127,13 @@ impl Detection {
                         });
                     }
                 }
+
                 MemberState::Left | MemberState::Forgotten => {
                     suspects.remove(&pair);
                 }
             }
         }
+
         let sleepers: BTreeSet<StayId> = naps.iter().map(|nap| nap.node).collect();
         detection.sleepers_suspected = (suspected.len(), sleepers.len());
         detection.sleepers_declared_dead = buried.len();
@@ -147,11 +161,12 @@ impl Detection {
     }
 }
 
-/// Finds the node that had an address at a given time.
+/// An index of the nodes by address. It finds the node that had an address at a given time.
 struct Stays<'a> {
     experiment: &'a Experiment,
     /// The run that is evaluated.
     run: u32,
+    /// All nodes that ever had each address.
     of: BTreeMap<SocketAddr, Vec<StayId>>,
 }
 
@@ -166,15 +181,18 @@ impl<'a> Stays<'a> {
         Self { experiment, run, of }
     }
 
-    /// Returns true if `change` is about an earlier node at the address that `id` has now: its incarnation was
-    /// already known before `id` started.
+    /// Returns true if `change` is about an earlier node at the address that the node `id` has now. That is the case if
+    /// the change's incarnation was already known before `id` started.
     fn is_old_news(&self, id: StayId, change: &Change) -> bool {
         let stays = &self.experiment.stays;
         let stay = &stays[id];
-        // No node can have heard of a node of an earlier cluster. Each simulated run has a cluster of its own.
+
+        // The search goes back only to the start of the current cluster, because no node can have heard of a node of an
+        // earlier cluster. Each simulated run has a cluster of its own.
         let alone = self.experiment.manifest.backend == Backend::Sim;
         let begins = |run: &&Run| run.index <= self.run && (alone || run.has_fresh_cluster());
         let since = self.experiment.runs.iter().rfind(begins).map_or(Nanos::MIN, |run| run.first);
+
         let before = self.of[&change.member].iter().any(|other| (since..stay.from).contains(&stays[*other].from));
         let known = || {
             let changes = self.experiment.runs.iter().flat_map(|run| &run.changes);
@@ -184,7 +202,8 @@ impl<'a> Stays<'a> {
         before && known().is_some_and(|known| change.incarnation <= known)
     }
 
-    /// Returns the node that had `addr` at `at`. An end within the clocks' error counts as earlier.
+    /// Returns the node that had the address `addr` at the time `at`, or `None` if no node in the cluster had it. A
+    /// node that ended within the clocks' error after `at` counts as already gone.
     fn at(&self, addr: SocketAddr, at: Nanos) -> Option<StayId> {
         let slack = Nanos::try_from(self.experiment.clock_error_ns).unwrap_or(Nanos::MAX);
         let stays = &self.experiment.stays;
@@ -192,11 +211,12 @@ impl<'a> Stays<'a> {
     }
 }
 
-/// Sums up the survivors' reactions.
+/// Summarises how the survivors reacted to one departure.
 fn departure(experiment: &Experiment, departed: &Departed) -> Departure {
     let [suspect, dead, left] =
         [MemberState::Suspect, MemberState::Dead, MemberState::Left].map(|state| departed.times_ms(&[state]));
     let knew = if departed.how == Gone::Killed { &dead } else { &left };
+
     Departure {
         name: experiment.stays[departed.node].name.clone(),
         survivors: departed.survivors,
@@ -216,6 +236,7 @@ mod tests {
     use crate::load::Stay;
     use crate::load::tests::empty;
 
+    /// Creates the stay of a node whose address ends in the byte `last`.
     fn stay(name: &str, last: u8, from: Nanos, gone: Option<(Nanos, Gone)>) -> Stay {
         let addr = Some(addr(last));
         let (traffic, faults, counters) = (vec![], vec![], vec![]);
@@ -226,7 +247,8 @@ mod tests {
         SocketAddr::from(([127, 0, 0, last], 1))
     }
 
-    /// Node a lives throughout. Node b is killed at 10, and another b takes its place at 50.
+    /// Creates an experiment in which node a lives throughout. Node b is killed at 10 ns, and another b takes its place
+    /// at 50 ns.
     fn experiment(changes: Vec<Change>) -> Experiment {
         let mut experiment = empty(Plan::parse("t", "name = \"t\"\n[cluster]\nsizes = [2]\n").expect("a plan"));
         experiment.stays =
@@ -236,6 +258,7 @@ mod tests {
         experiment
     }
 
+    /// Returns the change in which node a declares node b dead.
     fn dead(at: Nanos, incarnation: u32) -> Change {
         Change { observer: 0, member: addr(2), state: MemberState::Dead, incarnation, at }
     }
@@ -246,11 +269,14 @@ mod tests {
             let experiment = experiment(changes);
             Detection::of(&experiment, &experiment.runs[0])
         };
+
         let detection = of(vec![dead(20, 3), dead(60, 3)]);
         assert_eq!((detection.old_news, detection.false_deaths.len()), (1, 0));
         assert_eq!(detection.crashes[0].declared_dead, 1);
+
         let detection = of(vec![dead(20, 3), dead(60, 4)]);
         assert_eq!((detection.old_news, detection.false_deaths.len()), (0, 1), "incarnation 4 is the new node's");
+
         let detection = of(vec![dead(9, 3)]);
         assert_eq!(detection.false_deaths.len(), 1, "one nanosecond before the kill it was not true yet");
         assert_eq!(detection.crashes[0].declared_dead, 0);
@@ -265,6 +291,7 @@ mod tests {
             let detection = Detection::of(&experiment, &experiment.runs[0]);
             (detection.old_news, detection.false_deaths.len())
         };
+
         assert_eq!(of(Backend::Local, 40), (1, 0));
         assert_eq!(of(Backend::Sim, 40), (0, 1), "the node before was one of another run");
         assert_eq!(of(Backend::Sim, 0), (1, 0), "it was one of this run");
@@ -280,6 +307,7 @@ mod tests {
             change(12, MemberState::Suspect),
             change(13, MemberState::Dead),
         ]);
+
         let detection = Detection::of(&experiment, &experiment.runs[0]);
         assert_eq!((detection.suspicions, detection.false_suspicions, detection.refutations), (2, 1, 1));
         assert_eq!(detection.crashes[0].first_suspect_ms, Some(2e-6));

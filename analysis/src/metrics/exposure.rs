@@ -1,7 +1,7 @@
-//! The events that met each fault.
+//! Counts the events of a run that *met* each fault, so that the report can warn if a fault affected too few events.
 //!
-//! An event spreads from its start until all awake nodes know it, or until its deadline. It met a fault if the
-//! fault was in effect at some node at some moment of that time. A leave or crash is in effect while its node is away.
+//! An event spreads from its start until all awake nodes know it, or until its deadline. It met a fault if the fault
+//! was in effect at any node at any moment of that time. A leave or crash is in effect while its node is away.
 
 use std::collections::BTreeMap;
 
@@ -12,38 +12,45 @@ use crate::load::{Applied, Experiment, Nanos, Run};
 use crate::metrics::departures::Departed;
 use crate::metrics::timely::Timely;
 
-/// First and last moment of something.
+/// A period of time, as its start and its end.
 pub(crate) type Period = (Nanos, Nanos);
 
 /// The events of one run that met one fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Exposure {
-    /// Number of events that met it.
+    /// The number of events that met the fault.
     pub met: usize,
-    /// For a leave or crash: number of these that met it before all survivors knew of it.
+    /// For a leave or crash, the number of events that met it before all surviving nodes knew of it. `None` for other
+    /// faults.
     pub unnoticed: Option<usize>,
-    /// Index of the first fault of the setting that does the same, perhaps at other nodes and times.
+    /// The index of the first fault in the run's setting that has the same action as this fault, though perhaps at
+    /// other nodes and times.
     pub first_alike: usize,
-    /// Number of events that met any of the faults that do the same.
+    /// The number of events that met any fault with the same action.
     pub met_alike: usize,
 }
 
 impl Exposure {
-    /// Returns an entry for each fault of the run's setting.
+    /// Returns an entry for each fault of the run's setting. `timely` has the run's deliveries within their deadlines,
+    /// and `departed` its leaves and crashes.
     pub(crate) fn all(experiment: &Experiment, run: &Run, timely: &Timely, departed: &[Departed]) -> Vec<Self> {
         let spreads = run.events.iter().zip(timely.all_know_ms());
         let spreads: Vec<Period> =
             spreads.map(|(event, ms)| (event.t0, after(event.t0, ms).min(deadline(experiment, run, event)))).collect();
+
         let faults = 0..run.setting.as_ref().map_or(0, |setting| setting.faults.len() as u32);
         let actions: Vec<Option<Action>> = faults.map(|fault| run.action(fault)).collect();
+
         let (mut periods, mut unnoticed) = (Vec::new(), Vec::new());
         for (fault, action) in (0..).zip(&actions) {
             let is_departure = matches!(action, Some(Action::Leave | Action::Crash(_)));
             let own = if is_departure { ordered(experiment, run, fault, departed) } else { Vec::new() };
             let away: Vec<Period> = own.iter().map(|departed| away(experiment, run, departed)).collect();
+
             let until_known =
                 own.iter().zip(&away).map(|(it, (at, back))| (*at, after(*at, it.curve().time_to(1.0)).min(*back)));
             unnoticed.push(is_departure.then(|| overlapping(&spreads, until_known.collect())));
+
             periods.push(match action {
                 Some(Action::Churn(churn)) => {
                     let at = run.setting.as_ref().map(|setting| setting.faults[fault as usize].at).unwrap_or_default();
@@ -54,10 +61,12 @@ impl Exposure {
                 _ => applied(experiment, run, fault).into_iter().map(|(period, _)| period).collect(),
             });
         }
+
         let exposure = |fault: usize| {
             let is_alike =
                 |other: &usize| *other == fault || (actions[fault].is_some() && actions[*other] == actions[fault]);
             let alike: Vec<usize> = (0..actions.len()).filter(is_alike).collect();
+
             Self {
                 met: overlapping(&spreads, periods[fault].clone()),
                 unnoticed: unnoticed[fault],
@@ -65,25 +74,28 @@ impl Exposure {
                 met_alike: overlapping(&spreads, alike.iter().flat_map(|other| periods[*other].clone()).collect()),
             }
         };
+
         (0..actions.len()).map(exposure).collect()
     }
 }
 
-/// Returns the time `ms` after `at`, where `ms` may be infinite.
+/// Returns the time that is `ms` milliseconds after `at`. The result saturates if `ms` is infinite.
 fn after(at: Nanos, ms: f64) -> Nanos {
     at.saturating_add((ms.max(0.0) * 1e6).round() as Nanos)
 }
 
-/// Returns the periods in which `fault` was in effect at a node, and whether a record ends them. One without such a
-/// record ends with its node or with the run.
+/// Returns the periods in which `fault` was in effect at a node, each with a flag that is true if the log records the
+/// period's end. A period without such a record ends when its node or the run ends.
 pub(crate) fn applied(experiment: &Experiment, run: &Run, fault: u32) -> Vec<(Period, bool)> {
     let unended = |start: Applied| {
         let end = experiment.stays[start.node].gone.map_or(run.to, |(at, _)| at.min(run.to));
         ((start.at, end.max(start.at)), false)
     };
+
     let (mut open, mut periods) = (BTreeMap::new(), Vec::new());
     for applied in run.applied.iter().filter(|applied| applied.fault == fault) {
-        // A fault in the network outlasts a restart, so the name identifies the node.
+        // A fault that is applied in the network outlasts a restart of its node, so the node is identified by its name
+        // and not by its stay.
         let name = &experiment.stays[applied.node].name;
         if applied.active {
             periods.extend(open.insert(name, *applied).map(unended));
@@ -91,11 +103,13 @@ pub(crate) fn applied(experiment: &Experiment, run: &Run, fault: u32) -> Vec<(Pe
             periods.extend(open.remove(name).map(|start| ((start.at, applied.at), true)));
         }
     }
+
     periods.extend(open.into_values().map(unended));
     periods
 }
 
-/// Returns the departures that were ordered as `fault`. An order is about the node that last started before it.
+/// Returns the leaves and crashes that were ordered as `fault`. An order concerns the node of that name which started
+/// last before the order.
 pub(crate) fn ordered<'a>(
     experiment: &Experiment,
     run: &Run,
@@ -111,19 +125,22 @@ pub(crate) fn ordered<'a>(
     own
 }
 
-/// Returns the time from a departure until the node's restart, or until the end of the run.
+/// Returns the period from a departure until the node's restart, or until the end of the run.
 fn away(experiment: &Experiment, run: &Run, departed: &Departed) -> Period {
     let name = &experiment.stays[departed.node].name;
     let next = experiment.stays[departed.node + 1..].iter().find(|stay| stay.name == *name);
     (departed.at, next.map_or(run.to, |stay| stay.from.min(run.to)))
 }
 
-/// Counts the `spreads` that overlap one of `periods`.
+/// Counts the `spreads` (the periods in which events spread) that overlap at least one of `periods`.
 fn overlapping(spreads: &[Period], mut periods: Vec<Period>) -> usize {
+    // After sorting, each end is raised to the latest end so far. The last period that begins by a spread's end then
+    // tells whether any period reaches into the spread.
     periods.sort_unstable();
     for place in 1..periods.len() {
         periods[place].1 = periods[place].1.max(periods[place - 1].1);
     }
+
     let meets = |(from, to): &&Period| {
         periods[..periods.partition_point(|period| period.0 <= *to)].last().is_some_and(|period| period.1 > *from)
     };

@@ -1,8 +1,10 @@
-//! Compares the ordered faults with the counts of the fault shim, to show that each fault really happened.
+//! Compares the faults that were ordered in a run of an experiment with the recorded counts, to show that each fault
+//! really happened. The counts come from the *fault shim*, which applies faults to the datagrams inside each node, and
+//! from the *reflector*, which applies faults in the network.
 //!
-//! The shim's counts are cumulative over a node's life. The share of a run is the difference between a node's last
-//! snapshot in the run and its last one before the run, or its start. The last counts of a crashed node are lost;
-//! what it had reported before is included.
+//! The shim's counts are cumulative since a node's process started. A run's share of them is the difference between the
+//! node's last snapshot in the run and its last snapshot before the run, if it has one. The last counts of a crashed
+//! node are lost, but the counts that it had reported before are included.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +19,7 @@ use crate::metrics::exposure;
 use crate::metrics::times::ms;
 use crate::stats::{Interval, binomial_z, wilson};
 
-/// All evidence of one run.
+/// The evidence that the faults of one run happened.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct FaultEvidence {
     /// Sum of the counts of all nodes.
@@ -26,24 +28,25 @@ pub struct FaultEvidence {
     pub nodes: usize,
     /// One entry per fault of the setting.
     pub faults: Vec<FaultRow>,
-    /// Losses, if a loss was configured.
+    /// The check of the losses. `None` if no datagram was exposed to a loss.
     pub loss: Option<LossCheck>,
-    /// Delays, if a delay was configured.
+    /// The check of the delays. `None` if no datagram was delayed.
     pub delay: Option<DelayCheck>,
 }
 
-/// One fault of the setting.
+/// The evidence for one fault of the run's setting, as a row of the report's table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FaultRow {
     /// The fault in words.
     pub text: String,
-    /// Number of nodes that were ordered to suffer it.
+    /// The number of nodes for which the fault was ordered.
     pub ordered: usize,
-    /// Number of nodes that reported it in effect. `None` for goodbyes and crashes, which a node cannot report.
+    /// The number of nodes that reported the fault in effect. `None` for leaves, crashes and churn, which a node cannot
+    /// report.
     pub applied: Option<usize>,
-    /// Evidence that it happened, in words.
+    /// The evidence that the fault happened, in words.
     pub evidence: String,
-    /// False if it was due and there is no evidence of it.
+    /// False if the log has no evidence that the fault happened.
     pub happened: bool,
 }
 
@@ -56,9 +59,9 @@ pub struct LossCheck {
     pub expected: f64,
     /// Losses that happened.
     pub dropped: u64,
-    /// Difference of the two in standard deviations. `None` if the outcome was certain.
+    /// The actual minus the expected number of losses, in standard deviations. `None` if the outcome was certain.
     pub z: Option<f64>,
-    /// 95 % interval (Wilson) of the probability that the counts show.
+    /// Wilson's 95 % interval of the probability of loss that the counts show.
     pub interval: Interval,
 }
 
@@ -67,7 +70,8 @@ pub struct LossCheck {
 pub struct DelayCheck {
     /// Datagrams delayed.
     pub delayed: u64,
-    /// Configured mean and standard deviation, milliseconds. `None` if the setting has several delays or none.
+    /// The configured mean and standard deviation, in milliseconds. `None` unless the setting has exactly one delay
+    /// fault.
     pub asked_ms: Option<(f64, f64)>,
     /// Mean delay that happened, milliseconds.
     pub mean_ms: f64,
@@ -75,7 +79,7 @@ pub struct DelayCheck {
     pub sd_ms: f64,
     /// 95 % interval of the mean, milliseconds.
     pub interval: Interval,
-    /// Mean time by which datagrams were released late, because of the timer, milliseconds.
+    /// The mean time by which the timer released delayed datagrams too late, in milliseconds.
     pub late_ms: f64,
 }
 
@@ -86,7 +90,8 @@ impl FaultEvidence {
         Self::with(experiment, &Extras::plain(&experiment.manifest), run)
     }
 
-    /// Same as [`of`](Self::of), with the counts of the reflector and with allowance for bursts.
+    /// Collects the evidence as [`of`](Self::of) does, but includes the reflector's counts and allows for losses that
+    /// come in bursts.
     pub(crate) fn with(experiment: &Experiment, extras: &Extras, run: &Run) -> Self {
         let faults = (0..).zip(run.setting.iter().flat_map(|setting| &setting.faults));
         let inflations = faults.filter_map(|(index, fault)| {
@@ -95,12 +100,15 @@ impl FaultEvidence {
         Self::collect(experiment, extras, run, inflations.fold(1.0, f64::max))
     }
 
-    /// Bursts multiply the variance of the number of losses by `inflation`.
+    /// Collects the evidence of `run`. `inflation` is the factor by which bursts multiply the variance of the number of
+    /// losses.
     fn collect(experiment: &Experiment, extras: &Extras, run: &Run, inflation: f64) -> Self {
         let spent: Vec<FaultCounts> = experiment.stays.iter().filter_map(|stay| spent(stay, run.index)).collect();
         let in_network = extras.reflected.get(&run.index).into_iter().flat_map(|reflected| reflected.faults.values());
         let all = in_network.map(|[first, last]| combine(*last, *first, -1.0)).chain(spent.iter().copied());
         let counts = all.fold(FaultCounts::default(), |sum, counts| combine(sum, counts, 1.0));
+
+        // Losses in bursts carry only as much information as this smaller number of independent trials.
         let independent = |count: u64| (count as f64 / inflation).ceil() as u64;
         let loss =
             wilson(independent(counts.loss_dropped), independent(counts.loss_trials)).map(|interval| LossCheck {
@@ -111,14 +119,17 @@ impl FaultEvidence {
                     .map(|z| z / inflation.sqrt()),
                 interval,
             });
+
         let faults = run.setting.as_ref().map_or(&[][..], |setting| &setting.faults);
         let delays: Vec<Delay> = faults.iter().filter_map(|fault| fault.delay).collect();
         let asked_ms = if let [delay] = delays.as_slice() { Some(asked(delay)) } else { None };
+
         let mut evidence =
             Self { counts, nodes: spent.len(), faults: Vec::new(), loss, delay: delay_check(&counts, asked_ms) };
         let departed = Departed::all(experiment, run);
         let log = Log { experiment, extras, run, departed: &departed };
         evidence.faults = (0..faults.len() as u32).map(|fault| evidence.row(log, fault)).collect();
+
         evidence
     }
 
@@ -127,16 +138,19 @@ impl FaultEvidence {
         self.faults.iter().filter(|row| !row.happened)
     }
 
+    /// Builds the table row for fault number `fault` of the run's setting.
     fn row(&self, log: Log<'_>, fault: u32) -> FaultRow {
         let Log { experiment, extras, run, .. } = log;
         let orders = run.orders.iter().filter(|order| order.fault == fault);
         let targets: BTreeSet<&str> = orders.map(|order| order.target.as_str()).collect();
         let applied = run.applied.iter().filter(|applied| applied.fault == fault && applied.active);
         let nodes: BTreeSet<&str> = applied.map(|applied| experiment.stays[applied.node].name.as_str()).collect();
+
         let (evidence, happened) = self.evidence(log, fault);
         let is_churn = matches!(run.action(fault), Some(Action::Churn(_)));
         let is_unreported = is_churn || matches!(run.action(fault), Some(Action::Leave | Action::Crash(_)));
         let text = extras.plan.describe_faults(&run.key.setting).into_iter().nth(fault as usize);
+
         FaultRow {
             text: text.map_or_else(|| format!("fault {fault}"), |text| text.replace(", in the network", "")),
             ordered: targets.len(),
@@ -146,25 +160,30 @@ impl FaultEvidence {
         }
     }
 
-    /// Returns the evidence of a fault in words, and whether it shows that the fault happened.
+    /// Returns the evidence of a fault in words, and a flag that is true if this evidence shows that the fault
+    /// happened.
     fn evidence(&self, Log { experiment, extras, run, departed }: Log<'_>, fault: u32) -> (String, bool) {
         let orders = run.orders.iter().filter(|order| order.fault == fault).count();
         let gone = |how: Gone| {
             let own = exposure::ordered(experiment, run, fault, departed);
             own.iter().filter(|it| it.how == how && (how == Gone::Killed || has_left(experiment, run, it))).count()
         };
+
         match run.action(fault) {
             Some(Action::Loss(loss)) => (
                 format!("{} of {} datagrams tried were lost", self.counts.loss_dropped, self.counts.loss_trials),
                 if loss.probability.value() > 0.0 { self.counts.loss_dropped > 0 } else { true },
             ),
+
             Some(Action::Delay(_)) => {
                 (format!("{} datagrams were delayed", self.counts.delayed), self.counts.delayed > 0)
             }
+
             Some(Action::DropNext(next)) => {
                 let due = u64::from(next.count) * orders.max(exposure::applied(experiment, run, fault).len()) as u64;
                 (format!("{} datagrams dropped, {due} asked", self.counts.next_dropped), self.counts.next_dropped > 0)
             }
+
             Some(Action::Sleep(_)) => {
                 let ended = exposure::applied(experiment, run, fault).into_iter().filter(|(_, has_end)| *has_end);
                 let naps: Vec<f64> = ended.map(|((from, to), _)| ms(to - from)).collect();
@@ -179,23 +198,29 @@ impl FaultEvidence {
                     self.counts.sleep_dropped > 0,
                 )
             }
+
             Some(Action::Partition(_)) => (
                 format!("{} datagrams dropped at the partition", self.counts.partition_dropped),
                 self.counts.partition_dropped > 0,
             ),
+
             Some(Action::Leave) => {
                 let left = gone(Gone::Left);
                 (format!("{left} of {orders} said goodbye and ended"), left == orders)
             }
+
             Some(Action::Crash(_)) => {
                 let killed = gone(Gone::Killed);
                 (format!("{killed} of {orders} killed"), killed == orders)
             }
+
             Some(Action::Churn(_)) => {
                 let joined = experiment.stays.iter().filter(|stay| run.from < stay.from && stay.from <= run.to).count();
                 let (left, killed) = (gone(Gone::Left), gone(Gone::Killed));
                 (format!("{joined} joined, {left} left, {killed} killed"), joined + left + killed > 0)
             }
+
+            // A bandwidth limit is an extension of the plan, and has no `Action`.
             None => Queued::of(experiment, extras, run).map_or_else(
                 || ("no datagram met a queue".to_owned(), false),
                 |it| (format!("{} datagrams passed a queue, {} found it full", it.passed, it.dropped), true),
@@ -213,15 +238,17 @@ struct Log<'a> {
     departed: &'a [Departed],
 }
 
-/// Returns the factor by which bursts of mean length `burst` multiply the variance of the number of losses, at least 1.
-/// In the chain of two states, successive datagrams have the correlation ρ = 1 − 1 / (burst · (1 − p)), and the factor
-/// is (1 + ρ) / (1 − ρ).
+/// Returns the factor by which bursts of mean length `burst` multiply the variance of the number of losses. The result
+/// is at least 1.
+///
+/// Bursts come from a Markov chain of two states. At the probability of loss p, successive datagrams have the
+/// correlation ρ = 1 − 1 / (burst · (1 − p)), and the factor is (1 + ρ) / (1 − ρ).
 fn burst_inflation(probability: f64, burst: f64) -> f64 {
     (2.0 * burst * (1.0 - probability) - 1.0).max(1.0)
 }
 
-/// Returns true if a node that was ordered to leave did so: its process ended regularly, or another node received the
-/// goodbye.
+/// Returns true if a node that was ordered to leave did so: its process exited regularly, or another node recorded it
+/// as having left.
 fn has_left(experiment: &Experiment, run: &Run, departed: &Departed) -> bool {
     let stay = &experiment.stays[departed.node];
     let is_goodbye =
@@ -229,8 +256,10 @@ fn has_left(experiment: &Experiment, run: &Run, departed: &Departed) -> bool {
     stay.stopped.is_some() || run.changes.iter().any(is_goodbye)
 }
 
-/// Returns the configured mean and standard deviation of a delay, milliseconds. The cut of a normal delay at zero
-/// is neglected: at a mean of four deviations it shifts the mean by less than 10⁻⁴ of a deviation.
+/// Returns the configured mean and standard deviation of a delay, in milliseconds.
+///
+/// A normal delay is cut off at zero, which this function neglects. If the mean is four standard deviations, the cut
+/// shifts it by less than 10⁻⁴ of a standard deviation.
 #[must_use]
 pub fn asked(delay: &Delay) -> (f64, f64) {
     let (mean, jitter) = (delay.mean.get().as_secs_f64() * 1e3, delay.jitter.get().as_secs_f64() * 1e3);
@@ -241,15 +270,18 @@ pub fn asked(delay: &Delay) -> (f64, f64) {
     }
 }
 
+/// Computes the statistics of the actual delays from their recorded sums. Returns `None` if no datagram was delayed.
 fn delay_check(counts: &FaultCounts, asked_ms: Option<(f64, f64)>) -> Option<DelayCheck> {
     if counts.delayed == 0 {
         return None;
     }
+
     let n = counts.delayed as f64;
     let mean_ns = counts.delay_sum_ns / n;
     let sd_ns = (counts.delay_square_sum_ns2 / n - mean_ns * mean_ns).max(0.0).sqrt();
     let (mean_ms, sd_ms) = (mean_ns / 1e6, sd_ns / 1e6);
     let half = 1.96 * sd_ms / n.sqrt();
+
     Some(DelayCheck {
         delayed: counts.delayed,
         asked_ms,
@@ -260,10 +292,11 @@ fn delay_check(counts: &FaultCounts, asked_ms: Option<(f64, f64)>) -> Option<Del
     })
 }
 
-/// Returns `a` + `sign`·`b`, field by field. Counts never fall below zero.
+/// Adds `b` to `a` field by field if `sign` is 1, and subtracts it if `sign` is −1. Counts never fall below zero.
 fn combine(a: FaultCounts, b: FaultCounts, sign: f64) -> FaultCounts {
     let count = |a: u64, b: u64| if sign < 0.0 { a.saturating_sub(b) } else { a.saturating_add(b) };
     let sum = |a: f64, b: f64| sign.mul_add(b, a).max(0.0);
+
     FaultCounts {
         judged_out: count(a.judged_out, b.judged_out),
         judged_in: count(a.judged_in, b.judged_in),
@@ -281,6 +314,7 @@ fn combine(a: FaultCounts, b: FaultCounts, sign: f64) -> FaultCounts {
     }
 }
 
+/// Returns the fault counts that one node added during `run`, or `None` if it reported none in that run.
 fn spent(stay: &Stay, run: u32) -> Option<FaultCounts> {
     let last = stay.faults.iter().rfind(|snapshot| snapshot.run == run)?;
     let base = stay.faults.iter().rfind(|snapshot| snapshot.run < run && snapshot.life == last.life);
@@ -302,13 +336,14 @@ mod tests {
             distribution,
             direction: Direction::Out,
         };
+
         assert_eq!(asked(&delay(Distribution::Fixed)), (20.0, 0.0));
         assert_eq!(asked(&delay(Distribution::Normal)), (20.0, 6.0));
         let (mean, sd) = asked(&delay(Distribution::Uniform));
         assert!(mean == 20.0 && (sd - 3.4641).abs() < 1e-4, "{sd}");
     }
 
-    /// Delays of 10 and 30 ms: mean 20, standard deviation 10. The timers are late by 1 ms each.
+    /// Two delays of 10 and 30 ms have the mean 20 ms and the standard deviation 10 ms. Each timer is late by 1 ms.
     #[test]
     fn realised_delays_come_from_the_sums() {
         let counts = FaultCounts {
@@ -318,9 +353,11 @@ mod tests {
             delay_late_sum_ns: 2e6,
             ..FaultCounts::default()
         };
+
         let check = delay_check(&counts, None).expect("delays");
         assert!((check.mean_ms - 20.0).abs() < 1e-9 && (check.sd_ms - 10.0).abs() < 1e-9, "{check:?}");
         assert!((check.late_ms - 1.0).abs() < 1e-9);
+
         assert_eq!(delay_check(&FaultCounts::default(), None), None);
     }
 
@@ -342,8 +379,10 @@ mod tests {
             faults,
             counters: vec![],
         };
+
         let two = stay(vec![snapshot(0, 0, 5), snapshot(1, 0, 6), snapshot(1, 0, 9)]);
         assert_eq!(spent(&two, 1).expect("counts").loss_dropped, 4);
+
         let restarted = stay(vec![snapshot(0, 0, 5), snapshot(1, 1, 9)]);
         assert_eq!(spent(&restarted, 1).expect("counts").loss_dropped, 9);
     }

@@ -1,4 +1,5 @@
-//! Measures the runs of a log. Each file answers one question.
+//! Computes the metrics of the runs in an experiment's log, for the reports. A run measures one setting (a named
+//! variant of the experiment) at one cluster size. Each submodule covers one aspect of a run.
 
 pub(crate) mod cost;
 pub(crate) mod counters;
@@ -19,19 +20,19 @@ use crate::load::{Experiment, Extras, Run};
 /// All metrics of one run.
 #[derive(Debug, Clone)]
 pub struct RunMetrics {
-    /// One curve per event, in the order of the events.
+    /// One spread curve (informed nodes against time) per event, in the order of the events.
     pub curves: Vec<Curve>,
-    /// Which nodes the events reached, and how often.
+    /// The counts of expected, missed and repeated deliveries.
     pub delivery: delivery::Delivery,
     /// Times to inform shares of the nodes.
     pub times: times::Times,
-    /// Datagrams, bytes, processor time, memory.
+    /// The datagrams, bytes, processor time and memory of the nodes. `None` if the log has no usable counts.
     pub traffic: Option<traffic::TrafficSummary>,
-    /// Crashes, goodbyes, suspicions, false alarms.
+    /// The results of failure detection: crashes, graceful leaves, suspicions and false alarms.
     pub detection: detection::Detection,
-    /// Ordered faults, and what the fault shim did.
+    /// The faults that were ordered, and the evidence that they happened.
     pub faults: faults::FaultEvidence,
-    /// Paths of the events.
+    /// The kinds of message and the numbers of hops by which the events arrived.
     pub paths: paths::Paths,
 }
 
@@ -42,7 +43,7 @@ impl RunMetrics {
         Self::with(experiment, &Extras::plain(&experiment.manifest), run)
     }
 
-    /// Same as [`of`](Self::of), with the rest of the log.
+    /// Measures `run` as [`of`](Self::of) does, but also uses the plan's extensions and the other records in `extras`.
     pub(crate) fn with(experiment: &Experiment, extras: &Extras, run: &Run) -> Self {
         let curves: Vec<Curve> = run.events.iter().map(|event| Curve::of(experiment, run, event)).collect();
         Self {

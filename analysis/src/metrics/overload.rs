@@ -1,7 +1,9 @@
-//! The time that the machine added to the events of a real run.
+//! Estimates how much time an overloaded machine added to the events of a run on real nodes, so that the report can
+//! warn of distorted results.
 //!
-//! A busy machine delays each hop twice: the timer of a delay fires late, and a program waits for a processor before
-//! it handles the message. The first is recorded directly. The second shows in the time that the adapter's reads take.
+//! A busy machine delays each hop twice. First, the timer of a delay fault fires late, which the nodes record directly.
+//! Second, a node's program waits for a processor before it handles the message. For programs other than Hearsay, this
+//! wait shows in the time that they take to answer a `read`, the request with which their adapter polls them.
 
 use std::collections::BTreeSet;
 
@@ -12,11 +14,11 @@ use crate::metrics::RunMetrics;
 use crate::metrics::counters::Messages;
 use crate::stats::median;
 
-/// Time per hop below which a machine counts as quiet, milliseconds.
+/// The added time per hop below which a machine does not count as overloaded, in milliseconds.
 const QUIET_HOP_MS: f64 = 3.0;
 
-/// Share of the result from which on the machine's part distorts it. The estimate of that part is on the low side,
-/// since nothing records how long a datagram waits for its adapter.
+/// The share of the median event's time that the machine must add to count as distorting the result. The estimate of
+/// the added time is on the low side, because nothing records how long a datagram waits for its adapter.
 const DISTORTING_SHARE: f64 = 0.1;
 
 /// Evidence that the machine, and not the protocol or the faults, caused much of a run's times.
@@ -24,16 +26,17 @@ const DISTORTING_SHARE: f64 = 0.1;
 pub(crate) struct Overload {
     /// Mean time until a program responded to a read, milliseconds. `None` for Hearsay's nodes.
     pub read_ms: Option<f64>,
-    /// Mean lateness of the timers of delays, milliseconds. `None` without a delay.
+    /// The mean time by which the timers of delay faults fired late, in milliseconds. `None` without a delay fault.
     pub timer_late_ms: Option<f64>,
     /// Typical number of hops to the last node.
     pub hops: u32,
-    /// Median time until all knew, milliseconds. It is the plan's limit if the median event never finished.
+    /// The median time until all nodes knew an event, in milliseconds. It is the plan's time limit if the median event
+    /// never finished.
     pub all_know_ms: f64,
 }
 
 impl Overload {
-    /// Returns the evidence if the machine's part of the median event is large.
+    /// Returns the evidence if the machine added a large share of the median event's time, and `None` otherwise.
     pub(crate) fn of(experiment: &Experiment, extras: &Extras, run: &Run, metrics: &RunMetrics) -> Option<Self> {
         let read_ms = Messages::of(experiment, extras, run).and_then(|messages| messages.read_ms);
         let timer_late_ms = metrics.faults.delay.map(|delay| delay.late_ms);
@@ -57,14 +60,15 @@ impl Overload {
     }
 }
 
-/// Returns the median, over the events, of the most hops that a receipt took.
+/// Returns the median, over the events, of the greatest hop count among an event's receipts.
 fn recorded_hops(run: &Run) -> u32 {
     let longest = run.events.iter().filter_map(|event| event.learnt.values().map(|receipt| receipt.hops).max());
     let longest: Vec<f64> = longest.map(f64::from).collect();
     median(&longest).map_or(0, |hops| hops as u32)
 }
 
-/// Returns the number of edges from the first node to the farthest. Programs do not record their hops.
+/// Returns the number of edges from the first node of `topology` to the farthest node. This stands in for the hop count
+/// of other programs than Hearsay, which do not record their hops.
 fn depth(topology: &Topology, size: u32) -> u32 {
     let neighbours = topology.neighbours(size);
     let mut reached = BTreeSet::from([0]);

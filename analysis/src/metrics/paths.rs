@@ -1,4 +1,4 @@
-//! Paths of the events: by which kind of message, and over how many hops.
+//! Counts how the events of a run reached the nodes: by which kind of message, and over how many hops.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,11 @@ use event_log::record::Via;
 
 use crate::load::{Experiment, Run};
 
-/// The kinds of message with their names, in the order of the tables.
+/// The kinds of message that can carry an event, with their names, in the order in which the report's tables list them.
 pub const VIAS: [(Via, &str); 5] =
     [(Via::Push, "push"), (Via::Pull, "pull"), (Via::Probe, "probe"), (Via::Sync, "sync"), (Via::Message, "message")];
 
-/// First deliveries of a run by kind of message and by distance.
+/// The first deliveries of a run's events, counted by kind of message and by number of hops.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Paths {
     /// Deliveries by kind of message.
@@ -40,7 +40,7 @@ impl Paths {
         self.via.values().sum()
     }
 
-    /// Returns the share of the deliveries that came by `via`, 0 without deliveries.
+    /// Returns the share of the deliveries that came by `via`, or 0 if there were no deliveries.
     #[must_use]
     pub fn share(&self, via: Via) -> f64 {
         self.via.get(&via).copied().unwrap_or(0) as f64 / self.total().max(1) as f64
@@ -54,7 +54,7 @@ impl Paths {
         (total > 0).then(|| sum / total as f64)
     }
 
-    /// Returns the length of the longest path.
+    /// Returns the greatest number of hops, or `None` if there were no deliveries.
     #[must_use]
     pub fn hops_max(&self) -> Option<u32> {
         self.hops.keys().next_back().copied()

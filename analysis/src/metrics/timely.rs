@@ -1,21 +1,23 @@
-//! Deliveries in time: those that were made within the plan's `limit` after their own event's start.
+//! Counts the deliveries of a run that were made in time, that is, within the plan's `limit` after the start of their
+//! event.
 //!
-//! The log also has later deliveries, but only by luck: they are seen if more events or runs follow. So the headline
-//! and the statistics over clusters take an event as unfinished if a node lacked it at that deadline.
+//! The log also has later deliveries, but only by luck: they are recorded only if more events or runs follow. The
+//! report's first screen and the statistics over clusters therefore treat an event as unfinished if any node lacked it
+//! at that deadline.
 
 use crate::curves::Curve;
 use crate::load::{Experiment, Run};
 
-/// The deliveries of one run to nodes that were awake throughout, including the origins.
+/// The deliveries of one run to nodes that were awake throughout, including the nodes that started the events.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Timely {
-    /// One curve per event, up to its deadline.
+    /// One spread curve per event, with only the deliveries up to the event's deadline.
     pub curves: Vec<Curve>,
     /// Deliveries that were due.
     pub due: u64,
-    /// Number of these that were made in time.
+    /// The number of due deliveries that were made in time.
     pub in_time: u64,
-    /// Number of these that were made later.
+    /// The number of due deliveries that were made after the deadline.
     pub late: u64,
 }
 
@@ -28,7 +30,8 @@ impl Timely {
         Self { due: curves.iter().map(|curve| curve.expected as u64).sum(), in_time, late: made - in_time, curves }
     }
 
-    /// Returns each event's time until all knew, milliseconds. It is infinite for an unfinished event.
+    /// Returns each event's time until all nodes knew it, in milliseconds. The time is infinite for an unfinished
+    /// event.
     pub(crate) fn all_know_ms(&self) -> Vec<f64> {
         self.curves.iter().map(|curve| curve.time_to(1.0)).collect()
     }

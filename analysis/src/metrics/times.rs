@@ -1,16 +1,17 @@
-//! Time to inform 50, 90, 99 and 100 % of the expected nodes.
+//! Measures how long the events of a run took to inform 50, 90, 99 and 100 % of the nodes that they had to reach, and
+//! summarises these times over the events.
 
 use crate::curves::Curve;
 use crate::load::Nanos;
 use crate::stats::{Interval, bootstrap_medians, mean_sd, median, percentile_interval, rng};
 
-/// The reported shares.
+/// The shares of the nodes for which times are reported.
 pub const SHARES: [f64; 4] = [0.5, 0.9, 0.99, 1.0];
 
-/// Their names.
+/// The names of the times, in the order of `SHARES`.
 pub const SHARE_NAMES: [&str; 4] = ["t50", "t90", "t99", "t100"];
 
-/// Bootstrap replicates behind each interval.
+/// The number of bootstrap replicates behind each interval.
 pub const REPLICATES: usize = 2000;
 
 /// The times of one run.
@@ -20,11 +21,12 @@ pub struct Times {
     pub events: Vec<[f64; 4]>,
     /// Summaries over the events, in the order of [`SHARES`]. Empty without events.
     pub summary: Vec<Summary>,
-    /// Receipts with a stamp before T0. Small numbers come from the error of the clocks.
+    /// The number of receipts whose timestamp is before the start of their event. A few of them can result from the
+    /// error of the clocks.
     pub before_start: u64,
 }
 
-/// One share's times over the events of a run.
+/// A summary, over the events of a run, of the time to inform one share of the nodes.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Summary {
     /// Median, milliseconds. Infinite if half of the events or more never reached the share.
@@ -38,7 +40,7 @@ pub struct Summary {
 }
 
 impl Summary {
-    /// Returns the upper end of the interval, or the median if the interval has no end.
+    /// Returns the upper end of the interval, or the median if that end is infinite.
     #[must_use]
     pub fn top(&self) -> f64 {
         if self.interval.high.is_finite() { self.interval.high } else { self.median }
@@ -46,7 +48,7 @@ impl Summary {
 }
 
 impl Times {
-    /// Takes the times from `curves`.
+    /// Takes the times from the events' spread curves. `seed` and the index `run` seed the bootstrap.
     #[must_use]
     pub fn of(curves: &[Curve], seed: u64, run: u32) -> Self {
         let events: Vec<[f64; 4]> = curves.iter().map(|curve| SHARES.map(|share| curve.time_to(share))).collect();
@@ -56,6 +58,7 @@ impl Times {
                 summarise(&column, seed, &format!("analysis/median/{run}/{}", SHARE_NAMES[place]))
             })
             .collect();
+
         let before_start = curves.iter().map(|curve| curve.all_ms.iter().filter(|ms| **ms < 0.0).count() as u64).sum();
         Self { events, summary, before_start }
     }
@@ -67,12 +70,14 @@ impl Times {
     }
 }
 
-/// Returns median, interval and spread of one column. `None` if it is empty.
+/// Summarises the times in `column` by their median, its interval and their standard deviation. `seed` and `label` seed
+/// the bootstrap. Returns `None` if the column is empty.
 #[must_use]
 pub fn summarise(column: &[f64], seed: u64, label: &str) -> Option<Summary> {
     let median = median(column)?;
     let medians = bootstrap_medians(column, REPLICATES, &mut rng(seed, label));
     let finite: Vec<f64> = column.iter().copied().filter(|x| x.is_finite()).collect();
+
     Some(Summary {
         median,
         interval: percentile_interval(&medians)?,
@@ -99,6 +104,7 @@ mod tests {
     fn events_that_never_reach_the_last_node_are_counted_and_rank_last() {
         let curves =
             [curve(2, &[0.0, 1.0]), curve(2, &[0.0]), curve(2, &[0.0, 5.0]), curve(2, &[0.0, 3.0]), curve(2, &[0.0])];
+
         let times = Times::of(&curves, 1, 0);
         let last = times.summary[3];
         assert_eq!((last.median, last.censored), (5.0, 2), "1, 3, 5, never, never");

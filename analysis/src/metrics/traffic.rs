@@ -1,20 +1,21 @@
-//! Cost per node: datagrams, bytes, processor time and memory.
+//! Measures what one run of an experiment cost each node in datagrams, bytes, processor time and memory.
 //!
-//! Counts are cumulative over a node's life. The cost of a run is the difference between a node's last and first
-//! snapshot in the run. With only one snapshot it is the difference to the last one before the run, or to the
-//! node's start. All traffic counts, including failure detection and idle rounds.
+//! The nodes record snapshots of counts that are cumulative since their process started. The cost of a run is the
+//! difference between a node's last and first snapshot in the run. If the run has only one snapshot, the cost is
+//! counted from the last snapshot before the run, or from the node's start. All traffic is included, also that of
+//! failure detection and of idle gossip rounds.
 
 use std::collections::BTreeMap;
 
 use crate::load::{Experiment, Extras, Nanos, Run, Snapshot, Stay, Traffic};
 use crate::stats::quantile_sorted;
 
-/// Cost of one run.
+/// The cost of one run, summarised over its nodes.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct TrafficSummary {
     /// Number of nodes with counts.
     pub nodes: usize,
-    /// Time between the two snapshots in seconds, mean over the nodes.
+    /// The time that the counts cover, in seconds, as a mean over the nodes.
     pub seconds: f64,
     /// Datagrams sent per node and second, mean over the nodes.
     pub datagrams_per_second: f64,
@@ -41,13 +42,13 @@ pub struct TrafficSummary {
 /// Traffic that one node sent in a run.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct NodeTraffic {
-    /// Datagrams.
+    /// The number of datagrams sent.
     pub datagrams: u64,
     /// Bytes of UDP payload.
     pub bytes: u64,
-    /// Time in which it was sent, seconds.
+    /// The time in which the traffic was sent, in seconds.
     pub seconds: f64,
-    /// Number of events in that time, if there were any.
+    /// The number of events in the run. `None` if it had none.
     pub events: Option<f64>,
 }
 
@@ -64,9 +65,10 @@ pub fn per_node(experiment: &Experiment, run: &Run) -> Vec<NodeTraffic> {
     of_nodes(experiment, run).into_iter().map(sent).collect()
 }
 
-/// Returns the cost of each node that has counts. A node that was restarted has the sum of its stays.
+/// Returns the cost of each node that has counts in `run`. The costs of a node before and after a restart are added up.
 fn of_nodes(experiment: &Experiment, run: &Run) -> Vec<Spent> {
     let (mut all, mut places): (Vec<Spent>, BTreeMap<&str, usize>) = Default::default();
+
     for stay in &experiment.stays {
         let Some(Spent { counts, took }) = spent(stay, run.index) else { continue };
         let place = *places.entry(&stay.name).or_insert(all.len());
@@ -75,34 +77,40 @@ fn of_nodes(experiment: &Experiment, run: &Run) -> Vec<Spent> {
             None => all.push(Spent { counts, took }),
         }
     }
+
     all
 }
 
-/// Cost of one node in a run, and its time span in nanoseconds.
+/// The cost of one node in a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Spent {
     counts: Traffic,
+    /// The time that the counts cover, in nanoseconds.
     took: Nanos,
 }
 
 impl TrafficSummary {
-    /// Sums up the traffic of `run`. `None` if the log has no usable counts of it.
+    /// Summarises the traffic of `run`. Returns `None` if the log has no usable counts for it.
     #[must_use]
     pub fn of(experiment: &Experiment, run: &Run) -> Option<Self> {
         let spent = of_nodes(experiment, run);
         if spent.is_empty() {
             return None;
         }
+
         let nodes = spent.len() as f64;
         let mean = |of: &dyn Fn(&Spent) -> f64| spent.iter().map(of).sum::<f64>() / nodes;
         let rate = |count: u64, took: Nanos| count as f64 / (took as f64 / 1e9);
+
         let mut resident: Vec<f64> =
             spent.iter().filter_map(|node| node.counts.resident_bytes).map(|bytes| bytes as f64).collect();
         resident.sort_unstable_by(f64::total_cmp);
+
         let events = (!run.events.is_empty()).then_some(run.events.len() as f64);
         let sum = |of: &dyn Fn(&Spent) -> u64| spent.iter().map(of).fold(0, u64::saturating_add);
         let datagrams = sum(&|node| node.counts.datagrams_sent);
         let bytes = sum(&|node| node.counts.bytes_sent);
+
         Some(Self {
             nodes: spent.len(),
             seconds: mean(&|node| node.took as f64 / 1e9),
@@ -123,7 +131,7 @@ impl TrafficSummary {
     }
 }
 
-/// Traffic of a cluster without events, just before a run: means over the nodes.
+/// The traffic of a cluster in the idle time just before a run, when no events spread, as means over the nodes.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Idle {
     /// Datagrams sent per node and second.
@@ -132,21 +140,24 @@ pub(crate) struct Idle {
     pub bytes_per_second: f64,
 }
 
-/// Least idle time that gives a rate. Two counts that follow each other at once do not.
+/// The shortest idle time from which a rate is computed. Two snapshots that follow each other at once give no
+/// meaningful rate.
 const IDLE_MIN: Nanos = 100_000_000;
 
 impl Idle {
-    /// Measures the idle time before `run`. `None` if the log has none.
+    /// Measures the traffic in the idle time before `run`. Returns `None` if the log has no such time.
     pub(crate) fn of(experiment: &Experiment, extras: &Extras, run: &Run) -> Option<Self> {
         let begins = extras.idle.range((run.index, 0)..=(run.index, usize::MAX));
         let spent: Vec<Spent> = begins
             .filter_map(|((_, id), begin)| {
+                // The idle time ends with the node's first snapshot in the run.
                 let end = experiment.stays[*id].traffic.iter().find(|end| end.run == run.index)?;
                 let took = end.at - begin.at;
                 (end.life == begin.life && took >= IDLE_MIN)
                     .then(|| Spent { counts: since(end.counts, begin.counts), took })
             })
             .collect();
+
         let rate = |of: fn(&Traffic) -> u64| {
             spent.iter().map(|node| of(&node.counts) as f64 * 1e9 / node.took as f64).sum::<f64>() / spent.len() as f64
         };
@@ -157,22 +168,25 @@ impl Idle {
     }
 }
 
+/// Returns the mean share of one processor that the nodes used, or `None` if no node reported its processor time.
 fn cpu_share(spent: &[Spent]) -> Option<f64> {
     let told = spent.iter().filter_map(|node| Some(node.counts.cpu_ns? as f64 / node.took as f64));
     let (count, sum) = told.fold((0_u32, 0.0), |(count, sum), share| (count + 1, sum + share));
     (count > 0).then(|| sum / f64::from(count))
 }
 
-/// Subtracts the counters. Memory is a level and stays as it is.
+/// Subtracts the `earlier` counts from the `later` ones. Resident memory is not cumulative, so it keeps the later
+/// value.
 fn since(later: Traffic, earlier: Traffic) -> Traffic {
     combine(later, earlier, u64::saturating_sub)
 }
 
-/// Adds the counters, with the later level of memory.
+/// Adds two sets of counts. Resident memory keeps the later value.
 fn plus(later: Traffic, earlier: Traffic) -> Traffic {
     combine(later, earlier, u64::saturating_add)
 }
 
+/// Applies `with` to each pair of cumulative counts, and takes the resident memory from `later`.
 fn combine(later: Traffic, earlier: Traffic, with: fn(u64, u64) -> u64) -> Traffic {
     Traffic {
         datagrams_sent: with(later.datagrams_sent, earlier.datagrams_sent),
@@ -185,8 +199,11 @@ fn combine(later: Traffic, earlier: Traffic, with: fn(u64, u64) -> u64) -> Traff
     }
 }
 
+/// Returns the cost of one node during `run`. Returns `None` if the node has no snapshot in the run, or if its counts
+/// cover no time.
 fn spent(stay: &Stay, run: u32) -> Option<Spent> {
     let last = stay.traffic.iter().rfind(|snapshot| snapshot.run == run)?;
+
     let same_life = |snapshot: &&Snapshot<Traffic>| snapshot.life == last.life && snapshot.at < last.at;
     let within = stay.traffic.iter().filter(same_life).find(|snapshot| snapshot.run == run);
     let before = stay.traffic.iter().filter(same_life).rfind(|snapshot| snapshot.run < run);
@@ -194,6 +211,7 @@ fn spent(stay: &Stay, run: u32) -> Option<Spent> {
         Some(snapshot) => (snapshot.counts, snapshot.at),
         None => (Traffic::default(), stay.from),
     };
+
     let took = last.at - from;
     (took > 0).then(|| Spent { counts: since(last.counts, base), took })
 }
@@ -228,6 +246,7 @@ mod tests {
     fn a_run_is_charged_from_its_first_to_its_last_snapshot() {
         let stay =
             stay(vec![snapshot(0, 1, 0, 50), snapshot(1, 2, 0, 60), snapshot(1, 3, 0, 65), snapshot(1, 6, 0, 90)]);
+
         let spent = spent(&stay, 1).expect("counts");
         assert_eq!((spent.counts.datagrams_sent, spent.counts.bytes_sent, spent.took), (30, 3000, 4_000_000_000));
         assert_eq!(spent.counts.resident_bytes, Some(7), "memory is a level, not a difference");
@@ -251,6 +270,7 @@ mod tests {
         let mut experiment = empty(plan);
         experiment.stays = vec![stay(vec![first, last]), stay(vec![snapshot(0, 1, 0, 0), snapshot(0, 5, 0, 20)])];
         experiment.stays[1].name = "b".into();
+
         let summary = TrafficSummary::of(&experiment, &experiment.runs[0]).expect("counts");
         assert_eq!(summary.datagrams_per_second, 7.5, "10 and 5 per second");
         assert_eq!(summary.bytes_per_second, 750.0);
@@ -259,6 +279,7 @@ mod tests {
         assert_eq!(summary.resident_median, Some(7.0));
         assert_eq!(summary.seconds, 4.0);
         assert_eq!(summary.datagrams_per_event, None, "there were no events");
+
         experiment.stays[1].name = "a".into();
         let restarted = TrafficSummary::of(&experiment, &experiment.runs[0]).expect("counts");
         assert_eq!((restarted.nodes, restarted.seconds, restarted.datagrams_per_second), (1, 8.0, 7.5));

@@ -1,6 +1,6 @@
-//! Figures. Each is drawn once as SVG, and the PNG is rendered from the same SVG.
+//! Draws the figures of the reports. Each figure is drawn once as SVG, and its PNG is rendered from that SVG.
 //!
-//! Canvases are twice as large as they are shown, because the SVG backend rounds to whole pixels.
+//! A canvas is twice as large as the figure is shown, because the SVG backend rounds coordinates to whole pixels.
 
 pub(crate) mod answer;
 pub(crate) mod departures;
@@ -24,13 +24,13 @@ use thiserror::Error;
 
 pub use self::title::Titles;
 
-/// A figure could not be made.
+/// An error in drawing, rasterising or writing a figure.
 #[derive(Debug, Error)]
 pub enum PlotError {
-    /// The drawing library refused.
+    /// The drawing library returned an error.
     #[error("figure {name}: cannot be drawn: {message}")]
     Draw {
-        /// The figure.
+        /// The name of the figure.
         name: String,
         /// Message of the library.
         message: String,
@@ -38,7 +38,7 @@ pub enum PlotError {
     /// The SVG could not be turned into pixels.
     #[error("figure {name}: cannot be rasterised: {message}")]
     Raster {
-        /// The figure.
+        /// The name of the figure.
         name: String,
         /// Message of the library.
         message: String,
@@ -56,9 +56,9 @@ pub enum PlotError {
 /// A finished figure.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Figure {
-    /// File name without extension; letters, digits and `-`.
+    /// The file name without its extension. It consists of letters, digits and `-`.
     pub name: String,
-    /// Description for readers who cannot see it.
+    /// The alternative text, for readers who cannot see the figure.
     pub alt: String,
     /// Explanation below the figure.
     pub caption: String,
@@ -101,7 +101,8 @@ impl Figure {
     }
 }
 
-/// Turns `text` into a part of a file name: lower-case letters and digits, everything else becomes one `-`.
+/// Turns `text` into a part of a file name. ASCII letters are put in lower case, digits are kept, and each run of other
+/// characters between them becomes one `-`. If nothing remains, the result is `setting`.
 #[must_use]
 pub fn slug(text: &str) -> String {
     let mut slug = String::new();
@@ -112,6 +113,7 @@ pub fn slug(text: &str) -> String {
             slug.push('-');
         }
     }
+
     let slug = slug.trim_matches('-');
     if slug.is_empty() { "setting".to_owned() } else { slug.to_owned() }
 }
