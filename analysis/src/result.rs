@@ -1,4 +1,5 @@
-//! Analyses a result folder: its log and the simulated clusters beside it.
+//! Analyses the *result* of an experiment, the folder with its log and the times of simulated clusters. `Analysis` is
+//! the entry point: it reads the folder, measures the runs, and writes the report.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +16,7 @@ use crate::report::{self, Options, ReportError, terminal};
 use crate::simulated::{self, Absent, Band, Simulated};
 use crate::study::Study;
 
-/// Everything that is known of a result.
+/// The complete analysis of one experiment's result.
 #[derive(Debug, Clone)]
 pub struct Analysis {
     study: Study,
@@ -26,7 +27,7 @@ impl Analysis {
     /// Reads and measures the result at `path`, which is a result folder or its log.
     ///
     /// # Errors
-    /// [`ReadError`] if the log cannot be read. An unusable `simulated.csv` becomes a warning.
+    /// Returns a [`ReadError`] if the log cannot be read. An unusable `simulated.csv` only causes a warning.
     pub fn read(path: &Path) -> Result<Self, ReadError> {
         let (experiment, extras) = load_extended(path)?;
         let simulated = simulated::read(&folder_of(path), &experiment.manifest, &extras);
@@ -43,7 +44,7 @@ impl Analysis {
     /// Writes the report into `folder`, with the same files as [`report::write`]. Returns the path of the HTML page.
     ///
     /// # Errors
-    /// [`ReportError`].
+    /// Returns a [`ReportError`] if a figure cannot be drawn or a file cannot be written.
     pub fn write(&self, folder: &Path) -> Result<PathBuf, ReportError> {
         self.write_with(folder, Titles::Shown)
     }
@@ -51,7 +52,7 @@ impl Analysis {
     /// Same as [`write`](Self::write), with or without titles in the files of the figures.
     ///
     /// # Errors
-    /// [`ReportError`].
+    /// Returns a [`ReportError`] if a figure cannot be drawn or a file cannot be written.
     pub fn write_with(&self, folder: &Path, titles: Titles) -> Result<PathBuf, ReportError> {
         self.write_with_options(folder, Options { titles, ..Options::default() })
     }
@@ -59,7 +60,7 @@ impl Analysis {
     /// Same as [`write`](Self::write), with all choices for the files.
     ///
     /// # Errors
-    /// [`ReportError`].
+    /// Returns a [`ReportError`] if a figure cannot be drawn or a file cannot be written.
     pub fn write_with_options(&self, folder: &Path, options: Options) -> Result<PathBuf, ReportError> {
         report::write_with(&self.study, &self.supplement, folder, options)
     }
@@ -78,20 +79,20 @@ pub fn folder_of(result: &Path) -> PathBuf {
     log.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")).to_path_buf()
 }
 
-/// The parts of a report that a [`Study`] has no field for.
+/// The data that a report needs in addition to a [`Study`].
 #[derive(Debug, Clone)]
 pub(crate) struct Supplement {
-    /// The rest of the log.
+    /// The parts of the log that the study does not hold.
     pub extras: Extras,
-    /// The simulated bands, or the reason why there are none.
+    /// The ranges of the simulated clusters' times (the *bands*), or the reason why there are none.
     pub simulated: Result<Simulated, Absent>,
-    /// The deliveries in time of each run.
+    /// For each run, the deliveries that were made within the plan's time limit.
     pub timely: Vec<Timely>,
-    /// The leaves and crashes of each run whose nodes tell what they know of members.
+    /// For each run, its leaves and crashes. A list is empty if the run's nodes do not record the states of members.
     pub departed: Vec<Vec<Departed>>,
-    /// The events that met each fault of each run.
+    /// For each run and each of its faults, how many events spread while the fault was in effect.
     pub exposure: Vec<Vec<Exposure>>,
-    /// The clusters by setting and size.
+    /// The measured clusters, grouped by setting and size.
     pub groups: Vec<Group>,
 }
 
@@ -102,20 +103,23 @@ impl Supplement {
         let mut departed: Vec<Vec<Departed>> = runs.iter().map(|run| Departed::all(experiment, run)).collect();
         let mut exposure: Vec<Vec<Exposure>> =
             (0..runs.len()).map(|it| Exposure::all(experiment, &runs[it], &timely[it], &departed[it])).collect();
+
+        // If the nodes do not record the states of members, it is unknown when they noticed a leave or crash.
         for place in (0..runs.len()).filter(|place| !extras.has_membership(&runs[*place].key.setting)) {
             departed[place].clear();
             exposure[place].iter_mut().for_each(|it| it.unnoticed = None);
         }
+
         Self { groups: Group::all(study, &extras, &timely), extras, simulated, timely, departed, exposure }
     }
 
-    /// Returns what can be known from `study` alone.
+    /// Builds a supplement from `study` alone, without simulated clusters or the other parts of the log.
     pub(crate) fn plain(study: &Study) -> Self {
         let manifest = &study.experiment.manifest;
         Self::of(study, Extras::plain(manifest), Err(Absent::of(manifest)))
     }
 
-    /// Returns the simulated band of a size and setting.
+    /// Returns the simulated band of a size and setting. A setting that ran another program than Hearsay has none.
     pub(crate) fn band(&self, key: &RunKey) -> Option<&Band> {
         self.simulated.as_ref().ok()?.get(key).filter(|_| self.extras.program(&key.setting).is_none())
     }
@@ -125,7 +129,9 @@ impl Supplement {
         self.groups.iter().any(|group| group.program.is_some())
     }
 
-    /// Returns true if the settings are rivals, and the first is no reference: programs, protocols or swept values.
+    /// Returns true if the settings are alternatives to be compared, so that the first one is not the reference for the
+    /// others. That is the case if there are several settings, and the plan has other programs, protocols for single
+    /// settings, or a sweep.
     pub(crate) fn compares(&self) -> bool {
         let extensions = &self.extras.plan.extensions;
         let has_rivals = self.has_programs() || extensions.settings.iter().any(|setting| setting.protocol.is_some());

@@ -1,4 +1,7 @@
-//! The band of simulated clusters, from the file `simulated.csv` that `gossip-sim times` writes into a result folder.
+//! Reads the times of simulated clusters, against which a report checks the times of real clusters. They are in the
+//! file `simulated.csv`, which `gossip-sim times` writes into a result folder.
+//!
+//! The *band* is the range in which the middle 95 % of the simulated clusters lie.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +18,8 @@ use crate::stats::{Interval, percentile_interval};
 /// Name of the file in a result folder.
 pub(crate) const FILE: &str = "simulated.csv";
 
-/// Share of reports in which chance alone may put a row beyond its limits, if clusters scatter log-normally.
+/// The share of reports in which chance alone may put a row of the summary table beyond its limits, assuming that the
+/// clusters' times are log-normally distributed.
 pub(crate) const FALSE_ALARMS: f64 = 0.05;
 
 /// The bands by size and setting.
@@ -24,31 +28,32 @@ pub(crate) type Simulated = BTreeMap<RunKey, Band>;
 /// The middle 95 % of the simulated clusters of one size and setting.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Band {
-    /// Each cluster's median time until all knew, milliseconds.
+    /// Each cluster's median time until all nodes knew an event, in milliseconds.
     pub clusters: Vec<f64>,
-    /// Numbers of informed nodes, ascending, each with the clusters' median times until then, milliseconds.
+    /// For ascending numbers of informed nodes, the middle 95 % of the clusters' median times to reach that number, in
+    /// milliseconds.
     pub informed: Vec<(u32, Interval)>,
-    /// The clusters' median times until all knew, milliseconds.
+    /// The middle 95 % of the clusters' median times until all nodes knew an event, in milliseconds.
     pub all_know: Interval,
 }
 
 /// Reason why a result has no band.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Absent {
-    /// The result is a simulation.
+    /// The result itself comes from the simulator.
     Simulation,
-    /// The plan has an application.
+    /// The plan has an application, which the simulator cannot run.
     Application,
-    /// All settings ran other programs.
+    /// All settings ran other programs than Hearsay, which the simulator cannot run.
     Program,
-    /// There is no file.
+    /// The result has no `simulated.csv`.
     NoFile,
-    /// The file cannot be used: the error and its remedy.
+    /// The file cannot be used. The text gives the error and its remedy.
     Unusable(String),
 }
 
 impl Absent {
-    /// Returns the reason why the result of `manifest` has no file.
+    /// Returns the reason why the result with this `manifest` has no `simulated.csv`.
     pub(crate) fn of(manifest: &Manifest) -> Self {
         if manifest.backend == Backend::Sim {
             Self::Simulation
@@ -82,14 +87,17 @@ pub(crate) fn read(folder: &Path, manifest: &Manifest, extras: &Extras) -> Resul
     if manifest.plan.settings.iter().all(|setting| extras.program(&setting.name).is_some()) {
         return Err(Absent::Program);
     }
+
     let path = folder.join(FILE);
     if !path.exists() {
         return Err(Absent::of(manifest));
     }
+
     parse(&path).map_err(|error| Absent::Unusable(format!("{error}. Write the file again with gossip-sim times.")))
 }
 
 fn parse(path: &Path) -> Result<Simulated, String> {
+    // The times in milliseconds, by size and setting, then by cluster, then by the number of informed nodes.
     let mut groups: BTreeMap<RunKey, BTreeMap<u64, BTreeMap<u32, f64>>> = BTreeMap::new();
     input::read(path, &["size", "setting", "cluster", "informed", "ms"], |row| {
         let key = RunKey { size: row.whole("size")?, setting: row.text("setting").to_owned() };
@@ -97,6 +105,7 @@ fn parse(path: &Path) -> Result<Simulated, String> {
         cluster.insert(row.whole("informed")?, row.amount("ms")?);
         Ok(())
     })?;
+
     Ok(groups
         .into_iter()
         .filter_map(|(key, clusters)| Some((key, Band::of(&clusters.into_values().collect::<Vec<_>>())?)))
@@ -104,8 +113,9 @@ fn parse(path: &Path) -> Result<Simulated, String> {
 }
 
 impl Band {
-    /// Takes the band from each cluster's times by the number of informed nodes. If nodes sleep or leave, clusters
-    /// may end at different numbers; beyond its last one a cluster has its time until all knew.
+    /// Computes the band from each cluster's times, which are keyed by the number of informed nodes. If nodes sleep or
+    /// leave, the clusters may end at different numbers. For numbers beyond its last one, a cluster contributes its
+    /// time until all nodes knew. Returns `None` if there are no times.
     fn of(clusters: &[BTreeMap<u32, f64>]) -> Option<Self> {
         let until = |informed: u32| {
             let time =
@@ -114,22 +124,28 @@ impl Band {
             times.sort_unstable_by(f64::total_cmp);
             percentile_interval(&times)
         };
+
         let longest = clusters.iter().max_by_key(|cluster| cluster.keys().next_back())?;
         let informed = longest.keys().filter_map(|count| Some((*count, until(*count)?))).collect();
         let values = clusters.iter().filter_map(|cluster| Some(*cluster.last_key_value()?.1)).collect();
         Some(Self { clusters: values, informed, all_know: until(u32::MAX)? })
     }
 
-    /// Returns the range within which chance explains the mean of `further` clusters, in a report that judges `rows`
-    /// such means. The rows share [`FALSE_ALARMS`] equally (Bonferroni). The range includes the band, and for one
-    /// cluster all simulated ones. It has no upper end if one of these did not finish. `None` if they are too few.
+    /// Returns the range within which chance explains the mean time of `further` measured clusters, in a report that
+    /// judges `rows` such means. Returns `None` if there are too few simulated clusters.
+    ///
+    /// The rows share [`FALSE_ALARMS`] equally (Bonferroni). The range always includes the band. If `further` is 1, it
+    /// also includes every simulated cluster. It has no upper end if a simulated cluster did not finish.
     pub(crate) fn limits(&self, further: usize, rows: usize) -> Option<Interval> {
         let finite: Vec<f64> = self.clusters.iter().copied().filter(|ms| ms.is_finite()).collect();
         let predicted = prediction(&finite, further, 1.0 - FALSE_ALARMS / rows as f64).unwrap_or(self.all_know);
-        // Times are not always log-normal: those of few hops come in steps.
+
+        // The prediction is widened to the observed times, because times are not always log-normal: the times of events
+        // that take few hops come in steps.
         let seen = self.clusters.iter().copied().filter(|ms| further == 1 || ms.is_infinite());
         let values = || seen.clone().chain([predicted.low, predicted.high, self.all_know.low, self.all_know.high]);
         let limits = Interval { low: values().fold(f64::INFINITY, f64::min), high: values().fold(0.0, f64::max) };
+
         (self.clusters.len() >= CLUSTERS_MIN).then_some(limits)
     }
 }
@@ -149,8 +165,10 @@ mod tests {
             let limits = Band::of(&clusters).and_then(|band| band.limits(1, 5)).expect("40 clusters");
             !(limits.low..=limits.high).contains(&(factor * times.sample(&mut rng)))
         };
+
         let by_chance = (0..400).filter(|_| (0..5).any(|_| is_marked(1.0))).count();
         let slower = (0..100).filter(|_| is_marked(1.3)).count();
+
         assert!(by_chance <= 40 && slower >= 95, "{by_chance} of 400, {slower} of 100");
     }
 }

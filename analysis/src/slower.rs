@@ -1,7 +1,9 @@
-//! Decides whether results are slower than their baseline by more than a tolerance, for use in CI.
+//! Decides whether a candidate's results are slower than those of a baseline by more than a tolerance. `gossip-analysis
+//! compare --fail-if-slower` uses this as a check in CI.
 //!
-//! The unit is the cluster, and its value is the median time until all knew. A size and setting is slower only if the
-//! whole 95 % interval of the ratio is beyond the tolerance, so that chance alone seldom fails a check.
+//! Each cluster contributes one value: the median time until all nodes knew an event. The candidate is slower at a size
+//! and setting only if the whole 95 % interval of the ratio is beyond the tolerance, so that chance alone seldom fails
+//! a check.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -33,10 +35,11 @@ impl FromStr for Tolerance {
     }
 }
 
-/// The results of one side of a comparison.
+/// The experiment results on one side of a comparison, either the baseline or the candidate.
 #[derive(Debug, Clone)]
 pub struct Side {
     experiments: Vec<Experiment>,
+    /// For each of `experiments`, the parts of its log that an `Experiment` does not hold.
     extras: Vec<Extras>,
 }
 
@@ -44,7 +47,7 @@ impl Side {
     /// Reads the results at `paths`.
     ///
     /// # Errors
-    /// [`ReadError`].
+    /// Returns a [`ReadError`] if a result cannot be read.
     pub fn read(paths: &[PathBuf]) -> Result<Self, ReadError> {
         let (experiments, extras) = paths.iter().map(|path| load_extended(path)).collect::<Result<_, _>>()?;
         Ok(Self { experiments, extras })
@@ -56,21 +59,24 @@ impl Side {
         &self.experiments
     }
 
-    /// Returns each result with the rest of its log.
+    /// Returns each result together with the parts of its log that an `Experiment` does not hold.
     pub(crate) fn results(&self) -> impl Iterator<Item = (&Experiment, &Extras)> {
         self.experiments.iter().zip(&self.extras)
     }
 
-    /// Returns seed and value of each complete cluster. Every planned size and setting has an entry.
+    /// Returns the seed and the median time (milliseconds) of each cluster whose run is complete, by size and setting.
+    /// Every planned size and setting has an entry, even if it has no such cluster.
     fn clusters(&self) -> BTreeMap<&RunKey, Vec<(u64, f64)>> {
         let planned = self.extras.iter().flat_map(|extras| &extras.planned);
         let mut clusters: BTreeMap<_, _> = planned.map(|run| (&run.key, Vec::new())).collect();
+
         for (experiment, extras) in self.results() {
             for run in experiment.runs.iter().filter(|run| run.outcome == Outcome::Complete) {
                 let value = median(&Timely::of(experiment, run).all_know_ms());
                 clusters.entry(&run.key).or_default().extend(value.map(|ms| (extras.seed(experiment, run.index), ms)));
             }
         }
+
         clusters
     }
 }
@@ -79,9 +85,12 @@ impl Side {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Verdict {
     pub(crate) unfinished: Unfinished,
+    /// The numbers of clusters of the baseline and of the candidate.
     clusters: [usize; 2],
+    /// The largest ratio that the tolerance allows.
     limit: f64,
-    /// `None` if only the baseline's events reach all nodes in time.
+    /// The candidate's time divided by the baseline's, with its 95 % interval. It is `None` if the median event of one
+    /// of the candidate's clusters did not reach all nodes in time.
     pub(crate) ratio: Option<(f64, Interval)>,
 }
 
@@ -97,11 +106,13 @@ impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (limit, [baseline, candidate]) = (self.limit, self.clusters);
         write!(f, "{}: ", self.unfinished.title)?;
+
         let unfinished =
             if self.unfinished.is_any() { format!("; {}", self.unfinished.words()) } else { String::new() };
         let Some((ratio, Interval { low, high })) = self.ratio else {
             return write!(f, "SLOWER: a cluster's median event did not reach all nodes in time{unfinished}");
         };
+
         let passes = if self.unfinished.counts[1].unfinished > 0 { "the median is not slower" } else { "passes" };
         let judgement = if self.is_slower() {
             format!("SLOWER: the whole interval exceeds {limit:.3}")
@@ -110,6 +121,7 @@ impl fmt::Display for Verdict {
         } else {
             passes.to_owned()
         };
+
         write!(
             f,
             "ratio {ratio:.3}, 95 % interval {low:.3} to {high:.3} ({candidate} clusters against {baseline}): \
@@ -121,31 +133,38 @@ impl fmt::Display for Verdict {
 /// Judges `candidate` at each size and setting of `baseline`.
 ///
 /// # Errors
-/// The reason why one of them cannot be judged, with the remedy.
+/// Returns a message with the reason and the remedy if a size and setting cannot be judged.
 pub fn judge(baseline: &Side, candidate: &Side, tolerance: Tolerance) -> Result<Vec<Verdict>, String> {
     let (candidates, unfinished) = (candidate.clusters(), Unfinished::all(baseline, candidate));
+
     let verdict = |(key, baseline): (&RunKey, Vec<(u64, f64)>)| {
         let unfinished =
             unfinished.iter().find(|it| it.key == *key).expect("every size and setting is counted").clone();
         let place = |what: String| format!("{}: {what}", unfinished.title);
+
         let a = values("baseline", &baseline).map_err(place)?;
         let b = values("candidate", candidates.get(key).map_or(&[], Vec::as_slice)).map_err(place)?;
         if a.iter().any(|ms| ms.is_infinite()) {
             let what = "a median event of the baseline did not reach all nodes in time: raise the plan's limit";
             return Err(place(what.to_owned()));
         }
+
         let ratio = ratio(&a, &b);
         if ratio.is_none() && b.iter().all(|ms| ms.is_finite()) {
             return Err(place("a cluster took no time, so there is no ratio: remove this size".to_owned()));
         }
+
         Ok(Verdict { unfinished, clusters: [a.len(), b.len()], limit: 1.0 + tolerance.0, ratio })
     };
+
     baseline.clusters().into_iter().map(verdict).collect()
 }
 
-/// Returns the values of `clusters` if they are enough independent ones.
+/// Returns the times of `clusters`, which are pairs of seed and time. Fails if two clusters have the same seed, or if
+/// there are too few clusters for an interval. `side` names the side in the error message.
 fn values(side: &str, clusters: &[(u64, f64)]) -> Result<Vec<f64>, String> {
     let remedy = "write repeat = 5 in the plan, or give more results with other seeds";
+
     let repeated =
         (1..clusters.len()).find(|place| clusters[..*place].iter().any(|(seed, _)| *seed == clusters[*place].0));
     if let Some(place) = repeated {
@@ -154,11 +173,13 @@ fn values(side: &str, clusters: &[(u64, f64)]) -> Result<Vec<f64>, String> {
             clusters[place].0
         ));
     }
+
     if clusters.len() < CLUSTERS_MIN {
         return Err(format!(
             "an interval needs {CLUSTERS_MIN} complete clusters, and the {side} has {}: {remedy}",
             clusters.len()
         ));
     }
+
     Ok(clusters.iter().map(|(_, ms)| *ms).collect())
 }

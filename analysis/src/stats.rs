@@ -1,15 +1,16 @@
-//! Quantiles, bootstrap intervals, weighted least squares, information criteria and tests. All are pure functions,
-//! and their tests compare them with values worked out by hand.
+//! Provides the statistics for the reports: quantiles, bootstrap intervals, weighted least squares, information
+//! criteria and significance tests. All are pure functions, and the unit tests compare them with values worked out by
+//! hand.
 //!
-//! A time that was never reached is `f64::INFINITY`. Order statistics can handle it: a median is finite as long as
-//! less than half of the sample is censored. No function drops such a time.
+//! A time that was never reached (a *censored* time) is `f64::INFINITY`. Order statistics can handle it: a median is
+//! finite as long as less than half of the sample is censored. No function drops such a time.
 
 use rand_core::Rng;
 use rand_xoshiro::Xoshiro256PlusPlus;
 use rand_xoshiro::rand_core::SeedableRng;
 
-/// Returns the random number generator of the analysis, seeded by the log's master seed and a label. So the same
-/// log always gives the same report.
+/// Returns a random number generator that is seeded by the log's master seed and a label, so that the same log always
+/// gives the same report.
 #[must_use]
 pub fn rng(master_seed: u64, label: &str) -> Xoshiro256PlusPlus {
     Xoshiro256PlusPlus::seed_from_u64(netem::seed::child(master_seed, label))
@@ -24,7 +25,7 @@ pub fn below(rng: &mut impl Rng, n: usize) -> usize {
     ((u128::from(rng.next_u64()) * n as u128) >> 64) as usize
 }
 
-/// Draws a number in 0..1, uniformly, with 53 bits.
+/// Draws a number uniformly from 0..1, with 53 random bits.
 pub fn unit(rng: &mut impl Rng) -> f64 {
     (rng.next_u64() >> 11) as f64 * (1.0 / (1u64 << 53) as f64)
 }
@@ -38,8 +39,9 @@ pub struct Interval {
     pub high: f64,
 }
 
-/// Returns the `q` quantile of `sample`, which it sorts in place: linear between order statistics (type 7 of
-/// Hyndman and Fan 1996). Infinite if one of these is infinite. `None` if the sample is empty.
+/// Returns the `q` quantile of `sample`, and sorts the sample in place. The quantile is interpolated linearly between
+/// two order statistics (type 7 of Hyndman and Fan 1996), and is infinite if either of them is. Returns `None` if the
+/// sample is empty.
 pub fn quantile(sample: &mut [f64], q: f64) -> Option<f64> {
     sample.sort_unstable_by(f64::total_cmp);
     quantile_sorted(sample, q)
@@ -54,6 +56,7 @@ pub fn quantile_sorted(sorted: &[f64], q: f64) -> Option<f64> {
     if share == 0.0 {
         return Some(sorted[low]);
     }
+
     let high = sorted[(low + 1).min(last)];
     Some(if high.is_infinite() { high } else { sorted[low] + share * (high - sorted[low]) })
 }
@@ -71,6 +74,7 @@ pub fn mean_sd(sample: &[f64]) -> Option<(f64, f64)> {
     if sample.len() < 2 {
         return None;
     }
+
     let n = sample.len() as f64;
     let mean = sample.iter().sum::<f64>() / n;
     let square = sample.iter().map(|x| (x - mean).powi(2)).sum::<f64>();
@@ -89,6 +93,7 @@ pub fn bootstrap_medians(sample: &[f64], replicates: usize, rng: &mut impl Rng) 
             quantile(&mut draw, 0.5).expect("the sample is not empty")
         })
         .collect();
+
     medians.sort_unstable_by(f64::total_cmp);
     medians
 }
@@ -106,7 +111,7 @@ pub struct Line {
     pub a: f64,
     /// Slope.
     pub b: f64,
-    /// Σ ((y − a − b·x)² / variance).
+    /// The χ² of the fit: Σ ((y − a − b·x)² / variance).
     pub chi2: f64,
 }
 
@@ -125,6 +130,7 @@ pub fn weighted_line(points: &[(f64, f64, f64)]) -> Option<Line> {
     if !points.iter().all(|(x, y, v)| x.is_finite() && y.is_finite() && *v > 0.0 && v.is_finite()) {
         return None;
     }
+
     let weight: f64 = points.iter().map(|(_, _, v)| 1.0 / v).sum();
     let mean = |of: fn(&(f64, f64, f64)) -> f64| points.iter().map(|p| of(p) / p.2).sum::<f64>() / weight;
     let (mean_x, mean_y) = (mean(|p| p.0), mean(|p| p.1));
@@ -133,6 +139,7 @@ pub fn weighted_line(points: &[(f64, f64, f64)]) -> Option<Line> {
     if sxx <= weight * 1e-18 || points.len() < 2 {
         return None;
     }
+
     let b = sxy / sxx;
     let a = mean_y - b * mean_x;
     let chi2 = points.iter().map(|(x, y, v)| (y - a - b * x).powi(2) / v).sum();
@@ -146,9 +153,9 @@ pub fn aic(chi2: f64, parameters: usize) -> f64 {
     chi2 + 2.0 * parameters as f64
 }
 
-/// Returns how many standard deviations `count` successes lie above the `expected` number out of `trials`. This is
-/// the binomial z for equal probabilities. For unequal ones the true variance is smaller, so the result is too
-/// close to 0. `None` if the outcome is certain.
+/// Returns by how many standard deviations `count` successes in `trials` lie above the `expected` number. This is the
+/// binomial z, which assumes that all trials have the same probability. With unequal probabilities the true variance is
+/// smaller, so the result is too close to 0. Returns `None` if the outcome is certain.
 #[must_use]
 pub fn binomial_z(count: u64, trials: u64, expected: f64) -> Option<f64> {
     let variance = expected * (1.0 - expected / trials as f64);
@@ -158,10 +165,13 @@ pub fn binomial_z(count: u64, trials: u64, expected: f64) -> Option<f64> {
 /// Returns Wilson's 95 % interval for a probability, from `count` successes in `trials`. `None` without trials.
 #[must_use]
 pub fn wilson(count: u64, trials: u64) -> Option<Interval> {
+    /// The 97.5 % quantile of the standard normal distribution.
     const Z: f64 = 1.959_963_985;
+
     if trials == 0 {
         return None;
     }
+
     let (n, p) = (trials as f64, count as f64 / trials as f64);
     let centre = p + Z * Z / (2.0 * n);
     let half = Z * (p * (1.0 - p) / n + Z * Z / (4.0 * n * n)).sqrt();
@@ -177,14 +187,17 @@ pub fn kolmogorov_smirnov(a: &[f64], b: &[f64]) -> Option<(f64, f64)> {
     if a.is_empty() || b.is_empty() {
         return None;
     }
+
     let sorted = |sample: &[f64]| {
         let mut sample = sample.to_vec();
         sample.sort_unstable_by(f64::total_cmp);
         sample
     };
     let (a, b) = (sorted(a), sorted(b));
+
     let share = |sample: &[f64], x: f64| sample.partition_point(|y| *y <= x) as f64 / sample.len() as f64;
     let distance = a.iter().chain(&b).map(|&x| (share(&a, x) - share(&b, x)).abs()).fold(0.0, f64::max);
+
     let size = (a.len() as f64 * b.len() as f64 / (a.len() + b.len()) as f64).sqrt();
     let lambda = (size + 0.12 + 0.11 / size) * distance;
     Some((distance, kolmogorov_tail(lambda)))
@@ -192,9 +205,11 @@ pub fn kolmogorov_smirnov(a: &[f64], b: &[f64]) -> Option<(f64, f64)> {
 
 /// Returns P(K > λ) of Kolmogorov's distribution: 2 Σ (−1)^(j−1) e^(−2 j² λ²).
 fn kolmogorov_tail(lambda: f64) -> f64 {
+    // For small λ the series converges slowly, and the probability is practically 1.
     if lambda < 0.2 {
         return 1.0;
     }
+
     let term = |j: i32| {
         let size = (-2.0 * f64::from(j * j) * lambda * lambda).exp();
         if j % 2 == 1 { size } else { -size }

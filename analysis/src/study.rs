@@ -1,4 +1,8 @@
-//! Measures a whole log: every run, and for every setting its times against N with fits and predictions.
+//! Computes the measurements of a whole experiment log, from which the report is written.
+//!
+//! A `Study` has the metrics of every *run*, the measurement of one setting (a variant of the experiment) on one
+//! cluster. For every setting it also has the times against the cluster size N, with fitted growth laws and the
+//! prediction of a model.
 
 use std::net::SocketAddr;
 
@@ -14,7 +18,7 @@ use crate::stats::{kolmogorov_smirnov, median, rng};
 use crate::theory;
 use crate::theory::phases::Model;
 
-/// All contents of the report.
+/// The log of an experiment, with the measurements that are computed from it.
 #[derive(Debug, Clone)]
 pub struct Study {
     /// The log.
@@ -25,28 +29,30 @@ pub struct Study {
     pub settings: Vec<SettingStudy>,
 }
 
-/// One setting over all sizes.
+/// The measurements of one setting over all cluster sizes.
 #[derive(Debug, Clone)]
 pub struct SettingStudy {
     /// Name of the setting.
     pub name: String,
     /// The name as a part of file names, different for each setting.
     pub slug: String,
-    /// Indices of its runs in [`Experiment::runs`], the smallest size first. Only runs with events. A plan with
-    /// repetitions has several runs of each size.
+    /// The indices of the setting's runs in [`Experiment::runs`], ordered by cluster size. Runs without events are left
+    /// out. A plan with repetitions has several runs of each size.
     pub runs: Vec<usize>,
-    /// The comparison of the laws for each share, or the reason why there is none.
+    /// For each share of the nodes (50, 90, 99 and 100 %), the comparison of the fits in log N and log log N, or the
+    /// reason why there is none.
     pub fits: Vec<Result<Comparison, String>>,
     /// The prediction without fitted parameters, or the reason why there is none.
     pub prediction: Result<Prediction, String>,
 }
 
-/// Prediction of the random-phase model for one setting.
+/// The prediction for one setting, from the model in which each node gossips at its own random phase.
 #[derive(Debug, Clone)]
 pub struct Prediction {
     /// The model. All its parameters come from the plan.
     pub model: Model,
-    /// Time per doubling of N in the growth phase, milliseconds, from the eigenvalue equation.
+    /// The time that each doubling of N adds to the phase of exponential growth, in milliseconds, from the model's
+    /// eigenvalue equation. It is `None` if that equation does not apply.
     pub doubling_ms: Option<f64>,
     /// One prediction per size.
     pub sizes: Vec<PredictedSize>,
@@ -63,8 +69,8 @@ pub struct PredictedSize {
     pub tests: [(f64, f64); 4],
 }
 
-/// Returns the number of simulated events for a size. Large clusters need fewer, since their events vary less and
-/// cost more.
+/// Returns how many events to simulate for a cluster size. Large clusters get fewer, since their events vary less and
+/// cost more to simulate.
 fn simulations(size: u32) -> usize {
     match size {
         0..=600 => 400,
@@ -74,36 +80,41 @@ fn simulations(size: u32) -> usize {
 }
 
 impl Study {
-    /// Measures all runs of `experiment`. That lacks the plan's extensions, such as a setting's own protocol or
-    /// program; [`Analysis`](crate::result::Analysis) knows them.
+    /// Measures all runs of `experiment`. An `Experiment` lacks the plan's extensions, such as a setting's own protocol
+    /// or program. Use [`Analysis`](crate::result::Analysis) to take them into account.
     #[must_use]
     pub fn of(experiment: Experiment) -> Self {
         let extras = Extras::plain(&experiment.manifest);
         Self::with(experiment, &extras)
     }
 
-    /// Same as [`of`](Self::of), with the rest of the log.
+    /// Same as [`of`](Self::of), but also uses `extras`, the parts of the log that an `Experiment` does not hold.
     pub(crate) fn with(experiment: Experiment, extras: &Extras) -> Self {
         let metrics: Vec<RunMetrics> =
             experiment.runs.iter().map(|run| RunMetrics::with(&experiment, extras, run)).collect();
+
         let mut names: Vec<String> = experiment.manifest.plan.settings.iter().map(|s| s.name.clone()).collect();
         for run in &experiment.runs {
             if !names.contains(&run.key.setting) {
                 names.push(run.key.setting.clone());
             }
         }
+
         let mut settings: Vec<SettingStudy> = Vec::new();
         for name in &names {
+            // Different names can give the same slug, so a later setting gets a number appended.
             let taken = |candidate: &String| settings.iter().any(|setting| setting.slug == *candidate);
             let numbered = (2..).map(|number| format!("{}-{number}", slug(name)));
             let slug = std::iter::once(slug(name)).chain(numbered).find(|candidate| !taken(candidate));
             settings.extend(slug.and_then(|slug| SettingStudy::of(&experiment, extras, &metrics, name, slug)));
         }
+
         Self { experiment, metrics, settings }
     }
 }
 
 impl SettingStudy {
+    /// Measures the setting called `name` over all its sizes. Returns `None` if it has no run with events.
     fn of(experiment: &Experiment, extras: &Extras, metrics: &[RunMetrics], name: &str, slug: String) -> Option<Self> {
         let runs = &experiment.runs;
         let mut places: Vec<usize> = (0..runs.len())
@@ -116,6 +127,7 @@ impl SettingStudy {
             return None;
         }
         places.sort_by_key(|place| runs[*place].key.size);
+
         let seed = experiment.manifest.seed;
         let times = |share: usize| -> Vec<SizeTimes> {
             by_size(experiment, &places)
@@ -125,6 +137,7 @@ impl SettingStudy {
         let fits = (0..SHARES.len())
             .map(|share| compare(&times(share), seed, &format!("{name}/{}", SHARE_NAMES[share])))
             .collect();
+
         let label = label::setting(&experiment.manifest.plan, name);
         let prediction = match experiment.manifest.plan.setting(name) {
             Some(setting) => extras
@@ -136,26 +149,31 @@ impl SettingStudy {
                 .map(|model| predict(model, &places, experiment, metrics, name)),
             None => Err(format!("No prediction is drawn: the plan has no setting \"{name}\".")),
         };
+
         Some(Self { name: name.to_owned(), slug, runs: places, fits, prediction })
     }
 }
 
-/// Divides the runs at `places`, which are sorted by size, into those of each size.
+/// Groups run indices by cluster size, and returns each size with its indices. `places` must be sorted by size.
 pub(crate) fn by_size<'a>(experiment: &'a Experiment, places: &'a [usize]) -> impl Iterator<Item = (u32, &'a [usize])> {
     let size = |place: &usize| experiment.runs[*place].key.size;
     places.chunk_by(move |a, b| size(a) == size(b)).map(move |places| (size(&places[0]), places))
 }
 
-/// Returns the times to one share (an index into [`SHARES`]) of all events of the runs at `places`.
+/// Returns the times to inform one share of the nodes, for all events of the runs whose indices are `places`. `share`
+/// is an index into [`SHARES`].
 pub(crate) fn pooled(metrics: &[RunMetrics], places: &[usize], share: usize) -> Vec<f64> {
     places.iter().flat_map(|place| metrics[*place].times.column(share)).collect()
 }
 
+/// Simulates `model` at each cluster size of the runs whose indices are `places`, and tests the measured times against
+/// the simulated ones. `name` is the setting's name, which seeds the simulation.
 fn predict(model: Model, places: &[usize], experiment: &Experiment, metrics: &[RunMetrics], name: &str) -> Prediction {
     let sizes = by_size(experiment, places)
         .map(|(size, places)| {
             let run = &experiment.runs[places[0]];
             let simulated = simulate(&model, &calls(&model, experiment, run), experiment.manifest.seed, name);
+
             let column = |share: usize| simulated.iter().map(|times| times[share]).collect::<Vec<f64>>();
             let each: [usize; 4] = [0, 1, 2, 3];
             PredictedSize {
@@ -167,23 +185,28 @@ fn predict(model: Model, places: &[usize], experiment: &Experiment, metrics: &[R
             }
         })
         .collect();
+
     Prediction { doubling_ms: model.doubling_ms(), model, sizes }
 }
 
-/// Returns the calls per round of each node of `run`. With a heavy tail the address of a node determines them.
+/// Returns how many gossip calls each node of `run` makes per round. With a heavy-tailed fan-out, that number depends
+/// on the node's address.
 pub(crate) fn calls(model: &Model, experiment: &Experiment, run: &Run) -> Vec<u32> {
     let nowhere = SocketAddr::from(([0, 0, 0, 0], 0));
     let there = experiment.stays.iter().filter(|stay| stay.present(run.from));
     let addrs: Vec<SocketAddr> = there.map(|stay| stay.addr.unwrap_or(nowhere)).collect();
+
     (0..run.key.size as usize)
         .map(|node| model.fanout.calls(addrs.get(node).unwrap_or(&nowhere), run.key.size))
         .collect()
 }
 
-/// Returns the times of simulated events, in the order of [`SHARES`].
+/// Simulates events in a cluster whose nodes make `calls` per round. Returns each event's times in the order of
+/// [`SHARES`].
 fn simulate(model: &Model, calls: &[u32], seed: u64, name: &str) -> Vec<[f64; 4]> {
     let size = calls.len();
     let mut rng = rng(seed, &format!("analysis/theory/{name}/{size}"));
+
     (0..simulations(size as u32))
         .map(|_| {
             let reached_ms = model.spread(calls, &mut rng);

@@ -1,8 +1,10 @@
-//! Tests whether two samples come from one distribution, and measures how far they are apart.
+//! Tests whether two samples come from one distribution, and measures how far they are apart. `gossip-analysis compare`
+//! uses this to compare how events spread in two sets of results.
 //!
-//! The smallest unit is one value or one curve per event. The times of an event's nodes depend on each other, so
-//! they are never pooled. The events of one cluster also depend on each other, because they share its phases and
-//! seeds: see [`Unit`]. A sample is therefore a list of clusters, each with its events.
+//! The smallest unit is one value or one curve per event. The times at which the nodes receive one event depend on each
+//! other, so they are never pooled. The events of one cluster also depend on each other, because they share the
+//! cluster's seeds and its nodes' gossip phases: see [`Unit`]. A sample is therefore a list of clusters, each with its
+//! events.
 //!
 //! The p-values come from permutations of the units between the samples. They are exact for any size, including
 //! ties and events that never arrived, if the units are exchangeable. If there are few ways to divide the units,
@@ -35,22 +37,26 @@ impl Unit {
 pub struct Test {
     /// The statistic.
     pub statistic: f64,
-    /// The share of all ways to divide the units whose statistic is as large. If there are too many ways, random
-    /// ones are drawn: (1 + permutations with a statistic as large) / (1 + permutations) (Phipson and Smyth 2010).
+    /// The share of all ways to divide the units between the samples whose statistic is at least as large. If there are
+    /// too many ways, random ones are drawn, and p is (1 + permutations with a statistic at least as large) / (1 +
+    /// permutations) (Phipson and Smyth 2010).
     pub p: f64,
 }
 
-/// Two samples put together: the unit of each event, and the units of the first sample.
+/// The units of two samples, pooled for a permutation test.
 struct Pool {
+    /// For each event, the index of its unit.
     unit: Vec<usize>,
+    /// For each unit, true if it belongs to the first sample.
     of_a: Vec<bool>,
 }
 
 impl Pool {
-    /// Puts two samples together. `None` if one is empty.
+    /// Pools two samples. Returns `None` if one of them has no events.
     fn of<T>(a: &[Vec<T>], b: &[Vec<T>]) -> Option<Self> {
         let unit = Unit::of([a.len(), b.len()]);
         let mut pool = Self { unit: Vec::new(), of_a: Vec::new() };
+
         for (sample, of_a) in [(a, true), (b, false)] {
             let before = pool.of_a.len();
             for events in sample.iter().map(Vec::len).filter(|events| *events > 0) {
@@ -63,6 +69,7 @@ impl Pool {
                 return None;
             }
         }
+
         Some(pool)
     }
 
@@ -73,9 +80,11 @@ impl Pool {
         sizes
     }
 
-    /// Returns the statistic of the samples themselves, and of other ways to divide their units.
+    /// Runs the permutation test. `statistic` receives a division of the units, with true for those in the first
+    /// sample. All divisions are evaluated if there are at most `permutations`, and otherwise that many random ones.
     fn permute(&self, permutations: usize, rng: &mut impl Rng, statistic: impl Fn(&[bool]) -> f64) -> Permuted {
         let here = statistic(&self.of_a);
+
         let mut of_a = self.of_a.clone();
         let all = ways(of_a.len(), of_a.iter().filter(|of_a| **of_a).count()) <= permutations as f64;
         let mut others = Vec::new();
@@ -91,16 +100,19 @@ impl Pool {
                 statistic(&of_a)
             }));
         }
+
         let reached = others.iter().filter(|other| at_least(**other, here)).count();
-        // All ways include the samples themselves. For random ways they are added.
+        // The list of all divisions includes the observed one. To a random selection it must be added.
         let itself = usize::from(!all);
         let p = (reached + itself) as f64 / (others.len() + itself) as f64;
         Permuted { test: Test { statistic: here, p }, others }
     }
 }
 
+/// The outcome of a permutation test.
 struct Permuted {
     test: Test,
+    /// The statistic of each division that was evaluated.
     others: Vec<f64>,
 }
 
@@ -110,7 +122,7 @@ pub fn ways(units: usize, chosen: usize) -> f64 {
     (0..chosen).map(|k| (units - k) as f64 / (chosen - k) as f64).product::<f64>().round()
 }
 
-/// Moves to the next arrangement in lexicographic order. Returns false after the last.
+/// Rearranges `labels` into their next permutation in lexicographic order. Returns false if they are in the last one.
 fn next_arrangement(labels: &mut [bool]) -> bool {
     let Some(place) = (1..labels.len()).rev().find(|place| !labels[place - 1] && labels[*place]) else { return false };
     labels.swap(place - 1, place);
@@ -125,13 +137,16 @@ pub fn kolmogorov_smirnov(a: &[Vec<f64>], b: &[Vec<f64>], permutations: usize, r
     let values = a.iter().chain(b).flatten().copied();
     let mut events: Vec<(f64, usize)> = values.zip(pool.unit.iter().copied()).collect();
     events.sort_by(|x, y| x.0.total_cmp(&y.0));
+
     Some(pool.permute(permutations, rng, |of_a| ks_distance(&events, of_a)).test)
 }
 
-/// Returns the largest distance between the distribution functions, from the sorted values and the unit of each.
+/// Returns the largest distance between the distribution functions of the two samples. `events` has each value with its
+/// unit, sorted by value, and `of_a` says which units are in the first sample.
 fn ks_distance(events: &[(f64, usize)], of_a: &[bool]) -> f64 {
     let a = events.iter().filter(|(_, unit)| of_a[*unit]).count();
     let (step_a, step_b) = (1.0 / a as f64, 1.0 / (events.len() - a) as f64);
+
     let (mut below_a, mut below_b, mut distance) = (0_usize, 0_usize, 0.0_f64);
     for (place, (value, unit)) in events.iter().enumerate() {
         if of_a[*unit] {
@@ -139,35 +154,42 @@ fn ks_distance(events: &[(f64, usize)], of_a: &[bool]) -> f64 {
         } else {
             below_b += 1;
         }
-        // Equal values count together. So do infinite ones.
+
+        // The distance is measured only after the last of several equal values, which may be infinite.
         if events.get(place + 1).is_none_or(|(next, _)| next != value) {
             distance = distance.max((below_a as f64 * step_a - below_b as f64 * step_b).abs());
         }
     }
+
     distance
 }
 
-/// The energy test over whole curves (Székely and Rizzo 2004): twice the mean distance between the samples, minus
-/// the mean distances within each. The distance of two curves is the L2 norm of their difference, √∫(f − g)² dt.
-/// This is a Hilbert space, so the statistic is 0 only for equal distributions (Lyons 2013). Its unit is √ms.
-/// `None` if a sample is empty.
+/// Runs the energy test over whole curves (Székely and Rizzo 2004). Returns `None` if a sample is empty.
+///
+/// The statistic is twice the mean distance between the samples, minus the mean distances within each. The distance of
+/// two curves is the L2 norm of their difference, √∫(f − g)² dt. This is a Hilbert space, so the statistic is 0 only
+/// for equal distributions (Lyons 2013). It is measured in √ms.
 pub fn energy(a: &[Vec<Curve>], b: &[Vec<Curve>], permutations: usize, rng: &mut impl Rng) -> Option<Test> {
     let pool = Pool::of(a, b)?;
     let curves: Vec<&Curve> = a.iter().chain(b).flatten().collect();
     let horizon = horizon(curves.iter().copied());
     let sizes = pool.sizes();
-    // Sums of the distances between the events of two units. Within a unit each pair is added once here, but must
-    // count twice.
+
+    // For each pair of units, `sums` holds the sum of the distances between their events. A pair of events within one
+    // unit is added only once here, although the statistic must count it twice.
     let mut sums = vec![0.0_f64; sizes.len() * sizes.len()];
     for (x, unit_x) in pool.unit.iter().enumerate() {
         for (y, unit_y) in pool.unit[..x].iter().enumerate() {
             sums[unit_x * sizes.len() + unit_y] += curve_distance(curves[x], curves[y], horizon);
         }
     }
+
     Some(pool.permute(permutations, rng, |of_a| energy_of(&sums, &sizes, of_a)).test)
 }
 
-/// Returns the statistic. `sums` is a lower triangle, row by row: each unit with itself and those before it.
+/// Returns the energy statistic for the division `of_a` of the units. `sums` is a square matrix of summed distances,
+/// stored row by row, of which only the lower triangle and the diagonal are used. `sizes` has the number of events in
+/// each unit.
 fn energy_of(sums: &[f64], sizes: &[usize], of_a: &[bool]) -> f64 {
     let (mut within_a, mut within_b, mut between) = (0.0, 0.0, 0.0);
     let (mut a, mut b) = (0, 0);
@@ -182,6 +204,7 @@ fn energy_of(sums: &[f64], sizes: &[usize], of_a: &[bool]) -> f64 {
             }
         }
     }
+
     let (a, b) = (a as f64, b as f64);
     // Each pair within a sample was added once, and counts twice.
     2.0 * between / (a * b) - 2.0 * within_a / (a * a) - 2.0 * within_b / (b * b)
@@ -192,7 +215,7 @@ fn horizon<'c>(curves: impl Iterator<Item = &'c Curve>) -> f64 {
     curves.filter_map(|curve| curve.reached_ms.last().copied()).fold(0.0, f64::max)
 }
 
-/// Returns √∫(f − g)² dt from 0 to `until` for two curves of shares.
+/// Returns √∫(f − g)² dt from 0 to `until`, where each curve gives the share of informed nodes over time.
 fn curve_distance(f: &Curve, g: &Curve, until: f64) -> f64 {
     square_between(f, g, until).sqrt()
 }
@@ -212,28 +235,33 @@ pub struct Area {
 pub fn area_between(a: &[Vec<Curve>], b: &[Vec<Curve>], permutations: usize, rng: &mut impl Rng) -> Option<Area> {
     let pool = Pool::of(a, b)?;
     let sizes = pool.sizes();
-    // Time, unit and height of each step.
+
+    // Each step of a curve is stored as its time, its unit and its height.
     let mut steps: Vec<(f64, usize, f64)> = Vec::new();
     for (curve, unit) in a.iter().chain(b).flatten().zip(&pool.unit) {
         let height = 1.0 / curve.expected.max(1) as f64;
         steps.extend(curve.reached_ms.iter().map(|time| (time.max(0.0), *unit, height)));
     }
     steps.sort_unstable_by(|x, y| x.0.total_cmp(&y.0).then(x.1.cmp(&y.1)));
+
     let mut permuted = pool.permute(permutations, rng, |of_a| area_of(&steps, &sizes, of_a));
     let by_chance_ms = quantile(&mut permuted.others, 0.95).unwrap_or(f64::NAN);
     Some(Area { ms: permuted.test.statistic, by_chance_ms, p: permuted.test.p })
 }
 
+/// Returns the area between the two mean curves for the division `of_a` of the units. `steps` must be sorted by time.
 fn area_of(steps: &[(f64, usize, f64)], sizes: &[usize], of_a: &[bool]) -> f64 {
     let events =
         |wanted: bool| sizes.iter().zip(of_a).filter(|(_, of_a)| **of_a == wanted).map(|(size, _)| *size).sum();
     let (a, b): (usize, usize) = (events(true), events(false));
+
     let (mut area, mut level, mut from) = (0.0, 0.0_f64, 0.0);
     for &(time, unit, height) in steps {
         area += level.abs() * (time - from);
         level += if of_a[unit] { height / a as f64 } else { -height / b as f64 };
         from = time;
     }
+
     area
 }
 
@@ -242,6 +270,7 @@ fn square_between(f: &Curve, g: &Curve, until: f64) -> f64 {
     let (f_step, g_step) = (1.0 / f.expected.max(1) as f64, 1.0 / g.expected.max(1) as f64);
     let (mut f_times, mut g_times) = (f.reached_ms.iter().peekable(), g.reached_ms.iter().peekable());
     let (mut square, mut level, mut from) = (0.0, 0.0_f64, 0.0);
+
     loop {
         let (next_f, next_g) = (f_times.peek().copied(), g_times.peek().copied());
         let f_is_next = match (next_f, next_g) {
@@ -250,6 +279,7 @@ fn square_between(f: &Curve, g: &Curve, until: f64) -> f64 {
             (None, Some(_)) => false,
             (None, None) => return square + level * level * (until - from),
         };
+
         let (times, step) = if f_is_next { (&mut f_times, f_step) } else { (&mut g_times, -g_step) };
         let time = times.next().map_or(until, |time| time.clamp(from, until));
         square += level * level * (time - from);
@@ -262,17 +292,17 @@ fn square_between(f: &Curve, g: &Curve, until: f64) -> f64 {
 pub struct Distance {
     /// The value of `b` minus that of `a`.
     pub difference: f64,
-    /// Its 95 % bootstrap interval.
+    /// The 95 % bootstrap interval of `difference`.
     pub interval: Interval,
     /// The difference divided by the value of `a`.
     pub relative: f64,
-    /// Its 95 % bootstrap interval.
+    /// The 95 % bootstrap interval of `relative`.
     pub relative_interval: Interval,
 }
 
-/// Returns the difference of the statistic `of` between two samples. For the intervals each sample is drawn again
-/// with replacement (percentile bootstrap): its clusters if there are several, otherwise its values. `None` if a
-/// sample is empty or a value is not finite.
+/// Returns the difference of the statistic `of` between two samples. The intervals are percentile bootstrap intervals,
+/// which resample a sample's clusters if it has several, and otherwise its values. Returns `None` if a sample is empty,
+/// or if the difference or the relative difference is not finite.
 pub fn distance<T: Copy>(
     a: &[Vec<T>],
     b: &[Vec<T>],
@@ -284,6 +314,7 @@ pub fn distance<T: Copy>(
     if all_a.is_empty() || all_b.is_empty() {
         return None;
     }
+
     let (value_a, value_b) = (of(&mut all_a), of(&mut all_b));
     let (mut differences, mut relatives) = (Vec::new(), Vec::new());
     for _ in 0..replicates {
@@ -291,6 +322,7 @@ pub fn distance<T: Copy>(
         differences.push(b - a);
         relatives.push(b / a - 1.0);
     }
+
     let interval = |values: &mut Vec<f64>| {
         values.sort_unstable_by(f64::total_cmp);
         percentile_interval(values)
@@ -301,9 +333,11 @@ pub fn distance<T: Copy>(
         relative: value_b / value_a - 1.0,
         relative_interval: interval(&mut relatives)?,
     };
+
     (distance.difference.is_finite() && distance.relative.is_finite()).then_some(distance)
 }
 
+/// Resamples with replacement: whole clusters if there are several, and otherwise the values of the only cluster.
 fn drawn_again<T: Copy>(sample: &[Vec<T>], rng: &mut impl Rng) -> Vec<T> {
     match sample {
         [only] => only.iter().map(|_| only[below(rng, only.len())]).collect(),
@@ -329,24 +363,27 @@ pub fn lag_one(values: &[f64]) -> Option<f64> {
     if values.len() < 3 || values.iter().any(|value| !value.is_finite()) {
         return None;
     }
+
     let mean = values.iter().sum::<f64>() / values.len() as f64;
     let square: f64 = values.iter().map(|value| (value - mean).powi(2)).sum();
     let product: f64 = values.windows(2).map(|pair| (pair[0] - mean) * (pair[1] - mean)).sum();
     (square > 0.0).then(|| product / square)
 }
 
-/// Adjusts the p-values of several tests, so that the probability of any false alarm among them stays at the level
-/// (Holm 1979).
+/// Adjusts the p-values of several tests, so that the probability of any false alarm among them does not exceed the
+/// significance level (Holm 1979).
 #[must_use]
 pub fn holm(p: &[f64]) -> Vec<f64> {
     let mut order: Vec<usize> = (0..p.len()).collect();
     order.sort_by(|x, y| p[*x].total_cmp(&p[*y]));
+
     let mut adjusted = vec![0.0; p.len()];
     let mut least = 0.0_f64;
     for (rank, place) in order.into_iter().enumerate() {
         least = least.max(p[place] * (p.len() - rank) as f64).min(1.0);
         adjusted[place] = least;
     }
+
     adjusted
 }
 

@@ -1,5 +1,6 @@
-//! Counts the unfinished events of the two sides of a comparison: those that a node still lacked when the wait ended.
-//! A median does not show them until they are half of all events.
+//! Counts the unfinished events on the two sides of a comparison, the baseline and the candidate. An event is
+//! unfinished if a node still lacked it when the wait for it ended. `gossip-analysis compare` reports these events
+//! separately, because a median does not show them until they are half of all events.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -27,7 +28,7 @@ pub struct Unfinished {
     pub(crate) key: RunKey,
     /// Size and setting in words.
     pub(crate) title: String,
-    /// Those of the baseline and of the candidate.
+    /// The counts of the baseline and of the candidate, in that order.
     pub(crate) counts: [Count; 2],
 }
 
@@ -49,6 +50,7 @@ impl Unfinished {
                 }
             }
         }
+
         let title = |key: &RunKey| crate::label::compared([baseline.experiments(), candidate.experiments()], key);
         all.into_iter().map(|(key, counts)| Self { key: key.clone(), title: title(key), counts }).collect()
     }
@@ -59,7 +61,7 @@ impl Unfinished {
         self.counts.iter().any(|count| count.unfinished > 0)
     }
 
-    /// Describes the counts.
+    /// Describes the unfinished events of both sides in words.
     pub(crate) fn words(&self) -> String {
         let [a, b] = self.counts;
         let name = if b.unfinished > 0 { "UNFINISHED" } else { "unfinished" };
@@ -73,9 +75,11 @@ impl Unfinished {
 /// Returns the number of the candidate's unfinished events.
 ///
 /// # Errors
-/// If it has none but lacks events, which might be unfinished: the reason, with the remedy.
+/// Returns a message with the reason and the remedy if the candidate has no unfinished events but lacks some runs or
+/// events, since the missing ones might have been unfinished.
 pub fn in_candidate(all: &[Unfinished]) -> Result<usize, String> {
     let unfinished = all.iter().map(|it| it.counts[1].unfinished).sum();
+
     for Unfinished { title, counts: [_, Count { events, planned, .. }], .. } in all.iter().filter(|_| unfinished == 0) {
         if *planned == 0 {
             return Err(format!("{title}: the candidate has no such run: give both sides the same sizes and settings"));
@@ -86,6 +90,7 @@ pub fn in_candidate(all: &[Unfinished]) -> Result<usize, String> {
             ));
         }
     }
+
     Ok(unfinished)
 }
 

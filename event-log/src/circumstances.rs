@@ -1,4 +1,5 @@
-//! Describes the circumstances of a run: machine, build and time. The master and the simulator both use it.
+//! Describes the circumstances of an experiment (machine, build and time) for the manifest, the first line of its log.
+//! Both the master, which runs experiments on real nodes, and the simulator use this module.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -8,13 +9,13 @@ use crate::clock;
 use crate::manifest::{Machine, Manifest};
 use crate::plan::{Backend, Plan};
 
-/// Environment variable with the commit that the programs were built from. The build sets it, or the master's
-/// caller where there is no checkout, as in a container.
+/// The environment variable with the commit that the programs were built from. It is set either during the build, or by
+/// whoever starts the master in a place without a checkout, such as a container.
 pub const COMMIT_VARIABLE: &str = "HEARSAY_COMMIT";
 /// Environment variable that says whether the checkout differed from the commit: `true` or `false`.
 pub const DIRTY_VARIABLE: &str = "HEARSAY_DIRTY";
 
-/// Source that the programs were built from.
+/// The version of the source code that the programs were built from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Build {
     /// Commit, or `unknown`.
@@ -24,27 +25,32 @@ pub struct Build {
 }
 
 impl Build {
-    /// Returns the build that the environment names, at run time or else at build time. Without it, the build is
-    /// that of the checkout around the first of `places` that is in one.
+    /// Returns the build that the environment variables name, at run time or else at build time. If they are not set,
+    /// asks git about the first of `places` that lies within a checkout.
     #[must_use]
     pub fn find(places: &[&Path]) -> Self {
         let variable = |name: &str, built: Option<&str>| {
             std::env::var(name).ok().or_else(|| built.map(str::to_owned)).filter(|value| !value.is_empty())
         };
+
         if let Some(commit) = variable(COMMIT_VARIABLE, option_env!("HEARSAY_COMMIT")) {
             let dirty = variable(DIRTY_VARIABLE, option_env!("HEARSAY_DIRTY")).is_some_and(|value| value == "true");
             return Self { commit, dirty };
         }
+
         let mut commits = places.iter().filter_map(|place| Some((place, git(place, &["rev-parse", "HEAD"])?)));
         let Some((place, commit)) = commits.next() else {
             return Self { commit: "unknown".to_owned(), dirty: false };
         };
+
         // Untracked files count, because the commit does not contain them. The plan may be one of them.
         let dirty = git(place, &["status", "--porcelain"]).is_none_or(|changes| !changes.is_empty());
         Self { commit, dirty }
     }
 }
 
+/// Runs git in the folder `place`, or in its parent folder if `place` is a file. Returns the trimmed output, or `None`
+/// if git fails.
 fn git(place: &Path, arguments: &[&str]) -> Option<String> {
     let folder = if place.is_dir() { place } else { place.parent().filter(|p| !p.as_os_str().is_empty())? };
     let output =
@@ -77,7 +83,7 @@ pub fn describe(name: String, plan: &Plan, backend: Backend, build: Build, start
     }
 }
 
-/// Formats `yyyymmdd-hhmmss` in UTC, for the name of a folder.
+/// Formats `time` as `yyyymmdd-hhmmss` in UTC, for the name of a result folder.
 #[must_use]
 pub fn stamp(time: SystemTime) -> String {
     let text = humantime::format_rfc3339_seconds(time).to_string();
@@ -92,6 +98,7 @@ fn machine() -> Machine {
     // The width of these C types depends on the machine.
     #[allow(clippy::useless_conversion)]
     let memory_bytes = u64::from(memory.totalram) * u64::from(memory.mem_unit);
+
     Machine {
         cpu: cpu_model(&std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default()),
         cores: std::thread::available_parallelism().map_or(1, |n| u32::try_from(n.get()).unwrap_or(u32::MAX)),
@@ -143,6 +150,7 @@ mod tests {
         if !require_that(!is_named, "an environment without HEARSAY_COMMIT") {
             return;
         }
+
         assert_eq!(Build::find(&[outside.path()]), Build { commit: "unknown".to_owned(), dirty: false });
         let inside = Path::new(env!("CARGO_MANIFEST_DIR"));
         if require(&[need::GIT_CHECKOUT]) {

@@ -1,9 +1,11 @@
-//! The clock behind `at_ns`.
+//! Reads the clock from which the records of an experiment get their timestamps (`at_ns`), and identifies that clock,
+//! so that processes can tell whether they share it. The module also reads the processor time of the process.
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// Returns `CLOCK_BOOTTIME` in nanoseconds: it counts while the machine is suspended, so that old events do not seem young afterwards. All
-/// processes under one running kernel read the same clock, also in containers.
+/// Returns `CLOCK_BOOTTIME` in nanoseconds. This clock keeps counting while the machine is suspended, so that old
+/// events do not seem recent afterwards. All processes under one running kernel read the same clock, also in
+/// containers.
 #[must_use]
 pub fn now_ns() -> u64 {
     read(ClockId::Boottime)
@@ -22,17 +24,20 @@ fn read(clock: ClockId) -> u64 {
     seconds * 1_000_000_000 + nanos
 }
 
-/// Returns the identity of the running kernel, or an empty text if it is unknown. Two processes with the same
-/// non-empty identity read the same clock. So in a time namespace the identity includes the offset of the clock.
+/// Returns the identity of the running kernel, or an empty string if it is unknown. Two processes with the same
+/// non-empty identity read the same clock. To keep that true, the identity includes the clock's offset if the process
+/// is in a time namespace.
 #[must_use]
 pub fn boot_id() -> String {
     let read = |path| std::fs::read_to_string(path).unwrap_or_default();
     identity(read("/proc/sys/kernel/random/boot_id").trim(), &read("/proc/self/timens_offsets"))
 }
 
-/// `offsets` has a line for each clock: its name or number, seconds and nanoseconds (time_namespaces(7)).
+/// Appends the offset of `CLOCK_BOOTTIME` to `boot_id`, unless that offset is zero. `offsets` has a line for each
+/// clock, with its name or number, seconds and nanoseconds (time_namespaces(7)).
 fn identity(boot_id: &str, offsets: &str) -> String {
     let offset = offsets.lines().find_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        // 7 is the number of `CLOCK_BOOTTIME`.
         ["boottime" | "7", seconds, nanos] if (seconds, nanos) != ("0", "0") => Some(format!("/{seconds}/{nanos}")),
         _ => None,
     });

@@ -1,5 +1,6 @@
-//! The schema of experiments: plans ([`plan`]), the circumstances of a run ([`manifest`]), its records
-//! ([`record`]), and the messages between the master and its nodes ([`control`]).
+//! Defines the data formats of the laboratory's gossip experiments: plans ([`plan`]), the circumstances of a run
+//! ([`manifest`]), its records ([`record`]), and the messages between the nodes and the master, the program that
+//! conducts an experiment ([`control`]).
 //!
 //! A log is a file of JSON Lines. Its first line is the [`manifest::Manifest`], every other line is a
 //! [`record::Line`]. Only [`write::Writer`] and [`read::read`] know the file format, and only this crate defines
@@ -32,7 +33,7 @@ pub use gossip_core::protocol;
 #[allow(deprecated)]
 pub use gossip_node::keyring;
 
-/// Version of everything in this crate that is stored or sent: `major.minor`. A reader refuses an unknown major
+/// The version, `major.minor`, of everything in this crate that is stored or sent. A reader refuses an unknown major
 /// version and ignores unknown fields.
 pub const SCHEMA: Version = Version { major: 1, minor: 5 };
 

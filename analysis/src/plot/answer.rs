@@ -1,4 +1,7 @@
-//! The figures of the findings: informed containers against time, rounds against N, and time against datagrams.
+//! Draws the figures of `experiments/FINDINGS.md`, which answers whether gossip can inform N nodes in O(log log N)
+//! rounds: informed containers against time, rounds against N, and time against datagrams.
+//!
+//! `gossip-analysis answer` writes these figures. A report shows a small version of the rounds against N at its top.
 
 use std::collections::BTreeMap;
 
@@ -16,31 +19,34 @@ use crate::plot::style::{
 use crate::plot::{Figure, PlotError, raster, sizes};
 use crate::stats::Interval;
 
+/// The width and height of a full-size figure, in pixels.
 const SIZE: (u32, u32) = (1400, 860);
 
-/// One measurement of a strategy.
+/// One measurement of a gossip strategy.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Point {
     /// Name of the strategy.
     pub strategy: String,
     /// Probability that a datagram is lost.
     pub loss: f64,
-    /// Nodes or datagrams.
+    /// The number of nodes in a figure of rounds, or the datagrams per node and second in the figure of cost.
     pub x: f64,
-    /// Rounds or milliseconds.
+    /// The rounds, or in the figure of cost the milliseconds, until all nodes know the event.
     pub y: f64,
-    /// Interval of `y`.
+    /// The confidence interval of `y`.
     pub interval: Interval,
 }
 
-/// Draws the curves of each size.
+/// Draws the number of informed containers against time, from the curves of the events at each cluster size.
 pub(crate) fn informed(sizes: &BTreeMap<u32, Vec<Curve>>) -> Result<Figure, PlotError> {
     let title = "Informed containers against time";
     let end = sizes.values().map(|curves| axis_end(curves).0).fold(1.0, f64::max);
+
     Figure::draw("informed".to_owned(), title.to_owned(), String::new(), SIZE, |area| {
         let events = events_in_words(sizes.values().map(Vec::len));
         let rest =
             titled(area, title, &format!("thin lines: {events} events for each size; thick lines: their median"))?;
+
         let axes = ["time since the event's start (ms)", "containers that know the event"];
         sizes::draw(&rest, sizes, end, axes, |size| format!("{size} containers"))
     })
@@ -59,9 +65,11 @@ fn strategies(points: &[Point]) -> Vec<(&str, RGBColor)> {
             names.push((&point.strategy, colors[names.len() % colors.len()]));
         }
     }
+
     names
 }
 
+/// Returns the distinct loss probabilities of `points`, in ascending order.
 fn losses(points: &[Point]) -> Vec<f64> {
     let mut losses: Vec<f64> = points.iter().map(|point| point.loss).collect();
     losses.sort_unstable_by(f64::total_cmp);
@@ -76,45 +84,54 @@ fn loss_entry(points: &[Point], mark: Mark) -> Option<(String, RGBColor, Mark)> 
     (!percents.is_empty()).then(|| (format!("with {} % loss", percents.join(", ")), GREY, mark))
 }
 
-/// Draws rounds against N on a log log N axis: all strategies, and beside them the fastest on a larger scale.
+/// Draws rounds against N on a log log N axis. The left panel shows all strategies, and the right panel enlarges the
+/// range of the fastest ones.
 pub(crate) fn rounds(points: &[Point]) -> Result<Figure, PlotError> {
     let title = "Rounds until all nodes know, against N";
     let most = points.iter().map(|point| point.y).fold(1.0, f64::max);
+
     Figure::draw("rounds".to_owned(), title.to_owned(), String::new(), SIZE, |area| {
         let rest =
             titled(area, title, "each step on the axis squares N: log log N is a straight line, log N bends upwards")?;
         let entries = strategies(points).into_iter().map(|(name, color)| (name.to_owned(), color, Mark::Line(5)));
         let rest = legend(&rest, &entries.chain(loss_entry(points, Mark::Dashed)).collect::<Vec<_>>())?;
+
         let (left, right) = rest.split_horizontally(SIZE.0 / 2);
         rounds_panel(&left, points, "rounds", most * 1.05, 5)?;
         rounds_panel(&right, points, "rounds, enlarged", (fastest(points) * 2.3).clamp(1.0, most * 1.05), 5).map(drop)
     })
 }
 
-/// Returns the least number of rounds at the largest size.
+/// Returns the rounds that the fastest strategy needs at the largest cluster size.
 fn fastest(points: &[Point]) -> f64 {
     let largest = points.iter().map(|point| point.x).fold(0.0, f64::max);
     points.iter().filter(|point| point.x == largest).map(|point| point.y).fold(f64::INFINITY, f64::min)
 }
 
-/// Draws the strategies without loss on the small canvas of a report's first screen, with their names beside them.
+/// Draws rounds against N without loss, on the small canvas used at the top of a report. Each strategy's name is
+/// written beside its line.
 pub(crate) fn laws(points: &[Point]) -> Result<Figure, PlotError> {
     let points: Vec<Point> = points.iter().filter(|point| point.loss == 0.0).cloned().collect();
     let caption = "Computed from models of synchronous rounds without loss; nothing here was measured in this run. On \
                    this axis log log N is a straight line, and log N bends upwards.";
     let alt = "Rounds until all nodes know against N in the models, for each strategy".to_owned();
+
     Figure::draw("model-rounds".to_owned(), alt, caption.to_owned(), small::SIZE, |area| {
         let rest = small::head(area, "Models, not this run: rounds against N", &[])?;
+
+        // The names take a column on the right, so `names` is the x coordinate at which that column begins.
         let widest = points.iter().map(|point| raster::text_width(&point.strategy, small::TYPE)).max().unwrap_or(0);
         let names = small::SIZE.0 as i32 - widest.min(400) - 8;
         let (plot, _) = rest.split_horizontally(names + 10);
+
         let top = points.iter().map(|point| point.y * 1.05).fold(1.0, f64::max).min(fastest(&points) * 7.0).max(1.0);
         let ends = rounds_panel(&plot, &points, "rounds until all know, in the model", top, 0)?;
         small::name_ends(&rest, names, ends)
     })
 }
 
-/// Draws the lines up to `top`, with points of `radius`. Returns the ends of the lines without loss.
+/// Draws one panel of rounds against N, with a line for each strategy and loss. The vertical axis ends at `top`, and
+/// `radius` is the size of the points. Returns where each line without loss ends, so that the caller can label it.
 fn rounds_panel(
     area: &Area<'_>,
     points: &[Point],
@@ -129,6 +146,7 @@ fn rounds_panel(
         &Axis { range: low..high, title: "nodes N (log log scale)", label: &plain, labels: 0 },
         &Axis { range: 0.0..top, title, label: &plain, labels: 10 },
     )?;
+
     let ticks = [(1, "10"), (2, "10²"), (4, "10⁴"), (8, "10⁸"), (16, "10¹⁶"), (32, "10³²")];
     let ticks = ticks.map(|(exponent, label)| (log_log(10f64.powi(exponent)), label.to_owned()));
     small::ticks(
@@ -136,12 +154,14 @@ fn rounds_panel(
         &chart,
         &ticks.into_iter().filter(|(place, _)| (low..high).contains(place)).collect::<Vec<_>>(),
     )?;
+
     let mut ends = Vec::new();
     for (name, color) in strategies(points) {
         for loss in losses(points) {
             let own = points.iter().filter(|point| point.strategy == name && point.loss == loss);
             let mut line: Vec<(f64, f64)> = own.map(|point| (log_log(point.x), point.y)).collect();
             line.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
+
             if loss > 0.0 {
                 chart.draw_series(DashedLineSeries::new(below(&line, top), 10, 7, stroke(color, 3)))?;
             } else {
@@ -154,6 +174,7 @@ fn rounds_panel(
             }
         }
     }
+
     Ok(ends)
 }
 
@@ -166,21 +187,24 @@ fn below(line: &[(f64, f64)], top: f64) -> Vec<(f64, f64)> {
     kept
 }
 
-/// Draws the time until all know against the datagrams that it costs.
+/// Draws the time until all nodes know an event against the datagrams that each strategy sends.
 pub(crate) fn cost(points: &[Point]) -> Result<Figure, PlotError> {
     let title = "Time against datagrams";
     let right = points.iter().map(|point| point.x).fold(1.0, f64::max) * 1.25;
     let top = points.iter().map(|point| point.interval.high.max(point.y)).fold(1.0, f64::max) * 1.06;
+
     Figure::draw("cost".to_owned(), title.to_owned(), String::new(), SIZE, |area| {
         let rest = titled(area, title, "lower left is better; bars: 95 % intervals over clusters")?;
         let entries =
             [("without loss".to_owned(), GREY, Mark::Point)].into_iter().chain(loss_entry(points, Mark::Ring));
         let rest = legend(&rest, &entries.collect::<Vec<_>>())?;
+
         let mut chart = chart(
             &rest,
             &Axis { range: 0.0..right, title: "datagrams sent per node and second", label: &plain, labels: 10 },
             &Axis { range: 0.0..top, title: "median time until all know (ms)", label: &plain, labels: 9 },
         )?;
+
         for (name, color) in strategies(points) {
             let mut own: Vec<&Point> = points.iter().filter(|point| point.strategy == name).collect();
             own.sort_by(|a, b| a.loss.total_cmp(&b.loss));
@@ -188,6 +212,7 @@ pub(crate) fn cost(points: &[Point]) -> Result<Figure, PlotError> {
                 own.iter().map(|point| (point.x, point.y)),
                 color.mix(0.5).stroke_width(2),
             ))?;
+
             for Point { loss, x, y, interval, .. } in &own {
                 let fill = if *loss > 0.0 { WHITE } else { color };
                 chart.draw_series([
@@ -197,10 +222,12 @@ pub(crate) fn cost(points: &[Point]) -> Result<Figure, PlotError> {
                 chart
                     .draw_series([PathElement::new(vec![(*x, interval.low), (*x, interval.high)], stroke(color, 3))])?;
             }
+
             let last = own[own.len() - 1];
             let (x, y) = small::pixel(&rest, &chart, (last.x, last.y));
             rest.draw(&Text::new(name.to_owned(), (x + 18, y - 6), text_style(23.0, INK, false, MIDDLE_LEFT)))?;
         }
+
         Ok(())
     })
 }

@@ -1,4 +1,7 @@
-//! The two figures of the report's first screen: informed nodes against time, and time against N on a log log N axis.
+//! Draws the two figures at the top of a report: informed nodes against time, and the time until all nodes know an
+//! event against N, on a log log N axis.
+//!
+//! Both figures can show a grey *band*, the range in which 95 % of simulated clusters with the same plan lie.
 
 use plotters::element::{Circle, PathElement};
 use plotters::prelude::{LineSeries, Polygon};
@@ -13,22 +16,22 @@ use crate::plot::{Figure, PlotError};
 use crate::simulated::Band;
 use crate::stats::median;
 
-/// Most thin lines of one size and setting.
+/// The maximum number of single events that are drawn as thin lines for one size and setting.
 const LINES_MAX: usize = 40;
 
-/// Most points of a median curve.
+/// The maximum number of node counts at which a median curve is evaluated.
 const POINTS_MAX: usize = 256;
 
-/// One size under one setting.
+/// The data of one cluster size under one setting (a variant of the experiment).
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Series<'a> {
     /// The measured clusters.
     pub group: &'a Group,
-    /// The simulated ones.
+    /// The band of the simulated clusters, if there is one.
     pub band: Option<&'a Band>,
 }
 
-/// Returns the entries of the legend that both figures have: the settings, and the band.
+/// Returns the legend that both figures share: an entry for each setting, and one for the band if any is drawn.
 fn entries(series: &[Series<'_>], mark: Mark) -> Vec<(String, RGBColor, Mark)> {
     let settings = series.chunk_by(|a, b| a.group.setting == b.group.setting).map(|all| all[0].group);
     let mut entries: Vec<_> = settings.map(|group| (group.label.clone(), qualitative(group.setting), mark)).collect();
@@ -38,11 +41,13 @@ fn entries(series: &[Series<'_>], mark: Mark) -> Vec<(String, RGBColor, Mark)> {
     entries
 }
 
-/// Draws informed nodes against time for `series`, which are some of `groups` sizes and settings.
+/// Draws informed nodes against time for `series`. `groups` is the total number of combinations of size and setting, so
+/// that the caption can say if some are not shown.
 pub(crate) fn informed(series: &[Series<'_>], groups: usize) -> Result<Figure, PlotError> {
     let end = series.iter().map(|series| axis_end(&series.group.events.curves).0).fold(1.0, f64::max);
     let curves = || series.iter().flat_map(|series| &series.group.events.curves);
     let top = curves().map(|curve| curve.expected).max().unwrap_or(1) as f64;
+
     let mut caption =
         "Thin lines are single events, thick ones their median. Sleepers and leavers are not counted.".to_owned();
     if series.iter().any(|series| series.band.is_some()) {
@@ -55,6 +60,7 @@ pub(crate) fn informed(series: &[Series<'_>], groups: usize) -> Result<Figure, P
     if series.len() < groups || series.iter().any(|series| series.group.events.curves.len() > LINES_MAX) {
         caption.push_str(" The appendix has more curves.");
     }
+
     let alt = "Informed nodes against time for each size and setting".to_owned();
     Figure::draw("informed".to_owned(), alt, caption, SIZE, |area| {
         let rest = small::head(area, "Informed nodes against time", &entries(series, Mark::Line(6)))?;
@@ -63,15 +69,18 @@ pub(crate) fn informed(series: &[Series<'_>], groups: usize) -> Result<Figure, P
             &Axis { range: 0.0..end, title: "time since the event's start (ms)", label: &plain, labels: 7 },
             &Axis { range: 0.0..top * 1.1, title: "informed nodes", label: &plain, labels: 8 },
         )?;
+
         for series in series {
             let color = qualitative(series.group.setting).mix(0.17);
             for curve in series.group.events.curves.iter().take(LINES_MAX) {
                 chart.draw_series(LineSeries::new(steps(&curve.reached_ms, end, 1.0), color.stroke_width(2)))?;
             }
         }
+
         for series in series {
             series.draw_band(&mut chart, end)?;
         }
+
         let mut labels = Vec::new();
         for Series { group, .. } in series {
             let line = median_curve(&group.events.curves, end);
@@ -80,6 +89,7 @@ pub(crate) fn informed(series: &[Series<'_>], groups: usize) -> Result<Figure, P
             }
             chart.draw_series(LineSeries::new(line, stroke(qualitative(group.setting), 5)))?;
         }
+
         small::label_ends(&rest, &chart, &labels)
     })
 }
@@ -91,8 +101,9 @@ fn expected(curves: &[Curve]) -> usize {
         .max(1)
 }
 
-/// Returns for each number of nodes the median time until so many knew, as points (time, nodes) up to the time `end`.
-/// The last number has the median time until all knew.
+/// Returns the median curve as points (time, nodes) up to the time `end`. Each point has the median time until that
+/// many nodes were informed. The point for the full number of nodes has the median time until all knew, even if the
+/// events had to reach different numbers of nodes.
 pub(crate) fn median_curve(curves: &[Curve], end: f64) -> Vec<(f64, f64)> {
     let all = expected(curves);
     let until = |nodes: usize| {
@@ -100,6 +111,7 @@ pub(crate) fn median_curve(curves: &[Curve], end: f64) -> Vec<(f64, f64)> {
         let times: Vec<f64> = curves.iter().map(|curve| curve.time_to(share(curve))).collect();
         (median(&times).unwrap_or(f64::INFINITY).max(0.0), nodes as f64)
     };
+
     let counts = (1..all).step_by(all.div_ceil(POINTS_MAX)).chain([all]);
     let mut line: Vec<(f64, f64)> = counts.map(until).take_while(|(time, _)| *time <= end).collect();
     line.extend(line.last().map(|(_, nodes)| (end, *nodes)));
@@ -107,6 +119,7 @@ pub(crate) fn median_curve(curves: &[Curve], end: f64) -> Vec<(f64, f64)> {
 }
 
 impl Series<'_> {
+    /// Shades the range of times in which the simulated clusters reached each number of nodes, up to the time `end`.
     fn draw_band(&self, chart: &mut Chart<'_, '_>, end: f64) -> Drawn {
         let Some(band) = self.band else { return Ok(()) };
         let all = expected(&self.group.events.curves) as u32;
@@ -114,16 +127,19 @@ impl Series<'_> {
         let (early, late): (Vec<_>, Vec<_>) = rows
             .map(|(nodes, times)| ((times.low.min(end), f64::from(nodes)), (times.high.min(end), f64::from(nodes))))
             .unzip();
+
         let outline: Vec<(f64, f64)> = early.into_iter().chain(late.into_iter().rev()).collect();
         chart.draw_series([Polygon::new(outline, GREY.mix(0.3).filled())]).map(|_| ())
     }
 }
 
-/// Draws the time until all know against N for `series`, which are some of `groups` sizes and settings.
+/// Draws the time until all nodes know an event against N for `series`. `groups` is the total number of combinations of
+/// size and setting, so that the caption can say if some are not shown.
 pub(crate) fn times(series: &[Series<'_>], groups: usize) -> Result<Figure, PlotError> {
     let mut sizes: Vec<u32> = series.iter().map(|series| series.group.key.size).collect();
     sizes.sort_unstable();
     sizes.dedup();
+
     let mut caption = "On this axis log log N is a straight line, and log N bends upwards. ".to_owned();
     caption.push_str(match sizes.len() {
         1 => "One size says nothing about growth.",
@@ -138,6 +154,7 @@ pub(crate) fn times(series: &[Series<'_>], groups: usize) -> Result<Figure, Plot
     if series.len() < groups {
         caption.push_str(" The table has more settings.");
     }
+
     let heights = series.iter().flat_map(|Series { group, band }| {
         [Some(group.all_know_ms()), group.interval().map(|it| it.high), band.map(|band| band.all_know.high)]
     });
@@ -146,6 +163,7 @@ pub(crate) fn times(series: &[Series<'_>], groups: usize) -> Result<Figure, Plot
     let ticks: Vec<(f64, String)> = sizes.iter().map(|size| (log_log(f64::from(*size)), size.to_string())).collect();
     let (low, high) = (ticks.first().map_or(0.0, |tick| tick.0), ticks.last().map_or(0.0, |tick| tick.0));
     let margin = 0.08 * (high - low).max(0.1);
+
     let alt = "Median time until all nodes know against their number, on a log log N axis".to_owned();
     Figure::draw("time-against-n".to_owned(), alt, caption, SIZE, |area| {
         let rest = small::head(area, "Time until all know against N", &entries(series, Mark::Point))?;
@@ -155,28 +173,33 @@ pub(crate) fn times(series: &[Series<'_>], groups: usize) -> Result<Figure, Plot
             &Axis { range: 0.0..top, title: "median time (ms)", label: &plain, labels: 7 },
         )?;
         small::ticks(&rest, &chart, &ticks)?;
+
         let settings = || series.chunk_by(|a, b| a.group.setting == b.group.setting);
         settings().try_for_each(|setting| draw_bands(&mut chart, setting, top, margin / 3.0))?;
         settings().try_for_each(|setting| draw_points(&mut chart, setting))
     })
 }
 
-/// Draws the band of one setting over its sizes. It reaches `reach` beyond the first and the last.
+/// Draws the simulated band of one setting across its cluster sizes, cut off at the height `top`. The band extends by
+/// `reach` to the left of the first size and to the right of the last.
 fn draw_bands(chart: &mut Chart<'_, '_>, setting: &[Series<'_>], top: f64, reach: f64) -> Drawn {
     let band = |series: &Series<'_>| Some((log_log(f64::from(series.group.key.size)), series.band?.all_know));
     let mut bands: Vec<_> = setting.iter().filter_map(band).collect();
     let (Some(first), Some(last)) = (bands.first().copied(), bands.last().copied()) else { return Ok(()) };
     bands.insert(0, (first.0 - reach, first.1));
     bands.push((last.0 + reach, last.1));
+
     let upper = bands.iter().map(|(x, band)| (*x, band.high.min(top)));
     let lower = bands.iter().rev().map(|(x, band)| (*x, band.low.min(top)));
     chart.draw_series([Polygon::new(upper.chain(lower).collect::<Vec<_>>(), GREY.mix(0.25).filled())]).map(|_| ())
 }
 
+/// Draws the measured times of one setting as connected points with their intervals. Infinite times are left out.
 fn draw_points(chart: &mut Chart<'_, '_>, setting: &[Series<'_>]) -> Drawn {
     let color = qualitative(setting[0].group.setting);
     let point = |group: &Group| (log_log(f64::from(group.key.size)), group.all_know_ms());
     let finite = || setting.iter().map(|series| series.group).filter(|group| group.all_know_ms().is_finite());
+
     chart.draw_series(LineSeries::new(finite().map(point), stroke(color, 2)))?;
     for group in finite() {
         let (x, y) = point(group);
@@ -185,6 +208,7 @@ fn draw_points(chart: &mut Chart<'_, '_>, setting: &[Series<'_>]) -> Drawn {
         chart.draw_series(bar)?;
         chart.draw_series([Circle::new((x, y), 8, color.filled())])?;
     }
+
     Ok(())
 }
 
@@ -197,6 +221,7 @@ mod tests {
         let curve =
             |expected, times: &[f64]| Curve { event: 0, expected, reached_ms: times.to_vec(), all_ms: Vec::new() };
         let curves = [curve(3, &[0.0, 1.0, 9.0]), curve(3, &[0.0, 2.0]), curve(2, &[0.0, 3.0])];
+
         assert_eq!(median_curve(&curves, 20.0), [(0.0, 1.0), (2.0, 2.0), (9.0, 3.0), (20.0, 3.0)]);
         assert_eq!(median_curve(&curves, 5.0), [(0.0, 1.0), (2.0, 2.0), (5.0, 2.0)]);
     }

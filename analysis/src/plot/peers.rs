@@ -1,4 +1,5 @@
-//! Time against N of two agents under the same plans.
+//! Draws the time until all nodes know an event against N, for two gossip implementations (agents) that ran the same
+//! experiment plans. `gossip-analysis peers` puts the figure into its report.
 
 use plotters::element::{Circle, PathElement};
 use plotters::prelude::LineSeries;
@@ -14,21 +15,21 @@ use crate::plot::{Figure, PlotError};
 pub struct Line {
     /// Index of the agent: 0 or 1.
     pub side: usize,
-    /// The plan.
+    /// The name of the experiment plan.
     pub plan: String,
-    /// The setting.
+    /// The name of the setting, which is a variant within the plan.
     pub setting: String,
-    /// N and the time to inform all nodes, milliseconds.
+    /// Each cluster size N with the time to inform all its nodes, in milliseconds.
     pub points: Vec<(u32, Summary)>,
 }
 
-/// Width for the names at the right ends of the lines, pixels.
+/// The width reserved for the names at the right ends of the lines, in pixels.
 const NAMES: i32 = 420;
 
-/// Draws the time to all nodes against N, both axes logarithmic, with one colour per agent.
+/// Draws the time to inform all nodes against N, with both axes logarithmic and one colour per agent.
 ///
 /// # Errors
-/// [`PlotError::Draw`].
+/// Returns [`PlotError::Draw`] if the drawing library fails.
 pub fn times(names: &[String; 2], lines: &[Line]) -> Result<Figure, PlotError> {
     let title = format!("Time until all nodes know: {} beside {}", names[0], names[1]);
     let caption = format!(
@@ -36,20 +37,25 @@ pub fn times(names: &[String; 2], lines: &[Line]) -> Result<Figure, PlotError> {
          reached all nodes have no point."
     );
     let alt = "Time to all against N, one line per agent and setting".to_owned();
+
     let finite = |line: &Line| -> Vec<(u32, Summary)> {
         line.points.iter().filter(|(_, summary)| summary.median.is_finite()).copied().collect()
     };
+
     Figure::draw("peers".to_owned(), alt, caption, (1800, 1000), |area| {
         let rest = titled(area, &title, "same machine, same session, same plans")?;
+
         let all: Vec<(u32, Summary)> = lines.iter().flat_map(finite).collect();
         let mut sizes: Vec<u32> = all.iter().map(|(size, _)| *size).collect();
         sizes.sort_unstable();
         sizes.dedup();
         let (Some(least), Some(most)) = (sizes.first(), sizes.last()) else { return Ok(()) };
+
         let x = |size: u32| f64::from(size).log2();
         let y = |ms: f64| ms.max(0.1).log10();
         let low = all.iter().map(|(_, summary)| y(summary.interval.low)).fold(f64::INFINITY, f64::min);
         let high = all.iter().map(|(_, summary)| y(summary.top())).fold(0.0, f64::max);
+
         let (_, height) = rest.dim_in_pixel();
         let (plot, right) = rest.split_horizontally(rest.dim_in_pixel().0 as i32 - NAMES);
         let blank = |_: &f64| String::new();
@@ -65,6 +71,7 @@ pub fn times(names: &[String; 2], lines: &[Line]) -> Result<Figure, PlotError> {
             &Axis { range: low.floor()..high + 0.1, title: "time (ms, log scale)", label: &power, labels: 7 },
         )?;
         mark_sizes(&plot, &chart, &sizes, low.floor())?;
+
         let named: Vec<String> = lines.iter().map(|line| format!("{}, {}", names[line.side], line.setting)).collect();
         let mut ends = Vec::new();
         for (line, name) in lines.iter().zip(&named) {
@@ -74,15 +81,18 @@ pub fn times(names: &[String; 2], lines: &[Line]) -> Result<Figure, PlotError> {
                 points.iter().map(|(size, summary)| (x(*size), y(summary.median))),
                 stroke(color, 3),
             ))?;
+
             for (size, summary) in &points {
                 let bar = vec![(x(*size), y(summary.interval.low)), (x(*size), y(summary.top()))];
                 chart.draw_series([PathElement::new(bar, stroke(color, 3))])?;
                 chart.draw_series([Circle::new((x(*size), y(summary.median)), 7, color.filled())])?;
             }
+
             if let Some((size, summary)) = points.last() {
                 ends.push((chart.backend_coord(&(x(*size), y(summary.median))), name, color));
             }
         }
+
         label_ends(&right, &plot, ends, height as i32)
     })
 }

@@ -1,5 +1,8 @@
-//! Figure: times against N. Shows the medians with their intervals, both fitted curves with their coefficients, and
-//! the prediction.
+//! Draws the time to inform a share of the nodes against the cluster size N, for the appendix of a report.
+//!
+//! The figure of one setting (a variant of the experiment) shows the medians with their intervals, the fitted log N and
+//! log log N curves with their coefficients, and the model's prediction. A second figure compares the medians of
+//! several settings.
 
 use plotters::element::{Circle, PathElement, Text};
 use plotters::prelude::{DashedLineSeries, LineSeries};
@@ -18,15 +21,15 @@ use crate::plot::{Figure, PlotError};
 pub struct Panel {
     /// Headline, for example "time to inform 50 %".
     pub title: String,
-    /// Size and summary of each run.
+    /// Each cluster size with the summary of its times.
     pub points: Vec<(u32, Summary)>,
     /// The fits, or the reason why there are none.
     pub fits: Result<Comparison, String>,
-    /// Size and predicted median, milliseconds.
+    /// Each cluster size with the median that the model predicts, in milliseconds.
     pub theory: Vec<(u32, f64)>,
 }
 
-/// The figure of a setting: four panels.
+/// The figure of one setting, with a panel each for 50, 90, 99 and 100 % of the nodes.
 #[derive(Debug, Clone)]
 pub struct Scaling<'a> {
     /// File name.
@@ -41,15 +44,18 @@ pub struct Scaling<'a> {
     pub theory_note: &'a str,
 }
 
+/// The colour of the fit in log N.
 const LOG: RGBColor = crate::plot::style::QUALITATIVE[0];
+/// The colour of the fit in log log N.
 const LOGLOG: RGBColor = crate::plot::style::QUALITATIVE[1];
+/// The colour of the model's prediction.
 const THEORY: RGBColor = crate::plot::style::QUALITATIVE[2];
 
 impl Scaling<'_> {
     /// Draws the figure.
     ///
     /// # Errors
-    /// [`PlotError::Draw`].
+    /// Returns [`PlotError::Draw`] if the drawing library fails.
     pub fn figure(&self) -> Result<Figure, PlotError> {
         let caption = format!(
             "Time to inform 50, 90, 99 and 100 % of the nodes against N, setting \"{}\": median over events with its 95 % bootstrap \
@@ -58,6 +64,7 @@ impl Scaling<'_> {
             self.setting, self.theory_note
         );
         let alt = format!("Times against N with fitted reference curves, {}", self.setting);
+
         Figure::draw(self.name.to_owned(), alt, caption, (1800, 1640), |area| self.paint(area))
     }
 
@@ -67,6 +74,7 @@ impl Scaling<'_> {
             "Time to inform a share of the nodes against N",
             &format!("setting: {} · {} events per size", self.setting, self.events),
         )?;
+
         let mut entries = vec![("median over events, 95 % interval".to_owned(), INK, Mark::Point)];
         if self.panels.iter().any(|panel| panel.fits.is_ok()) {
             entries.push(("fit in log N".to_owned(), LOG, Mark::Line(4)));
@@ -76,6 +84,7 @@ impl Scaling<'_> {
             entries.push(("theory, no fitted parameter".to_owned(), THEORY, Mark::Ring));
         }
         let rest = legend(&rest, &entries)?;
+
         for (place, panel) in rest.split_evenly((2, 2)).iter().zip(self.panels) {
             panel.paint(place)?;
         }
@@ -95,6 +104,7 @@ impl Panel {
                 area.draw(&Text::new("no fit, see the text", (30, 52), text_style(21.0, GREY, false, TOP_LEFT)))?;
             }
         }
+
         let rest = area.split_vertically(108).1;
         let shown: Vec<&(u32, Summary)> =
             self.points.iter().filter(|(_, summary)| summary.median.is_finite()).collect();
@@ -103,7 +113,9 @@ impl Panel {
         let tops = shown.iter().map(|(_, summary)| summary.top());
         let top = tops.chain(self.theory.iter().map(|(_, time)| *time)).fold(1.0, f64::max);
         let range = f64::from(first.0).log2() - 0.35..f64::from(last.0).log2() + 0.35;
-        // Only measured sizes get a label. The axis is linear in log2 N, and its marks are drawn below.
+
+        // Only measured sizes get a label, so the chart's own labels are blank and `mark_sizes` draws them. The axis is
+        // linear in log2 N.
         let blank = |_: &f64| String::new();
         let mut chart = chart(
             &rest,
@@ -111,10 +123,12 @@ impl Panel {
             &Axis { range: 0.0..top * 1.08, title: "time (ms)", label: &plain, labels: 7 },
         )?;
         mark_sizes(&rest, &chart, &sizes, 0.0)?;
+
         if let Ok(fits) = &self.fits {
             let curve = |fit: Fitted| {
                 let (low, high) = (range.start + 0.15, range.end - 0.15);
-                // A canvas of whole pixels shows every corner, so a curve has few and a line none.
+                // The canvas rounds each vertex to a whole pixel, which shows as a kink. The log log N curve therefore
+                // gets few segments, and the log N fit, which is straight on this axis, gets one.
                 let corners = if fit.law == Law::Log { 1 } else { 16 };
                 (0..=corners)
                     .map(move |step| low + (high - low) * f64::from(step) / f64::from(corners))
@@ -124,21 +138,26 @@ impl Panel {
             chart.draw_series(LineSeries::new(curve(fits.log), stroke(LOG, 4)))?;
             chart.draw_series(DashedLineSeries::new(curve(fits.loglog), 12, 8, stroke(LOGLOG, 4)))?;
         }
+
         for (size, time) in &self.theory {
             chart.draw_series([Circle::new((f64::from(*size).log2(), *time), 10, stroke(THEORY, 4))])?;
         }
+
         for (size, summary) in shown {
             let x = f64::from(*size).log2();
             let high = summary.interval.high.min(top * 1.08);
             chart.draw_series([PathElement::new(vec![(x, summary.interval.low), (x, high)], stroke(INK, 3))])?;
             chart.draw_series([Circle::new((x, summary.median), 7, INK.filled())])?;
         }
+
         Ok(())
     }
 }
 
+/// Writes the equation of a fit at the height `y`, with the intervals of its coefficients and a sample of its line.
 fn label(area: &Area<'_>, y: i32, fit: &Fitted, color: RGBColor, mark: Mark) -> Drawn {
     draw_mark(area, (30, y), color, mark)?;
+
     let variable = match fit.law {
         Law::Log => "log2 N",
         Law::LogLog => "log2 log2 N",
@@ -151,22 +170,25 @@ fn label(area: &Area<'_>, y: i32, fit: &Fitted, color: RGBColor, mark: Mark) -> 
     .replace("[-0,", "[0,")
     .replace("-0]", "0]")
     .replace('-', "−");
+
     area.draw(&Text::new(text, (92, y), text_style(21.0, INK, false, MIDDLE_LEFT)))
 }
 
-/// One line per setting: name, and size with summary of each run.
+/// The line of one setting: its name, and each cluster size with the summary of its times.
 pub type SettingLine = (String, Vec<(u32, Summary)>);
 
-/// Draws the median time to inform one share against N, all settings side by side.
+/// Draws the median time to inform a share of the nodes against N, with one line per setting. `name` is the figure's
+/// file name, and `share` is the share in words, such as "99 %".
 ///
 /// # Errors
-/// [`PlotError::Draw`].
+/// Returns [`PlotError::Draw`] if the drawing library fails.
 pub fn settings(name: &str, share: &str, lines: &[SettingLine]) -> Result<Figure, PlotError> {
     let caption = format!(
         "Median time to inform {share} of the nodes against N for every setting, with 95 % bootstrap intervals. A median that was never \
          reached is left out."
     );
     let alt = format!("Median time to inform {share} of the nodes against N for every setting");
+
     Figure::draw(name.to_owned(), alt, caption, (1600, 1000), |area| {
         let rest = titled(
             area,
@@ -176,6 +198,7 @@ pub fn settings(name: &str, share: &str, lines: &[SettingLine]) -> Result<Figure
         let entries: Vec<(String, RGBColor, Mark)> =
             lines.iter().enumerate().map(|(i, (name, _))| (name.clone(), qualitative(i), Mark::Line(5))).collect();
         let rest = legend(&rest, &entries)?;
+
         let mut sizes: Vec<u32> = lines.iter().flat_map(|(_, points)| points.iter().map(|(size, _)| *size)).collect();
         sizes.sort_unstable();
         sizes.dedup();
@@ -186,6 +209,7 @@ pub fn settings(name: &str, share: &str, lines: &[SettingLine]) -> Result<Figure
             .flat_map(|(_, points)| points.iter().filter(finite))
             .map(|(_, summary)| summary.top())
             .fold(1.0, f64::max);
+
         let blank = |_: &f64| String::new();
         let range = f64::from(*first).log2() - 0.35..f64::from(*last).log2() + 0.35;
         let mut chart = chart(
@@ -194,12 +218,14 @@ pub fn settings(name: &str, share: &str, lines: &[SettingLine]) -> Result<Figure
             &Axis { range: 0.0..top * 1.08, title: "time (ms)", label: &plain, labels: 8 },
         )?;
         mark_sizes(&rest, &chart, &sizes, 0.0)?;
+
         for (index, (_, points)) in lines.iter().enumerate() {
             // The settings are shifted sideways, so that their intervals do not cover each other.
             let shift = (index as f64 - (lines.len() - 1) as f64 / 2.0) * 0.06;
             let color = qualitative(index);
             let place = |size: u32| f64::from(size).log2() + shift;
             let shown: Vec<&(u32, Summary)> = points.iter().filter(finite).collect();
+
             chart.draw_series(LineSeries::new(shown.iter().map(|(n, s)| (place(*n), s.median)), stroke(color, 4)))?;
             for (size, summary) in shown {
                 let ends =
@@ -208,6 +234,7 @@ pub fn settings(name: &str, share: &str, lines: &[SettingLine]) -> Result<Figure
                 chart.draw_series([Circle::new((place(*size), summary.median), 7, color.filled())])?;
             }
         }
+
         Ok(())
     })
 }

@@ -1,4 +1,5 @@
-//! Informed nodes against time for several sizes: a thin line for each piece of news, and the median of each size.
+//! Draws informed nodes against time for several cluster sizes in one chart. Each event, leave or crash gets a thin
+//! line, and the median of each size a thick one. The figures of departures and of the findings share this chart.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,8 @@ use crate::plot::small;
 use crate::plot::spread::{CURVES_MAX, steps};
 use crate::plot::style::{Area, Axis, Drawn, chart, plain, sequential, stroke};
 
-/// Draws the curves of each size up to the time `end`. `titles` are those of the two axes, and `label` names a size.
+/// Draws the curves of each cluster size up to the time `end`. `titles` holds the titles of the horizontal and the
+/// vertical axis, and `label` formats a size for the label at the end of its median line.
 pub(crate) fn draw(
     area: &Area<'_>,
     sizes: &BTreeMap<u32, Vec<Curve>>,
@@ -26,16 +28,18 @@ pub(crate) fn draw(
         &Axis { range: 0.0..end, title: titles[0], label: &plain, labels },
         &Axis { range: 0.0..top * 1.08, title: titles[1], label: &plain, labels: 9 },
     )?;
+
     let mut labels = Vec::new();
     for (rank, (size, curves)) in sizes.iter().enumerate().rev() {
-        // One more colour than sizes leaves out the lightest.
+        // The palette is asked for one colour more than there are sizes, so that its lightest colour stays unused.
         let color = sequential(rank, sizes.len() + 1);
         for curve in curves.iter().take(CURVES_MAX) {
             let line = steps(&curve.reached_ms, end, 1.0);
             chart.draw_series(LineSeries::new(line, color.mix(0.22).stroke_width(2)))?;
         }
+
         let mut line = median_curve(curves, end);
-        // Nobody knows of a departure at first.
+        // No node knows of a leave or crash at time 0, so such a line stays at zero until the first node learns of it.
         let first = line.first().map_or(end, |point| point.0);
         if first > 0.0 {
             line.splice(0..0, [(0.0, 0.0), (first, 0.0)]);
@@ -43,6 +47,7 @@ pub(crate) fn draw(
         labels.extend(line.last().map(|last| (label(*size), *last)));
         chart.draw_series(LineSeries::new(line, stroke(color, 6)))?;
     }
+
     labels.reverse();
     small::label_ends(area, &chart, &labels)
 }

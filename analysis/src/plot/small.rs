@@ -1,4 +1,5 @@
-//! Elements of figures that stay readable at the width of a phone: a small canvas, a short head, a log log N axis.
+//! Provides the building blocks of the figures that must stay readable at the width of a phone: a small canvas, a
+//! compact title and legend, a log log N axis, and labels that do not overlap.
 
 use std::ops::Range;
 
@@ -13,20 +14,21 @@ use crate::plot::style::{
     width,
 };
 
-/// Size of the canvas.
+/// The width and height of the canvas, in pixels.
 pub(crate) const SIZE: (u32, u32) = (880, 640);
 
-/// The rows of pixels of the title that [`head`] writes.
+/// The rows of pixels in which [`head`] writes the title.
 pub(super) const TITLE: Range<i32> = 8..40;
 
-/// Height of labels, pixels.
+/// The font size of labels, in pixels.
 pub(super) const TYPE: f64 = 22.0;
 
-/// Longest name in a legend, characters.
+/// The maximum number of characters that a legend shows of a name.
 const NAME_MAX: usize = 50;
 
-/// Returns the place of `nodes` on a log log N axis.
+/// Returns the position of `nodes` on a log log N axis.
 pub(crate) fn log_log(nodes: f64) -> f64 {
+    // The lower bound keeps the result finite, since log2 log2 1 is minus infinity.
     nodes.max(1.5).log2().log2()
 }
 
@@ -37,10 +39,12 @@ pub(crate) fn head<'a>(
     entries: &[(String, RGBColor, Mark)],
 ) -> Result<Area<'a>, DrawingAreaErrorKind<SvgError>> {
     area.draw(&Text::new(title.to_owned(), (30, TITLE.start), text_style(27.0, INK, true, TOP_LEFT)))?;
+
     let short = |name: &str| match name.char_indices().nth(NAME_MAX) {
         Some((end, _)) => format!("{}…", &name[..end]),
         None => name.to_owned(),
     };
+
     let (mut x, mut y) = (30, 60);
     for (name, color, mark) in entries {
         let name = short(name);
@@ -48,35 +52,41 @@ pub(crate) fn head<'a>(
         if x > 30 && x + wide > SIZE.0 as i32 {
             (x, y) = (30, y + 30);
         }
+
         draw_mark(area, (x, y), *color, *mark)?;
         area.draw(&Text::new(name, (x + 58, y), text_style(TYPE, INK, false, MIDDLE_LEFT)))?;
         x += wide + 26;
     }
+
     Ok(area.split_vertically(if entries.is_empty() { TITLE.end } else { y + 16 }).1)
 }
 
-/// Returns the pixel of `area` at which `chart` has `point`.
+/// Converts `point` from the coordinates of `chart` to a pixel position within `area`.
 pub(crate) fn pixel(area: &Area<'_>, chart: &Chart<'_, '_>, point: (f64, f64)) -> (i32, i32) {
     let ((left, top), (x, y)) = (area.get_base_pixel(), chart.backend_coord(&point));
     (x - left, y - top)
 }
 
-/// Marks places on the horizontal axis, in ascending order. Leaves out labels that would touch, but never the last.
+/// Draws labelled ticks on the horizontal axis. `ticks` holds their positions and labels in ascending order. A label
+/// that would touch its right neighbour is left out, so the last label is always shown.
 pub(crate) fn ticks(area: &Area<'_>, chart: &Chart<'_, '_>, ticks: &[(f64, String)]) -> Drawn {
     let mut free = i32::MAX;
     for (place, label) in ticks.iter().rev() {
         let (x, y) = pixel(area, chart, (*place, chart.y_range().start));
         area.draw(&PathElement::new(vec![(x, y), (x, y + 8)], stroke(GREY, 2)))?;
+
         let half = width(label, TYPE) / 2;
         if x + half < free {
             area.draw(&Text::new(label.clone(), (x, y + 12), text_style(TYPE, INK, false, TOP_CENTER)))?;
             free = x - half - 8;
         }
     }
+
     Ok(())
 }
 
-/// Writes labels above the right ends of lines, which are in ascending order. Leaves out those that would touch.
+/// Writes labels above the right ends of lines. `labels` must be ordered from the lowest line to the highest. A label
+/// that would touch the label above it is left out.
 pub(crate) fn label_ends(area: &Area<'_>, chart: &Chart<'_, '_>, labels: &[(String, (f64, f64))]) -> Drawn {
     let style = text_style(TYPE, INK, false, Pos { h_pos: HPos::Right, v_pos: VPos::Bottom });
     let mut free = i32::MIN;
@@ -87,19 +97,23 @@ pub(crate) fn label_ends(area: &Area<'_>, chart: &Chart<'_, '_>, labels: &[(Stri
             free = y + TYPE as i32;
         }
     }
+
     Ok(())
 }
 
-/// The last pixel of a line, with its name and colour.
+/// The pixel at which a line ends, with the line's name and colour.
 pub(crate) type End = ((i32, i32), String, RGBColor);
 
 /// Writes names in a column that begins at `left`, in the order in which their lines end from top to bottom. Names
 /// are moved apart where they would touch, and a dotted leader joins each to its line.
 pub(crate) fn name_ends(area: &Area<'_>, left: i32, mut ends: Vec<End>) -> Drawn {
+    /// The minimum vertical distance between two names, in pixels.
     const APART: i32 = 27;
+
     ends.sort_by_key(|((x, y), ..)| (*y, *x));
     let mut places: Vec<i32> = ends.iter().map(|((_, y), ..)| *y).collect();
-    // Neighbours yield to each other equally, so that a crowd of names stays centred on its lines.
+
+    // Overlapping neighbours move apart by equal amounts, so that a group of names stays centred on its lines.
     for _ in 0..100 {
         for below in 1..places.len() {
             let overlap = (places[below - 1] + APART - places[below]).max(0);
@@ -107,9 +121,11 @@ pub(crate) fn name_ends(area: &Area<'_>, left: i32, mut ends: Vec<End>) -> Drawn
             places[below] += overlap - overlap / 2;
         }
     }
+
     for ((end, name, color), place) in ends.into_iter().zip(places) {
         area.draw(&DashedPathElement::new(vec![end, (left - 6, place)], 3, 5, stroke(color, 2)))?;
         area.draw(&Text::new(name, (left, place), text_style(TYPE, color, false, MIDDLE_LEFT)))?;
     }
+
     Ok(())
 }

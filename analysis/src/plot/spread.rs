@@ -1,5 +1,6 @@
-//! Figures: informed nodes against time. One figure per run with a thin curve for each event, and one for several
-//! runs.
+//! Draws how events spread, as informed nodes against time. `RunSpread` shows one cluster size under one setting (a
+//! variant of the experiment), with a thin curve for each event. `Overlay` compares the medians of several sizes,
+//! settings or results in one figure.
 
 use plotters::prelude::{LineSeries, Polygon};
 use plotters::style::{Color, RGBColor};
@@ -8,15 +9,17 @@ use crate::curves::{Band, Curve, axis_end};
 use crate::plot::style::{Area, Axis, Chart, Drawn, Mark, chart, legend, plain, qualitative, stroke, titled};
 use crate::plot::{Figure, PlotError};
 
-/// Most thin curves in one figure, since more are not readable. The median and the band use all events.
+/// The maximum number of thin curves in one figure, since more are not readable. The median and the band between the 10
+/// % and 90 % quantiles still use all events.
 pub const CURVES_MAX: usize = 100;
 
-/// Number of times at which a band is evaluated.
+/// The number of steps into which the time axis is divided to evaluate a band.
 const POINTS: u32 = 400;
 
+/// The width and height of the canvas, in pixels.
 const SIZE: (u32, u32) = (1600, 1000);
 
-/// The figure of one run.
+/// The figure of one cluster size under one setting, with a curve for each event.
 #[derive(Debug, Clone, Copy)]
 pub struct RunSpread<'a> {
     /// File name.
@@ -33,10 +36,11 @@ impl RunSpread<'_> {
     /// Draws the figure.
     ///
     /// # Errors
-    /// [`PlotError::Draw`].
+    /// Returns [`PlotError::Draw`] if the drawing library fails.
     pub fn figure(&self) -> Result<Figure, PlotError> {
         let (end, cut) = axis_end(self.curves);
         let beyond = self.curves.iter().filter(|curve| curve.all_ms.last().is_some_and(|last| *last > end)).count();
+
         let mut caption = format!(
             "Nodes that have received an event, N = {}, setting \"{}\": one thin line per event, the median over {} \
              events and the band between their 10 % and 90 % quantiles. Time 0 is the event's start at its origin, \
@@ -54,6 +58,7 @@ impl RunSpread<'_> {
                  awake)."
             ));
         }
+
         let alt = format!("Step curves of informed nodes against time for N = {}, {}", self.size, self.setting);
         Figure::draw(self.name.to_owned(), alt, caption, SIZE, |area| self.paint(area, end))
     }
@@ -61,6 +66,7 @@ impl RunSpread<'_> {
     fn paint(&self, area: &Area<'_>, end: f64) -> Drawn {
         let color = qualitative(0);
         let top = self.curves.iter().map(|curve| curve.all_ms.len()).max().unwrap_or(1).max(self.size as usize) as f64;
+
         let rest = titled(
             area,
             &format!("Spread of {} events over N = {} nodes", self.curves.len(), self.size),
@@ -72,11 +78,13 @@ impl RunSpread<'_> {
             ("10–90 % of events".to_owned(), color, Mark::Band),
         ];
         let rest = legend(&rest, &entries)?;
+
         let mut chart = chart(
             &rest,
             &Axis { range: 0.0..end, title: "time since the event's start (ms)", label: &plain, labels: 9 },
             &Axis { range: 0.0..top * 1.04, title: "informed nodes", label: &plain, labels: 9 },
         )?;
+
         let band = Band::of(self.curves, end, POINTS, |curve, at| curve.informed_at(at) as f64);
         draw_band(&mut chart, &band, color)?;
         for curve in self.curves.iter().take(CURVES_MAX) {
@@ -93,9 +101,9 @@ impl RunSpread<'_> {
 pub struct Overlay<'a> {
     /// File name.
     pub name: String,
-    /// Size or setting that all series share, in words.
+    /// A description of what all series have in common, such as their size or setting.
     pub common: String,
-    /// Kind of the series: "size" or "setting".
+    /// The word for what each series stands for, such as "size" or "setting".
     pub each: &'static str,
     /// Name, colour and curves of each series.
     pub series: Vec<(String, RGBColor, &'a [Curve])>,
@@ -105,13 +113,14 @@ impl Overlay<'_> {
     /// Draws the figure.
     ///
     /// # Errors
-    /// [`PlotError::Draw`].
+    /// Returns [`PlotError::Draw`] if the drawing library fails.
     pub fn figure(&self) -> Result<Figure, PlotError> {
         let end = self.series.iter().map(|(_, _, curves)| axis_end(curves).0).fold(1.0, f64::max);
         let cut = |curves: &[Curve]| {
             curves.iter().filter(|curve| curve.reached_ms.last().is_some_and(|last| *last > end)).count()
         };
         let beyond: usize = self.series.iter().map(|(_, _, curves)| cut(curves)).sum();
+
         let mut caption = format!(
             "Share of the nodes that have received an event against time, {}: median over the events of each {} and \
              the band between their 10 % and 90 % quantiles. Only nodes that were in the cluster and awake throughout \
@@ -121,6 +130,7 @@ impl Overlay<'_> {
         if beyond > 0 {
             caption.push_str(&format!(" {beyond} events reached their last node after the right end of the axis."));
         }
+
         let alt = format!("Share of informed nodes against time for each {}, {}", self.each, self.common);
         Figure::draw(self.name.clone(), alt, caption, SIZE, |area| self.paint(area, end))
     }
@@ -135,23 +145,28 @@ impl Overlay<'_> {
         let entries: Vec<(String, RGBColor, Mark)> =
             self.series.iter().map(|(name, color, _)| (name.clone(), *color, Mark::Line(6))).collect();
         let rest = legend(&rest, &entries)?;
+
         let percent = |share: &f64| format!("{:.0} %", share * 100.0);
         let mut chart = chart(
             &rest,
             &Axis { range: 0.0..end, title: "time since the event's start (ms)", label: &plain, labels: 9 },
             &Axis { range: 0.0..1.04, title: "informed nodes", label: &percent, labels: 6 },
         )?;
+
         let bands: Vec<(Band, RGBColor)> = self
             .series
             .iter()
             .map(|(_, color, curves)| (Band::of(curves, end, POINTS, Curve::share_at), *color))
             .collect();
+
+        // All bands are drawn first, so that no band covers a median.
         for (band, color) in &bands {
             draw_band(&mut chart, band, *color)?;
         }
         for (band, color) in &bands {
             draw_median(&mut chart, band, *color, 5)?;
         }
+
         Ok(())
     }
 }
@@ -170,6 +185,7 @@ fn draw_band(chart: &mut Chart<'_, '_>, band: &Band, color: RGBColor) -> Drawn {
     if outline.is_empty() {
         return Ok(());
     }
+
     chart.draw_series([Polygon::new(outline, color.mix(0.16).filled())]).map(|_| ())
 }
 
@@ -178,12 +194,13 @@ fn draw_median(chart: &mut Chart<'_, '_>, band: &Band, color: RGBColor, thick: u
     chart.draw_series(LineSeries::new(line, stroke(color, thick))).map(|_| ())
 }
 
-/// Returns the corners of a step curve that rises by `height` at each of `times`, up to `end`. Times that fall
-/// on one pixel of the canvas make one step.
+/// Returns the corners of a step curve that rises by `height` at each of `times`, up to `end`. Times that fall on the
+/// same pixel of the canvas are merged into one step.
 pub(super) fn steps(times: &[f64], end: f64, height: f64) -> Vec<(f64, f64)> {
     let pixel = end / f64::from(SIZE.0);
     let mut corners: Vec<(f64, f64)> = vec![(0.0, 0.0)];
     let mut level = 0.0;
+
     for &time in times.iter().take_while(|time| **time <= end) {
         let last = corners[corners.len() - 1];
         if time - last.0 > pixel {
@@ -195,6 +212,7 @@ pub(super) fn steps(times: &[f64], end: f64, height: f64) -> Vec<(f64, f64)> {
         }
         level += height;
     }
+
     corners.push((end, level));
     corners
 }

@@ -1,4 +1,4 @@
-//! Elements that all figures share: canvas, colours, type, axes, legends.
+//! Provides the elements that all figures of the reports share: the SVG canvas, colours, fonts, axes and legends.
 
 use std::ops::Range;
 
@@ -27,19 +27,19 @@ pub type Chart<'a, 'b> =
 /// Font families in order of preference. Text widths were measured with the first.
 const FAMILY: &str = "DejaVu Sans, Verdana, Arial, sans-serif";
 
-/// The SVG backend writes sizes divided by this.
+/// The factor by which the SVG backend divides font sizes when it writes them.
 const BACKEND_SCALE: f64 = 1.24;
 
 /// Colour of ordinary text.
 pub const INK: RGBColor = RGBColor(0x22, 0x22, 0x22);
 /// Colour of less important text.
 pub const GREY: RGBColor = RGBColor(0x5f, 0x5f, 0x5f);
-/// Axes.
+/// Colour of the axes.
 const AXIS: RGBColor = RGBColor(0x80, 0x80, 0x80);
-/// Grid.
+/// Colour of the grid lines.
 const GRID: RGBColor = RGBColor(0xe6, 0xe6, 0xe6);
 
-/// The qualitative palette of Okabe and Ito (2008) with a grey for its yellow, which is too light on white.
+/// The qualitative palette of Okabe and Ito (2008). Grey replaces its yellow, which is too light on white.
 pub const QUALITATIVE: [RGBColor; 8] = [
     RGBColor(0x00, 0x72, 0xb2),
     RGBColor(0xd5, 0x5e, 0x00),
@@ -51,14 +51,14 @@ pub const QUALITATIVE: [RGBColor; 8] = [
     RGBColor(0x7f, 0x7f, 0x7f),
 ];
 
-/// Returns colour number `index` for things without an order.
+/// Returns colour number `index` for series that have no natural order. The palette repeats after its last colour.
 #[must_use]
 pub fn qualitative(index: usize) -> RGBColor {
     QUALITATIVE[index % QUALITATIVE.len()]
 }
 
-/// Returns the colour of rank `index` of `count` for things with an order, such as sizes: viridis without its
-/// lightest part.
+/// Returns the colour for rank `index` of `count` ordered series, such as cluster sizes. The colours are interpolated
+/// from the viridis palette, without its lightest part.
 #[must_use]
 pub fn sequential(index: usize, count: usize) -> RGBColor {
     const STOPS: [(u8, u8, u8); 8] = [
@@ -71,38 +71,41 @@ pub fn sequential(index: usize, count: usize) -> RGBColor {
         (0x7f, 0xc9, 0x3c),
         (0xb5, 0xc9, 0x18),
     ];
+
     let place = if count < 2 { 0.4 } else { index as f64 / (count - 1) as f64 } * (STOPS.len() - 1) as f64;
     let (low, share) = ((place.floor() as usize).min(STOPS.len() - 2), place.fract());
     let share = if place >= (STOPS.len() - 1) as f64 { 1.0 } else { share };
+
     let mix = |a: u8, b: u8| (f64::from(a) + share * (f64::from(b) - f64::from(a))).round() as u8;
     let (a, b) = (STOPS[low], STOPS[low + 1]);
     RGBColor(mix(a.0, b.0), mix(a.1, b.1), mix(a.2, b.2))
 }
 
-/// Makes a white canvas, lets `paint` draw on it and writes the document to `svg`.
+/// Creates a white canvas, lets `paint` draw on it, and writes the document to `svg`.
 ///
 /// # Errors
-/// The message of the backend.
+/// Returns the error of the SVG backend.
 pub fn canvas(svg: &mut String, size: (u32, u32), paint: impl FnOnce(&Area<'_>) -> Drawn) -> Drawn {
     let area = plotters::prelude::SVGBackend::with_string(svg, size).into_drawing_area();
     area.fill(&plotters::style::WHITE)?;
     paint(&area)?;
     area.present()?;
     drop(area);
+
     *svg = lighten(svg);
     Ok(())
 }
 
-/// Replaces group opacity by stroke and fill opacity. The backend gives every shape a group opacity, for which a
-/// renderer composes a layer of the size of the canvas. Each shape has only one stroke or fill, so its opacity
-/// looks the same and costs nothing.
+/// Replaces group opacity by stroke and fill opacity, which is cheaper to render. The backend gives every shape a group
+/// opacity, for which a renderer composes a layer of the size of the canvas. Each shape has only a stroke or only a
+/// fill, so the result looks the same without that layer.
 fn lighten(svg: &str) -> String {
     svg.replace(" opacity=\"1\"", "")
         .replace("<polyline fill=\"none\" opacity=", "<polyline fill=\"none\" stroke-opacity=")
         .replace("<polygon opacity=", "<polygon fill-opacity=")
 }
 
-/// Returns a text style of `pixels` height.
+/// Returns a text style with a font size of `pixels`.
 #[must_use]
 pub fn text_style(pixels: f64, color: RGBColor, bold: bool, anchor: Pos) -> TextStyle<'static> {
     let style = if bold { FontStyle::Bold } else { FontStyle::Normal };
@@ -113,14 +116,14 @@ pub fn text_style(pixels: f64, color: RGBColor, bold: bool, anchor: Pos) -> Text
     .pos(anchor)
 }
 
-/// Left end, top.
+/// Anchors a text at its top left corner.
 pub const TOP_LEFT: Pos = Pos { h_pos: HPos::Left, v_pos: VPos::Top };
-/// Left end, middle.
+/// Anchors a text at the middle of its left edge.
 pub const MIDDLE_LEFT: Pos = Pos { h_pos: HPos::Left, v_pos: VPos::Center };
-/// Middle, top.
+/// Anchors a text at the middle of its top edge.
 pub const TOP_CENTER: Pos = Pos { h_pos: HPos::Center, v_pos: VPos::Top };
 
-/// Estimates the width of `text` at `pixels` height, in pixels (mean advance of DejaVu Sans).
+/// Estimates the width of `text` at a font size of `pixels`, in pixels, from the mean advance width of DejaVu Sans.
 #[must_use]
 pub fn width(text: &str, pixels: f64) -> i32 {
     (text.chars().count() as f64 * pixels * 0.6).round() as i32
@@ -129,17 +132,17 @@ pub fn width(text: &str, pixels: f64) -> i32 {
 /// The rows of pixels that [`titled`] writes on.
 pub(super) const TITLE: Range<i32> = 22..108;
 
-/// Writes a title and a line below it. Returns the rest of the area.
+/// Writes a title, with `below` as its subtitle. Returns the rest of the area.
 ///
 /// # Errors
-/// The message of the backend.
+/// Returns the error of the SVG backend.
 pub fn titled<'a>(area: &Area<'a>, title: &str, below: &str) -> Result<Area<'a>, DrawingAreaErrorKind<SvgError>> {
     area.draw(&Text::new(title.to_owned(), (30, TITLE.start), text_style(32.0, INK, true, TOP_LEFT)))?;
     area.draw(&Text::new(below.to_owned(), (30, 68), text_style(24.0, GREY, false, TOP_LEFT)))?;
     Ok(area.split_vertically(TITLE.end).1)
 }
 
-/// Form of a mark in the legend.
+/// The shape of the symbol beside a name in the legend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mark {
     /// A solid line of this width.
@@ -158,13 +161,16 @@ pub enum Mark {
 /// of the area.
 ///
 /// # Errors
-/// The message of the backend.
+/// Returns the error of the SVG backend.
 pub fn legend<'a>(
     area: &Area<'a>,
     entries: &[(String, RGBColor, Mark)],
 ) -> Result<Area<'a>, DrawingAreaErrorKind<SvgError>> {
+    /// The height of a row, in pixels.
     const HEIGHT: i32 = 34;
+    /// The font size, in pixels.
     const TYPE: f64 = 23.0;
+
     let right = i32::try_from(area.dim_in_pixel().0).unwrap_or(i32::MAX) - 30;
     let (mut x, mut y) = (30, 14);
     for (name, color, mark) in entries {
@@ -172,17 +178,19 @@ pub fn legend<'a>(
         if x > 30 && x + wide > right {
             (x, y) = (30, y + HEIGHT);
         }
+
         draw_mark(area, (x, y), *color, *mark)?;
         area.draw(&Text::new(name.clone(), (x + 62, y), text_style(TYPE, INK, false, MIDDLE_LEFT)))?;
         x += wide;
     }
+
     Ok(area.split_vertically(u32::try_from(y + HEIGHT).unwrap_or(0)).1)
 }
 
-/// Draws one mark of a legend, with its left end at `at`.
+/// Draws one mark of a legend, with its left end at `(x, y)`.
 ///
 /// # Errors
-/// The message of the backend.
+/// Returns the error of the SVG backend.
 pub fn draw_mark(area: &Area<'_>, (x, y): (i32, i32), color: RGBColor, mark: Mark) -> Drawn {
     let ends = vec![(x, y), (x + 50, y)];
     match mark {
@@ -197,7 +205,7 @@ pub fn draw_mark(area: &Area<'_>, (x, y): (i32, i32), color: RGBColor, mark: Mar
     }
 }
 
-/// Returns the style of a line of `thick` pixels.
+/// Returns the style of a line that is `thick` pixels wide.
 #[must_use]
 pub fn stroke(color: RGBColor, thick: u32) -> ShapeStyle {
     ShapeStyle { color: color.to_rgba(), filled: false, stroke_width: thick }
@@ -209,16 +217,16 @@ pub struct Axis<'a> {
     pub range: Range<f64>,
     /// Quantity and unit.
     pub title: &'a str,
-    /// Formats a value.
+    /// Formats a value as the label of its tick.
     pub label: &'a dyn Fn(&f64) -> String,
-    /// Approximate number of labels. 0 for no labels and no grid.
+    /// The approximate number of labels. With 0 the axis has no labels and no grid lines.
     pub labels: usize,
 }
 
 /// Draws a chart with axes and a light grid in `area`.
 ///
 /// # Errors
-/// The message of the backend.
+/// Returns the error of the SVG backend.
 pub fn chart<'a, 'b>(
     area: &'a Area<'b>,
     x: &Axis<'_>,
@@ -232,8 +240,10 @@ pub fn chart<'a, 'b>(
         .x_label_area_size(84)
         .y_label_area_size(104)
         .build_cartesian_2d(x.range.clone(), y.range.clone())?;
+
     // The title of the vertical axis is horizontal and above it, which is easier to read.
     area.draw(&Text::new(y.title.to_owned(), (30, 14), text_style(23.0, INK, false, TOP_LEFT)))?;
+
     let mut mesh = chart.configure_mesh();
     if x.labels == 0 {
         mesh.disable_x_mesh();
@@ -249,13 +259,15 @@ pub fn chart<'a, 'b>(
         .x_label_formatter(x.label)
         .y_label_formatter(y.label)
         .draw()?;
+
     Ok(chart)
 }
 
-/// Marks sizes on an axis that is linear in log₂ N, at the height `bottom`. Leaves out numbers that would touch.
+/// Draws a labelled tick for each cluster size on an axis that is linear in log₂ N, at the height `bottom`. A label
+/// that would touch the previous one is left out.
 ///
 /// # Errors
-/// The message of the backend.
+/// Returns the error of the SVG backend.
 pub fn mark_sizes(area: &Area<'_>, chart: &Chart<'_, '_>, sizes: &[u32], bottom: f64) -> Drawn {
     let (left, top) = area.get_base_pixel();
     let mut free = i32::MIN;
@@ -263,19 +275,22 @@ pub fn mark_sizes(area: &Area<'_>, chart: &Chart<'_, '_>, sizes: &[u32], bottom:
         let (x, y) = chart.backend_coord(&(f64::from(*size).log2(), bottom));
         let (x, y) = (x - left, y - top);
         area.draw(&PathElement::new(vec![(x, y), (x, y + 8)], stroke(GREY, 2)))?;
+
         let half = width(&size.to_string(), 22.0) / 2;
         if x - half > free {
             area.draw(&Text::new(size.to_string(), (x, y + 12), text_style(22.0, INK, false, TOP_CENTER)))?;
             free = x + half + 8;
         }
     }
+
     Ok(())
 }
 
-/// Formats a number without needless digits.
+/// Formats a number with at most three decimals and no trailing zeros.
 #[must_use]
 pub fn plain(value: &f64) -> String {
     let rounded = (value * 1000.0).round() / 1000.0;
+    // The comparison also catches negative zero, which would be written as "-0".
     if rounded == 0.0 { "0".to_owned() } else { format!("{rounded}") }
 }
 

@@ -1,4 +1,6 @@
-//! Figures of a sweep: a measured quantity against the swept value, with a line for each size and series.
+//! Draws the figures of a sweep, an experiment that varies one key of its plan over several values. Each figure shows a
+//! measured quantity against the swept value, with a line for each cluster size and series (a setting as the plan's
+//! file states it, before the sweep varies it).
 
 use plotters::element::{Circle, PathElement};
 use plotters::prelude::{DashedLineSeries, LineSeries};
@@ -9,28 +11,31 @@ use crate::plot::style::{Axis, Chart, Drawn, Mark, chart, plain, qualitative, st
 use crate::plot::{Figure, PlotError};
 use crate::stats::Interval;
 
-/// Numbers that span more than this factor get a logarithmic axis.
+/// The largest ratio between the swept numbers for which the axis is linear. Beyond it the axis is logarithmic.
 const LINEAR_MAX: f64 = 20.0;
 
-/// The horizontal axis.
+/// The swept values, as positions on the horizontal axis.
 #[derive(Debug, Clone)]
 pub(crate) struct Values {
     title: String,
-    /// Place and text of each value, in the order of the plan.
+    /// The position and the label of each value, in the order of the plan.
     ticks: Vec<(f64, String)>,
 }
 
 impl Values {
-    /// Places `values`, which are texts with their numbers. Unless all are numbers, they are evenly spaced.
+    /// Builds the axis for the swept `key`. Each of `values` is a text, with its number if it is numeric. If any value
+    /// is not numeric, the values are spaced evenly.
     pub(crate) fn of(key: &str, unit: &str, values: &[(&str, Option<f64>)]) -> Self {
         let Some(numbers) = values.iter().map(|(_, number)| *number).collect::<Option<Vec<f64>>>() else {
             let ticks = values.iter().enumerate().map(|(place, (text, _))| (place as f64, (*text).to_owned()));
             return Self { title: key.to_owned(), ticks: ticks.collect() };
         };
+
         let least = numbers.iter().copied().fold(f64::INFINITY, f64::min);
         let is_log = least > 0.0 && numbers.iter().any(|number| *number > least * LINEAR_MAX);
         let notes: Vec<&str> =
             [unit, if is_log { "log scale" } else { "" }].into_iter().filter(|it| !it.is_empty()).collect();
+
         Self {
             title: if notes.is_empty() { key.to_owned() } else { format!("{key} ({})", notes.join(", ")) },
             ticks: numbers.iter().map(|number| (if is_log { number.ln() } else { *number }, plain(number))).collect(),
@@ -41,15 +46,17 @@ impl Values {
 /// One measurement.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Point {
-    /// Index of the swept value. `None` for a program that has no such key, which is drawn as a level line.
+    /// The index of the swept value. It is `None` for a program that does not have the swept key, whose measurement is
+    /// drawn as a horizontal dashed line.
     pub value: Option<usize>,
-    /// The quantity. It is not drawn unless it is finite.
+    /// The measured quantity. It is not drawn unless it is finite.
     pub y: f64,
-    /// Its interval.
+    /// The confidence interval of `y`.
     pub interval: Option<Interval>,
 }
 
-/// Draws `lines`, each with its name. `titles` are those of the figure and of the vertical axis.
+/// Draws one figure with the named `lines`. `name` is the figure's file name, `title` its heading, and `quantity` the
+/// title of the vertical axis.
 pub(crate) fn figure(
     name: &str,
     [title, quantity]: [&str; 2],
@@ -59,29 +66,35 @@ pub(crate) fn figure(
 ) -> Result<Figure, PlotError> {
     let heights = lines.iter().flat_map(|(_, points)| points).map(|it| it.interval.map_or(it.y, |range| range.high));
     let top = heights.filter(|y| y.is_finite() && *y > 0.0).reduce(f64::max).map_or(1.0, |top| 1.1 * top);
+
     let mut ticks = values.ticks.clone();
     ticks.sort_by(|a, b| a.0.total_cmp(&b.0));
     let (low, high) = (ticks.first().map_or(0.0, |tick| tick.0), ticks.last().map_or(0.0, |tick| tick.0));
     let margin = if high > low { 0.08 * (high - low) } else { 1.0 };
+
     Figure::draw(name.to_owned(), title.to_owned(), caption, SIZE, |area| {
         let mark =
             |points: &[Point]| if points.iter().all(|it| it.value.is_none()) { Mark::Dashed } else { Mark::Point };
         let entries =
             lines.iter().enumerate().map(|(rank, (name, points))| (name.clone(), qualitative(rank), mark(points)));
         let rest = small::head(area, title, &entries.collect::<Vec<_>>())?;
+
         let mut chart = chart(
             &rest,
             &Axis { range: low - margin..high + margin, title: &values.title, label: &plain, labels: 0 },
             &Axis { range: 0.0..top, title: quantity, label: &plain, labels: 7 },
         )?;
         small::ticks(&rest, &chart, &ticks)?;
+
         (0..lines.len()).try_for_each(|rank| draw_line(&mut chart, values, &lines[rank].1, rank))
     })
 }
 
+/// Draws the points of one line with their intervals, and connects them. `rank` is the line's index in the figure.
 fn draw_line(chart: &mut Chart<'_, '_>, values: &Values, points: &[Point], rank: usize) -> Drawn {
-    // Later points are smaller, so that they do not hide equal earlier ones.
+    // Later lines get smaller points, so that they do not hide the points of earlier lines at the same position.
     let (color, radius) = (qualitative(rank), [11, 8].get(rank).copied().unwrap_or(6));
+
     let mut line: Vec<(f64, f64)> = Vec::new();
     for Point { value, y, interval } in points {
         let Some(x) = value.map(|value| values.ticks[value].0) else {
@@ -90,6 +103,7 @@ fn draw_line(chart: &mut Chart<'_, '_>, values: &Values, points: &[Point], rank:
             chart.draw_series(DashedLineSeries::new(ends, 10, 7, stroke(color, 4)))?;
             continue;
         };
+
         line.push((x, *y));
         if y.is_finite() {
             let bar = interval.map(|it| PathElement::new(vec![(x, it.low.max(0.0)), (x, it.high)], stroke(color, 4)));
@@ -97,10 +111,13 @@ fn draw_line(chart: &mut Chart<'_, '_>, values: &Values, points: &[Point], rank:
             chart.draw_series([Circle::new((x, *y), radius, color.filled())])?;
         }
     }
+
     line.sort_by(|a, b| a.0.total_cmp(&b.0));
+    // A missing or infinite value leaves a gap in the line.
     for part in line.split(|(_, y)| !y.is_finite()).filter(|part| part.len() > 1) {
         chart.draw_series(LineSeries::new(part.to_vec(), stroke(color, 3)))?;
     }
+
     Ok(())
 }
 
@@ -114,6 +131,7 @@ mod tests {
             let values = Values::of("key", unit, values);
             (values.title, values.ticks.iter().map(|tick| tick.0).collect::<Vec<f64>>())
         };
+
         assert_eq!(axis("%", &[("0 %", Some(0.0)), ("50 %", Some(50.0))]), ("key (%)".to_owned(), vec![0.0, 50.0]));
         assert_eq!(axis("", &[("4", Some(4.0)), ("growing", None)]), ("key".to_owned(), vec![0.0, 1.0]));
         assert_eq!(axis("ms", &[("1ms", Some(1.0)), ("1s", Some(1e3))]).0, "key (ms, log scale)");

@@ -1,15 +1,16 @@
-//! Figures without titles, for papers, in which the caption has that job.
+//! Removes the title from a finished figure. The option `--no-titles` uses this for figures in papers, where the
+//! caption replaces the title.
 
 use std::borrow::Cow;
 
 use crate::plot::Figure;
 use crate::plot::{small, style};
 
-/// Figures with or without titles in their files.
+/// The choice between figure files with and without titles.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum Titles {
-    /// As on the page.
+    /// The figure keeps its title, as in the HTML report.
     #[default]
     Shown,
     /// The title and the line below it are cut off. Legend and axes stay.
@@ -24,17 +25,22 @@ impl Figure {
     }
 }
 
-/// Removes the texts in the head of a figure, and moves the upper edge below them. `None` if it has no title.
+/// Removes the title and subtitle from the SVG of a figure, and crops the rows that they occupied. Returns `None` if
+/// the figure has no title.
 fn untitled(svg: &str) -> Option<String> {
     let number = |element: &str, name: &str| {
         element.split_once(&format!(" {name}=\""))?.1.split('"').next()?.parse::<i32>().ok()
     };
+
     let (root, body) = svg.split_once('\n')?;
     let (background, mut rest) = body.split_at(body.find("<text ")?);
+
+    // The position of the first text shows which title layout the figure has, and so where its title ends.
     let head = [style::TITLE, small::TITLE].into_iter().find(|rows| number(rest, "y") == Some(rows.start))?.end;
     while rest.starts_with("<text ") && number(rest, "y")? < head {
         rest = rest.split_once("</text>\n")?.1;
     }
+
     let (width, height) = (number(root, "width")?, number(root, "height")? - head);
     Some(format!(
         "<svg width=\"{width}\" height=\"{height}\" viewBox=\"0 {head} {width} {height}\" \

@@ -1,9 +1,10 @@
-//! The answer to the project's question, on the first screen of a report. It comes from models, not from the result.
+//! Provides the text and the figure with which the top of a report answers the laboratory's research question: can
+//! gossip inform N nodes in O(log log N) rounds? The answer comes from models, not from the reported experiment.
 
 use crate::plot::{Figure, PlotError, answer};
 use crate::result::Supplement;
 
-/// The table behind `experiments/FINDINGS.md`.
+/// The rounds that each strategy needs in the models. `experiments/FINDINGS.md` is based on the same table.
 const ROUNDS: &str = include_str!("../../../experiments/answer/rounds.csv");
 
 /// The question and its answer.
@@ -11,7 +12,8 @@ pub(super) const TEXT: &str = "Can gossip inform all N nodes in O(log log N) rou
     informs N^Ω(1/log log N) others per round, by calls or by answers. With a fixed number of calls to uniformly \
     random partners it takes log N. This comes from models, not from this run: see experiments/FINDINGS.md.";
 
-/// Returns true if the report has the answer: the result asks how Hearsay's time grows with N.
+/// Returns true if the report should include the answer. That is the case if the experiment measures how Hearsay's time
+/// grows with N: it ran no other program, and at least one setting has several cluster sizes.
 pub(super) fn belongs(supplement: &Supplement) -> bool {
     !supplement.has_programs() && supplement.groups.windows(2).any(|pair| pair[0].setting == pair[1].setting)
 }

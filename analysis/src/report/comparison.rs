@@ -1,4 +1,6 @@
-//! The report that compares two sides.
+//! Writes the report of `gossip-analysis compare`, which compares two *sides*: a baseline A and a candidate B. Each
+//! side consists of one or more experiment results. The statistics are computed in `crate::compare`; this module
+//! presents them for each cluster size and setting.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -18,7 +20,7 @@ use crate::unfinished::Unfinished;
 /// Writes `comparison.html`, `comparison.md`, `plots/` and `tables/` into `folder`. Returns the HTML page's path.
 ///
 /// # Errors
-/// [`ReportError`].
+/// Returns a [`ReportError`] if a figure cannot be drawn or a file cannot be written.
 pub fn write(comparison: &Comparison, folder: &Path) -> Result<PathBuf, ReportError> {
     write_judged(comparison, &[], folder)
 }
@@ -26,7 +28,7 @@ pub fn write(comparison: &Comparison, folder: &Path) -> Result<PathBuf, ReportEr
 /// Same as [`write()`], beginning with the verdicts on whether the second side is slower.
 ///
 /// # Errors
-/// [`ReportError`].
+/// Returns a [`ReportError`] if a figure cannot be drawn or a file cannot be written.
 pub fn write_judged(comparison: &Comparison, verdicts: &[Verdict], folder: &Path) -> Result<PathBuf, ReportError> {
     write_with(comparison, verdicts, &[], folder, Titles::Shown)
 }
@@ -34,7 +36,7 @@ pub fn write_judged(comparison: &Comparison, verdicts: &[Verdict], folder: &Path
 /// Same as [`write_judged`], with the numbers of unfinished events, and with or without titles in the figures' files.
 ///
 /// # Errors
-/// [`ReportError`].
+/// Returns a [`ReportError`] if a figure cannot be drawn or a file cannot be written.
 pub fn write_with(
     comparison: &Comparison,
     verdicts: &[Verdict],
@@ -48,7 +50,7 @@ pub fn write_with(
 /// Same as [`write_with`], with all choices for the files.
 ///
 /// # Errors
-/// [`ReportError`].
+/// Returns a [`ReportError`] if a figure cannot be drawn or a file cannot be written.
 pub fn write_with_options(
     comparison: &Comparison,
     verdicts: &[Verdict],
@@ -62,18 +64,23 @@ pub fn write_with_options(
         page.blocks.push(Block::List(verdicts.iter().map(ToString::to_string).collect()));
     }
     page.blocks.extend(unfinished.iter().filter(|it| it.is_any()).map(|it| Block::Warning(format!("{it}."))));
+
     let text = format!(
         "A is the baseline, {a}; B is the candidate, {b}. An event is unfinished if a node still lacked it \
                         at the end of its wait."
     );
     page.explained("", &text, "compare-verdicts", judged(verdicts, unfinished));
+
     runs(comparison, &mut page)?;
     page.write(format!("{a} against {b}"), folder, "comparison", options)
 }
 
+/// Returns a table with a row for each size and setting: the unfinished events of both sides and, if there is a
+/// verdict, the ratio of their times and whether B is slower.
 fn judged(verdicts: &[Verdict], unfinished: &[Unfinished]) -> Sheet {
     let verdict = |it: &Unfinished| verdicts.iter().find(|verdict| verdict.unfinished.key == it.key);
     let count = |it: &Unfinished, side: usize| Cell::share(it.counts[side].unfinished, it.counts[side].events);
+
     Columns::of(unfinished.iter().collect())
         .add("", "size", |it| Cell::whole(it.key.size as usize))
         .add("run", "setting", |it| Cell::text(&it.key.setting).shown_as(&it.title))
@@ -98,15 +105,18 @@ pub fn report(comparison: &Comparison) -> Result<Report, PlotError> {
     runs(comparison, &mut page).map(|()| Report { title: format!("{a} against {b}"), blocks: page.blocks })
 }
 
+/// Adds the notes, a section for each compared size and setting, and the description of the statistical method.
 fn runs(comparison: &Comparison, page: &mut Page) -> Result<(), PlotError> {
     let [a, b] = &comparison.names;
     page.blocks.push(Block::List(comparison.notes.clone()));
     if comparison.runs.is_empty() {
         page.blocks.push(Block::Warning("There is no run with events that all results have.".to_owned()));
     }
+
     for run in &comparison.runs {
         page.heading(2, &run.title);
         page.text(&verdict(comparison, run));
+
         let series = (0..2).map(|place| (comparison.names[place].clone(), qualitative(place), &run.curves[place][..]));
         let overlay = Overlay {
             name: format!("compare-{}", run.slug),
@@ -115,10 +125,12 @@ fn runs(comparison: &Comparison, page: &mut Page) -> Result<(), PlotError> {
             series: series.collect(),
         };
         page.figure(overlay.figure()?);
+
         page.table("compare-times", times(comparison, run));
         page.table("compare-traffic", rates(comparison, run));
         page.blocks.extend(dependence(comparison, run).map(Block::Warning));
     }
+
     page.heading(2, "Method");
     let [one, whole] = [Unit::Event, Unit::Cluster].map(|unit| comparison.runs.iter().any(|run| run.unit() == unit));
     let unit = match (one, whole) {
@@ -132,6 +144,7 @@ fn runs(comparison: &Comparison, page: &mut Page) -> Result<(), PlotError> {
              and seeds. Intervals are of clusters drawn again, on a side of one cluster of its events."
         }
     };
+
     page.text(&format!(
         "{unit} Each event gives one curve, and one value for each time. p-values are shares of all ways to part the \
          units between the sides, or of {PERMUTATIONS} random ones where there are more. Whole curves are compared by \
@@ -142,15 +155,17 @@ fn runs(comparison: &Comparison, page: &mut Page) -> Result<(), PlotError> {
          given with what 95 % of the permutations stay below: chance alone makes as much. \"mean\" is the mean time at \
          which the nodes learn of an event, the origin's 0 included."
     ));
+
     Ok(())
 }
 
-/// Returns the outcome of one run in words.
+/// Describes in a paragraph whether and by how much the two sides differ at one size and setting.
 #[must_use]
 pub fn verdict(comparison: &Comparison, run: &RunComparison) -> String {
     let [a, b] = &comparison.names;
     let [n, m] = [run.curves[0].len(), run.curves[1].len()];
     let found = if run.differs() { "differ" } else { "are not told apart" };
+
     let mut text = format!("The spread curves {found}: ");
     let _ = write!(
         text,
@@ -162,6 +177,7 @@ pub fn verdict(comparison: &Comparison, run: &RunComparison) -> String {
         ms(run.area.ms),
         ms(run.area.by_chance_ms)
     );
+
     for time in run.times.iter().filter(|time| ["mean", "t50", "t100"].contains(&time.name)) {
         if let Some(distance) = time.distance {
             let (difference, share) = (signed(distance.difference), relative(&distance));
@@ -169,10 +185,12 @@ pub fn verdict(comparison: &Comparison, run: &RunComparison) -> String {
             let _ = write!(text, " {}: {difference} ms ({share}), max |F1 − F2| {most}, p = {p}.", time.name);
         }
     }
+
     text
 }
 
-/// Returns the least p-value that is possible with so few clusters.
+/// Returns a remark with the lower bound that the number of clusters puts on the p-value. It is empty if the test
+/// exchanged single events instead of whole clusters.
 fn least(run: &RunComparison) -> String {
     let [a, b] = run.clusters;
     match run.unit() {
@@ -186,15 +204,18 @@ fn least(run: &RunComparison) -> String {
     }
 }
 
-/// Begins a sheet whose file names the run.
+/// Starts a table with a row for each of `items`. Its first two columns, the size and setting of `run`, appear only in
+/// the CSV file.
 fn columns<T>(run: &RunComparison, items: Vec<T>) -> Columns<T> {
     let setting = run.title.split_once(", ").map_or("", |(_, setting)| setting);
     Columns::of(items).add("", "size", |_| Cell::whole(run.size as usize)).add("", "setting", |_| Cell::text(setting))
 }
 
+/// Returns the table that compares each time (the mean, t50 to t100) between the two sides.
 fn times(comparison: &Comparison, run: &RunComparison) -> Sheet {
     let [a, b] = &comparison.names;
     let p = |p: f64| Cell::new(p_value(p), &[p]);
+
     columns(run, run.times.iter().collect())
         .add("time", "time", |it| Cell::text(it.name))
         .add(&format!("{a}, ms"), "a_ms a_least_cluster_ms a_greatest_cluster_ms", |it| median(it, 0))
@@ -210,7 +231,8 @@ fn times(comparison: &Comparison, run: &RunComparison) -> Sheet {
         .sheet
 }
 
-/// Returns the median of a side, and the range of those of its clusters.
+/// Returns a cell with the median of one side. If the side has several clusters, the cell also has the range of their
+/// medians.
 fn median(time: &TimeComparison, side: usize) -> Cell {
     let median = time.medians[side];
     time.of_clusters[side].map_or(Cell::number(median), |range| {
@@ -218,6 +240,7 @@ fn median(time: &TimeComparison, side: usize) -> Cell {
     })
 }
 
+/// Returns the table that compares the datagrams and bytes that the nodes of the two sides sent.
 fn rates(comparison: &Comparison, run: &RunComparison) -> Sheet {
     let [a, b] = &comparison.names;
     columns(run, run.rates.iter().collect())
@@ -233,7 +256,8 @@ fn dependence(comparison: &Comparison, run: &RunComparison) -> impl Iterator<Ite
     run.times.iter().flat_map(move |time| {
         (0..2).filter_map(move |place| {
             let (lag, n) = (time.lag_one[place]?, run.curves[place].len());
-            // Ten correlations are tested (five times, two results). This bound holds for all of them together.
+            // Ten correlations are tested (five times on two sides). The factor 2.81 is the two-sided normal quantile
+            // for 5 % divided by ten, so the bound holds for all of them together.
             (lag.abs() > 2.81 / (n as f64).sqrt()).then(|| {
                 format!(
                     "{} of {}: an event is correlated with the next one ({}, of independent ones less than {} with 95 \
@@ -249,13 +273,15 @@ fn dependence(comparison: &Comparison, run: &RunComparison) -> impl Iterator<Ite
     })
 }
 
-/// Names of the values of [`relative_cell`].
+/// The CSV column names for the three values of [`relative_cell`].
 const RELATIVE: &str = "difference_percent low_percent high_percent";
 
+/// Returns the relative difference and the two ends of its interval, in per cent.
 fn percents(distance: &Distance) -> [f64; 3] {
     [distance.relative, distance.relative_interval.low, distance.relative_interval.high].map(|share| share * 100.0)
 }
 
+/// Formats the relative difference with its interval, such as `+12.0 % [+3.00, +20.0]`.
 fn relative(distance: &Distance) -> String {
     let [value, low, high] = percents(distance).map(signed);
     format!("{value} % [{low}, {high}]")
@@ -270,7 +296,7 @@ fn signed(value: f64) -> String {
     if value > 0.0 { format!("+{text}") } else { text }
 }
 
-/// Formats a p-value with four decimals. The permutation tests have no finer ones.
+/// Formats a p-value with four decimals, which is the resolution of the permutation tests.
 #[must_use]
 pub fn p_value(p: f64) -> String {
     format!("{p:.4}")

@@ -1,4 +1,5 @@
-//! The section on the cost per node.
+//! Builds the report's section on the cost per node: datagrams, bytes, processor time and memory. If the nodes ran
+//! another program than Hearsay, the section also counts that program's messages.
 
 use event_log::plan::Backend;
 
@@ -13,6 +14,7 @@ use crate::study::Study;
 /// Adds the section to the report.
 pub(super) fn cost(study: &Study, extras: &Extras, page: &mut Page) {
     page.heading(2, "Cost per node");
+
     let experiment = &study.experiment;
     let of = |run: usize| Some((study.metrics[run].traffic?, Idle::of(experiment, extras, &experiment.runs[run])));
     let memory = |value: Option<f64>| Cell::maybe(value, |value| Cell::new(bytes(value), &[value]));
@@ -32,9 +34,11 @@ pub(super) fn cost(study: &Study, extras: &Extras, page: &mut Page) {
         })
         .add("idle bytes/s", "idle_bytes_per_s", |it| Cell::optional(it.1.map(|idle| idle.bytes_per_second)))
         .sheet;
+
     if sheet.values.is_empty() {
         return page.text("The log holds no traffic counts.");
     }
+
     page.text(
         "Sent datagrams and their UDP payload, processor time (user and system) and resident memory of a node's \
          process, between the first and the last count of a run; means over the nodes unless said otherwise. A \
@@ -48,6 +52,7 @@ pub(super) fn cost(study: &Study, extras: &Extras, page: &mut Page) {
         );
     }
     page.table("cost", sheet);
+
     let sheet =
         Columns::of_runs(study, &|run| Messages::of(experiment, extras, &experiment.runs[run]).into_iter().collect())
             .add("sent", "messages_sent", |it| Cell::count(it.sent))

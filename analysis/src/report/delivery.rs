@@ -1,4 +1,6 @@
-//! The section on deliveries: exactly once, and how sleepers caught up.
+//! Builds the report's section "Exactly once", which checks that every event was delivered exactly once to every node
+//! that had to receive it. It also shows how *sleepers* caught up: nodes that a fault kept from sending and receiving
+//! for a while.
 
 use crate::report::Block;
 use crate::report::page::Page;
@@ -15,6 +17,7 @@ pub(super) fn deliveries(study: &Study, page: &mut Page) {
          are counted apart: they have until the end of the log. A duplicate is a second delivery within one life of \
          a node's process.",
     );
+
     let sheet = Columns::of_runs(study, &|run| vec![&study.metrics[run].delivery])
         .add("events", "events", |it| Cell::whole(it.events))
         .add("due", "due", |it| Cell::count(it.expected_awake))
@@ -28,6 +31,7 @@ pub(super) fn deliveries(study: &Study, page: &mut Page) {
         .add("events given up", "events_given_up", |it| Cell::whole(it.unsettled.len()))
         .sheet;
     page.table("deliveries", sheet);
+
     let mut misses = Vec::new();
     for (run, metrics) in study.experiment.runs.iter().zip(&study.metrics) {
         for (event, node) in &metrics.delivery.missing {
@@ -38,9 +42,11 @@ pub(super) fn deliveries(study: &Study, page: &mut Page) {
         page.text("Missed deliveries:");
         page.blocks.push(Block::List(misses));
     }
+
     sleepers(study, page);
 }
 
+/// Adds a table with a row for each sleep of a node: the events that it missed, and how it caught up with them.
 fn sleepers(study: &Study, page: &mut Page) {
     let sheet = Columns::of_runs(study, &|run| study.metrics[run].delivery.sleepers.iter().collect())
         .add("sleeper", "node", |it| Cell::text(&it.name))
@@ -51,6 +57,7 @@ fn sleepers(study: &Study, page: &mut Page) {
         .add("all after ms", "caught_up_after_ms", |it| Cell::optional(it.catch_up_ms))
         .add("learnt asleep", "events_learnt_asleep", |it| Cell::whole(it.learnt_asleep))
         .sheet;
+
     let text = "Each sleep: the events that the node had missed when it woke up, how many of them it received later, \
                 and how long that took.";
     page.explained("Late learners", text, "sleepers", sheet);

@@ -1,4 +1,5 @@
-//! The section on failure detection: crashes, goodbyes and suspicions.
+//! Builds the report's section on failure detection: how fast the nodes learnt of crashes and of graceful leaves
+//! ("goodbyes"), and how often they suspected live nodes or declared them dead.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use crate::report::sheet::{Cell, Columns, Sheet};
 use crate::result::Supplement;
 use crate::study::Study;
 
-/// Most false declarations of death that are listed one by one.
+/// The maximum number of false declarations of death that the report lists one by one.
 const LISTED: usize = 30;
 
 /// Draws the leaves and the crashes of each setting.
@@ -29,24 +30,28 @@ pub(super) fn figures(study: &Study, supplement: &Supplement) -> Result<Vec<Figu
                     curves.entry(study.experiment.runs[*place].key.size).or_default().push(departed.curve());
                 }
             }
+
             if !curves.is_empty() {
                 let label = label::setting(&study.experiment.manifest.plan, &setting.name);
                 figures.push(departures::figure(how, &setting.slug, &label, &curves)?);
             }
         }
     }
+
     Ok(figures)
 }
 
-/// Returns what the nodes of a run detected, if they tell.
+/// Returns what the nodes of a run detected, or `None` if their program does not record the states of members.
 pub(super) fn of<'a>(extras: &Extras, run: &Run, metrics: &'a RunMetrics) -> Option<&'a Detection> {
     extras.has_membership(&run.key.setting).then_some(&metrics.detection)
 }
 
-/// Sums up the runs whose nodes tell what they detected, if there are any.
+/// Summarises the failure detection of all runs in one sentence. Returns `None` if no run's nodes recorded the states
+/// of members.
 pub(super) fn summary(study: &Study, extras: &Extras) -> Option<String> {
     let runs = study.experiment.runs.iter().zip(&study.metrics);
     let all: Vec<&Detection> = runs.filter_map(|(run, metrics)| of(extras, run, metrics)).collect();
+
     let sum = |of: fn(&Detection) -> usize| all.iter().map(|it| of(it)).sum::<usize>();
     let killed = match sum(|it| it.crashes.len()) {
         0 => "no node was killed".to_owned(),
@@ -54,6 +59,7 @@ pub(super) fn summary(study: &Study, extras: &Extras) -> Option<String> {
     };
     let awake = sum(Detection::false_deaths_awake);
     let asleep = sum(|it| it.false_deaths.len()) - awake;
+
     (!all.is_empty()).then(|| {
         format!(
             "Failure detection: {killed}; living nodes were declared dead {awake} times while awake, {asleep} times \
@@ -62,14 +68,16 @@ pub(super) fn summary(study: &Study, extras: &Extras) -> Option<String> {
     })
 }
 
-/// Adds the section, beginning with `figures`, unless no nodes tell what they detected.
+/// Adds the section, beginning with `figures`. Does nothing if no setting's nodes record the states of members.
 pub(super) fn section(study: &Study, extras: &Extras, figures: Vec<Figure>, page: &mut Page) {
     let of = |run: usize| of(extras, &study.experiment.runs[run], &study.metrics[run]);
     if !study.experiment.manifest.plan.settings.iter().any(|setting| extras.has_membership(&setting.name)) {
         return;
     }
+
     page.heading(2, "Failure detection");
     page.beside(figures);
+
     let crashes = Columns::of_runs(study, &|run| of(run).into_iter().flat_map(|it| &it.crashes).collect())
         .add("killed", "node", |it| Cell::text(&it.name))
         .add("survivors", "survivors", |it| Cell::whole(it.survivors))
@@ -84,6 +92,7 @@ pub(super) fn section(study: &Study, extras: &Extras, figures: Vec<Figure>, page
     let text = "Crashes: time from the kill to the first and to the last survivor that declared the node dead. \
                 Survivors are the nodes that stayed until the end of the run, or until the node's next departure.";
     page.explained("", text, "crashes", crashes);
+
     let goodbyes = Columns::of_runs(study, &|run| of(run).into_iter().flat_map(|it| &it.goodbyes).collect())
         .add("left", "node", |it| Cell::text(&it.name))
         .add("survivors", "survivors", |it| Cell::whole(it.survivors))
@@ -94,12 +103,14 @@ pub(super) fn section(study: &Study, extras: &Extras, figures: Vec<Figure>, page
         .sheet;
     let text = "Goodbyes: time from the order to leave to the survivors that recorded the node as having left.";
     page.explained("", text, "leaves", goodbyes);
+
     page.explained(
         "",
         "Suspicions and false alarms:",
         "suspicions",
         suspicions(study, &|run| of(run).into_iter().collect()),
     );
+
     let mut deaths = false_deaths(study);
     let hidden = deaths.len().saturating_sub(LISTED);
     deaths.truncate(LISTED);
@@ -111,6 +122,8 @@ pub(super) fn section(study: &Study, extras: &Extras, figures: Vec<Figure>, page
     }
 }
 
+/// Returns the table of suspicions and false declarations of death. `of` returns the detection results of the run with
+/// a given index, or nothing if that run has none.
 fn suspicions<'a>(study: &Study, of: &dyn Fn(usize) -> Vec<&'a Detection>) -> Sheet {
     Columns::of_runs(study, of)
         .add("suspicions", "suspicions", |it| Cell::count(it.suspicions))
@@ -131,6 +144,7 @@ fn suspicions<'a>(study: &Study, of: &dyn Fn(usize) -> Vec<&'a Detection>) -> Sh
 fn false_deaths(study: &Study) -> Vec<String> {
     let runs = study.experiment.runs.iter().zip(&study.metrics);
     let deaths = runs.flat_map(|(run, metrics)| metrics.detection.false_deaths.iter().map(move |death| (run, death)));
+
     let sentence = |(run, death): (&Run, &FalseDeath)| {
         let state = if death.asleep { "asleep" } else { "awake" };
         let side = if death.at_ms < 0 { "before" } else { "after" };
@@ -142,5 +156,6 @@ fn false_deaths(study: &Study) -> Vec<String> {
             death.member
         )
     };
+
     deaths.map(sentence).collect()
 }

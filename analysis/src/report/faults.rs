@@ -1,4 +1,8 @@
-//! The section on faults: what was configured, and what happened.
+//! Builds the report's section on faults, which sets the faults that the plan asked for beside the evidence that they
+//! happened.
+//!
+//! The counts come from the *fault shim*, which injects faults inside each node, and from the *reflector*, which
+//! injects them in the network between the nodes.
 
 use event_log::record::APPLICATION_FAULTS;
 
@@ -26,7 +30,7 @@ pub fn detection(study: &Study, blocks: &mut Vec<Block>) {
     blocks.append(&mut page.blocks);
 }
 
-/// Same as [`faults`], with the place of each fault and the reflector's own numbers.
+/// Same as [`faults`], but also shows where each fault was injected, and the counters of the reflector.
 pub(super) fn section(study: &Study, supplement: &Supplement, page: &mut Page) {
     page.heading(2, "Configured faults and what happened");
     configured(study, supplement, page);
@@ -38,6 +42,7 @@ pub(super) fn section(study: &Study, supplement: &Supplement, page: &mut Page) {
     drops(study, page);
 }
 
+/// Adds the table of the configured faults, each with the evidence that it happened and the events that met it.
 fn configured(study: &Study, supplement: &Supplement, page: &mut Page) {
     let (plan, runs) = (&supplement.extras.plan, &study.experiment.runs);
     let row = |&(run, index): &(usize, usize)| &study.metrics[run].faults.faults[index];
@@ -57,6 +62,7 @@ fn configured(study: &Study, supplement: &Supplement, page: &mut Page) {
                 met(supplement.exposure[*run][*index], runs[*run].events.len())
             })
             .sheet;
+
     if sheet.values.is_empty() {
         let plan = &plan.plan;
         let networks = plan.settings.iter().filter_map(|setting| setting.network.as_ref()).chain(&plan.network);
@@ -66,6 +72,7 @@ fn configured(study: &Study, supplement: &Supplement, page: &mut Page) {
             _ => format!("The plan orders no fault. Its network has: {}.", networks.join("; ")),
         });
     }
+
     let text = "The configured faults and the evidence that they happened. Counts are those of the nodes' fault shims \
                 and the reflector over the whole run; faults of one kind share them. A node cannot report its own \
                 goodbye or crash as taking effect. An event met a fault if that was in effect at some node while the \
@@ -73,12 +80,14 @@ fn configured(study: &Study, supplement: &Supplement, page: &mut Page) {
     page.explained("", text, "faults", sheet);
 }
 
+/// Returns a cell that says how many of a run's `events` met a fault, that is, spread while it was in effect.
 fn met(exposure: Exposure, events: usize) -> Cell {
     let note = exposure.unnoticed.map(|count| format!(", {count} before all nodes knew of it")).unwrap_or_default();
     let values: Vec<f64> = [exposure.met, events].into_iter().chain(exposure.unnoticed).map(|it| it as f64).collect();
     Cell::new(format!("{} of {events} events{note}", exposure.met), &values)
 }
 
+/// Adds the table that compares the lost datagrams with the number that the configured loss predicts.
 fn losses(study: &Study, page: &mut Page) {
     let sheet = Columns::of_runs(study, &|run| study.metrics[run].faults.loss.into_iter().collect())
         .add("tried", "datagrams_tried", |it| Cell::count(it.trials))
@@ -95,11 +104,13 @@ fn losses(study: &Study, page: &mut Page) {
         })
         .add("z", "z", |it| Cell::maybe(it.z, |z| Cell::new(format!("{z:+.2}").replace('-', "−"), &[z])))
         .sheet;
+
     let text = "z is the number of standard deviations between lost and expected; beyond ±3 the shim does not do what \
                 was configured. Losses in bursts scatter more, and z and the interval allow for that.";
     page.explained("Loss", text, "loss", sheet);
 }
 
+/// Adds the table that compares the injected delays with the configured ones.
 fn delays(study: &Study, page: &mut Page) {
     let sheet = Columns::of_runs(study, &|run| study.metrics[run].faults.delay.into_iter().collect())
         .add("delayed", "datagrams_delayed", |it| Cell::count(it.delayed))
@@ -110,11 +121,13 @@ fn delays(study: &Study, page: &mut Page) {
         .add("sd ms", "sd_ms", |it| Cell::number(it.sd_ms))
         .add("timer late ms", "timer_late_ms", |it| Cell::number(it.late_ms))
         .sheet;
+
     let text = "Mean and sd are those that the shim drew; the lateness of the timer is added to them. With several \
                 delays in one setting there is no single configured value.";
     page.explained("Delay", text, "delay", sheet);
 }
 
+/// Adds the table of the queues at the nodes whose bandwidth was limited.
 fn queues(study: &Study, extras: &Extras, page: &mut Page) {
     let experiment = &study.experiment;
     let sheet =
@@ -123,6 +136,7 @@ fn queues(study: &Study, extras: &Extras, page: &mut Page) {
             .add("dropped, queue full", "datagrams_dropped", |it| Cell::count(it.dropped))
             .add("mean wait ms", "mean_wait_ms", |it| Cell::optional(it.wait_ms()))
             .sheet;
+
     page.explained(
         "Bandwidth",
         "Datagrams in the queues of the nodes whose bandwidth was limited.",
@@ -131,10 +145,12 @@ fn queues(study: &Study, extras: &Extras, page: &mut Page) {
     );
 }
 
+/// Adds the table of the frames that the reflector handled, and of the delay that it added.
 fn reflector(study: &Study, extras: &Extras, page: &mut Page) {
     let counters = |run: usize| extras.reflected.get(&study.experiment.runs[run].index).map(|it| &it.counters);
     let count = |value: Option<&u64>| Cell::maybe(value.copied(), Cell::count);
     let micros = |value: Option<&u64>| Cell::optional(value.map(|ns| *ns as f64 / 1e3));
+
     let sheet = Columns::of_runs(study, &|run| counters(run).into_iter().collect())
         .add("frames", "frames", |it| count(it.get("frames")))
         .add("lost by the reflector", "frames_lost", |it| count(it.get("frames_dropped")))
@@ -142,18 +158,21 @@ fn reflector(study: &Study, extras: &Extras, page: &mut Page) {
         .add("late, 99 % µs", "late_p99_us", |it| micros(it.get("lateness_p99_ns")))
         .add("unjudged packets", "unjudged_packets", |it| count(it.get("unjudged_packets")))
         .sheet;
+
     let text = "Every frame of these runs passed the reflector, also without a fault. Lateness is the time that it \
                 added to the delay that was asked for. Unjudged packets are IP packets between nodes, other than UDP, \
                 that no fault could touch.";
     page.explained("The reflector", text, "reflector", sheet);
 }
 
+/// Adds the table of the faults that were ordered by applications running beside the nodes, and not by the plan.
 fn applications(study: &Study, page: &mut Page) {
     let orders = |run: usize| -> Vec<(&Order, f64)> {
         let run = &study.experiment.runs[run];
         let own = run.orders.iter().filter(|order| order.fault >= APPLICATION_FAULTS);
         own.map(|order| (order, (order.at - run.from) as f64 / 1e6)).collect()
     };
+
     let sheet = Columns::of_runs(study, &orders)
         .add("node", "node", |it| Cell::text(&it.0.target))
         .add("fault", "fault", |it| Cell::text(&it.0.text))
@@ -162,6 +181,7 @@ fn applications(study: &Study, page: &mut Page) {
     page.explained("Ordered by applications", "", "application-faults", sheet);
 }
 
+/// Adds the table with all counters of the fault shim.
 fn drops(study: &Study, page: &mut Page) {
     let counts = |run: usize| Some(&study.metrics[run].faults).filter(|it| it.nodes > 0).map(|it| it.counts);
     let sheet = Columns::of_runs(study, &|run| counts(run).into_iter().collect())
@@ -174,6 +194,7 @@ fn drops(study: &Study, page: &mut Page) {
         .add("too many delayed", "too_many_delayed", |it| Cell::count(it.queue_dropped))
         .add("delayed", "delayed", |it| Cell::count(it.delayed))
         .sheet;
+
     if sheet.values.is_empty() {
         page.text("The log holds no counts of the fault shim.");
     }

@@ -1,14 +1,14 @@
-//! Formats numbers for readers.
+//! Formats numbers for the text and the tables of reports, rounded for human readers.
 
 use crate::stats::Interval;
 
-/// Shown for a missing value.
+/// The text that stands for a missing value.
 pub const NONE: &str = "–";
 
-/// Shown for an infinite time.
+/// The text that stands for an infinite time.
 pub const NEVER: &str = "not reached";
 
-/// Formats milliseconds with at least three significant digits.
+/// Formats milliseconds with about three significant digits, or as "not reached" if the time is infinite.
 #[must_use]
 pub fn ms(value: f64) -> String {
     if value.is_infinite() { NEVER.to_owned() } else { significant(value) }
@@ -18,6 +18,7 @@ pub fn ms(value: f64) -> String {
 #[must_use]
 pub fn significant(value: f64) -> String {
     let size = value.abs();
+    // Each threshold is the value from which rounding reaches the next power of ten.
     let text = if size >= 99.95 || size == 0.0 {
         format!("{value:.0}")
     } else if size >= 9.995 {
@@ -27,6 +28,7 @@ pub fn significant(value: f64) -> String {
     } else {
         format!("{value:.3}")
     };
+
     minus(&text)
 }
 
@@ -37,12 +39,14 @@ pub fn interval(interval: Interval) -> String {
     format!("[{}, {}]", end(interval.low), end(interval.high))
 }
 
-/// Formats a share as a percentage. 100 % and 0 % are exact.
+/// Formats `part` of `whole` as a percentage, or as a dash if `whole` is 0. The texts "100 %" and "0 %" appear only for
+/// exactly all and exactly none.
 #[must_use]
 pub fn percent(part: u64, whole: u64) -> String {
     if whole == 0 {
         return NONE.to_owned();
     }
+
     let share = 100.0 * part as f64 / whole as f64;
     let text = if part == whole {
         "100".to_owned()
@@ -53,10 +57,11 @@ pub fn percent(part: u64, whole: u64) -> String {
     } else {
         format!("{share:.1}")
     };
+
     format!("{text} %")
 }
 
-/// Formats a count in groups of three digits: 12 345.
+/// Formats a count, in groups of three digits if it has five digits or more: 12 345.
 #[must_use]
 pub fn count(value: u64) -> String {
     let digits = value.to_string();
@@ -81,7 +86,7 @@ pub fn bytes(value: f64) -> String {
     }
 }
 
-/// Formats an optional value, or a dash.
+/// Formats `value` with `text`, or returns a dash if there is no value.
 #[must_use]
 pub fn or_none<T>(value: Option<T>, text: impl Fn(T) -> String) -> String {
     value.map_or_else(|| NONE.to_owned(), text)
@@ -109,6 +114,7 @@ mod tests {
         ] {
             assert_eq!(significant(value), text);
         }
+
         assert_eq!(ms(f64::INFINITY), "not reached");
     }
 

@@ -1,4 +1,9 @@
-//! The section on time against the number of nodes: figures, fits, what they can tell, and the prediction.
+//! Builds the appendix section on how the time to spread an event grows with the number of nodes. For each setting (a
+//! variant of the experiment) it shows the times, fits of log N and log log N, whether the data can tell these laws
+//! apart, and the prediction of a model.
+//!
+//! A `share` argument is an index into `SHARE_NAMES`: 0 to 3 select the time to inform 50, 90, 99 or 100 % of the
+//! nodes, called t50 to t100.
 
 use event_log::protocol::FanoutLaw;
 
@@ -15,23 +20,27 @@ use crate::report::sheet::{Cell, Columns, Sheet};
 use crate::report::{Block, spread};
 use crate::study::{SettingStudy, Study, by_size, pooled};
 
-/// Names of the four shares in a sentence.
+/// The four shares of the nodes, as they are written in a sentence.
 const SHARE_WORDS: [&str; 4] = ["50 %", "90 %", "99 %", "100 %"];
 
+/// Returns each cluster size of `setting` with the summary of its times to inform one share of the nodes.
 fn points(study: &Study, setting: &SettingStudy, share: usize) -> Vec<(u32, Summary)> {
     let sizes = by_size(&study.experiment, &setting.runs);
     sizes.filter_map(|(size, places)| Some((size, summary(study, places, share)?))).collect()
 }
 
-/// Summarises the times to one share over the events of all runs at `places`.
+/// Summarises the times to inform one share of the nodes, over the events of the runs whose indices are `places`.
+/// Returns `None` if there are no events.
 fn summary(study: &Study, places: &[usize], share: usize) -> Option<Summary> {
     if let [place] = places {
         return study.metrics[*place].times.summary.get(share).copied();
     }
+
     let label = format!("analysis/pooled/{}/{}", places.first()?, SHARE_NAMES[share]);
     summarise(&pooled(&study.metrics, places, share), study.experiment.manifest.seed, &label)
 }
 
+/// Returns the number of events in the runs whose indices are `places`.
 fn events(study: &Study, places: &[usize]) -> usize {
     places.iter().map(|place| study.metrics[*place].curves.len()).sum()
 }
@@ -45,24 +54,29 @@ pub fn growth(study: &Study, blocks: &mut Vec<Block>) -> Result<(), PlotError> {
     section(study, &Extras::plain(&study.experiment.manifest), &mut page).map(|()| blocks.append(&mut page.blocks))
 }
 
-/// Same as [`growth`], for a page.
+/// Same as [`growth`], but adds the section to `page`, and leaves out the prediction for settings that `extras` shows
+/// to have run another program.
 pub(super) fn section(study: &Study, extras: &Extras, page: &mut Page) -> Result<(), PlotError> {
     page.heading(2, "Time against the number of nodes");
     if study.settings.is_empty() {
         page.text("There are no events in the log, so there are no times.");
         return Ok(());
     }
+
     page.text(&format!(
         "How to read the fits. {CAVEAT} Intervals and p-values here take the events as independent, although those of \
          one cluster share its phases, so they are too narrow and too small. Late deliveries count."
     ));
+
     for setting in &study.settings {
         let label = setting_label(study, &setting.name);
         page.heading(3, &format!("Growth, setting \"{label}\""));
+
         let is_hearsay = extras.program(&setting.name).is_none();
         let note = if is_hearsay { prediction_note(setting) } else { String::new() };
         let counts: Vec<usize> =
             by_size(&study.experiment, &setting.runs).map(|(_, places)| events(study, places)).collect();
+
         if counts.len() > 1 {
             let panels: Vec<Panel> = (0..4)
                 .map(|share| Panel {
@@ -75,18 +89,21 @@ pub(super) fn section(study: &Study, extras: &Extras, page: &mut Page) -> Result
                     ),
                 })
                 .collect();
+
             let name = format!("scaling-{}", setting.slug);
             let events = events_in_words(counts.iter().copied());
             let figure = Scaling { name: &name, setting: &label, panels: &panels, events: &events, theory_note: &note }
                 .figure()?;
             page.figure(figure);
         }
+
         page.table("shares", times(study, setting));
         verdicts(setting, page);
         if is_hearsay {
             prediction(setting, &note, page);
         }
     }
+
     if study.settings.len() > 1 {
         page.heading(3, "All settings");
         for (suffix, part) in spread::parts(study) {
@@ -98,15 +115,18 @@ pub(super) fn section(study: &Study, extras: &Extras, page: &mut Page) -> Result
             }
         }
     }
+
     Ok(())
 }
 
+/// Returns the table of a setting's median times to each share of the nodes, with a row for each cluster size.
 fn times(study: &Study, setting: &SettingStudy) -> Sheet {
     let row = |(size, places)| (size, events(study, places), [0, 1, 2, 3].map(|share| summary(study, places, share)));
     let mut columns = Columns::of(by_size(&study.experiment, &setting.runs).map(row).collect())
         .add("N", "size", |it| Cell::whole(it.0 as usize))
         .add("", "setting", |_| Cell::text(&setting.name))
         .add("events", "events", |it| Cell::whole(it.1));
+
     for (share, name) in SHARE_NAMES.iter().enumerate() {
         columns = columns
             .add(&format!("{name} ms"), &format!("{name}_ms"), |it| Cell::optional(it.2[share].map(|it| it.median)))
@@ -114,16 +134,19 @@ fn times(study: &Study, setting: &SettingStudy) -> Sheet {
                 Cell::maybe(it.2[share], |summary| Cell::interval(summary.interval))
             });
     }
+
     columns
         .add("never reached 100 %", "events_incomplete", |it| Cell::maybe(it.2[3], |it| Cell::whole(it.censored)))
         .sheet
 }
 
+/// Returns the table of a setting's fitted coefficients, with a row for each share and growth law.
 fn fits(setting: &SettingStudy) -> Sheet {
     let fitted =
         SHARE_NAMES.into_iter().zip(&setting.fits).filter_map(|(name, fits)| Some((name, fits.as_ref().ok()?)));
     let rows =
         fitted.flat_map(|(name, fits)| [(name, &fits.log, -fits.delta_aic), (name, &fits.loglog, fits.delta_aic)]);
+
     Columns::of(rows.collect())
         .add("", "setting", |_| Cell::text(&setting.name))
         .add("share", "share", |it| Cell::text(it.0))
@@ -137,8 +160,10 @@ fn fits(setting: &SettingStudy) -> Sheet {
         .sheet
 }
 
+/// Adds the table of the fits, and says for each share what they show or why there is no fit.
 fn verdicts(setting: &SettingStudy, page: &mut Page) {
     page.table("fits", fits(setting));
+
     let mut reasons: Vec<String> = Vec::new();
     for (share, fits) in setting.fits.iter().enumerate() {
         match fits {
@@ -156,6 +181,7 @@ fn verdicts(setting: &SettingStudy, page: &mut Page) {
             Err(reason) => reasons.push(format!("{}: {reason}", SHARE_NAMES[share])),
         }
     }
+
     // A reason that holds for all four shares is given once.
     let mut said: Vec<String> = setting.fits.iter().filter_map(|fits| fits.as_ref().err().cloned()).collect();
     said.dedup();
@@ -167,6 +193,7 @@ fn verdicts(setting: &SettingStudy, page: &mut Page) {
     }
 }
 
+/// Describes the model behind a setting's prediction, or returns the reason why there is no prediction.
 fn prediction_note(setting: &SettingStudy) -> String {
     match &setting.prediction {
         Err(reason) => reason.clone(),
@@ -179,6 +206,7 @@ fn prediction_note(setting: &SettingStudy) -> String {
                     significant(doubling)
                 )
             });
+
             format!(
                 "Rings: {} with random phases simulated node by node, no fitted parameter: fan-out {}, interval {} ms, \
                  loss {} %, one-way latency {} ms, a probe per node every {} ms, an event told by a node as often as \
@@ -195,11 +223,14 @@ fn prediction_note(setting: &SettingStudy) -> String {
     }
 }
 
+/// Adds the predicted times of a setting, with the p-values of their comparison with the measured times. If there is no
+/// prediction, it adds only `note`.
 fn prediction(setting: &SettingStudy, note: &str, page: &mut Page) {
     let Ok(prediction) = &setting.prediction else {
         page.text(note);
         return;
     };
+
     let mut columns = Columns::of(prediction.sizes.iter().collect())
         .add("N", "size", |it| Cell::whole(it.size as usize))
         .add("", "setting", |_| Cell::text(&setting.name));
@@ -213,6 +244,7 @@ fn prediction(setting: &SettingStudy, note: &str, page: &mut Page) {
                 Cell::new(if p < 0.001 { "<0.001".to_owned() } else { format!("{p:.3}") }, &[p])
             });
     }
+
     page.text(&format!(
         "Theory beside the fit. {note} The p-values are of Kolmogorov and Smirnov's test of the measured times against \
          the simulated ones: a small one says that the cluster does something that the model does not."
@@ -220,12 +252,14 @@ fn prediction(setting: &SettingStudy, note: &str, page: &mut Page) {
     page.table("theory", columns.sheet);
 }
 
-/// Describes in one sentence how well the prediction without fitted parameters fits the largest size.
+/// Describes in one sentence how well the prediction, which has no fitted parameters, matches t99 at the largest size.
+/// Returns an empty string if there is no prediction.
 #[must_use]
 pub fn agreement(setting: &SettingStudy) -> String {
     let Some(size) = setting.prediction.as_ref().ok().and_then(|prediction| prediction.sizes.last()) else {
         return String::new();
     };
+
     let (_, p) = size.tests[2];
     let p = if p < 0.001 { "p < 0.001".to_owned() } else { format!("p = {p:.3}") };
     format!(
@@ -235,8 +269,8 @@ pub fn agreement(setting: &SettingStudy) -> String {
     )
 }
 
-/// Describes in one sentence which law the times to 99 % support. The time of the last node scatters more, and is
-/// the same in small clusters.
+/// Describes in one sentence which growth law the times to inform 99 % of the nodes support. It uses t99 because the
+/// time to the last node, t100, scatters more, and because the two are the same in small clusters.
 #[must_use]
 pub fn law(setting: &SettingStudy) -> String {
     match setting.fits.get(2) {

@@ -6,7 +6,8 @@ use crate::plot::slug;
 use crate::report::page::Layout;
 use crate::report::{Block, Report, Table};
 
-/// Warnings in a row beyond this number are folded, so that they do not push the figures off the first screen.
+/// The maximum number of warnings that are shown at once. Further ones are collapsed, so that they do not push the
+/// figures off the first screen.
 const WARNINGS_SHOWN: usize = 3;
 
 /// Writes `report` as an HTML page.
@@ -15,7 +16,8 @@ pub fn render(report: &Report) -> String {
     laid_out(report, &Layout::default())
 }
 
-/// Same as [`render`] with a layout.
+/// Same as [`render`], but applies `layout`: it highlights the result, collapses further warnings and the appendix,
+/// puts figures side by side, and links each table to its CSV file.
 pub(super) fn laid_out(report: &Report, layout: &Layout) -> String {
     let mut out = String::new();
     let _ = write!(
@@ -27,10 +29,13 @@ pub(super) fn laid_out(report: &Report, layout: &Layout) -> String {
         escape(&report.title),
         escape(&report.title)
     );
+
     let anchors = anchors(report);
     let first = report.blocks.iter().position(|block| matches!(block, Block::Heading(2, _))).unwrap_or(0);
+
     let warnings = layout.warnings.start + WARNINGS_SHOWN..layout.warnings.end;
     let appendix = layout.appendix.unwrap_or(report.blocks.len())..report.blocks.len();
+    // Each group is a range of blocks, with the opening and the closing markup of the element that wraps it.
     let mut groups = vec![
         (
             &warnings,
@@ -43,14 +48,17 @@ pub(super) fn laid_out(report: &Report, layout: &Layout) -> String {
         let class = if row.len() % 3 == 0 { "beside three" } else { "beside" };
         groups.push((row, format!("<div class=\"{class}\">"), "</div>"));
     }
+
     for (place, block) in report.blocks.iter().enumerate() {
         if place == first {
             contents(&mut out, report, &anchors);
         }
+
         let group = groups.iter().find(|(range, _, _)| range.contains(&place));
         if let Some((_, open, _)) = group.filter(|(range, _, _)| range.start == place) {
             let _ = writeln!(out, "{open}");
         }
+
         match block {
             Block::Text(text) if layout.result == Some(place) => {
                 let _ = writeln!(out, "<p class=\"result\">{}</p>", escape(text));
@@ -60,10 +68,12 @@ pub(super) fn laid_out(report: &Report, layout: &Layout) -> String {
         if let Some(path) = layout.files.get(&place) {
             let _ = writeln!(out, "<p class=\"file\"><a href=\"{path}\">{path}</a></p>");
         }
+
         if let Some((_, _, close)) = group.filter(|(range, _, _)| range.end == place + 1) {
             let _ = writeln!(out, "{close}");
         }
     }
+
     out.push_str("</main>\n</body>\n</html>\n");
     out
 }
@@ -82,6 +92,7 @@ fn anchors(report: &Report) -> Vec<Option<String>> {
         used.push(id.clone());
         id
     };
+
     report
         .blocks
         .iter()
@@ -89,6 +100,7 @@ fn anchors(report: &Report) -> Vec<Option<String>> {
         .collect()
 }
 
+/// Writes the table of contents, with a link to each heading of level 2.
 fn contents(out: &mut String, report: &Report, anchors: &[Option<String>]) {
     out.push_str("<nav aria-label=\"Contents\"><ul>\n");
     for (block, anchor) in report.blocks.iter().zip(anchors) {
@@ -126,6 +138,7 @@ fn render_block(out: &mut String, block: &Block, anchor: Option<&str>) {
 
 fn render_table(out: &mut String, table: &Table) {
     let short = |place: usize| table.rows.iter().all(|row| row[place].chars().count() <= SHORT);
+    // The style sheet aligns class `n` (numbers) to the right, and prevents line breaks in `n` and `s` (short text).
     let class = |place: usize| match (table.numeric(place), short(place)) {
         (true, _) => " class=\"n\"",
         (false, true) => " class=\"s\"",
@@ -134,6 +147,7 @@ fn render_table(out: &mut String, table: &Table) {
     let cells = |row: &[String], tag: &str| -> String {
         row.iter().enumerate().map(|(place, cell)| format!("<{tag}{}>{}</{tag}>", class(place), escape(cell))).collect()
     };
+
     // The keyboard can scroll a wide table only if its container can get the focus.
     out.push_str("<div class=\"scroll\" tabindex=\"0\"><table>\n");
     let _ = writeln!(out, "<thead><tr>{}</tr></thead>\n<tbody>", cells(&table.head, "th"));
@@ -159,11 +173,13 @@ fn escape(text: &str) -> String {
     out
 }
 
+/// The label of the collapsed appendix.
 const APPENDIX: &str = "Appendix: each run, fits, curves, method and manifest";
 
-/// Columns in which no cell is longer than this have no line breaks.
+/// The maximum length of a short cell, in characters. A column with only short cells is shown without line breaks.
 const SHORT: usize = 24;
 
+/// The style sheet, which is embedded in the page.
 const STYLE: &str = "
 :root { color-scheme: light; }
 body { margin: 0; background: #fff; color: #222; font: 17px/1.55 Georgia, 'Times New Roman', serif; }
@@ -222,6 +238,7 @@ mod tests {
             title: "<script>x</script>".into(),
             blocks: vec![Block::Heading(2, "a & b".into()), Block::Text("\"q\" <b>".into())],
         };
+
         let page = render(&report);
         assert!(!page.contains("<script") && !page.contains("<b>"), "{page}");
         assert!(page.contains("&lt;script&gt;x&lt;/script&gt;") && page.contains("a &amp; b"));
@@ -232,6 +249,7 @@ mod tests {
         let heading = |level, text: &str| Block::Heading(level, text.to_owned());
         let page =
             render(&Report { title: "t".into(), blocks: vec![heading(2, "A"), heading(3, "b"), heading(2, "A")] });
+
         assert!(page.contains("<h2 id=\"a\">") && page.contains("<h2 id=\"a-2\">"));
         assert!(page.contains("href=\"#a-2\"") && !page.contains("href=\"#b\""));
     }

@@ -1,4 +1,5 @@
-//! The last section of the report: the circumstances of the result, and what its plan asked for.
+//! Builds the last section of the report from the *manifest*, the first line of an experiment's log. The section shows
+//! where and how the experiment ran (machine, commit, seed), and what its plan asked for.
 
 use event_log::plan::{ExtendedPlan, Setting, Start};
 use event_log::protocol::Protocol;
@@ -13,8 +14,10 @@ use crate::report::sheet::{Cell, Columns};
 pub(super) fn manifest(experiment: &Experiment, extras: &Extras, page: &mut Page) {
     let manifest = &experiment.manifest;
     page.heading(2, "Manifest");
+
     let mut rows = Vec::new();
     let mut row = |what: &str, value: String| rows.push((what.to_owned(), value));
+
     row("result", manifest.name.clone());
     row("plan", manifest.plan.name.clone());
     row("plan SHA-256", manifest.plan_sha256.clone());
@@ -29,6 +32,7 @@ pub(super) fn manifest(experiment: &Experiment, extras: &Extras, page: &mut Page
     row("load at the start", manifest.machine.load.clone());
     row("clock error bound", format!("{} ns", manifest.clock_error_ns));
     row("log schema", manifest.schema.to_string());
+
     if let Some(hash) = &manifest.trace_hash {
         row("records SHA-256", hash.clone());
     }
@@ -46,16 +50,18 @@ pub(super) fn manifest(experiment: &Experiment, extras: &Extras, page: &mut Page
             ),
         );
     }
+
     if let Some(program) = &extras.node_program {
         row("program", program.name.clone());
         row("program SHA-256", program.sha256.clone());
     }
     plan(extras, &mut row);
+
     let columns = Columns::of(rows).add("what", "what", |it| Cell::text(&it.0));
     page.table("manifest", columns.add("value", "value", |it| Cell::text(&it.1)).sheet);
 }
 
-/// Adds what the plan asks for to the manifest's table.
+/// Adds a row for each thing that the plan asks for, by calling `row` with the row's name and value.
 fn plan(extras: &Extras, row: &mut dyn FnMut(&str, String)) {
     let plan = &extras.plan.plan;
     if let Some(network) = &plan.network {
@@ -67,12 +73,15 @@ fn plan(extras: &Extras, row: &mut dyn FnMut(&str, String)) {
     if plan.cluster.start == Start::Preloaded {
         row("start", "the nodes know each other from the start".to_owned());
     }
+
     let sizes: Vec<String> = plan.cluster.sizes.iter().map(ToString::to_string).collect();
     row("sizes", sizes.join(", "));
     let events = &plan.events;
     let has_payload = plan.settings.iter().any(|setting| extras.plan.program(&setting.name).is_none());
     let payload = if has_payload { format!(", {} bytes each", events.payload_bytes) } else { String::new() };
     row("events", format!("{} per run{payload}, waited for {}", events.count, events.limit));
+
+    // The plan's own protocol is shown only if at least one setting runs Hearsay with it.
     let is_used = |setting: &Setting| {
         extras.program(&setting.name).is_none()
             && *extras.plan.protocol(&setting.name) == plan.protocol
@@ -89,29 +98,32 @@ fn plan(extras: &Extras, row: &mut dyn FnMut(&str, String)) {
             format!("every {} ms, timeout {} ms", config.probe_interval.as_millis(), config.probe_timeout.as_millis()),
         );
     }
+
     for setting in &plan.settings {
         let text = describe(&extras.plan, setting, extras.program(&setting.name));
         row("setting", format!("{}: {text}", label::setting(plan, &setting.name)));
     }
 }
 
-/// Returns the faults of a setting, and all else that distinguishes it.
+/// Describes a setting in one line: its faults, and any network, protocol, program, traffic or origin of its own.
 fn describe(plan: &ExtendedPlan, setting: &Setting, program: Option<String>) -> String {
     let name = &setting.name;
     let mut parts = plan.describe_faults(name);
     if parts.is_empty() {
         parts.push("no fault is ordered".to_owned());
     }
+
     parts.extend(setting.network.as_ref().map(|network| format!("network: {network}")));
     let own = Some(plan.protocol(name)).filter(|own| **own != plan.plan.protocol && program.is_none());
     parts.extend(own.map(|own| format!("protocol: {}", keys(own))));
     parts.extend(program.map(|program| format!("program: {program}")));
     parts.extend(plan.traffic(name).map(|traffic| format!("traffic: {traffic}")));
     parts.extend(plan.origin(name).map(|origin| format!("origin: {origin}")));
+
     parts.join("; ")
 }
 
-/// Returns the keys that a protocol sets: `fanout = 4, preset = "lan"`.
+/// Lists the keys that a protocol sets, with their values, such as `fanout = 4, preset = "lan"`.
 fn keys(protocol: &Protocol) -> String {
     let all = serde_json::to_value(protocol).unwrap_or_default();
     let given = all.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());

@@ -37,10 +37,12 @@ pub(super) fn laid_out(report: &Report, layout: &Layout) -> String {
                 let _ = writeln!(out, "*{}*", escape(&figure.caption));
             }
         }
+
         if let Some(path) = layout.files.get(&place) {
             let _ = writeln!(out, "\n[{path}]({path})");
         }
     }
+
     out
 }
 
@@ -49,11 +51,13 @@ fn render_table(out: &mut String, table: &Table) {
         let cells: Vec<String> = cells.iter().map(|cell| escape(cell)).collect();
         format!("| {} |\n", cells.join(" | "))
     };
+
     out.push_str(&line(&table.head));
     for place in 0..table.head.len() {
         out.push_str(if table.numeric(place) { "|---:" } else { "|---" });
     }
     out.push_str("|\n");
+
     for row in &table.rows {
         out.push_str(&line(row));
     }
@@ -92,6 +96,7 @@ mod tests {
         let mut table = Table::new(&["name", "n"]);
         table.row(vec!["x".into(), "12".into()]);
         table.row(vec!["1y".into(), "–".into()]);
+
         let mut out = String::new();
         render_table(&mut out, &table);
         assert_eq!(out, "| name | n |\n|---|---:|\n| x | 12 |\n| 1y | – |\n");

@@ -1,4 +1,5 @@
-//! The section on clock and method.
+//! Builds the appendix section "Clock and method". It explains how the times were measured and summarised, how large
+//! the error of the clocks can be, and how long the nodes took to join each cluster.
 
 use crate::load::Extras;
 use crate::report::Block;
@@ -11,6 +12,7 @@ use crate::study::Study;
 pub(super) fn method(study: &Study, extras: &Extras, page: &mut Page) {
     let experiment = &study.experiment;
     page.heading(2, "Clock and method");
+
     let clocks = match experiment.foreign_clocks {
         0 => "all nodes read one clock, the master's".to_owned(),
         nodes => format!(
@@ -25,6 +27,7 @@ pub(super) fn method(study: &Study, extras: &Extras, page: &mut Page) {
         significant(experiment.clock_error_ns as f64 / 1e6),
         if experiment.clock_error_ns == 0 { " (one shared clock)" } else { "" }
     ));
+
     page.text(&format!(
         "The time to a share q is the moment at which node number ⌈q·n⌉ of the n expected nodes is informed, the \
          origin counting as the first at time 0. An event that never got there ranks behind all others (censored): a \
@@ -35,12 +38,14 @@ pub(super) fn method(study: &Study, extras: &Extras, page: &mut Page) {
          same report.",
         crate::metrics::times::REPLICATES
     ));
+
     if extras.plan.has_programs() {
         page.text(
             "A program does not stamp its receipts. The adapter at its node does, when the program announces an event \
              or lists it in the response to a read, so the times include the program's own work.",
         );
     }
+
     let joins: Vec<String> = experiment
         .runs
         .iter()
@@ -56,6 +61,7 @@ pub(super) fn method(study: &Study, extras: &Extras, page: &mut Page) {
             )
         })
         .collect();
+
     if !joins.is_empty() {
         page.text("Joining:");
         page.blocks.push(Block::List(joins));

@@ -1,4 +1,6 @@
-//! The report: a list of blocks that is written as a self-contained HTML page and as Markdown.
+//! Builds and writes the reports of `gossip-analysis`. A report is a list of blocks (headings, text, tables and
+//! figures), which is written both as a self-contained HTML page and as Markdown. Most submodules add one section to
+//! the report of an experiment, and `sections` puts them in order.
 
 mod answer;
 pub mod comparison;
@@ -33,12 +35,12 @@ use crate::report::page::Page;
 use crate::result::Supplement;
 use crate::study::Study;
 
-/// A report.
+/// The contents of a report, independent of the output format.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Report {
     /// Headline.
     pub title: String,
-    /// Its contents, in order.
+    /// The blocks of the report, in order.
     pub blocks: Vec<Block>,
 }
 
@@ -62,14 +64,14 @@ pub enum Block {
 /// A table.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Table {
-    /// Column heads.
+    /// The headings of the columns.
     pub head: Vec<String>,
-    /// Cells, as many in a row as there are heads.
+    /// The rows, each with one cell per column.
     pub rows: Vec<Vec<String>>,
 }
 
 impl Table {
-    /// Makes a table without rows.
+    /// Creates a table with these column headings and no rows.
     #[must_use]
     pub fn new(head: &[&str]) -> Self {
         Self { head: head.iter().map(ToString::to_string).collect(), rows: Vec::new() }
@@ -78,14 +80,14 @@ impl Table {
     /// Adds a row.
     ///
     /// # Panics
-    /// Panics if its number of cells is not that of the head.
+    /// Panics if the number of cells differs from the number of columns.
     pub fn row(&mut self, cells: Vec<String>) {
         assert_eq!(cells.len(), self.head.len(), "a row must have a cell for every head {:?}", self.head);
         self.rows.push(cells);
     }
 
-    /// Returns true if every cell of column `place` is a number, with an optional unit or a second number ("3 of
-    /// 4"). Such a column is aligned to the right.
+    /// Returns true if every cell of the column with index `place` is a number, with an optional unit or a second
+    /// number ("3 of 4"), or stands for a missing number. Such a column is aligned to the right.
     #[must_use]
     pub fn numeric(&self, place: usize) -> bool {
         let number = |cell: &str| {
@@ -103,11 +105,11 @@ impl Table {
 pub struct Options {
     /// Shows or omits the title in each figure's file.
     pub titles: Titles,
-    /// Escapes names that a spreadsheet would take for formulas in the CSV files, or writes them as they are.
+    /// Selects whether the CSV files escape names that a spreadsheet would take for formulas, or keep them unchanged.
     pub names: Names,
 }
 
-/// A report that could not be written.
+/// The reason why a report could not be written.
 #[derive(Debug, Error)]
 pub enum ReportError {
     /// A figure could not be drawn or written.
@@ -116,17 +118,17 @@ pub enum ReportError {
     /// A file or folder could not be written.
     #[error("{path}: {source}")]
     Io {
-        /// Its path.
+        /// The path of the file or folder.
         path: String,
-        /// Cause.
+        /// The underlying error.
         source: io::Error,
     },
     /// A CSV file could not be written.
     #[error("{path}: {source}")]
     Csv {
-        /// Its path.
+        /// The path of the file.
         path: String,
-        /// Cause.
+        /// The underlying error.
         source: csv::Error,
     },
 }
@@ -136,12 +138,13 @@ pub enum ReportError {
 /// plots and tables are removed first.
 ///
 /// # Errors
-/// [`ReportError`].
+/// Returns a [`ReportError`] if a figure cannot be drawn or a file cannot be written.
 pub fn write(study: &Study, folder: &Path) -> Result<PathBuf, ReportError> {
     write_with(study, &Supplement::plain(study), folder, Options::default())
 }
 
-/// Same as [`write()`], with everything that is known of the result.
+/// Same as [`write()`], but with `options` for the files, and with the data in `supplement` that a `Study` lacks, such
+/// as the times of simulated clusters.
 pub(crate) fn write_with(
     study: &Study,
     supplement: &Supplement,
@@ -149,6 +152,7 @@ pub(crate) fn write_with(
     options: Options,
 ) -> Result<PathBuf, ReportError> {
     let page = sections::page(study, supplement)?.write(sections::title(study), folder, "report", options)?;
+
     let put = |name: &str, export: &dyn Fn(&Path) -> Result<(), csv::Error>| {
         let path = folder.join(name);
         export(&path).map_err(|source| ReportError::Csv { path: path.display().to_string(), source })
@@ -156,10 +160,12 @@ pub(crate) fn write_with(
     put("curves.csv", &|path| export::curves_with(study, path, options.names))?;
     put("times.csv", &|path| export::times_with(study, path, options.names))?;
     put("departures.csv", &|path| export::departures(study, &supplement.departed, path, options.names))?;
+
     Ok(page)
 }
 
-/// Writes `report` as `STEM.html` and `STEM.md` with its figures in `plots/`. Its older figures are removed.
+/// Writes `report` as `STEM.html` and `STEM.md`, with its figures in `plots/`. The figures of an earlier report with
+/// the same stem are removed. Returns the path of the HTML page.
 pub(crate) fn write_pages(report: &Report, folder: &Path, stem: &str) -> Result<PathBuf, ReportError> {
     Page::from(report.blocks.clone()).write(report.title.clone(), folder, stem, Options::default())
 }
@@ -174,6 +180,7 @@ mod tests {
             let rows = cells.iter().map(|cell| vec![(*cell).to_owned()]).collect();
             Table { head: vec![String::new()], rows }.numeric(0)
         };
+
         assert!(numeric(&["1", "−2.5", "–", "not reached", "<0.001", "3 of 4", "2.4 MB", ""]));
         assert!(!numeric(&["1", "two"]));
         assert!(!numeric(&["12 datagrams were dropped"]));

@@ -1,4 +1,8 @@
-//! The report's first screen: two figures, and the table of sizes and settings.
+//! Builds the overview at the top of a report: two figures, and a table with a row for each cluster size and setting (a
+//! variant of the experiment).
+//!
+//! The measured times are compared with the *band*, the range in which 95 % of simulated clusters with the same plan
+//! lie. A row is marked if it is beyond the *limits of chance*, which are at least as wide as the band.
 
 use crate::clusters::{CLUSTERS_MIN, Group, TAIL_EVENTS, largest_of_each_setting};
 use crate::plot::overview::{Series, informed, times};
@@ -9,15 +13,17 @@ use crate::result::Supplement;
 use crate::simulated::FALSE_ALARMS;
 use crate::stats::Interval;
 
-/// Most sizes of the first setting, and most other settings, whose curves are on the first screen.
+/// Limits the curves in the figure of informed nodes: it shows at most this many sizes of the first setting, and this
+/// many other settings. A figure that compares settings shows at most twice this number of them.
 const SERIES_MAX: usize = 4;
 
-/// Draws informed nodes against time, and time against N. Without events there is no figure.
+/// Draws informed nodes against time, and time against N. Returns no figures if the experiment has no events.
 pub(super) fn figures(supplement: &Supplement) -> Result<Vec<Figure>, PlotError> {
     let groups = &supplement.groups;
     if groups.is_empty() {
         return Ok(Vec::new());
     }
+
     let series = |group| Series { group, band: supplement.band(&group.key) };
     let first: Vec<&Group> = groups.iter().filter(|group| group.setting == 0).collect();
     let largest = largest_of_each_setting(groups);
@@ -26,22 +32,26 @@ pub(super) fn figures(supplement: &Supplement) -> Result<Vec<Figure>, PlotError>
     } else {
         [&first[first.len().saturating_sub(SERIES_MAX)..], &largest[1..largest.len().min(1 + SERIES_MAX)]].concat()
     };
+
     let shown: Vec<Series<'_>> = shown.into_iter().map(series).collect();
     let all: Vec<Series<'_>> = groups.iter().filter(|group| group.setting < 2 * SERIES_MAX).map(series).collect();
     Ok(vec![informed(&shown, groups.len())?, times(&all, groups.len())?])
 }
 
-/// Returns the table with a row for each size and setting. It has no column that would be empty.
+/// Returns the table with a row for each size and setting. Optional columns are hidden if they would be empty.
 pub(super) fn sheet(supplement: &Supplement) -> Sheet {
     let groups = &supplement.groups;
     let rows = groups.iter().filter(|group| supplement.band(&group.key).is_some()).count();
     let limits = |group: &Group| supplement.band(&group.key)?.limits(group.clusters.len(), rows);
+
     let tail = match groups.iter().filter(|group| group.has_percentile()).count() {
         0 => "slowest, ms",
         all if all == groups.len() => "99 %, ms",
         _ => "99 % or slowest, ms",
     };
+    // An empty heading hides a column in the report, but keeps it in the CSV file.
     let cost = |head: &'static str| if has_cost(supplement) { head } else { "" };
+
     Columns::of(groups.iter().collect())
         .add("N", "size", |it| Cell::whole(it.key.size as usize))
         .add("setting", "setting", |it| Cell::text(&it.key.setting).shown_as(&it.label))
@@ -75,19 +85,23 @@ pub(super) fn sheet(supplement: &Supplement) -> Sheet {
         .sheet
 }
 
-/// Returns true if the table shows the cost. A sweep of Hearsay alone has it in a table of its own.
+/// Returns true if the table shows the datagrams and bytes that the nodes sent. A sweep that runs only Hearsay shows
+/// them in a table of its own instead.
 fn has_cost(supplement: &Supplement) -> bool {
     supplement.has_programs() || (supplement.compares() && supplement.extras.plan.extensions.sweep.is_none())
 }
 
+/// Returns a cell that shows an interval as "low–high". A negative lower end is raised to 0.
 pub(super) fn range(Interval { low, high }: Interval) -> Cell {
     let end = |value: f64| if value.is_finite() { significant(value.max(0.0)) } else { "∞".to_owned() };
     Cell::new(format!("{}–{}", end(low), end(high)), &[low.max(0.0), high])
 }
 
+/// Returns a cell that says whether `value` is above, below or within the limits of chance.
 fn mark(value: f64, limits: Interval) -> Cell {
-    // simulated.csv has whole microseconds.
+    // The limits come from `simulated.csv`, whose times are rounded to whole microseconds.
     const ROUNDING_MS: f64 = 0.001;
+
     if value > limits.high + ROUNDING_MS {
         Cell::text("above").shown_as("▲ ABOVE")
     } else if value < limits.low - ROUNDING_MS {
@@ -97,7 +111,7 @@ fn mark(value: f64, limits: Interval) -> Cell {
     }
 }
 
-/// Explains the table, and says why there is no band or no interval.
+/// Returns the paragraph that explains the table. It also says why the band or the intervals are missing, if they are.
 pub(super) fn explanation(supplement: &Supplement) -> String {
     let groups = &supplement.groups;
     let mut text = format!(
@@ -105,6 +119,7 @@ pub(super) fn explanation(supplement: &Supplement) -> String {
          clusters, their mean. An event that a node still lacked at the plan's limit counts as infinitely slow. \
          Beside it is the 99 % value, or the slowest of fewer than {TAIL_EVENTS} events. "
     );
+
     if groups.iter().all(|group| group.clusters.len() < CLUSTERS_MIN) {
         text.push_str(&format!("An interval needs {CLUSTERS_MIN} clusters or more (the plan's key repeat). "));
     } else {
@@ -121,6 +136,7 @@ pub(super) fn explanation(supplement: &Supplement) -> String {
     if groups.iter().any(|group| group.cost.messages_per_event.is_some()) {
         text.push_str("Messages are those of all nodes together. ");
     }
+
     let clusters = groups.iter().filter_map(|group| supplement.band(&group.key)).map(|band| band.clusters.len()).min();
     text + &match (&supplement.simulated, clusters) {
         (Err(absent), _) => absent.to_string(),

@@ -1,4 +1,5 @@
-//! A report under construction, and its files: HTML, Markdown, figures and tables.
+//! Collects the blocks of a report while its sections are built, and then writes the report's files: HTML, Markdown,
+//! figures and CSV tables.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,27 +11,28 @@ use crate::plot::Figure;
 use crate::report::sheet::{Sheet, Value};
 use crate::report::{Block, Options, Report, ReportError, html, markdown};
 
-/// Blocks that are shown in a special way, by their index.
+/// The blocks that are shown in a special way, identified by their indices in the report.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Layout {
-    /// The sentence of result, which stands out.
+    /// The sentence that states the experiment's result, which is highlighted.
     pub result: Option<usize>,
-    /// The warnings after it.
+    /// The warnings that follow the result.
     pub warnings: Range<usize>,
     /// Rows of figures that stand side by side on a wide screen.
     pub beside: Vec<Range<usize>>,
-    /// First block of the appendix, which is folded.
+    /// The first block of the appendix, which is collapsed at first.
     pub appendix: Option<usize>,
-    /// Path of the CSV file of each table.
+    /// The path of each table's CSV file, by the index of the table's block.
     pub files: BTreeMap<usize, String>,
 }
 
-/// The blocks of a report, with all that a [`Report`] has no field for.
+/// A report under construction. Besides the blocks of a [`Report`], it holds their layout and the contents of the CSV
+/// files.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Page {
     /// The blocks so far.
     pub blocks: Vec<Block>,
-    /// Their layout.
+    /// The layout of the blocks.
     pub layout: Layout,
     /// The rows of each CSV file, by its path.
     files: BTreeMap<String, Vec<Vec<Value>>>,
@@ -55,12 +57,14 @@ impl Page {
         self.blocks.extend(figures.into_iter().map(Block::Figure));
     }
 
-    /// Adds a table, unless it has no rows. Tables of one name have the same columns, and share `tables/NAME.csv`.
+    /// Adds a table, unless it has no rows. Tables with the same `name` must have the same columns, because their rows
+    /// share the file `tables/NAME.csv`.
     pub(crate) fn table(&mut self, name: &str, sheet: Sheet) {
         if !sheet.values.is_empty() {
             let path = format!("tables/{name}.csv");
             let head = sheet.names.into_iter().map(Value::Text).collect();
             self.files.entry(path.clone()).or_insert_with(|| vec![head]).extend(sheet.values);
+
             self.layout.files.insert(self.blocks.len(), path);
             self.blocks.push(Block::Table(sheet.table));
         }
@@ -75,8 +79,8 @@ impl Page {
         }
     }
 
-    /// Writes `STEM.html` and `STEM.md`, with the figures in `plots/` and the tables in `tables/`. Those of an earlier
-    /// page are removed. Returns the path of the HTML page.
+    /// Writes `STEM.html` and `STEM.md`, with the figures in `plots/` and the tables in `tables/`. The figures and
+    /// tables of an earlier report with the same stem are removed first. Returns the path of the HTML page.
     pub(crate) fn write(
         self,
         title: String,
@@ -86,23 +90,28 @@ impl Page {
     ) -> Result<PathBuf, ReportError> {
         let (report, plots) = (Report { title, blocks: self.blocks }, folder.join("plots"));
         let io = |path: &Path, source| ReportError::Io { path: path.display().to_string(), source };
+
         fs::create_dir_all(&plots).map_err(|source| io(&plots, source))?;
         remove_old(folder, stem).map_err(|source| io(folder, source))?;
+
         for block in &report.blocks {
             if let Block::Figure(figure) = block {
                 figure.with(options.titles).write(&plots)?;
             }
         }
+
         let put = |name: &str, text: String| {
             let path = folder.join(name);
             let made = fs::create_dir_all(path.parent().unwrap_or(folder));
             made.and_then(|()| fs::write(&path, text)).map_err(|source| io(&path, source)).map(|()| path)
         };
+
         for (name, rows) in &self.files {
             let written: Vec<Vec<String>> =
                 rows.iter().map(|row| row.iter().map(|value| value.written(options.names)).collect()).collect();
             put(name, event_log::sheet::write(&written))?;
         }
+
         put(&format!("{stem}.md"), markdown::laid_out(&report, &self.layout))?;
         put(&format!("{stem}.html"), html::laid_out(&report, &self.layout))
     }
@@ -114,9 +123,12 @@ impl From<Vec<Block>> for Page {
     }
 }
 
-/// Removes the figures and tables to which an earlier page links. Other files belong to the user or to another report.
+/// Removes the figures and tables to which an earlier `STEM.md` links. Other files are kept, because they belong to the
+/// user or to another report.
 fn remove_old(folder: &Path, stem: &str) -> io::Result<()> {
     let page = fs::read_to_string(folder.join(format!("{stem}.md"))).unwrap_or_default();
+
+    // The Markdown links only to the SVG of a figure, so that link also stands for its PNG.
     for (part, linked, extension) in [("plots", "svg", "svg"), ("plots", "svg", "png"), ("tables", "csv", "csv")] {
         let Ok(entries) = fs::read_dir(folder.join(part)) else { continue };
         for entry in entries {
@@ -127,5 +139,6 @@ fn remove_old(folder: &Path, stem: &str) -> io::Result<()> {
             }
         }
     }
+
     Ok(())
 }

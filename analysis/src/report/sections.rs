@@ -1,4 +1,8 @@
-//! The order of the report: the first screen, the evidence, and the appendix. Also the headline numbers of each run.
+//! Puts the sections of an experiment's report in order: the *first screen* with the result, then the evidence for it,
+//! and then the appendix.
+//!
+//! This module also builds the table with the headline numbers of each *run*, the measurement of one setting (a variant
+//! of the experiment) on one cluster.
 
 use crate::label;
 use crate::load::{Experiment, Extras, Run};
@@ -18,8 +22,9 @@ use crate::result::Supplement;
 use crate::stats::median;
 use crate::study::{Study, by_size, pooled};
 
-/// Builds the report of `study`. [`Analysis`](crate::result::Analysis) also knows the simulated band, idle traffic
-/// and the reflector.
+/// Builds the report from `study` alone. The report that [`Analysis`](crate::result::Analysis) writes also has the
+/// times of simulated clusters, the idle traffic, and the counters of the reflector, which injects faults in the
+/// network.
 ///
 /// # Errors
 /// Fails if a figure cannot be drawn.
@@ -31,7 +36,7 @@ pub(super) fn title(study: &Study) -> String {
     format!("{}: how events spread by gossip", study.experiment.manifest.plan.name)
 }
 
-/// Builds the page of the report.
+/// Builds all sections of the report, in order.
 pub(super) fn page(study: &Study, supplement: &Supplement) -> Result<Page, PlotError> {
     let (mut page, extras) = (first_screen(study, supplement)?, &supplement.extras);
     faults::section(study, supplement, &mut page);
@@ -51,6 +56,7 @@ pub(super) fn page(study: &Study, supplement: &Supplement) -> Result<Page, PlotE
          else. \"Delivered\" counts late deliveries, and sleepers, who may catch up until \
          the end; \"in time\" counts neither.",
     );
+
     growth::section(study, extras, &mut page)?;
     spread::spread(study, &mut page)?;
     spread::paths(study, extras, &mut page)?;
@@ -59,27 +65,33 @@ pub(super) fn page(study: &Study, supplement: &Supplement) -> Result<Page, PlotE
     Ok(page)
 }
 
+/// Builds the top of the report: the question, the result, the warnings, the main figures and the summary table.
 fn first_screen(study: &Study, supplement: &Supplement) -> Result<Page, PlotError> {
     let (mut page, question) = (Page::default(), &study.experiment.manifest.plan.question);
     if !question.is_empty() {
         page.text(&format!("Question: {question}"));
     }
+
     page.layout.result = Some(page.blocks.len());
     page.text(&sentence::sentence(supplement));
+
     let mut figures = overview::figures(supplement)?;
     if answer::belongs(supplement) {
         page.text(answer::TEXT);
         figures.push(answer::figure()?);
     }
+
     let warnings = warnings::warnings(study, supplement);
     page.layout.warnings = page.blocks.len()..page.blocks.len() + warnings.len();
     page.blocks.extend(warnings.into_iter().map(Block::Warning));
+
     sweep::section(supplement, &mut page)?;
     page.beside(figures);
     if !supplement.groups.is_empty() {
         page.table("summary", overview::sheet(supplement));
         page.text(&overview::explanation(supplement));
     }
+
     page.text(&origin(&study.experiment, supplement.extras.awaited.as_deref()));
     Ok(page)
 }
@@ -90,14 +102,15 @@ pub fn run_name(run: &Run) -> String {
     format!("N = {} · {}", run.key.size, run.key.setting)
 }
 
-/// Same as [`run_name`] with the setting's label, and with the run's number if others have the same size and setting.
+/// Same as [`run_name`], but with the setting's label instead of its name, and with the run's number if other runs have
+/// the same size and setting.
 pub(super) fn run_label(study: &Study, run: &Run) -> String {
     let is_repeated = study.experiment.runs.iter().any(|other| other.key == run.key && other.index != run.index);
     let name = format!("N = {} · {}", run.key.size, setting_label(study, &run.key.setting));
     if is_repeated { format!("{name} · run {}", run.index) } else { name }
 }
 
-/// Returns the setting called `name` in words.
+/// Returns the label under which the report shows the setting called `name`.
 pub(super) fn setting_label(study: &Study, name: &str) -> String {
     label::setting(&study.experiment.manifest.plan, name)
 }
@@ -112,6 +125,7 @@ pub fn headline(study: &Study) -> Table {
 pub(super) fn runs(study: &Study, extras: &Extras) -> Sheet {
     let runs = study.experiment.runs.iter().zip(&study.metrics);
     let runs: Vec<_> = runs.map(|(run, metrics)| (run, metrics, Timely::of(&study.experiment, run))).collect();
+
     let mut columns = Columns::of(runs)
         .add("", "run", |(run, ..)| Cell::whole(run.index as usize))
         .add("N", "size", |(run, ..)| Cell::whole(run.key.size as usize))
@@ -125,11 +139,13 @@ pub(super) fn runs(study: &Study, extras: &Extras) -> Sheet {
         .add("exactly once", "exactly_once", |(_, it, _)| {
             Cell::text(if it.delivery.exactly_once() { "yes" } else { "no" })
         });
+
     for (share, name) in SHARE_NAMES.iter().enumerate() {
         columns = columns.add(&format!("{name} ms"), &format!("{name}_ms"), |(_, it, _)| {
             Cell::optional(it.times.summary.get(share).map(|summary| summary.median))
         });
     }
+
     let traffic = |it: &RunMetrics, of: fn(TrafficSummary) -> Option<f64>| Cell::optional(it.traffic.and_then(of));
     columns
         .add("datagrams per node and s", "datagrams_per_s", |it| traffic(it.1, |it| Some(it.datagrams_per_second)))
@@ -147,6 +163,7 @@ pub(super) fn runs(study: &Study, extras: &Extras) -> Sheet {
         .sheet
 }
 
+/// Returns a sentence that says where the result comes from: its plan, backend, start time, seed and commit.
 fn origin(experiment: &Experiment, awaited: Option<&str>) -> String {
     let manifest = &experiment.manifest;
     format!(
@@ -161,11 +178,14 @@ fn origin(experiment: &Experiment, awaited: Option<&str>) -> String {
     )
 }
 
+/// Returns the summary at the start of the appendix: an item on exactly-once delivery, one on failure detection, and
+/// one for each setting on how its time grows with N.
 fn summary(study: &Study, extras: &Extras) -> Vec<String> {
     let metrics = &study.metrics;
     let with_events: Vec<&RunMetrics> = metrics.iter().filter(|metrics| metrics.delivery.events > 0).collect();
     let sum = |of: fn(&RunMetrics) -> u64| metrics.iter().map(of).sum::<u64>();
     let once = with_events.iter().filter(|metrics| metrics.delivery.exactly_once()).count();
+
     let mut lines = vec![format!(
         "Exactly once: in {once} of {} runs with events every event reached every node that was expected exactly once. \
          {} of {} deliveries were made, {} were missed, {} were made twice.",
@@ -176,6 +196,7 @@ fn summary(study: &Study, extras: &Extras) -> Vec<String> {
         count(sum(|m| m.delivery.duplicates))
     )];
     lines.extend(detection::summary(study, extras));
+
     for setting in &study.settings {
         let sizes: Vec<(u32, &[usize])> = by_size(&study.experiment, &setting.runs).collect();
         if let (Some(first), Some(last)) = (sizes.first(), sizes.last()) {
@@ -185,6 +206,7 @@ fn summary(study: &Study, extras: &Extras) -> Vec<String> {
                 })
             };
             let size = |(size, _): &(u32, &[usize])| *size;
+
             let mut line = format!(
                 "Setting \"{}\": median time to reach all expected nodes {} at N = {}",
                 setting_label(study, &setting.name),
@@ -194,11 +216,13 @@ fn summary(study: &Study, extras: &Extras) -> Vec<String> {
             if first != last {
                 line.push_str(&format!(", {} at N = {}", time(last, 3), size(last)));
             }
+
             line.push_str(". ");
             line.push_str(&growth::law(setting));
             line.push_str(&growth::agreement(setting));
             lines.push(line);
         }
     }
+
     lines
 }

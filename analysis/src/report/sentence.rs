@@ -1,23 +1,30 @@
-//! The result in words, at the head of the report and on the terminal.
+//! States the result of an experiment in words, for the top of the report and for the terminal.
+//!
+//! A `Group` holds all clusters of one size under one setting (a variant of the experiment). An event is *unfinished*
+//! if a node still lacked it at the plan's time limit.
 
 use crate::clusters::{Group, largest_of_each_setting};
 use crate::label::DEFAULT;
 use crate::report::format::{count, ms};
 use crate::result::Supplement;
 
-/// Most settings with unfinished events that are named.
+/// The maximum number of items in the list of settings with unfinished events. If there are more settings, the last
+/// item counts the rest.
 const NAMED_MAX: usize = 4;
 
-/// Returns the result: the first setting at its smallest and largest size, the slowest one, in a comparison also the
-/// fastest, and the settings with unfinished events.
+/// Returns the result in words. It gives the times of the first setting at its smallest and largest size, and the time
+/// of the slowest other setting. If the settings are alternatives to be compared, it gives the fastest one too. It ends
+/// with the settings that had unfinished events.
 pub(super) fn sentence(supplement: &Supplement) -> String {
     let groups = &supplement.groups;
     let first: Vec<&Group> = groups.iter().filter(|group| group.setting == 0).collect();
     let (Some(smallest), Some(largest)) = (first.first(), first.last()) else {
         return "There is no result: the log has no events.".to_owned();
     };
+
     let mut others = largest_of_each_setting(groups).split_off(1);
     others.sort_by(|a, b| a.all_know_ms().total_cmp(&b.all_know_ms()));
+
     let mut text = match &largest.program {
         _ if largest.label != DEFAULT && (!others.is_empty() || largest.key.setting == DEFAULT) => {
             format!("Under {} the median event", name(largest))
@@ -25,16 +32,19 @@ pub(super) fn sentence(supplement: &Supplement) -> String {
         Some(program) => format!("With {program}, the median event"),
         None => "The median event".to_owned(),
     };
+
     if first.len() > 1 && smallest.all_know_ms().is_finite() {
         let verb = if largest.all_know_ms().is_finite() { "and" } else { "but did not reach" };
         text.push_str(&format!(" reached {} {verb} {}", outcome(smallest), outcome(largest)));
     } else {
         text.push_str(&format!(" {} {}", verb(largest), outcome(largest)));
     }
+
     let is_faster = |other: &&&Group| supplement.compares() && other.all_know_ms() < largest.all_know_ms();
     for other in others.first().filter(is_faster).into_iter().chain(others.last().filter(|it| !is_faster(it))) {
         text.push_str(&format!("; under {} it {} {}", name(other), verb(other), outcome(other)));
     }
+
     let sum = |of: fn(&Group) -> u64| groups.iter().map(of).sum::<u64>();
     let (in_time, due) = (sum(|group| group.events.in_time), sum(|group| group.events.due));
     if in_time < due {
@@ -44,10 +54,11 @@ pub(super) fn sentence(supplement: &Supplement) -> String {
     if lost > 0 {
         text.push_str(&format!("; nodes that slept never got {} of their deliveries", count(lost)));
     }
+
     text + "." + &incomplete(groups)
 }
 
-/// Returns a sentence that names the settings with unfinished events, if there are any.
+/// Returns a sentence that names the settings with unfinished events, or an empty string if there are none.
 fn incomplete(groups: &[Group]) -> String {
     let settings: Vec<&[Group]> = groups.chunk_by(|a, b| a.setting == b.setting).collect();
     let part = |sizes: &&[Group]| {
@@ -56,11 +67,13 @@ fn incomplete(groups: &[Group]) -> String {
         let under = if settings.len() > 1 { format!(" under \"{}\"", sizes[0].label) } else { String::new() };
         (unfinished > 0).then(|| format!("{unfinished} of {events} events{under}"))
     };
+
     let mut parts: Vec<String> = settings.iter().filter_map(part).collect();
     if parts.len() > NAMED_MAX {
         let more = parts.split_off(NAMED_MAX - 1).len();
         parts.push(format!("and events under {more} more settings"));
     }
+
     if parts.is_empty() { String::new() } else { format!(" The spread was incomplete for {}.", parts.join(", ")) }
 }
 
@@ -74,11 +87,13 @@ fn verb(group: &Group) -> &'static str {
     if group.all_know_ms().is_finite() { "reached" } else { "did not reach" }
 }
 
-/// Returns the nodes of a group and its time with the tail: "all 64 nodes in 663 ms (slowest: 912 ms)".
+/// Describes the nodes that the median event had to reach and its time, followed by the time of the slowest event or
+/// the 99th percentile: "all 64 nodes in 663 ms (slowest: 912 ms)".
 fn outcome(group: &Group) -> String {
     let size = group.key.size;
     let are_all_due = group.events.curves.iter().all(|curve| curve.expected == size as usize);
     let nodes = if are_all_due { format!("all {size} nodes") } else { format!("all awake nodes of {size}") };
+
     if let Some(finished) = group.partly_finished() {
         let clusters = group.clusters.len();
         let unfinished = clusters - finished.count;
@@ -89,6 +104,7 @@ fn outcome(group: &Group) -> String {
     if group.all_know_ms().is_infinite() {
         return format!("{nodes} in time");
     }
+
     let name = if group.has_percentile() { "99 %" } else { "slowest" };
     let tail =
         if group.tail_ms().is_finite() { format!("{} ms", ms(group.tail_ms())) } else { "unfinished".to_owned() };

@@ -1,4 +1,5 @@
-//! Tables in two forms: rounded and worded for the page, and as plain values for a CSV file.
+//! Builds the tables of a report in two forms at once: rounded and worded for the HTML and Markdown page, and as plain
+//! values for a CSV file. A `Sheet` holds both forms, and `Columns` builds one column by column.
 
 use crate::export::Names;
 use crate::load::Run;
@@ -13,12 +14,13 @@ use crate::study::Study;
 pub(crate) enum Value {
     /// A formatted number, or an empty text if there is none. It is never escaped, not even `-inf`.
     Number(String),
-    /// Text, which may be a user's.
+    /// Text that may come from a user, and may therefore need escaping.
     Text(String),
 }
 
 impl Value {
-    /// Returns what the file has for this value.
+    /// Returns the text that is written to the CSV file. `names` selects whether text that a spreadsheet would take for
+    /// a formula is escaped.
     pub(crate) fn written(&self, names: Names) -> String {
         match self {
             Self::Number(number) => number.clone(),
@@ -30,99 +32,107 @@ impl Value {
 /// One cell of the page, with its values in the CSV file.
 #[derive(Debug, Clone)]
 pub(crate) struct Cell {
+    /// The text on the page.
     shown: String,
+    /// The values in the CSV file, one per column. An interval, for example, has two.
     plain: Vec<Value>,
 }
 
 impl Cell {
-    /// Makes a cell that shows `shown` and stands for `values`.
+    /// Creates a cell that shows `shown` on the page, and has `values` in the CSV file.
     pub(crate) fn new(shown: String, values: &[f64]) -> Self {
         Self { shown, plain: values.iter().map(|value| Value::Number(plain(*value))).collect() }
     }
 
-    /// Makes a cell without a value.
+    /// Creates a cell without a value, which the page shows as a dash.
     pub(crate) fn none() -> Self {
         Self::new(NONE.to_owned(), &[])
     }
 
-    /// Makes the cell of `value`, if there is one.
+    /// Creates a cell from `value` with the function `cell`, or a cell without a value for `None`.
     pub(crate) fn maybe<T>(value: Option<T>, cell: impl FnOnce(T) -> Self) -> Self {
         value.map_or_else(Self::none, cell)
     }
 
-    /// Makes a cell of text, which may be a user's.
+    /// Creates a cell of text, which may come from a user.
     pub(crate) fn text(text: &str) -> Self {
         Self { shown: text.to_owned(), plain: vec![Value::Text(text.to_owned())] }
     }
 
-    /// Makes the cell of a small whole number.
+    /// Creates the cell of a small whole number.
     pub(crate) fn whole(value: usize) -> Self {
         Self::new(value.to_string(), &[value as f64])
     }
 
-    /// Makes the cell of a count, which is shown in groups of digits.
+    /// Creates the cell of a count, which is shown in groups of digits.
     pub(crate) fn count(value: u64) -> Self {
         Self::new(format::count(value), &[value as f64])
     }
 
-    /// Makes the cell of a measured number. An infinite one is a time that was not reached.
+    /// Creates the cell of a measured number. An infinite number is shown as a time that was not reached.
     pub(crate) fn number(value: f64) -> Self {
         Self::new(format::ms(value), &[value])
     }
 
-    /// Same as [`number`](Self::number), if there is one.
+    /// Same as [`number`](Self::number), but creates a cell without a value for `None`.
     pub(crate) fn optional(value: Option<f64>) -> Self {
         Self::maybe(value, Self::number)
     }
 
-    /// Makes the cell of an interval, with two values.
+    /// Creates the cell of an interval, whose two ends are separate values in the CSV file.
     pub(crate) fn interval(interval: Interval) -> Self {
         Self::new(format::interval(interval), &[interval.low, interval.high])
     }
 
-    /// Makes the cell of a percentage.
+    /// Creates a cell that shows `part` as a percentage of `whole`.
     pub(crate) fn percent(part: u64, whole: u64) -> Self {
         Self::new(format::percent(part, whole), &[100.0 * part as f64 / whole as f64])
     }
 
-    /// Makes the cell "3 of 4", with two values. It has none if `whole` is 0.
+    /// Creates a cell such as "3 of 4", with both numbers in the CSV file. The cell has no value if `whole` is 0.
     pub(crate) fn share(part: usize, whole: usize) -> Self {
         if whole == 0 { Self::none() } else { Self::new(format!("{part} of {whole}"), &[part as f64, whole as f64]) }
     }
 
-    /// Replaces what the page shows.
+    /// Replaces the text on the page, and keeps the values in the CSV file.
     pub(crate) fn shown_as(self, shown: &str) -> Self {
         Self { shown: shown.to_owned(), ..self }
     }
 }
 
-/// Formats a number for programs: whole, or with nine significant digits, or `inf`. It is empty if there is none.
+/// Formats a number for a CSV file: a whole number in full, infinity as `inf`, and any other number with nine
+/// significant digits. NaN stands for a missing value, and becomes an empty string.
 fn plain(value: f64) -> String {
     match value {
         _ if value.is_nan() => String::new(),
+        // Adding 0.0 turns negative zero into zero.
         _ if value.is_infinite() || value.fract() == 0.0 => (value + 0.0).to_string(),
         _ => format!("{value:.8e}").parse().unwrap_or(value).to_string(),
     }
 }
 
-/// A table in both forms.
+/// A table in both of its forms: for the page, and for the CSV file.
 #[derive(Debug, Clone)]
 pub(crate) struct Sheet {
     /// The table of the page.
     pub table: Table,
     /// Column names of the CSV file.
     pub names: Vec<String>,
-    /// Its rows.
+    /// Rows of the CSV file.
     pub values: Vec<Vec<Value>>,
 }
 
 impl Sheet {
+    /// Appends a column with one cell per row. An empty `head` hides the column on the page. `names` lists its CSV
+    /// columns, separated by spaces.
     fn push(&mut self, head: &str, names: &str, cells: Vec<Cell>) {
         self.table.head.extend((!head.is_empty()).then(|| head.to_owned()));
         self.names.extend(names.split_whitespace().map(str::to_owned));
+
         for (row, cell) in cells.into_iter().enumerate() {
             self.table.rows[row].extend((!head.is_empty()).then_some(cell.shown));
             self.values[row].extend(cell.plain);
+            // A cell may have fewer values than CSV columns, so the rest is filled with empty values.
             self.values[row].resize(self.names.len(), Value::Number(String::new()));
         }
     }
@@ -136,7 +146,7 @@ pub(crate) struct Columns<T> {
 }
 
 impl<T> Columns<T> {
-    /// Begins a sheet without columns.
+    /// Starts a sheet with a row for each of `items`, and no columns yet.
     pub(crate) fn of(items: Vec<T>) -> Self {
         let table = Table { head: Vec::new(), rows: vec![Vec::new(); items.len()] };
         let values = vec![Vec::new(); items.len()];
@@ -144,7 +154,8 @@ impl<T> Columns<T> {
         Self { items, sheet: Sheet { table, names: Vec::new(), values } }
     }
 
-    /// Begins a sheet whose first column names a run. `items` returns the items of the run at an index of `study`.
+    /// Starts a sheet whose first column names a run of the experiment. `items` is called with the index of each run of
+    /// `study`, and returns the items that become this run's rows.
     pub(crate) fn of_runs(study: &Study, items: &dyn Fn(usize) -> Vec<T>) -> Self {
         let (mut all, mut cells) = (Vec::new(), Vec::new());
         for (place, run) in study.experiment.runs.iter().enumerate() {
@@ -152,13 +163,14 @@ impl<T> Columns<T> {
             cells.resize(cells.len() + own.len(), run_cell(study, run));
             all.extend(own);
         }
+
         let mut columns = Self::of(all);
         columns.sheet.push("run", "run size setting", cells);
         columns
     }
 
-    /// Adds a column. `head` is its head on the page, or empty if only the file has it. `names` are the names of its
-    /// values in the file, separated by spaces.
+    /// Adds a column. `head` is its heading on the page, or empty if the column belongs only in the CSV file. `names`
+    /// lists the CSV columns for the cell's values, separated by spaces.
     pub(crate) fn add(self, head: &str, names: &str, cell: impl Fn(&T) -> Cell) -> Self {
         self.push(head, names, &cell, true)
     }
@@ -168,7 +180,8 @@ impl<T> Columns<T> {
         self.push(head, names, &cell, false)
     }
 
-    /// Takes the closure by reference, so that this code is compiled once for each `T`.
+    /// Computes the cells of a column and appends it. Takes the closure by reference, so that this code is compiled
+    /// only once for each `T`.
     fn push(mut self, head: &str, names: &str, cell: &dyn Fn(&T) -> Cell, is_always_shown: bool) -> Self {
         let cells: Vec<Cell> = self.items.iter().map(cell).collect();
         let is_shown = is_always_shown || cells.iter().any(|cell| !cell.plain.is_empty());
@@ -177,6 +190,7 @@ impl<T> Columns<T> {
     }
 }
 
+/// Returns the cell that names a run: its label on the page, and its index, size and setting in the CSV file.
 fn run_cell(study: &Study, run: &Run) -> Cell {
     let plain = vec![
         Value::Number(run.index.to_string()),
@@ -200,6 +214,7 @@ mod tests {
             .add("", "bytes", |_| Cell::count(12_345_678_901))
             .add_if_any("never", "never", |_| Cell::none())
             .sheet;
+
         assert_eq!(sheet.table.head, ["name", "time, ms"]);
         assert_eq!(sheet.table.rows, [["=A1", "[0.333, ∞]"], ["b", "–"]]);
         assert_eq!(sheet.names, ["name", "low_ms", "high_ms", "bytes", "never"]);

@@ -1,4 +1,6 @@
-//! The sections on the spread of events: curves of each run and setting, applications, and paths.
+//! Builds three sections of the report on how events spread: the curves of informed nodes for each cluster size and
+//! setting (a variant of the experiment), the time until applications beside the nodes noted an event, and the paths
+//! that the events took.
 
 use std::collections::BTreeSet;
 
@@ -17,11 +19,13 @@ use crate::report::sheet::{Cell, Columns};
 use crate::stats::median;
 use crate::study::{SettingStudy, Study, by_size};
 
-/// Returns the curves of all events of the runs at `places`.
+/// Returns the curves of all events of the runs whose indices are `places`.
 fn curves(study: &Study, places: &[usize]) -> Vec<Curve> {
     places.iter().flat_map(|place| study.metrics[*place].curves.iter().cloned()).collect()
 }
 
+/// Draws several series of curves in one figure. `common` describes what the series share, and `each` is the word for
+/// what one series stands for.
 fn overlay(
     name: String,
     common: String,
@@ -32,52 +36,62 @@ fn overlay(
     Overlay { name, common, each, series }.figure().map(Block::Figure)
 }
 
-/// Adds the curves of each setting and size. Repetitions share a figure, which is named after the first.
+/// Adds the curves of each setting and size. Repeated runs share a figure, which is named after the first of them.
 pub(super) fn spread(study: &Study, page: &mut Page) -> Result<(), PlotError> {
     if study.settings.is_empty() {
         return Ok(());
     }
+
     page.heading(2, "Curves of each size and setting");
     for setting in &study.settings {
         let label = setting_label(study, &setting.name);
         page.heading(3, &format!("Spread, setting \"{label}\""));
+
         let sizes: Vec<(u32, &[usize])> = by_size(&study.experiment, &setting.runs).collect();
         let series = sizes.iter().enumerate().map(|(rank, (size, places))| {
             (format!("N = {size}"), sequential(rank, sizes.len()), curves(study, places))
         });
         let series: Vec<_> = series.collect();
         page.blocks.push(overlay(format!("spread-{}", setting.slug), format!("setting: {label}"), "size", &series)?);
+
         for ((size, places), (_, _, curves)) in sizes.iter().zip(&series) {
             let name = format!("run-{:02}-n{size}-{}", study.experiment.runs[places[0]].index, setting.slug);
             page.figure(RunSpread { name: &name, size: *size, setting: &label, curves }.figure()?);
         }
     }
+
     if study.settings.len() > 1 {
         page.heading(3, "Spread, settings side by side");
         side_by_side(study, page)?;
     }
+
     Ok(())
 }
 
-/// Adds the notes of the applications beside the receipts of their agents.
+/// Adds the section that compares when the applications noted an event with when their agents (the gossip nodes)
+/// received it. Does nothing if the plan has no application, or if its events may overlap.
 pub(super) fn applications(study: &Study, page: &mut Page) -> Result<(), PlotError> {
     let experiment = &study.experiment;
     let plan = &experiment.manifest.plan;
-    // A note does not say which event it is about, so the events must follow each other.
+    // A note does not say which event it is about, so it can be attributed only if each event waits for the previous
+    // one. With `every`, events start without waiting.
     if plan.application.is_empty() || plan.events.every.is_some() {
         return Ok(());
     }
+
     page.heading(2, "Applications");
     page.text(&format!(
         "Each node ran \"{}\" beside its agent. An application counts as informed at its first note after an event's \
          start and before the next event.",
         plan.application.join(" ")
     ));
+
     let of_notes = |run: &Run| run.events.iter().map(|event| Curve::of_notes(experiment, run, event)).collect();
     let notes: Vec<Vec<Curve>> = experiment.runs.iter().map(of_notes).collect();
     let time = |curves: &[Curve], share: f64| {
         Cell::optional(median(&curves.iter().map(|curve| curve.time_to(share)).collect::<Vec<f64>>()))
     };
+
     let sheet = Columns::of_runs(study, &|run| vec![run])
         .add("notes", "notes", |run| Cell::whole(experiment.runs[*run].notes.len()))
         .add("agents t50 ms", "agents_t50_ms", |run| time(&study.metrics[*run].curves, 0.5))
@@ -86,10 +100,12 @@ pub(super) fn applications(study: &Study, page: &mut Page) -> Result<(), PlotErr
         .add("applications t100 ms", "applications_t100_ms", |run| time(&notes[*run], 1.0))
         .sheet;
     page.table("applications", sheet);
+
     for ((run, metrics), notes) in experiment.runs.iter().zip(&study.metrics).zip(&notes) {
         if run.notes.is_empty() {
             continue;
         }
+
         let overlay = Overlay {
             name: format!("applications-{:02}", run.index),
             common: run_label(study, run),
@@ -101,10 +117,12 @@ pub(super) fn applications(study: &Study, page: &mut Page) -> Result<(), PlotErr
         };
         page.figure(overlay.figure()?);
     }
+
     Ok(())
 }
 
-/// Divides the settings into as many as one figure has colours for, each part with the end of its figure's name.
+/// Splits the settings into parts of at most as many settings as a figure has colours. Returns each part with the
+/// suffix for the file name of its figure: none for the first part, then `-2`, `-3` and so on.
 pub(super) fn parts(study: &Study) -> impl Iterator<Item = (String, &[SettingStudy])> {
     let suffix = |part: usize| if part == 0 { String::new() } else { format!("-{}", part + 1) };
     study.settings.chunks(QUALITATIVE.len()).enumerate().map(move |(part, settings)| (suffix(part), settings))
@@ -116,25 +134,30 @@ fn side_by_side(study: &Study, page: &mut Page) -> Result<(), PlotError> {
     for (suffix, settings) in parts(study) {
         let sizes: BTreeSet<u32> = settings.iter().flat_map(|setting| setting.runs.iter().map(size)).collect();
         for nodes in sizes {
-            // A setting has the same colour in all figures, even if another one has no run there.
+            // Ranks are assigned before filtering, so that a setting keeps its colour in the figure of a size at which
+            // another setting has no run.
             let series = settings.iter().enumerate().filter_map(|(rank, setting)| {
                 let (_, places) = by_size(&study.experiment, &setting.runs).find(|(size, _)| *size == nodes)?;
                 Some((setting_label(study, &setting.name), qualitative(rank), curves(study, places)))
             });
+
             let name = format!("settings-n{nodes}{suffix}");
             page.blocks.push(overlay(name, format!("N = {nodes}"), "setting", &series.collect::<Vec<_>>())?);
         }
     }
+
     Ok(())
 }
 
-/// Adds the kinds of message that brought the events to Hearsay's nodes, and their hops.
+/// Adds the section on which kinds of message brought the events to the nodes, and over how many hops. It covers only
+/// the settings that ran Hearsay.
 pub(super) fn paths(study: &Study, extras: &Extras, page: &mut Page) -> Result<(), PlotError> {
     let settings: Vec<_> = study.settings.iter().filter(|setting| extras.program(&setting.name).is_none()).collect();
     let is_hearsay = |run: usize| extras.program(&study.experiment.runs[run].key.setting).is_none();
     if settings.is_empty() {
         return Ok(());
     }
+
     page.heading(2, "How events travelled");
     let mut columns =
         Columns::of_runs(study, &|run| is_hearsay(run).then_some(&study.metrics[run].paths).into_iter().collect()).add(
@@ -152,6 +175,7 @@ pub(super) fn paths(study: &Study, extras: &Extras, page: &mut Page) -> Result<(
         .add("hops, most", "hops_most", |it| Cell::maybe(it.hops_max(), |hops| Cell::whole(hops as usize)))
         .sheet;
     page.table("paths", sheet);
+
     for setting in settings {
         let sizes = by_size(&study.experiment, &setting.runs).map(|(size, places)| {
             let mut sum = Paths::default();
@@ -161,6 +185,7 @@ pub(super) fn paths(study: &Study, extras: &Extras, page: &mut Page) -> Result<(
             }
             (size, sum)
         });
+
         let sizes: Vec<(u32, Paths)> = sizes.filter(|(_, paths)| paths.total() > 0).collect();
         let runs: Vec<(u32, &Paths)> = sizes.iter().map(|(size, paths)| (*size, paths)).collect();
         if !runs.is_empty() {
@@ -168,5 +193,6 @@ pub(super) fn paths(study: &Study, extras: &Extras, page: &mut Page) -> Result<(
             page.figure(hops::figure(&name, &setting_label(study, &setting.name), &runs)?);
         }
     }
+
     Ok(())
 }

@@ -1,4 +1,7 @@
-//! The first screen of a plan with `[sweep]`: time and cost against the swept value.
+//! Builds the figures and the table at the top of the report of a *sweep*, a plan that varies one key over several
+//! values. They show time and cost against the swept value.
+//!
+//! A *series* is a setting as the plan's file states it, before the sweep turns it into one setting per value.
 
 use event_log::plan::SweepPoint;
 
@@ -11,10 +14,11 @@ use crate::report::page::Page;
 use crate::report::sheet::{Cell, Columns};
 use crate::result::Supplement;
 
-/// A size and setting with its place in the sweep.
+/// The measurements of one cluster size and setting, with their position in the sweep.
 #[derive(Clone, Copy)]
 struct Row<'a> {
     group: &'a Group,
+    /// The swept value, or `None` if the sweep does not apply to this setting.
     point: Option<&'a SweepPoint>,
 }
 
@@ -28,8 +32,11 @@ impl Row<'_> {
 pub(super) fn section(supplement: &Supplement, page: &mut Page) -> Result<(), PlotError> {
     let (plan, groups) = (&supplement.extras.plan, &supplement.groups);
     let Some(key) = plan.extensions.sweep.as_ref().filter(|_| !groups.is_empty()) else { return Ok(()) };
+
     let rows: Vec<Row<'_>> =
         groups.iter().map(|group| Row { group, point: plan.sweep_point(&group.key.setting) }).collect();
+
+    // Each line of a figure holds the rows of one series at one size.
     let mut lines: Vec<Vec<Row<'_>>> = Vec::new();
     for row in &rows {
         match lines
@@ -41,7 +48,9 @@ pub(super) fn section(supplement: &Supplement, page: &mut Page) -> Result<(), Pl
         }
     }
     lines.sort_by_key(|line| std::cmp::Reverse(line[0].group.key.size));
+
     page.beside(figures(key, &rows, &lines)?);
+
     let has_series = rows.iter().any(|row| row.series() != rows[0].series());
     let sheet = Columns::of(lines.concat())
         .add("N", "size", |it| Cell::whole(it.group.key.size as usize))
@@ -65,6 +74,7 @@ pub(super) fn section(supplement: &Supplement, page: &mut Page) -> Result<(), Pl
     Ok(())
 }
 
+/// Draws time, datagrams and bytes against the swept `key`. `lines` holds the same `rows`, grouped by series and size.
 fn figures(key: &str, rows: &[Row<'_>], lines: &[Vec<Row<'_>>]) -> Result<Vec<Figure>, PlotError> {
     let mut values: Vec<(&str, Option<f64>)> = Vec::new();
     for point in rows.iter().filter_map(|row| row.point) {
@@ -73,6 +83,7 @@ fn figures(key: &str, rows: &[Row<'_>], lines: &[Vec<Row<'_>>]) -> Result<Vec<Fi
         }
     }
     let axis = Values::of(key, rows.iter().find_map(|row| row.point).map_or("", |point| &point.unit), &values);
+
     let has_series = rows.iter().any(|row| row.series() != rows[0].series());
     let draw = |name: &str, [what, quantity]: [&str; 2], caption: &str, of: fn(&Group) -> Option<f64>| {
         let point = |row: &Row<'_>| Point {
@@ -84,10 +95,12 @@ fn figures(key: &str, rows: &[Row<'_>], lines: &[Vec<Row<'_>>]) -> Result<Vec<Fi
             let series = if has_series { format!(", {}", line[0].series()) } else { String::new() };
             (format!("N = {}{series}", line[0].group.key.size), line.iter().map(point).collect())
         };
+
         let shown: Vec<(String, Vec<Point>)> = lines.iter().take(QUALITATIVE.len()).map(named).collect();
         let more = if shown.len() < lines.len() { " The table has more sizes and series." } else { "" };
         figure(name, [&format!("{what} against {key}"), quantity], format!("{caption}{more}"), &axis, &shown)
     };
+
     let mut time = "Median time until all know.".to_owned();
     if rows.iter().any(|row| row.group.interval().is_some()) {
         time.push_str(" Bars: 95 % intervals over clusters.");
@@ -96,6 +109,7 @@ fn figures(key: &str, rows: &[Row<'_>], lines: &[Vec<Row<'_>>]) -> Result<Vec<Fi
         time.push_str(" A time that was not reached has no point.");
     }
     let sent = "All that a node sent during the run, including what a loss dropped at the sender.";
+
     Ok(vec![
         draw("sweep-time", ["Time", "time until all know (ms)"], &time, |it| Some(it.all_know_ms()))?,
         draw("sweep-datagrams", ["Datagrams", "datagrams per node and second"], sent, |it| {

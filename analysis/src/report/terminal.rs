@@ -1,4 +1,5 @@
-//! Prints the headline numbers on the terminal.
+//! Formats the main parts of a report as text for the terminal: the headline numbers of each run, the summary table,
+//! the result and the warnings.
 
 use crate::load::Extras;
 use crate::report::{Table, answer, overview, sections, sentence, warnings};
@@ -26,7 +27,7 @@ const HEADS: [&str; 17] = [
     "late",
 ];
 
-/// Most warnings on the terminal.
+/// The maximum number of warnings that are printed on the terminal.
 const WARNINGS_SHOWN: usize = 10;
 
 /// Formats the headline table as text, with a line that explains the units.
@@ -35,10 +36,11 @@ pub fn render(study: &Study) -> String {
     runs(study, &Extras::plain(&study.experiment.manifest))
 }
 
-/// Same as [`render`], with the rest of the log.
+/// Same as [`render`], but also uses `extras`, the parts of the log that a `Study` does not hold.
 pub(crate) fn runs(study: &Study, extras: &Extras) -> String {
     let mut table = sections::runs(study, extras).table;
     table.head = HEADS.map(str::to_owned).to_vec();
+
     format!(
         "{}times: median over events, ms; dg, B: datagrams and bytes sent per node; crashes: detected by every \
          survivor; false: living nodes declared dead; in_time, late: deliveries before and after the end of the \
@@ -47,16 +49,19 @@ pub(crate) fn runs(study: &Study, extras: &Extras) -> String {
     )
 }
 
-/// Formats what the report's first screen says: the times by size and setting, the result, the answer, the warnings.
+/// Formats the top of the report: the times by size and setting, the result, the answer to whether gossip can take
+/// O(log log N) rounds, and the warnings.
 pub(crate) fn first_screen(study: &Study, supplement: &Supplement) -> String {
     let mut out = String::from("\n");
     if !supplement.groups.is_empty() {
         out.push_str(&format!("{}\n", columns(&overview::sheet(supplement).table)));
     }
+
     out.push_str(&format!("{}\n", sentence::sentence(supplement)));
     if answer::belongs(supplement) {
         out.push_str(&format!("{}\n", answer::TEXT));
     }
+
     let warnings = warnings::warnings(study, supplement);
     for warning in warnings.iter().take(WARNINGS_SHOWN) {
         out.push_str(&format!("warning: {warning}\n"));
@@ -64,6 +69,7 @@ pub(crate) fn first_screen(study: &Study, supplement: &Supplement) -> String {
     if warnings.len() > WARNINGS_SHOWN {
         out.push_str(&format!("warning: the report has {} more\n", warnings.len() - WARNINGS_SHOWN));
     }
+
     out
 }
 
@@ -75,6 +81,7 @@ pub(crate) fn columns(table: &Table) -> String {
             table.rows.iter().map(|row| wide(&row[place])).chain([wide(&table.head[place])]).max().unwrap_or(0)
         })
         .collect();
+
     let line = |cells: &[String]| {
         let cells: Vec<String> = cells
             .iter()
@@ -86,6 +93,7 @@ pub(crate) fn columns(table: &Table) -> String {
             .collect();
         format!("{}\n", cells.join("  ").trim_end())
     };
+
     let mut out = line(&table.head);
     table.rows.iter().for_each(|row| out.push_str(&line(row)));
     out
@@ -100,6 +108,7 @@ mod tests {
         let mut table = Table::new(&["N", "setting"]);
         table.row(vec!["8".into(), "a".into()]);
         table.row(vec!["128".into(), "longer".into()]);
+
         assert_eq!(columns(&table), "  N  setting\n  8  a\n128  longer\n");
     }
 }

@@ -1,4 +1,5 @@
-//! The warnings at the head of the report and on the terminal.
+//! Collects the warnings that appear at the top of a report and on the terminal. They say that the log is incomplete,
+//! that a fault had little or no effect, or that something may have distorted the measurements.
 
 use event_log::plan::{Action, Crash, Place};
 
@@ -13,23 +14,29 @@ use crate::result::Supplement;
 use crate::simulated::Absent;
 use crate::study::Study;
 
-/// Suspicions flood if each node hears of more false ones than this per second, and of [`FLOOD_COUNT`] in all.
+/// The false suspicions per node and second above which the report warns of a flood of suspicions. The count per node
+/// must also reach [`FLOOD_COUNT`].
 const FLOOD_RATE: f64 = 2.0;
+/// The minimum number of false suspicions per node, over a whole run, for the warning of a flood.
 const FLOOD_COUNT: f64 = 10.0;
 
-/// Standard deviations between lost and expected datagrams that chance exceeds once in 16,000 runs.
+/// The number of standard deviations by which the lost datagrams may differ from the expected number without a warning.
+/// Chance exceeds it once in 16,000 runs.
 const LOSS_Z_MAX: f64 = 4.0;
 
-/// Returns all warnings: those about the whole log first, then those of each size and setting, and of each run.
+/// Returns all warnings: first about the whole log, then about each size and setting, and then about each run. The
+/// notes on the log itself come last.
 pub(super) fn warnings(study: &Study, supplement: &Supplement) -> Vec<String> {
     let experiment = &study.experiment;
     let mut warnings = Vec::new();
+
     if experiment.truncated {
         warnings.push(
             "The last line of the log is cut off: its writer was killed. All earlier lines are analysed; later records \
              are lost.".to_owned(),
         );
     }
+
     let planned = supplement.extras.planned.len();
     if let Some(part) = supplement.extras.part {
         warnings.push(format!(
@@ -39,9 +46,11 @@ pub(super) fn warnings(study: &Study, supplement: &Supplement) -> Vec<String> {
     } else if experiment.runs.len() < planned {
         warnings.push(format!("The log has {} runs, the plan has {planned}.", experiment.runs.len()));
     }
+
     if let Err(Absent::Unusable(reason)) = &supplement.simulated {
         warnings.push(reason.clone());
     }
+
     for group in &supplement.groups {
         warnings.extend(seldom_met(study, supplement, group));
     }
@@ -49,12 +58,14 @@ pub(super) fn warnings(study: &Study, supplement: &Supplement) -> Vec<String> {
         warnings.extend(run_warnings(study, run, metrics));
         warnings.extend(doubts(study, supplement, place));
     }
+
     warnings.extend(experiment.notes.iter().cloned());
     warnings
 }
 
-/// Warns of faults that under half of the events met, so that the median is that of events without them. Faults that do
-/// the same in turn count together, but each must meet an event.
+/// Warns of faults that fewer than half of the events in `group` met, because the median then describes events that the
+/// fault did not affect. An event meets a fault if it spreads while the fault is in effect. Faults that differ only in
+/// their nodes and times count together, but each of them must meet at least one event.
 fn seldom_met(study: &Study, supplement: &Supplement, group: &Group) -> Vec<String> {
     let (events, first) = (group.events.curves.len(), group.runs[0]);
     let mut warnings = Vec::new();
@@ -62,12 +73,15 @@ fn seldom_met(study: &Study, supplement: &Supplement, group: &Group) -> Vec<Stri
         let sum = |of: fn(&Exposure) -> usize| group.runs.iter().map(|run| of(&supplement.exposure[*run][fault])).sum();
         let others =
             supplement.exposure[first].iter().filter(|other| other.first_alike == fault).count().saturating_sub(1);
+
         let (met, like): (usize, String) = match (sum(|it| it.met), sum(|it| it.met_alike)) {
+            // Faults that count together share one warning, which is given for the first of them.
             (_, together) if 2 * together < events && exposure.first_alike != fault => continue,
             (_, together) if 2 * together < events && others > 0 => (together, format!(" or the {others} like it")),
             (met, together) if 2 * together < events || met == 0 => (met, String::new()),
             _ => continue,
         };
+
         // A fault that never happened has a warning of its own.
         if group.runs.iter().any(|run| study.metrics[*run].faults.faults[fault].happened) {
             let remedy = match study.experiment.runs[first].action(fault as u32) {
@@ -81,6 +95,7 @@ fn seldom_met(study: &Study, supplement: &Supplement, group: &Group) -> Vec<Stri
                 Some(_) => "",
                 None => ", or set \"every\" under [events], so that events do not wait for each other",
             };
+
             warnings.push(format!(
                 "N = {} · {}: {met} of {events} events met the fault \"{}\"{like}, so the median time says \
                  little about it. Change its {remedy}{every}.",
@@ -88,12 +103,16 @@ fn seldom_met(study: &Study, supplement: &Supplement, group: &Group) -> Vec<Stri
             ));
         }
     }
+
     warnings
 }
 
+/// Returns the warnings about a run whose records are incomplete or inconsistent, and those that the master, which
+/// conducted the run, wrote into the log.
 fn run_warnings(study: &Study, run: &Run, metrics: &RunMetrics) -> Vec<String> {
     let mut warnings = Vec::new();
     let name = run_label(study, run);
+
     if !run.begun {
         warnings.push(format!("Run {name} never began: its cluster was not complete when the log ends."));
     } else {
@@ -107,6 +126,7 @@ fn run_warnings(study: &Study, run: &Run, metrics: &RunMetrics) -> Vec<String> {
             }
         }
     }
+
     let delivery = &metrics.delivery;
     if run.begun && delivery.events < delivery.planned {
         warnings.push(format!(
@@ -127,6 +147,7 @@ fn run_warnings(study: &Study, run: &Run, metrics: &RunMetrics) -> Vec<String> {
             delivery.disagreements
         ));
     }
+
     for fault in metrics.faults.without_evidence() {
         warnings.push(format!(
             "Run {name}: nothing shows that the fault \"{}\" happened ({}).",
@@ -140,15 +161,18 @@ fn run_warnings(study: &Study, run: &Run, metrics: &RunMetrics) -> Vec<String> {
             metrics.times.before_start
         ));
     }
+
     warnings.extend(run.warnings.iter().map(|text| format!("Run {name}, from the master: {text}")));
     warnings
 }
 
-/// Warns of measurements that are complete, but may not mean what they seem to.
+/// Warns of measurements that are complete but may mislead, in the run whose index is `place`: late deliveries, a flood
+/// of suspicions, an unlikely number of losses, an overloaded machine, or problems of the reflector.
 fn doubts(study: &Study, supplement: &Supplement, place: usize) -> Vec<String> {
     let (run, metrics, timely) = (&study.experiment.runs[place], &study.metrics[place], &supplement.timely[place]);
     let name = run_label(study, run);
     let mut warnings = Vec::new();
+
     if timely.in_time < timely.due {
         warnings.push(format!(
             "Run {name}: only {} of {} deliveries were in time; {} came after the wait for their event (limit {}), and \
@@ -160,6 +184,7 @@ fn doubts(study: &Study, supplement: &Supplement, place: usize) -> Vec<String> {
             count(timely.due - timely.in_time - timely.late)
         ));
     }
+
     let each = metrics.detection.false_suspicions as f64 / f64::from(run.key.size.max(1));
     let rate = each / ((run.to - run.first).max(1) as f64 / 1e9);
     if each >= FLOOD_COUNT && rate > FLOOD_RATE {
@@ -169,6 +194,7 @@ fn doubts(study: &Study, supplement: &Supplement, place: usize) -> Vec<String> {
             significant(rate)
         ));
     }
+
     if let Some(loss) = metrics.faults.loss.filter(|loss| loss.z.is_some_and(|z| z.abs() > LOSS_Z_MAX)) {
         warnings.push(format!(
             "Run {name}: {} datagrams were lost where {:.0} were expected. Chance does not explain that.",
@@ -176,6 +202,7 @@ fn doubts(study: &Study, supplement: &Supplement, place: usize) -> Vec<String> {
             loss.expected
         ));
     }
+
     if let Some(overload) = Overload::of(&study.experiment, &supplement.extras, run, metrics) {
         warnings.push(format!("Run {name}: {}", of_overload(overload)));
     }
@@ -183,6 +210,7 @@ fn doubts(study: &Study, supplement: &Supplement, place: usize) -> Vec<String> {
     warnings
 }
 
+/// Returns the text of the warning about an overloaded machine.
 fn of_overload(overload: Overload) -> String {
     let reads = overload.read_ms.map(|ms| format!("the program took {} ms to respond to a read", significant(ms)));
     let timers = overload.timer_late_ms.map(|ms| format!("the timers of delays were {} ms late", significant(ms)));
@@ -198,11 +226,14 @@ fn of_overload(overload: Overload) -> String {
     )
 }
 
+/// Returns warnings if the reflector, which injects faults in the network, lost frames by itself or let packets bypass
+/// the faults.
 fn of_reflector(extras: &Extras, run: &Run) -> impl Iterator<Item = String> {
     let counter =
         |name| extras.reflected.get(&run.index)?.counters.get(name).filter(|it| **it > 0).map(|it| count(*it));
     let faults = run.setting.as_ref().map_or(0, |setting| setting.faults.len() as u32);
     let has_faults = (0..faults).any(|fault| extras.plan.place(&run.key.setting, fault) == Place::Network);
+
     let dropped =
         counter("frames_dropped").map(|it| format!("the reflector lost {it} frames that no fault asked it to drop."));
     let unjudged = counter("unjudged_packets").filter(|_| has_faults).map(|packets| {
@@ -211,5 +242,6 @@ fn of_reflector(extras: &Extras, run: &Run) -> impl Iterator<Item = String> {
              partition. Write judge = \"ip\" in the plan to apply the faults to them too."
         )
     });
+
     dropped.into_iter().chain(unjudged)
 }

@@ -1,6 +1,9 @@
-//! The exact chain of synchronous rounds on the complete graph. Each call goes to a member drawn anew.
+//! Simulates gossip in synchronous rounds on the complete graph, as an exact Markov chain. Each call goes to a member
+//! that is drawn at random for that call. The chain is a reference model, and is never compared with an unsynchronised
+//! cluster.
 //!
-//! State: I informed nodes, U = n − I uninformed ones. In one round
+//! The state is the number I of informed nodes, which leaves U = n − I uninformed ones. With the fan-out k and the loss
+//! probability p, one round is:
 //!
 //! ```text
 //! M ~ Bin(I·k, (1−p)·U/(n−1))             (1) pushes that arrive at uninformed nodes
@@ -20,11 +23,11 @@ use crate::stats::below;
 /// Direction in which a call spreads the rumor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Direction {
-    /// From the caller.
+    /// The caller informs the node that it calls.
     Push,
-    /// To the caller.
+    /// The called node informs the caller.
     Pull,
-    /// Both.
+    /// The rumor spreads in both directions.
     PushPull,
 }
 
@@ -41,7 +44,7 @@ pub struct Chain {
     pub direction: Direction,
 }
 
-/// Rounds after which a simulation gives up. Any chain that can end ends far earlier.
+/// The number of rounds after which a simulation gives up. Any chain that can end does so far earlier.
 const ROUNDS_MAX: u32 = 100_000;
 
 impl Chain {
@@ -49,23 +52,28 @@ impl Chain {
     pub fn round(&self, informed: u64, rng: &mut impl Rng) -> u64 {
         let (n, arrive) = (self.nodes as f64, 1.0 - self.loss);
         let uninformed = self.nodes - informed;
+
         let mut hit = 0;
         if self.direction != Direction::Pull {
             let pushes = binomial(informed * u64::from(self.fanout), arrive * uninformed as f64 / (n - 1.0), rng);
             hit = occupied(pushes, uninformed, rng);
         }
+
         let mut pulled = 0;
         if self.direction != Direction::Push {
             let fail = 1.0 - arrive * arrive * informed as f64 / (n - 1.0);
             pulled = binomial(uninformed - hit, 1.0 - fail.powf(f64::from(self.fanout)), rng);
         }
+
         informed + hit + pulled
     }
 
     /// Returns the rounds until at least the share `q` of the nodes is informed, from one informed node. `None` if
     /// the chain does not end, as with a loss of 1.
     pub fn rounds_to(&self, q: f64, rng: &mut impl Rng) -> Option<u32> {
+        // The tolerance keeps a rounding error in the product from raising the goal by one node.
         let goal = (q * self.nodes as f64 - 1e-9).ceil() as u64;
+
         let mut informed = 1;
         for round in 0..ROUNDS_MAX {
             if informed >= goal {
@@ -73,6 +81,7 @@ impl Chain {
             }
             informed = self.round(informed, rng);
         }
+
         None
     }
 }
@@ -81,13 +90,14 @@ fn binomial(trials: u64, probability: f64, rng: &mut impl Rng) -> u64 {
     Binomial::new(trials, probability.clamp(0.0, 1.0)).expect("a probability was clamped to 0..=1").sample(rng)
 }
 
-/// Returns the number of distinct bins hit by `balls` thrown into `bins`. They are thrown one by one, which is
-/// exact.
+/// Throws `balls` into `bins` at random, and returns the number of distinct bins that were hit. The balls are thrown
+/// one by one, so the result needs no approximation.
 fn occupied(balls: u64, bins: u64, rng: &mut impl Rng) -> u64 {
     let Ok(size) = usize::try_from(bins) else { return 0 };
     if size == 0 {
         return 0;
     }
+
     let mut hit = vec![false; size];
     (0..balls).filter(|_| !std::mem::replace(&mut hit[below(rng, size)], true)).count() as u64
 }
@@ -97,6 +107,8 @@ mod tests {
     use super::*;
     use crate::stats::rng;
 
+    /// Returns the mean number of rounds until the share `q` of the nodes is informed, over `runs` simulations without
+    /// loss.
     fn mean_rounds(direction: Direction, fanout: u32, nodes: u64, q: f64, runs: u32) -> f64 {
         let chain = Chain { nodes, fanout, loss: 0.0, direction };
         let mut rng = rng(7, &format!("{direction:?}/{fanout}/{nodes}/{q}"));
@@ -104,8 +116,9 @@ mod tests {
         f64::from(sum) / f64::from(runs)
     }
 
-    /// Mean rounds at N = 10² and 10³, to all nodes and to 99 %, from an independent prototype in another language.
-    /// The standard error of a mean of 1,000 runs is below 0.06 rounds. The references are rounded to 0.1.
+    /// The table has the mean rounds at N = 10² and 10³, to all nodes and to 99 %, from an independent prototype in
+    /// another language. Its values are rounded to 0.1. The standard error of a mean of 1,000 runs is below 0.06
+    /// rounds.
     #[test]
     fn mean_rounds_agree_with_an_independent_implementation() {
         use Direction::{Pull, Push, PushPull};
@@ -121,6 +134,7 @@ mod tests {
             (Push, 3, 100, 1.0, 5.7),
             (PushPull, 3, 1000, 1.0, 5.1),
         ];
+
         for (direction, fanout, nodes, q, reference) in table {
             let mean = mean_rounds(direction, fanout, nodes, q, 1000);
             assert!((mean - reference).abs() < 0.25, "{direction:?} k={fanout} N={nodes} q={q}: {mean}, {reference}");

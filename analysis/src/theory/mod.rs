@@ -1,12 +1,13 @@
-//! Predictions without fitted parameters.
+//! Predicts how fast gossip spreads, with models that have no fitted parameters. The report shows these predictions
+//! beside the measured times.
 //!
-//! - [`chain`]: synchronous rounds on the complete graph, as an exact chain. It is a reference and a check, and is
-//!   never compared with an unsynchronised cluster.
-//! - [`phases`]: a fixed interval and random phases, as real nodes have them. Gives the growth rate from an
-//!   eigenvalue equation, and simulates the spread of one event node by node.
+//! - [`chain`] models synchronous rounds on the complete graph as an exact Markov chain. It is a reference and a check,
+//!   and is never compared with an unsynchronised cluster.
+//! - [`phases`] models a fixed gossip interval in which each node calls at its own random phase, as real nodes do. It
+//!   gives the growth rate from an eigenvalue equation, and simulates the spread of an event node by node.
 //!
-//! A prediction is made only for what the model covers: every strategy but the √-tree, without faults or with loss
-//! and delay at all nodes.
+//! A prediction is made only for what the model of phases covers: any strategy with unsynchronised rounds, either
+//! without faults or with loss and delay at all nodes.
 
 pub mod chain;
 pub mod phases;
@@ -23,11 +24,12 @@ use phases::{How, Model, Probes};
 /// Builds the model of `setting` under `plan`.
 ///
 /// # Errors
-/// The reason why there is none, as a sentence for the report.
+/// Returns a sentence for the report that says why the model does not cover this setting.
 pub fn model(plan: &Plan, setting: &Setting) -> Result<Model, String> {
     if let Some(removed) = event_log::compat::manifest::removed(plan) {
         return Err(format!("No prediction is drawn: {removed} was removed (see docs/compatibility.md)."));
     }
+
     let config: Config = plan.protocol.config()?;
     let how = match config.strategy {
         Strategy::Push => How::Push,
@@ -42,6 +44,7 @@ pub fn model(plan: &Plan, setting: &Setting) -> Result<Model, String> {
                 .to_owned(),
         );
     }
+
     let ms = |time: Duration| time.as_secs_f64() * 1e3;
     let mut model = Model {
         interval_ms: ms(config.gossip_interval),
@@ -60,10 +63,12 @@ pub fn model(plan: &Plan, setting: &Setting) -> Result<Model, String> {
         }),
         sync_ms: Some(ms(config.sync_interval)),
     };
+
     if let Some(network) = setting.network.as_ref().or(plan.network.as_ref()) {
         weather(&mut model, network)
             .map_err(|what| format!("No prediction is drawn for setting \"{}\": {what}.", setting.name))?;
     }
+
     for fault in &setting.faults {
         let lasting = fault.nodes == Nodes::All && fault.at.get().is_zero();
         match fault.action() {
@@ -78,19 +83,24 @@ pub fn model(plan: &Plan, setting: &Setting) -> Result<Model, String> {
             }
         }
     }
+
     Ok(model)
 }
 
-/// A latency of at most this share of a gossip interval counts as none.
+/// The largest share of the gossip interval at which the model treats a latency as zero.
 const NEGLIGIBLE: f64 = 0.01;
 
-/// Adds a simulated network to the model, as far as the model covers it.
+/// Adds the loss and the latency of a simulated network to the model. Returns an error that says what the model does
+/// not cover, if the network has any other behaviour.
 fn weather(model: &mut Model, network: &Network) -> Result<(), String> {
     if network.duplicate.value() > 0.0 || !network.reorder.get().is_zero() || network.mtu.is_some() {
         return Err(format!("the model covers latency and loss, but not the rest of \"{network}\""));
     }
+
     model.loss = network.loss.value();
     let direction = Direction::Out;
+    // `delay` is `None` for the distributions that the model cannot represent. They are accepted only if even the
+    // longest latency is negligible.
     let (longest, delay) = match &network.latency {
         Latency::Constant(time) => {
             let (jitter, distribution) = (Span::default(), Distribution::Fixed);
@@ -101,16 +111,18 @@ fn weather(model: &mut Model, network: &Network) -> Result<(), String> {
             let (mean, jitter) = (half(min.get() + max.get()), half(max.get() - min.get()));
             (max.get(), Some(Delay { mean, jitter, distribution: Distribution::Uniform, direction }))
         }
-        // 99.9 % of the latencies are below this.
+        // The distribution has no upper bound, so this takes the value below which 99.9 % of the latencies lie.
         Latency::Lognormal(Lognormal { floor, median, sigma }) => {
             (floor.get() + median.get().mul_f64((3.1 * sigma).exp()), None)
         }
         Latency::Table(quantiles) => (quantiles.last().copied().unwrap_or_default().get(), None),
         Latency::File(_) | Latency::Regions(_) => (Duration::MAX, None),
     };
+
     if longest.as_secs_f64() * 1e3 <= NEGLIGIBLE * model.interval_ms {
         return Ok(());
     }
+
     model.delay = delay;
     if delay.is_some() {
         return Ok(());
@@ -133,14 +145,17 @@ mod tests {
             let plan = Plan::parse("t", &text).expect("a plan");
             model(&plan, &plan.settings[0])
         };
+
         let uniform = of("latency = { uniform = { min = \"10ms\", max = \"30ms\" } }\nloss = 0.1").expect("known");
         let delay = uniform.delay.expect("20 ms are a tenth of a round");
         assert_eq!((uniform.loss, delay.mean, delay.jitter), (0.1, Span::from_millis(20), Span::from_millis(10)));
+
         assert_eq!(of("latency = \"1ms\"").expect("next to none").delay, None);
         assert_eq!(
             of("latency = { lognormal = { median = \"100us\", sigma = 0.7 } }").expect("next to none").delay,
             None
         );
+
         for (network, part) in [
             ("latency = { lognormal = { median = \"20ms\", sigma = 0.7 } }", "lognormal"),
             ("latency = { regions = { between = [[\"1ms\"]] } }", "by 1 regions"),
@@ -151,6 +166,7 @@ mod tests {
         }
     }
 
+    /// Returns the model of a two-node plan whose `[protocol]` table has these lines.
     fn of(protocol: &str) -> Result<Model, String> {
         let text = format!("name = \"t\"\n[cluster]\nsizes = [2]\n[protocol]\n{protocol}");
         let plan = Plan::parse("t", &text).expect("a plan");
@@ -164,6 +180,7 @@ mod tests {
         assert!(of("preset = \"lab\"\nsynchronous_rounds = false").is_ok());
         assert!(of("idle_calls = true\nsynchronous_rounds = true").is_err());
         assert!(of("idle_calls = true").is_ok());
+
         let eager = of("strategy = \"eager\"\nfanout = 4").expect("a model");
         assert_eq!((eager.how, eager.fanout), (How::Eager, Fanout::Fixed(4)));
     }

@@ -1,25 +1,26 @@
 //! Simulates rounds with a fixed gossip interval and random phases, as in a real cluster, whose nodes do not start
 //! together.
 //!
-//! Every node makes its calls once per interval T_g, at a phase of its own, which is uniform and constant. A
-//! request takes the one-way latency L and carries the events of the caller. An answer takes L again and carries
-//! the events that the caller lacks. Each datagram is lost with probability p. The model also has the other ways in
-//! which an event spreads, with numbers from the plan alone:
+//! Every node makes its calls once per gossip interval T_g, at its own *phase*: a moment within the interval that is
+//! drawn uniformly and then stays constant. A request takes the one-way latency L and carries the events of the caller.
+//! An answer takes L again and carries the events that the caller lacks. Each datagram is lost with probability p. The
+//! model also has the other ways in which an event spreads, with all numbers taken from the experiment's plan:
 //!
-//! - Each node sends an event λ·⌈log10(N + 1)⌉ times, or for λ rounds if the fan-out varies (SWIM §4.1).
-//! - Probes carry events. They are one more call to a random member per protocol period, repeated until it is
-//!   answered; sooner if a round trip to that member was measured.
+//! - Each node sends an event λ·⌈log10(N + 1)⌉ times, or for λ rounds if the fan-out varies (SWIM §4.1). λ is the
+//!   retransmit multiplier. A node has *news* while it still sends an event.
+//! - Probes carry events. A probe is one more call to a random member per protocol period. It is repeated until it is
+//!   answered, at shorter intervals if a round trip to that member has been measured.
 //! - With eager forwarding a node sends a new event at once, to as many members as it calls in a round.
-//! - Anti-entropy: a node that receives a digest different from its own exchanges everything with the sender. It
-//!   does so at most once per `sync_interval` while it has news, and once per gossip interval if it has none or the
-//!   last exchange was not answered. The datagrams that find the difference carry events, as probes do. If these
-//!   end the difference, the exchange is not answered.
+//! - Anti-entropy: a node that receives a digest different from its own exchanges everything with the sender. It does
+//!   so at most once per `sync_interval` while it has news, and once per gossip interval if it has none or the last
+//!   exchange was not answered. The datagrams that find the difference carry events, as probes do. If those events
+//!   already remove the difference, the exchange is not answered.
 //!
-//! The model leaves out the helpers of probes that are answered late, processing time, the length of datagrams, and
+//! The model leaves out the indirect probes that follow a late answer, processing time, the length of datagrams, and
 //! members that join or leave.
 //!
-//! Events of one cluster share its phases and calls. So [`Model::cluster`] simulates them all in one cluster, and a
-//! statistic of a real cluster can be compared with that of simulated ones.
+//! The events of one cluster share its nodes' phases and calls. [`Model::cluster`] therefore simulates several events
+//! in one cluster, so that a statistic of a real cluster can be compared with the same statistic of simulated ones.
 
 mod cluster;
 
@@ -30,7 +31,7 @@ use rand_distr::Distribution as _;
 
 use crate::stats::unit;
 
-/// A strategy: the times at which a node sends an event, and the direction in a call.
+/// A gossip strategy, which determines when a node sends an event, and in which direction a call carries it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum How {
     /// Nodes with news send it in calls.
@@ -44,7 +45,7 @@ pub enum How {
 }
 
 impl How {
-    /// Returns its name in plans.
+    /// Returns the name of the strategy, as reports show it.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -56,10 +57,10 @@ impl How {
     }
 }
 
-/// A cluster with the parameters of the model.
+/// The parameters of a modelled cluster.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Model {
-    /// T_g, milliseconds.
+    /// The gossip interval T_g, in milliseconds.
     pub interval_ms: f64,
     /// The strategy.
     pub how: How,
@@ -67,36 +68,39 @@ pub struct Model {
     pub fanout: Fanout,
     /// True if nodes without news call as well.
     pub idle_calls: bool,
-    /// λ. `None`: nodes send an event until all are informed.
+    /// The retransmit multiplier λ. With `None`, nodes send an event until all are informed.
     pub multiplier: Option<u32>,
-    /// True if probes, the first datagram of an exchange, and their answers carry events.
+    /// True if events are also carried by probes, by the first datagram of an anti-entropy exchange, and by the answers
+    /// to both.
     pub probes_carry: bool,
-    /// Most datagrams per interval in which a node forwards events at once.
+    /// The maximum number of datagrams per interval that a node sends for eager forwarding.
     pub forwards_max: u32,
-    /// p: probability that one datagram is lost.
+    /// The probability p that a datagram is lost.
     pub loss: f64,
     /// One-way latency. `None` means 0.
     pub delay: Option<Delay>,
-    /// `None` if there are no probes.
+    /// The timing of the probes, or `None` if there are no probes.
     pub probes: Option<Probes>,
-    /// Least time between the exchanges of a node that has news, milliseconds. `None` if there is no anti-entropy.
+    /// The minimum time between the anti-entropy exchanges of a node that has news, in milliseconds. `None` if there is
+    /// no anti-entropy.
     pub sync_ms: Option<f64>,
 }
 
-/// Times of the probes.
+/// The timing of the failure detector's probes.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Probes {
     /// SWIM's protocol period, milliseconds. Every node probes one member in each.
     pub period_ms: f64,
     /// Time between two Pings to a member that does not answer, milliseconds.
     pub retry_ms: f64,
-    /// Time that is added to the measured round trip, if there is one, before the next Ping, milliseconds.
+    /// If the round trip to a member has been measured, the next Ping follows after that round trip plus this margin,
+    /// in milliseconds.
     pub margin_ms: f64,
 }
 
 impl Model {
-    /// Push-pull with a fixed fan-out and nothing else: no limit on copies, no probes, no anti-entropy, no loss, no
-    /// latency.
+    /// Returns a model of push-pull with a fixed fan-out and nothing else: no limit on retransmissions, no probes, no
+    /// anti-entropy, no loss and no latency.
     #[must_use]
     pub fn plain(interval_ms: f64, fanout: u8) -> Self {
         Self {
@@ -120,23 +124,25 @@ impl Model {
         self.delay.map_or(0.0, |delay| delay.mean.get().as_secs_f64() * 1e3)
     }
 
-    /// Returns the time in which the number of informed nodes doubles while it is small, without probes, in
-    /// milliseconds: T_g·ln 2 / x. `None` if [`growth`] has no solution, and for all strategies but push-pull with
-    /// a fixed fan-out.
+    /// Returns the time in which the number of informed nodes doubles while it is small, in milliseconds and without
+    /// probes. That time is T_g·ln 2 / x, where x is the rate from [`growth`]. Returns `None` if that rate does not
+    /// exist, and for every strategy but push-pull with idle calls and a fixed fan-out.
     #[must_use]
     pub fn doubling_ms(&self) -> Option<f64> {
         let (How::PushPull, true, Fanout::Fixed(fanout)) = (self.how, self.idle_calls, self.fanout) else {
             return None;
         };
+
         let x = growth(fanout.into(), self.loss, self.latency_ms() / self.interval_ms)?;
         Some(self.interval_ms * std::f64::consts::LN_2 / x)
     }
 
-    /// Simulates one event that starts at node 0. `calls` has the calls per round of each node. Returns the times
-    /// at which the nodes receive it, milliseconds after the start, sorted. There are fewer than `calls` if the
-    /// time ran out (200 intervals).
+    /// Simulates one event that starts at node 0. `calls` has the calls per round of each node. Returns the sorted
+    /// times at which the nodes receive the event, in milliseconds after its start. There are fewer times than nodes if
+    /// the event has not reached all of them after 200 intervals.
     pub fn spread(&self, calls: &[u32], rng: &mut impl Rng) -> Vec<f64> {
-        // The event starts at the first moment, but the phases are uniform, so the rounds are already running.
+        // The event can start at time 0 without a warm-up, because uniform phases are the same as rounds that are
+        // already running.
         self.cluster(calls, &[(0.0, 0)], rng).pop().expect("one event, one curve")
     }
 
@@ -146,6 +152,7 @@ impl Model {
         cluster::run(*self, calls, starts, rng)
     }
 
+    /// Draws the one-way latency of a datagram, in milliseconds.
     fn latency(&self, rng: &mut impl Rng) -> f64 {
         let Some(delay) = self.delay else { return 0.0 };
         let (mean, jitter) = (delay.mean.get().as_secs_f64() * 1e3, delay.jitter.get().as_secs_f64() * 1e3);
@@ -168,13 +175,17 @@ impl Model {
 /// | P·b·e^(xℓ)    Q·a·e^(−xℓ) |      P = k(1−p), Q = k(1−p)², ℓ = L/T_g
 /// ```
 ///
-/// is 1. The first kind of node was informed by a push, at a random time in its interval; the second by a pull,
-/// just after its own call. `None` for ℓ ≥ ½, where an answer comes after the next call, and for p = 1.
+/// is 1. Here k is `fanout`, p is `loss` and ℓ is `latency`, as a share of the gossip interval. The matrix
+/// distinguishes two kinds of node. The first kind was informed by a push, at a random time in its interval, and the
+/// second by a pull, just after its own call.
+///
+/// Returns `None` for ℓ ≥ ½, where an answer comes after the next call, for p = 1, and for k = 0.
 #[must_use]
 pub fn growth(fanout: u32, loss: f64, latency: f64) -> Option<f64> {
     if !(0.0..0.5).contains(&latency) || !(0.0..1.0).contains(&loss) || fanout == 0 {
         return None;
     }
+
     let push = f64::from(fanout) * (1.0 - loss);
     let pull = push * (1.0 - loss);
     let radius = |x: f64| {
@@ -184,6 +195,8 @@ pub fn growth(fanout: u32, loss: f64, latency: f64) -> Option<f64> {
         let (trace, det) = (m11 + m22, m11 * m22 - m12 * m21);
         f64::midpoint(trace, (trace * trace - 4.0 * det).max(0.0).sqrt())
     };
+
+    // The radius falls as x grows, so bisection finds the point at which it is 1.
     let (mut low, mut high) = (1e-9, 1e3);
     for _ in 0..200 {
         let middle = f64::midpoint(low, high);
@@ -200,7 +213,7 @@ mod tests {
     use super::*;
     use crate::stats::{median, rng};
 
-    /// Probes without a repeated Ping within a period.
+    /// Returns probes with the given period, whose Ping is not repeated within a period.
     fn every(period_ms: f64) -> Probes {
         Probes { period_ms, retry_ms: period_ms, margin_ms: period_ms }
     }
@@ -211,7 +224,9 @@ mod tests {
         let x = growth(1, 0.0, 0.0).expect("a rate");
         assert!((x - 1.63).abs() < 0.005, "{x}");
         assert!((1.0 / x * (1.0 + (x / x.exp_m1()).sqrt()) - 1.0).abs() < 1e-9);
-        // Intervals per decade of N. The reference values come from an independent simulation and equation.
+
+        // The last value of each row is the gossip intervals per decade of N. These reference values come from an
+        // independent simulation and equation.
         for (fanout, loss, latency, decade) in [(1, 0.0, 0.25, 1.660), (1, 0.05, 0.05, 1.563), (3, 0.0, 0.05, 0.657)] {
             let x = growth(fanout, loss, latency).expect("a rate");
             let got = std::f64::consts::LN_10 / x;
@@ -229,11 +244,13 @@ mod tests {
         assert_eq!(growth(0, 0.0, 0.0), None);
     }
 
-    /// From N to 10·N the median time must grow by that of the growth equation: 1.41 T_g at k = 1. The end phase
-    /// adds terms that change by about 0.3 T_g between these sizes, but t50 does not include it.
+    /// From N to 10·N the median time must grow as the growth equation predicts: by 1.41 T_g at k = 1. The end of the
+    /// spread adds terms that change by about 0.3 T_g between these sizes, so the test uses the time to half of the
+    /// nodes, which does not include them.
     #[test]
     fn the_simulated_spread_grows_at_the_rate_of_the_equation() {
-        // A quarter of the runs doubles the standard error.
+        // `size` chooses between a short and a full test. A quarter of the runs doubles the standard error, so the
+        // short test has twice the tolerance.
         let (runs, tolerance) = size((50, 0.24), (200, 0.12));
         let model = Model::plain(100.0, 1);
         let half = |nodes: usize| {
@@ -241,6 +258,7 @@ mod tests {
             let times: Vec<f64> = (0..runs).map(|_| model.spread(&vec![1; nodes], &mut rng)[nodes / 2 - 1]).collect();
             median(&times).expect("runs")
         };
+
         let decade = (half(2000) - half(200)) / 100.0;
         assert!((decade - 1.41).abs() < tolerance, "{decade} T_g per decade");
     }
@@ -259,13 +277,14 @@ mod tests {
                 .collect();
             median(&all).expect("runs")
         };
+
         let without = last(&model);
         model.loss = 0.3;
         assert!(last(&model) > without * 1.2);
     }
 
-    /// Probes as frequent as rounds double the calls, at phases of their own, so spreading is quicker than without
-    /// them. Probes that never come change nothing.
+    /// Probes as frequent as rounds double the calls, at phases of their own, so the event spreads faster than without
+    /// them. Probes that hardly ever happen change nothing.
     #[test]
     fn probes_help_as_much_as_they_are_frequent() {
         let half = |period_ms: Option<f64>| {
@@ -274,6 +293,7 @@ mod tests {
             let times: Vec<f64> = (0..200).map(|_| model.spread(&[1; 64], &mut rng)[31]).collect();
             median(&times).expect("runs")
         };
+
         let (none, rare, often) = (half(None), half(Some(1e6)), half(Some(100.0)));
         assert!((rare / none - 1.0).abs() < 0.1, "{none} {rare}");
         assert!((0.4..0.65).contains(&(often / none)), "{none} {often}");
@@ -288,14 +308,15 @@ mod tests {
             direction: Direction::Out,
         };
         let model = Model { delay: Some(delay), ..Model::plain(100.0, 3) };
+
         let times = model.spread(&[3; 32], &mut rng(8, "delay"));
         assert_eq!(times[0], 0.0);
         assert!(times[1] >= 20.0, "{}", times[1]);
     }
 
-    /// Every node sends the event once, to one other node: the path of a random mapping without fixed points, which
-    /// ends where it meets itself. With k nodes on it the next one is new with probability (N − k)/(N − 1), so the
-    /// mean length is Σ_k Π_{j ≤ k} (N − j)/(N − 1).
+    /// Every node sends the event once, to one other node. The event thus follows the path of a random mapping without
+    /// fixed points, which ends where it meets itself. With k nodes on the path, the next node is new with probability
+    /// (N − k)/(N − 1), so the mean length is Σ_k Π_{j ≤ k} (N − j)/(N − 1).
     #[test]
     fn a_node_tells_an_event_as_often_as_the_limit_says() {
         let model = Model { how: How::Push, multiplier: Some(1), ..Model::plain(100.0, 1) };
@@ -303,11 +324,13 @@ mod tests {
         // N has one digit, so λ·⌈log10(N + 1)⌉ is 1.
         let runs = size(1_000, 4_000);
         let informed: Vec<f64> = (0..runs).map(|_| model.spread(&[1; 9], &mut rng).len() as f64).collect();
+
         let (mut mean, mut product) = (0.0, 1.0);
         for k in 0..9 {
             mean += product;
             product *= (9.0 - f64::from(k + 1)) / 8.0;
         }
+
         let (got, sd) = crate::stats::mean_sd(&informed).expect("runs");
         assert!((got - mean).abs() < 4.0 * sd / f64::from(runs).sqrt(), "{got} {mean}");
     }
@@ -317,6 +340,7 @@ mod tests {
         let model = Model { how: How::Push, multiplier: Some(1), probes: Some(every(500.0)), ..Model::plain(100.0, 1) };
         let mut rng = rng(12, "sync");
         let mut all = |model: &Model| (0..50).filter(|_| model.spread(&[1; 32], &mut rng).len() == 32).count();
+
         assert!(all(&model) < 50);
         assert_eq!(all(&Model { sync_ms: Some(1_000.0), ..model }), 50);
     }
@@ -333,15 +357,16 @@ mod tests {
             assert_eq!(curves[0], curves[1]);
             curves[0][1]
         };
+
         let times: Vec<f64> = (0..2_000).map(|_| both()).collect();
         let (mean, _) = crate::stats::mean_sd(&times).expect("runs");
         // Four standard errors: 4·23.6/√2000.
         assert!((mean - 100.0 / 3.0).abs() < 2.2, "{mean}");
     }
 
-    /// One of two nodes has an event, and only probes carry it. Without loss that takes until the first of two
-    /// probes, each uniform in a period of 1 s. With a loss of p = ½, Pings 10 ms apart deliver it after a few of
-    /// these intervals, not after a few periods.
+    /// One of two nodes has an event, and only probes carry it. Without loss, the event arrives with the first of two
+    /// probes, each at a uniform time in a period of 1 s. With a loss of p = ½, Pings that are 10 ms apart delay it by
+    /// a few times 10 ms, not by a few periods.
     #[test]
     fn a_ping_is_repeated_until_it_is_answered() {
         let half = |loss, retry_ms| {
@@ -351,6 +376,7 @@ mod tests {
             let times: Vec<f64> = (0..2_000).map(|_| model.spread(&[1, 1], &mut rng)[1]).collect();
             crate::stats::mean_sd(&times).expect("runs").0
         };
+
         let (none, repeated, single) = (half(0.0, 10.0), half(0.5, 10.0), half(0.5, 1e4));
         // Four standard errors: 4·236/√2000.
         assert!((none - 1e3 / 3.0).abs() < 21.0, "{none}");
@@ -366,6 +392,7 @@ mod tests {
             let mut rng = rng(13, "eager");
             let at_once = |times: Vec<f64>| times.partition_point(|time| *time <= 1.0) as f64 / 500.0;
             let shares: Vec<f64> = (0..60).map(|_| at_once(model.spread(&[4; 500], &mut rng))).collect();
+
             // The median is used because some events end at their origin, where all k datagrams are lost (0.4 % at
             // a loss of one quarter).
             let got = median(&shares).expect("runs");
@@ -378,25 +405,27 @@ mod tests {
         let model = Model { loss: 0.2, ..Model::plain(100.0, 1) };
         let starts = [(30.0, 3), (30.0, 3), (250.0, 5)];
         let curves = model.cluster(&[1; 40], &starts, &mut rng(14, "together"));
+
         assert_eq!(curves[0], curves[1]);
         assert!(curves.iter().all(|curve| curve.len() == 40 && curve[0] == 0.0));
         assert_ne!(curves[0], curves[2]);
     }
 
-    /// In a pull only answers carry events. With two nodes it takes until the next call of the other node, which is
-    /// uniform on an interval.
+    /// With pull, only answers carry events. With two nodes, the event therefore waits for the next call of the
+    /// uninformed node, whose time is uniform within an interval.
     #[test]
     fn pull_waits_for_the_call_of_who_does_not_know() {
         let model = Model { how: How::Pull, ..Model::plain(100.0, 1) };
         let mut rng = rng(15, "pull");
         let waits: Vec<f64> = (0..2_000).map(|_| model.spread(&[1, 1], &mut rng)[1]).collect();
+
         assert!(waits.iter().all(|wait| (0.0..100.0).contains(wait)));
         let (mean, _) = crate::stats::mean_sd(&waits).expect("runs");
         // Four standard errors: 4·28.9/√2000.
         assert!((mean - 50.0).abs() < 2.6, "{mean}");
     }
 
-    /// As under the median counter: probes open exchanges, if there are any, and carry no events.
+    /// Probes that carry no events can only open anti-entropy exchanges, and this model has none.
     #[test]
     fn probes_that_carry_nothing_change_nothing() {
         let half = |model: &Model| {
@@ -404,6 +433,7 @@ mod tests {
             let times: Vec<f64> = (0..400).map(|_| model.spread(&[1; 64], &mut rng)[31]).collect();
             median(&times).expect("runs")
         };
+
         let none = half(&Model::plain(100.0, 1));
         let silent = half(&Model { probes: Some(every(100.0)), probes_carry: false, ..Model::plain(100.0, 1) });
         assert!((silent / none - 1.0).abs() < 0.05, "{none} {silent}");

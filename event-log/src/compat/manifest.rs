@@ -1,8 +1,9 @@
-//! Retired settings in the manifests of results.
+//! Reads the manifests of old results whose plans have *retired* settings, which existed in release 0.1.0 but no longer
+//! do. A manifest is the first line of an experiment's log.
 //!
-//! [`Plan`] has no field for them, and as an exhaustive public type it cannot gain one. So the reader appends them to
-//! the plan's question, as in `Which is faster? [retired settings: strategy = "sqrt-tree"]`. They then stay with every
-//! copy of the manifest, and head its report.
+//! [`Plan`] has no field for these settings, and as an exhaustive public type it cannot gain one. The reader therefore
+//! appends them to the plan's question, as in `Which is faster? [retired settings: strategy = "sqrt-tree"]`. They then
+//! stay with every copy of the manifest, and appear at the top of its report.
 
 use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::path::Path;
@@ -17,12 +18,15 @@ use crate::manifest::Manifest;
 use crate::plan::Plan;
 use crate::read::LINE_LENGTH_MAX;
 
+/// The text that separates a plan's question from the appended list of retired settings.
 const MARKER: &str = " [retired settings: ";
 
-/// Parses a manifest that has retired settings. Returns `None` if it has none.
+/// Parses a manifest that has retired settings, and moves them into the plan's question. Returns `None` if `line` has
+/// no retired settings or is not JSON.
 pub(crate) fn parse(line: &[u8]) -> Option<serde_json::Result<Manifest>> {
     let mut json: Value = serde_json::from_slice(line).ok()?;
     let settings: Vec<String> = strip(json.pointer_mut("/plan/protocol")?).iter().map(Retired::to_string).collect();
+
     (!settings.is_empty()).then(|| {
         let mut manifest: Manifest = serde_json::from_value(json)?;
         manifest.plan.question += &format!("{MARKER}{}]", settings.join(", "));
@@ -44,11 +48,13 @@ pub fn strip(protocol: &mut Value) -> Vec<Retired> {
 pub fn split_question(plan: &Plan) -> (&str, Vec<Retired>) {
     let parts = plan.question.strip_suffix(']').and_then(|text| text.rsplit_once(MARKER));
     let Some((question, list)) = parts else { return (&plan.question, Vec::new()) };
+
     let entries = list.split(", ").filter_map(|entry| entry.split_once(" = "));
     (question, entries.filter_map(|(key, value)| Retired::of_protocol(key, value)).collect())
 }
 
-/// Names the removed behaviour with which a result was made. If there is any, `plan.protocol` does not describe it.
+/// Lists the settings of `plan` that ask for removed behaviour, or returns `None` if there are none. If there are any,
+/// `plan.protocol` does not describe the protocol that produced the result.
 #[must_use]
 pub fn removed(plan: &Plan) -> Option<String> {
     let (_, retired) = split_question(plan);
@@ -56,15 +62,17 @@ pub fn removed(plan: &Plan) -> Option<String> {
     (!removed.is_empty()).then(|| removed.join(", "))
 }
 
-/// Returns the SHA-256 of the plan as the log stores it. [`Plan::sha256`] differs from it if a key was renamed since.
+/// Returns the SHA-256 of the plan exactly as the log stores it. [`Plan::sha256`] gives another hash if a key has been
+/// renamed since the log was written.
 ///
 /// # Errors
-/// If the log does not begin with a manifest.
+/// Fails if the log cannot be read, or does not begin with a manifest.
 pub fn stored_plan_sha256(log: &Path) -> io::Result<String> {
     #[derive(Deserialize)]
     struct PlanOnly {
         plan: Box<RawValue>,
     }
+
     let mut line = String::new();
     BufReader::new(crate::file::open(log)?).take(LINE_LENGTH_MAX as u64).read_line(&mut line)?;
     let PlanOnly { plan } = serde_json::from_str(&line)?;

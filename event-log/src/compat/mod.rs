@@ -1,4 +1,5 @@
-//! Plans, results and names of release 0.1.0. See `docs/compatibility.md`.
+//! Keeps the plans, results and type names of release 0.1.0 usable, by recognising the settings that later releases no
+//! longer have. See `docs/compatibility.md`.
 
 pub mod manifest;
 pub mod plan;
@@ -9,20 +10,20 @@ use std::fmt;
 #[deprecated(note = "renamed to `RecordBody`")]
 pub type What = crate::record::RecordBody;
 
-/// A setting that release 0.1.0 was the last to have.
+/// A setting of a plan that release 0.1.0 had, and that later releases do not.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Retired {
-    /// Its key.
+    /// The key of the setting.
     pub key: String,
-    /// Its value, as JSON.
+    /// The value of the setting, as JSON.
     pub value: String,
-    /// True if it asks for behaviour that was removed. Otherwise, ignoring it changes nothing.
+    /// True if the setting asks for behaviour that was removed. If false, ignoring the setting changes nothing.
     pub is_removed: bool,
 }
 
 impl Retired {
-    /// Classifies an entry of a `protocol` table. `value` is JSON.
+    /// Classifies an entry of a `protocol` table, whose `value` is given as JSON. Returns `None` if it is not retired.
     fn of_protocol(key: &str, value: &str) -> Option<Self> {
         let is_removed = match (key, value) {
             ("strategy", "\"median-counter\"" | "\"sqrt-tree\"") | ("fanout", "\"aging\"") => true,
@@ -35,7 +36,8 @@ impl Retired {
         Some(Self { key: key.to_owned(), value: value.to_owned(), is_removed })
     }
 
-    /// Classifies an entry of an act in a chaos plan. `value` is JSON.
+    /// Classifies an entry of an act (one action in the plan of a chaos test), whose `value` is given as JSON. Returns
+    /// `None` if it is not retired.
     fn of_act(key: &str, value: &str) -> Option<Self> {
         (key == "ordered").then(|| Self { key: key.to_owned(), value: value.to_owned(), is_removed: value != "false" })
     }

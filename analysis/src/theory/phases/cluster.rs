@@ -1,4 +1,8 @@
-//! The simulated cluster of the model: its nodes, their events, and the datagrams between them.
+//! Runs the discrete-event simulation behind `Model::cluster`: nodes that gossip at random phases, the events that they
+//! spread, and the datagrams between them. All times are in milliseconds.
+//!
+//! A *call* is a gossip message of a round. An *exchange* is an anti-entropy exchange, in which two nodes find the
+//! events that one of them lacks and send them.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
@@ -9,19 +13,21 @@ use rand_core::Rng;
 use super::{How, Model};
 use crate::stats::{below, unit};
 
-/// Most calls that a node makes at once. Larger rounds are split evenly over the interval.
+/// The maximum number of calls that a node makes at once. Larger rounds are split evenly over the interval.
 const CALLS_AT_ONCE: u32 = 32;
 
-/// Most times that the interval between exchanges is doubled.
+/// The maximum number of times that the interval between a node's exchanges is doubled.
 const DOUBLINGS_MAX: u32 = 6;
 
 /// Number of intervals after the last event's start at which the simulation gives up.
 const INTERVALS_MAX: f64 = 200.0;
 
-/// Simulates events in one cluster. Returns for each event the times at which the nodes receive it.
+/// Simulates events in one cluster. `calls` has the calls per round of each node, and `starts` the start time and
+/// origin of each event. Returns for each event the sorted times at which the nodes receive it, counted from its start.
 pub(super) fn run(model: Model, calls: &[u32], starts: &[(f64, usize)], rng: &mut impl Rng) -> Vec<Vec<f64>> {
     let mut cluster = Cluster::new(model, calls, starts, rng);
     let last = starts.iter().map(|(at, _)| *at).fold(0.0, f64::max);
+
     while cluster.left > 0 {
         let Some(Reverse(entry)) = cluster.queue.pop() else { break };
         if entry.at > last + INTERVALS_MAX * model.interval_ms {
@@ -29,32 +35,42 @@ pub(super) fn run(model: Model, calls: &[u32], starts: &[(f64, usize)], rng: &mu
         }
         cluster.step(entry, rng);
     }
+
     cluster.events.into_iter().map(Event::times).collect()
 }
 
 /// Purpose of a datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
+    /// A gossip call. `answer` is true if the caller asks for an answer.
     Call {
         answer: bool,
     },
     Answer,
     Ping,
     Ack,
-    /// The four datagrams of an exchange. The first two find the difference; the third and the fourth carry it.
+    /// The first of the four datagrams of an exchange. It finds the difference together with `Sketch`.
     Open,
+    /// The second datagram of an exchange, which answers `Open`.
     Sketch,
+    /// The third (`wanted` is true) or the fourth datagram of an exchange. These two carry the missing events.
     Want {
         wanted: bool,
     },
 }
 
+/// An action that the simulation can schedule.
 #[derive(Debug)]
 enum What {
+    /// An event starts at its origin.
     Start { event: usize },
+    /// A node makes the calls of one part of its round.
     Round { node: usize, part: u32 },
+    /// A node begins a protocol period, and probes a member.
     Probe { node: usize },
+    /// A node repeats the Ping of this protocol period, unless it has been answered.
     Retry { node: usize, period: u32 },
+    /// A datagram arrives. `carried` has the indices of the events in it.
     Datagram { kind: Kind, from: usize, to: usize, carried: Vec<u32> },
 }
 
@@ -86,19 +102,21 @@ impl PartialEq for Entry {
 
 impl Eq for Entry {}
 
-/// One event: the time at which each node received it (infinite if it did not yet), and how often the node sent it.
+/// The state of one event's spread.
 #[derive(Debug)]
 struct Event {
     start: f64,
     origin: usize,
+    /// For each node, the time at which it received the event, or infinity if it has not yet.
     learnt: Vec<f64>,
+    /// For each node, how often it has sent the event, or `ENOUGH`.
     told: Vec<u32>,
-    /// Number of nodes that still send it.
+    /// The number of nodes that still send the event.
     telling: usize,
     informed: usize,
 }
 
-/// Marks an event that was sent often enough.
+/// The value in `Event::told` for a node that has sent the event often enough, and no longer sends it.
 const ENOUGH: u32 = u32::MAX;
 
 impl Event {
@@ -106,10 +124,12 @@ impl Event {
         self.learnt[node].is_finite()
     }
 
+    /// Returns true if `node` has the event and still sends it.
     fn tells(&self, node: usize) -> bool {
         self.knows(node) && self.told[node] != ENOUGH
     }
 
+    /// Returns the sorted times at which the nodes received the event, counted from its start.
     fn times(self) -> Vec<f64> {
         let mut times: Vec<f64> = self.learnt.iter().filter(|at| at.is_finite()).map(|at| at - self.start).collect();
         times.sort_unstable_by(f64::total_cmp);
@@ -119,37 +139,45 @@ impl Event {
 
 #[derive(Debug, Clone, Copy)]
 struct Node {
-    /// Time of its last exchange, the number of events received by then, and whether the exchange was answered.
+    /// The time at which the node opened its last exchange.
     opened: f64,
+    /// The value of `learnt` when the last exchange was opened.
     learnt_then: u32,
+    /// True if the last exchange was answered.
     answered: bool,
-    /// Number of exchanges in a row that brought nothing, and number of those that were not answered.
+    /// The number of exchanges in a row that brought no new event.
     fruitless: u32,
+    /// The number of exchanges in a row that were not answered.
     unanswered: u32,
     /// Number of events received.
     learnt: u32,
-    /// Forwards left in this interval.
+    /// The number of datagrams that the node may still send for eager forwarding in this interval.
     forwards: u32,
-    /// The probed member, the protocol period, and whether the probe was answered.
+    /// The member that the node is probing.
     target: usize,
+    /// The number of the node's current protocol period.
     period: u32,
+    /// True if the current probe was answered.
     acked: bool,
 }
 
 struct Cluster<'a> {
     model: Model,
+    /// The calls per round of each node.
     calls: &'a [u32],
     events: Vec<Event>,
-    /// Events that some node still sends or still lacks.
+    /// The indices of the started events that some node still sends or still lacks.
     active: Vec<usize>,
     nodes: Vec<Node>,
-    /// Members whose round trips are known, by node: those that it probed.
+    /// For each node, the members whose round trip it has measured, because they answered its probe.
     measured: Vec<Vec<usize>>,
     queue: BinaryHeap<Reverse<Entry>>,
+    /// The sequence number of the last scheduled action.
     order: u64,
     /// Number of receipts that are still missing.
     left: usize,
-    /// Number of times that a node sends an event, if that is limited.
+    /// The number of times that a node sends an event. It is `None` if there is no limit, or if the fan-out varies and
+    /// the limit is a number of rounds.
     times: Option<u32>,
 }
 
@@ -170,6 +198,7 @@ impl<'a> Cluster<'a> {
             period: 0,
             acked: true,
         };
+
         let mut cluster = Self {
             model,
             calls,
@@ -182,20 +211,24 @@ impl<'a> Cluster<'a> {
             left: starts.len() * size,
             times: model.multiplier.filter(|_| fixed).map(|multiplier| multiplier * digits),
         };
+
         for node in 0..size {
             cluster.put(unit(rng) * model.interval_ms, What::Round { node, part: 0 });
             if let Some(probes) = model.probes {
                 cluster.put(unit(rng) * probes.period_ms, What::Probe { node });
             }
         }
+
         for (event, &(start, origin)) in starts.iter().enumerate() {
             let (learnt, told) = (vec![f64::INFINITY; size], vec![0; size]);
             cluster.events.push(Event { start, origin, learnt, told, telling: 0, informed: 0 });
             cluster.put(start, What::Start { event });
         }
+
         cluster
     }
 
+    /// Schedules an action for the time `at`.
     fn put(&mut self, at: f64, what: What) {
         self.order += 1;
         self.queue.push(Reverse(Entry { at, order: self.order, what }));
@@ -219,13 +252,17 @@ impl<'a> Cluster<'a> {
         }
     }
 
+    /// Makes the calls of one part of a node's round, and schedules the next part.
     fn round(&mut self, at: f64, node: usize, part: u32, rng: &mut impl Rng) {
         let calls = self.calls[node];
         let parts = calls.div_ceil(CALLS_AT_ONCE).max(1);
         self.put(at + self.model.interval_ms / f64::from(parts), What::Round { node, part: (part + 1) % parts });
+
         if part == 0 {
             self.nodes[node].forwards = self.model.forwards_max;
         }
+
+        // `idle` is true if the node calls even when it has no event to send.
         let idle = self.model.how == How::Pull || (self.model.idle_calls && self.model.how != How::Push);
         if idle || self.has_news(node) {
             let answer = self.model.how != How::Push;
@@ -238,24 +275,29 @@ impl<'a> Cluster<'a> {
     fn probe(&mut self, at: f64, node: usize, rng: &mut impl Rng) {
         let Some(probes) = self.model.probes else { return };
         self.put(at + probes.period_ms, What::Probe { node });
+
         let target = self.other(node, rng);
         let own = &mut self.nodes[node];
         (own.target, own.period, own.acked) = (target, own.period + 1, false);
         self.ping(at, node, rng);
     }
 
+    /// Sends a Ping to the node's current target, and schedules its repetition.
     fn ping(&mut self, at: f64, node: usize, rng: &mut impl Rng) {
         let Some(probes) = self.model.probes else { return };
         let Node { target, period, .. } = self.nodes[node];
         self.send(at, Kind::Ping, node, target, rng);
+
         let known = self.measured[node].contains(&target);
         let wait = if known { probes.margin_ms + 2.0 * self.model.latency_ms() } else { probes.retry_ms };
         self.put(at + wait.min(probes.retry_ms), What::Retry { node, period });
     }
 
+    /// Handles a datagram that arrives at `to`: records its events, and sends the response that its kind requires.
     fn receive(&mut self, at: f64, kind: Kind, (from, to): (usize, usize), carried: &[u32], rng: &mut impl Rng) {
         self.learn(at, to, Some(from), carried, rng);
         let differ = self.differ(from, to);
+
         match kind {
             Kind::Call { answer: true } => {
                 if differ {
@@ -290,23 +332,27 @@ impl<'a> Cluster<'a> {
             Kind::Open | Kind::Want { wanted: false } => return,
             Kind::Call { answer: false } | Kind::Answer | Kind::Ack => {}
         }
+
+        // Only the kinds that did not return above can open an exchange.
         if differ {
             self.exchange(at, to, from, rng);
         }
     }
 
-    /// Opens an exchange, unless the last one was too recent. The time between exchanges doubles after each that
-    /// brought nothing, and after each that was not answered.
+    /// Opens an exchange with `peer`, unless the node's last exchange was too recent. The time between exchanges
+    /// doubles after each one that brought no new event, and after each one that was not answered.
     fn exchange(&mut self, at: f64, node: usize, peer: usize, rng: &mut impl Rng) {
         let Some(sync_ms) = self.model.sync_ms else { return };
         let quiet = !self.has_news(node);
         let own = &mut self.nodes[node];
+
         let (fruitless, unanswered) = match (own.answered, own.learnt == own.learnt_then) {
             (true, false) => (0, 0),
             (true, true) => (own.fruitless + 1, 0),
             (false, true) => (own.fruitless, own.unanswered + 1),
             (false, false) => (0, own.unanswered + 1),
         };
+
         let (least, doublings) = match (quiet, own.answered) {
             (true, _) => (self.model.interval_ms, fruitless),
             (false, true) => (sync_ms, fruitless),
@@ -315,30 +361,34 @@ impl<'a> Cluster<'a> {
         if at - own.opened < least * f64::from(1 << doublings.min(DOUBLINGS_MAX)) {
             return;
         }
+
         *own = Node { opened: at, learnt_then: own.learnt, answered: false, fruitless, unanswered, ..*own };
         self.send(at, Kind::Open, node, peer, rng);
     }
 
+    /// Fills a datagram with the events that its kind carries, and schedules its arrival unless it is lost.
     fn send(&mut self, at: f64, kind: Kind, from: usize, to: usize, rng: &mut impl Rng) {
         let carried = match kind {
             Kind::Call { .. } if self.model.how == How::Pull => Vec::new(),
             Kind::Answer => {
-                // The sender adds its recent events: those that it sends anyway, and the rest.
+                // An answer has the events that the node is sending anyway, which count as sent, and also the other
+                // recent events that it knows.
                 self.tell(at, from);
                 self.known(from)
             }
-            // These include the events that the other node lacks.
+            // The sender's known events include those that the receiver lacks.
             Kind::Want { .. } => self.known(from),
             Kind::Ping | Kind::Ack | Kind::Open | Kind::Sketch if !self.model.probes_carry => Vec::new(),
             _ => self.tell(at, from),
         };
+
         if unit(rng) >= self.model.loss {
             let late = self.model.latency(rng);
             self.put(at + late, What::Datagram { kind, from, to, carried });
         }
     }
 
-    /// Returns the running events that a node has.
+    /// Returns the active events that a node has received.
     fn known(&self, node: usize) -> Vec<u32> {
         self.active.iter().filter(|event| self.events[**event].knows(node)).map(|event| *event as u32).collect()
     }
@@ -348,14 +398,17 @@ impl<'a> Cluster<'a> {
         let mut carried = Vec::new();
         let (times, multiplier) = (self.times, self.model.multiplier);
         let held_max = multiplier.map(|rounds| f64::from(rounds) * self.model.interval_ms);
+
         let mut over = false;
         for &index in &self.active {
             let event = &mut self.events[index];
             if !event.tells(node) {
                 continue;
             }
+
             carried.push(index as u32);
             event.told[node] += 1;
+
             let last = match times {
                 Some(times) => event.told[node] >= times,
                 None => held_max.is_some_and(|max| at - event.learnt[node] >= max),
@@ -366,13 +419,18 @@ impl<'a> Cluster<'a> {
                 over |= event.telling == 0;
             }
         }
+
+        // An event that no node sends any longer stays active while a node lacks it.
         if over {
             let (events, size) = (&self.events, self.nodes.len());
             self.active.retain(|event| events[*event].telling > 0 || events[*event].informed < size);
         }
+
         carried
     }
 
+    /// Records that `node` has received the `carried` events from `teller`, which is `None` at an event's origin. With
+    /// eager forwarding, the node passes new events on at once.
     fn learn(&mut self, at: f64, node: usize, teller: Option<usize>, carried: &[u32], rng: &mut impl Rng) {
         let mut fresh = false;
         for &index in carried {
@@ -386,14 +444,19 @@ impl<'a> Cluster<'a> {
                 fresh = true;
             }
         }
+
+        // Without a retransmit limit, nodes stop sending an event as soon as all know it.
         if fresh && self.model.multiplier.is_none() {
             let (events, size) = (&self.events, self.nodes.len());
             self.active.retain(|event| events[*event].informed < size);
         }
+
         if fresh && self.model.how == How::Eager {
             let count = self.calls[node].min(self.nodes[node].forwards);
             self.nodes[node].forwards -= count;
             let mut targets = self.others(node, teller, count, rng);
+
+            // With a logarithmic fan-out, the forwards include the node's successor on the ring of members.
             let successor = (node + 1) % self.nodes.len();
             if self.model.fanout == Fanout::Logarithmic
                 && teller != Some(successor)
@@ -402,29 +465,34 @@ impl<'a> Cluster<'a> {
             {
                 *first = successor;
             }
+
             for to in targets {
                 self.send(at, Kind::Call { answer: false }, node, to, rng);
             }
         }
     }
 
+    /// Returns true if `node` still has an event to send.
     fn has_news(&self, node: usize) -> bool {
         self.active.iter().any(|event| self.events[*event].tells(node))
     }
 
+    /// Returns true if one of the two nodes knows an active event that the other lacks.
     fn differ(&self, a: usize, b: usize) -> bool {
         self.active.iter().any(|event| self.events[*event].knows(a) != self.events[*event].knows(b))
     }
 
+    /// Draws a node other than `node`, uniformly.
     fn other(&self, node: usize, rng: &mut impl Rng) -> usize {
         let to = below(rng, self.nodes.len() - 1);
         to + usize::from(to >= node)
     }
 
-    /// Draws `count` different nodes other than `node` and `except`, or all there are.
+    /// Draws `count` different nodes other than `node` and `except`, or returns all such nodes if there are fewer.
     fn others(&self, node: usize, except: Option<usize>, count: u32, rng: &mut impl Rng) -> Vec<usize> {
         let there = self.nodes.len() - 1 - usize::from(except.is_some());
         let count = there.min(count as usize);
+
         let mut chosen = Vec::with_capacity(count);
         while chosen.len() < count {
             let to = self.other(node, rng);
