@@ -1,4 +1,8 @@
-//! Chooses the release and the hosts of `update sync`.
+//! Plans `hearsay update sync`, which installs the latest release of a component on the hosts that lag behind.
+//!
+//! A component is a named piece of software that updates install, and a release is one version of it. This module
+//! chooses the release and the hosts from the saved updates. It also works out which options an update inherits from
+//! earlier ones.
 
 use std::collections::BTreeMap;
 
@@ -16,23 +20,24 @@ use crate::model::step::Ticket;
 use crate::model::update::{HostState, Inherited, NewUpdate, SavedUpdate, State};
 use crate::model::version::is_newer;
 
-/// The latest release among some hosts, and how each of them stands to it.
+/// The latest release among some hosts, and how the version of each host compares with it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Plan {
-    /// The update that introduced the release, or its repetition if it was rolled back.
+    /// The update that introduced the release. If that update was rolled back, this is the update that repeated it.
     pub source: JobId,
     /// The release's version.
     pub version: String,
     /// True if a patch has raised the version since that update.
     pub patched: bool,
-    /// The hosts that get it.
+    /// The hosts on which the sync installs the release.
     pub lagging: Vec<String>,
-    /// The hosts that have it.
+    /// The hosts that already have the release.
     pub current: Vec<String>,
     /// The hosts that keep a newer version, with that version.
     pub ahead: BTreeMap<String, String>,
-    /// The versions that hosts keep although they were rolled back, each with the update or patch that was.
+    /// The versions that hosts still have although they were rolled back, each with the number of the update or patch
+    /// that was rolled back.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub rolled_back: BTreeMap<String, JobId>,
     /// The hosts that have the release, but fail its health check, with the reason. A sync does not repair them.
@@ -40,9 +45,11 @@ pub struct Plan {
     pub unhealthy: BTreeMap<String, String>,
 }
 
-/// Returns the plan for some hosts, and the update that carries it out unless none is lagging.
+/// Returns the plan for some hosts, and the request for the update that carries it out. There is no request if no host
+/// is lagging.
 ///
-/// `updates` and `components` are those with this name. The updates have the newest first.
+/// `updates` and `components` must be those of the component `name`, with the newest update first. `requester` is the
+/// author and the ticket of the new update.
 ///
 /// # Errors
 /// No update has succeeded on these hosts, or a new host would lack what the others have inherited.
@@ -56,8 +63,8 @@ pub fn plan(
     plan_after_rollbacks(name, hosts, updates, &[], components, requester)
 }
 
-/// Like [`plan`], and leaves out the versions that were rolled back. `history` has the updates and patches that were
-/// [withdrawn](super::rolled_back::is_withdrawn), and the successful ones since.
+/// Like [`plan`], but does not spread versions that were rolled back. `history` holds the updates and patches that were
+/// [withdrawn](super::rolled_back::is_withdrawn), and those that have succeeded since.
 #[doc(hidden)]
 pub fn plan_after_rollbacks(
     name: &str,
@@ -68,6 +75,7 @@ pub fn plan_after_rollbacks(
     requester: (String, Ticket),
 ) -> Result<(Plan, Option<Start>), Refusal> {
     let installed: BTreeMap<&String, &String> = components.iter().map(|it| (&it.host, &it.component.version)).collect();
+    // A host's standing update is the update from which it has its present version.
     let standing = |host: &String| source_of_version(updates, host, installed.get(host)?);
     let standing: BTreeMap<&String, &SavedUpdate> = hosts.iter().filter_map(|it| Some((it, standing(it)?))).collect();
 
@@ -76,7 +84,7 @@ pub fn plan_after_rollbacks(
     let forbidden: BTreeMap<&String, JobId> = hosts.iter().filter_map(|host| Some((host, forbidding(host)?))).collect();
     let rolled_back = forbidden.iter().map(|(host, id)| (installed[*host].clone(), *id)).collect();
 
-    // A host that still has a rolled back patch stands for the release below it.
+    // A host that still has a rolled-back patch remains a candidate, and represents the release that was patched.
     let is_candidate = |host: &String, saved: &SavedUpdate| {
         !forbidden.contains_key(host) || saved.update.release.version != *installed[host]
     };
@@ -89,11 +97,12 @@ pub fn plan_after_rollbacks(
     let peers = standing.iter().filter(|(_, saved)| origin(saved) == origin(latest));
     let peers = peers.filter(|(host, _)| !forbidden.contains_key(*host));
     for &version in peers.filter_map(|(host, _)| installed.get(*host)) {
-        // A patch has it from a repository.
+        // The newer version came from a patch, so hosts get it from their repositories and not from the artifact.
         if is_newer(wanted.kind, version, &wanted.version) && matches!(wanted.kind, Kind::Apt | Kind::Dnf) {
             (wanted.version, wanted.artifact) = (version.clone(), None);
         }
     }
+
     let is_origin = |it: &&SavedUpdate| it.update.id == origin(latest) && it.update.state == State::Successful;
     let source = &updates.iter().find(is_origin).unwrap_or(latest).update;
     let (version, patched) = (wanted.version.clone(), wanted.version != source.release.version);
@@ -111,8 +120,10 @@ pub fn plan_after_rollbacks(
     for host in hosts {
         let own = standing.get(host).map(|saved| &saved.update.release).filter(|own| own.version == wanted.version);
         let is_other_build = own.is_some_and(|own| (&own.artifact, &own.image) != (&wanted.artifact, &wanted.image));
-        // Going back is the job of a rollback, also where versions have no order. A later release replaces it.
+        // A host keeps a rolled-back version, even where versions have no order, because going back is the job of a
+        // rollback. Only a later release replaces that version.
         let keeps_rolled_back = forbidden.contains_key(host) && origin(standing[host]) > origin(latest);
+
         match installed.get(host) {
             Some(&version) if is_newer(wanted.kind, version, &wanted.version) || keeps_rolled_back => {
                 plan.ahead.insert(host.clone(), version.clone());
@@ -139,7 +150,9 @@ pub fn plan_after_rollbacks(
     Ok((plan, Some(start)))
 }
 
-/// Returns the update that gives some hosts the `wanted` release, in the manner of the update that it comes from.
+/// Returns the request for an update that installs the `wanted` release on `hosts`, with as many canaries and parallel
+/// hosts as `source`. `is_complete` is false if the hosts of `source` have container options that the server does not
+/// know.
 fn start_on(
     hosts: &[String],
     wanted: Release,
@@ -148,7 +161,8 @@ fn start_on(
     (author, ticket): (String, Ticket),
 ) -> Result<Start, Refusal> {
     let inherits = wanted.inherit;
-    // A host may have a newer package, container or module than its component says.
+    // The host itself must refuse a downgrade, because it may have a newer package, container or module than the server
+    // knows of.
     let release = Release { force: false, no_downgrade: wanted.kind != Kind::Archive, ..wanted };
 
     let on = Select::try_from(hosts.join(",")).map_err(|detail| refuse(Problem::Invalid, detail))?;
@@ -164,24 +178,27 @@ fn start_on(
 
 /// Returns the update from which a host has its version.
 fn source_of_version<'a>(updates: &'a [SavedUpdate], host: &str, version: &str) -> Option<&'a SavedUpdate> {
-    // A repetition outlasts the rollback of the update that it repeats. A patch leaves a newer version.
+    // An update that repeated the version still counts after the original was rolled back. If no update has the exact
+    // version, a patch may have raised it, so an update with an older version counts.
     let exact = successes_on(updates, host).find(|saved| saved.update.release.version == version);
     let is_patched = |release: &Release| is_newer(release.kind, version, &release.version);
     exact.or_else(|| successes_on(updates, host).find(|saved| is_patched(&saved.update.release)))
 }
 
-/// Returns those of some hosts whose component fails its health check, each with the reason.
+/// Returns the hosts among `hosts` whose component is unhealthy or inconsistent, each with the reason.
 fn failing_among(components: &[HostComponent], hosts: &[String]) -> BTreeMap<String, String> {
     let own = components.iter().filter(|row| hosts.contains(&row.host));
     let failing = own.filter(|row| matches!(row.component.state, Health::Unhealthy | Health::Inconsistent));
     failing.map(|row| (row.host.clone(), row.component.reason.clone().unwrap_or_default())).collect()
 }
 
+/// Returns the refusal for hosts among which there is no release to spread.
 fn nothing_to_spread(name: &str, rolled_back: &BTreeMap<String, JobId>) -> Refusal {
     let Some((version, id)) = rolled_back.iter().max_by_key(|(_, id)| **id) else {
         let detail = format!("no update of {name} has succeeded on these hosts: select one that has it too");
         return refuse(Problem::Missing, detail);
     };
+
     let detail = format!(
         "{name} {version} was rolled back with number {id}, and these hosts have no other release to spread: install \
          the version that you want with `hearsay update`"
@@ -189,11 +206,13 @@ fn nothing_to_spread(name: &str, rolled_back: &BTreeMap<String, JobId>) -> Refus
     refuse(Problem::Conflict, detail)
 }
 
-/// Returns what a release with `inherit` gets from its predecessor on these hosts. `updates` are as for [`plan`].
+/// Returns the options that a release with `inherit` takes over from its predecessor on these hosts. `updates` are as
+/// for [`plan`].
 #[must_use]
 pub fn inheritance(release: &Release, hosts: &[String], updates: &[SavedUpdate]) -> Inherited {
     let standing = hosts.iter().filter_map(|host| successes_on(updates, host).next());
     let Some(latest) = standing.max_by_key(|saved| origin(saved)) else { return Inherited::default() };
+
     let (earlier, is_complete) = with_inherited(latest);
     let is_mixed =
         !release.arguments.is_empty() && !earlier.arguments.is_empty() && release.arguments != earlier.arguments;
@@ -201,6 +220,7 @@ pub fn inheritance(release: &Release, hosts: &[String], updates: &[SavedUpdate])
     Inherited { services, check, arguments, is_complete: Some(is_complete && !is_mixed) }
 }
 
+/// Returns the number of the update that introduced a release. For a sync, this is the update that the sync copied.
 fn origin(saved: &SavedUpdate) -> JobId {
     saved.update.sync_of.unwrap_or(saved.update.id)
 }
@@ -211,7 +231,8 @@ fn successes_on<'a>(updates: &'a [SavedUpdate], host: &str) -> impl Iterator<Ite
     updates.iter().filter(move |saved| saved.update.state == State::Successful && is_updated(saved))
 }
 
-/// Returns the release of an update with what it has inherited, and false if its containers have further options.
+/// Returns the release of an update, including the options that it has inherited. The flag is false if the update's
+/// containers may have further options that the server does not know.
 fn with_inherited(saved: &SavedUpdate) -> (Release, bool) {
     let mut release = saved.update.release.clone();
     let Inherited { services, check, arguments, is_complete } = saved.update.inherited.clone().unwrap_or_default();
@@ -219,7 +240,9 @@ fn with_inherited(saved: &SavedUpdate) -> (Release, bool) {
     if release.arguments.is_empty() {
         release.arguments = arguments;
     }
-    // Without a predecessor, it has inherited from containers that somebody started, if from any.
+
+    // Without an earlier update, options can only have been inherited from containers that somebody started by hand. So
+    // the options are complete if no host had a previous version.
     let is_complete = is_complete.unwrap_or_else(|| saved.hosts.iter().all(|row| row.previous.is_none()));
     let is_complete = is_complete || !release.inherit || release.kind != Kind::Container;
     (release, is_complete)

@@ -1,4 +1,8 @@
-//! What a host does with its orders: it accepts them, starts their runners, notices how they end, and tells the server.
+//! The host's side of the control plane: it accepts orders, starts their runners, detects how they end, and reports to
+//! the server.
+//!
+//! An *order* is the numbered message in which the server tells a host to run a task. A *runner* is the process that
+//! runs one order, and it outlives the agent. *Facts* are what the agent reports about its machine.
 //!
 //! An agent and the simulator drive the same [`Host`]. Its files and processes are behind [`System`].
 
@@ -19,49 +23,54 @@ use crate::model::options::Work;
 use crate::model::step::Step;
 use crate::session::{FromHost, Hello, Log, LogSaved, Order, Outcome, TaskResult, ToHost, VERSION, Welcome};
 
-/// Most bytes of a log in one message.
+/// The maximum number of log bytes in one message.
 const CHUNK: u64 = 32 << 10;
 
-/// Time between two messages with facts.
+/// The interval at which the host sends its facts to the server.
 pub const FACTS: Duration = Duration::from_secs(60);
 
 /// The orders of this host, and its session with the server.
 ///
 /// # How to drive it
-/// Call [`connect`](Self::connect) when a session begins, and [`handle`](Self::handle) with all that the server says, in its order. Call
-/// [`work`](Self::work) after that, and whenever a [running](Self::running) order may have written or ended. Then send
-/// all messages that [`poll_message`](Self::poll_message) returns.
+/// Call [`connect`](Self::connect) when a session begins, and [`handle`](Self::handle) with each message from the
+/// server, in the order of arrival. Call [`work`](Self::work) after that, and whenever a [running](Self::running) order
+/// may have written output or ended. Then send all messages that [`poll_message`](Self::poll_message) returns.
 #[derive(Debug)]
 pub struct Host<S: System> {
     orders: Orders<S>,
+    /// The state of each open order, by order number.
     tasks: BTreeMap<u64, Task<S>>,
     session: Option<Session>,
-    /// Messages for the server. There are few: each result once, and logs up to the window.
+    /// Messages that wait to be sent to the server. The queue stays short, because each result is queued once, and logs
+    /// only up to the session's window.
     messages: VecDeque<FromHost>,
-    /// The order whose log was sent last. The next one follows, so no log holds up the others.
+    /// The order whose log was sent last. Sending resumes with the next order, so that no log holds up the others.
     last_log: u64,
-    /// True if a step of an update has ended since somebody asked.
+    /// True if a step of an update has ended since the last call of `take_ended_update`.
     has_ended_update: bool,
 }
 
+/// The state of the present connection to the server.
 #[derive(Debug, Default)]
 struct Session {
-    /// Most bytes of logs that may be on their way. Unknown until the server's `Welcome`.
+    /// The maximum number of log bytes that may be sent but not yet acknowledged. It is `None` until the server's
+    /// `Welcome` arrives.
     window: Option<u64>,
-    /// Time of the last facts.
+    /// The time at which the facts were last sent at their regular interval.
     facts_at: Option<Duration>,
 }
 
-/// An order that the server has not forgotten yet.
+/// An order that the host keeps until the server tells it to forget the order.
 #[derive(Debug)]
 struct Task<S: System> {
     state: State<S>,
     is_exclusive: bool,
-    /// True for a step of an update, which may change the facts.
+    /// True for a step that may change the facts: a step of an update or of a service's operation, or a search for
+    /// patches.
     is_update: bool,
-    /// Length of the log that was sent in this session.
+    /// The offset up to which the log has been sent in this session.
     sent: u64,
-    /// Length of the log that is safe at the server.
+    /// The offset up to which the server has saved the log.
     saved: u64,
 }
 
@@ -74,17 +83,19 @@ impl<S: System> Task<S> {
     }
 }
 
+/// The progress of an order on this host.
 #[derive(Debug)]
 enum State<S: System> {
-    /// It has no runner yet. The file holds the lock.
+    /// The order has no runner yet. The open file holds the order's lock.
     Waiting(S::File),
-    /// A runner has the lock, or had it at the last look. An agent before this one may have started it.
+    /// A runner holds the order's lock, or held it at the last check. The value is `None` if this agent has no handle
+    /// for the runner, as when an earlier agent started it.
     Running(Option<S::Runner>),
     Ended(TaskResult),
 }
 
 impl<S: System> Host<S> {
-    /// Opens the orders in the agent's folder.
+    /// Opens the orders in the agent's data folder. They all count as running until `work` has examined them.
     pub fn open(system: S, data: &Path) -> io::Result<Self> {
         let (orders, open) = Orders::open(system, data)?;
         let task = |number| (number, Task::new(State::Running(None), orders.folder(number).read_order().ok().as_ref()));
@@ -92,7 +103,8 @@ impl<S: System> Host<S> {
         Ok(Self { orders, tasks, session: None, messages: VecDeque::new(), last_log: 0, has_ended_update: false })
     }
 
-    /// Begins a session. Its first message is a Hello. The host is at this address in the gossip network.
+    /// Begins a session, whose first message is a `Hello`. `gossip_address` is the host's address in the gossip
+    /// network.
     pub fn connect(&mut self, gossip_address: String) {
         let hello = Hello {
             version: VERSION,
@@ -109,7 +121,7 @@ impl<S: System> Host<S> {
         self.messages.pop_front()
     }
 
-    /// Carries out what the server says.
+    /// Handles a message from the server.
     pub fn handle(&mut self, message: ToHost) {
         match message {
             ToHost::Welcome(welcome) => self.on_welcome(&welcome),
@@ -124,12 +136,16 @@ impl<S: System> Host<S> {
         }
     }
 
+    /// Completes the start of a session: resumes each log where the server's copy ends, and sends all results again.
     fn on_welcome(&mut self, welcome: &Welcome) {
         let Some(session) = &mut self.session else { return };
         session.window = Some(welcome.log_window.into());
+
+        // The facts go before the results, because the server must know the components when an update ends.
         if self.tasks.values().any(|task| task.is_update && matches!(task.state, State::Ended(_))) {
             self.tell_facts();
         }
+
         for (&number, task) in &mut self.tasks {
             let log = welcome.logs.iter().find(|log| log.order == number);
             task.saved = log.map_or(0, |log| log.offset);
@@ -140,15 +156,19 @@ impl<S: System> Host<S> {
         }
     }
 
+    /// Saves and acknowledges a new order, or refuses it if it cannot be saved. Ignores an order whose number is not
+    /// new.
     fn on_order(&mut self, order: &Order) {
         let number = order.number;
         if number <= self.orders.last() {
             return;
         }
+
         match self.orders.accept(order) {
             Ok(file) => {
                 info!(order = number, "accepted");
                 self.tasks.insert(number, Task::new(State::Waiting(file), Some(order)));
+                // An empty first log message tells the server that the order has arrived.
                 self.send(FromHost::Log(Log { order: number, offset: 0, data: Vec::new() }));
             }
             Err(error) => {
@@ -159,7 +179,7 @@ impl<S: System> Host<S> {
         }
     }
 
-    /// Cancels an order. Its runner is woken, and also looks before it starts the command.
+    /// Cancels an order and wakes its runner. A runner also checks for a cancellation before it starts the command.
     fn cancel(&self, number: u64) {
         if self.tasks.contains_key(&number)
             && let Err(error) = self.orders.folder(number).cancel()
@@ -168,37 +188,40 @@ impl<S: System> Host<S> {
         }
     }
 
-    /// Cancels all orders: their server gave up this host.
+    /// Cancels all orders. The agent calls this when the server has removed the host.
     pub fn cancel_all(&self) {
         self.tasks.keys().for_each(|&number| self.cancel(number));
     }
 
+    /// Deletes an order whose result and log the server has saved. Ignores an order that has not ended.
     fn on_forget(&mut self, number: u64) {
         if !matches!(self.tasks.get(&number), Some(Task { state: State::Ended(_), .. })) {
             return;
         }
+
         self.tasks.remove(&number);
         if let Err(error) = self.orders.forget(number) {
             warn!(order = number, "cannot delete the order: {error}");
         }
     }
 
-    /// Returns whether a command may write or end at any time.
+    /// Returns whether any order has not yet ended, so that output or a result may appear at any time.
     pub fn is_busy(&self) -> bool {
         self.tasks.values().any(|task| !matches!(task.state, State::Ended(_)))
     }
 
-    /// Returns whether a step of an update is running.
+    /// Returns whether a step of an update is running. Steps of a service's operation and searches for patches count
+    /// too.
     pub fn is_updating(&self) -> bool {
         self.tasks.values().any(|task| task.is_update && matches!(task.state, State::Running(_)))
     }
 
-    /// Returns whether a step of an update has ended since the last call.
+    /// Returns whether a step of an update has ended since the last call. The same steps count as for `is_updating`.
     pub fn take_ended_update(&mut self) -> bool {
         std::mem::take(&mut self.has_ended_update)
     }
 
-    /// Sends the facts now, if there is a session.
+    /// Sends the facts now, if the server has welcomed the session.
     pub fn tell_facts(&mut self) {
         if let Some(Session { window: Some(_), .. }) = self.session {
             self.messages.push_back(FromHost::Facts(self.orders.system.facts(self.orders.path())));
@@ -211,7 +234,8 @@ impl<S: System> Host<S> {
         running.map(|(&number, _)| self.orders.folder(number).path().to_owned())
     }
 
-    /// Looks for orders that have ended, starts those that may, and sends what there is to tell.
+    /// Detects orders that have ended, starts the waiting orders that may start, and queues logs and facts for the
+    /// server.
     pub fn work(&mut self, now: Duration) {
         let numbers: Vec<u64> = self.tasks.keys().copied().collect();
         for &number in &numbers {
@@ -219,9 +243,11 @@ impl<S: System> Host<S> {
                 self.end(number, result);
             }
         }
+
         for &number in &numbers {
             self.start(number);
         }
+
         self.send_logs();
         self.send_facts(now);
     }
@@ -230,67 +256,79 @@ impl<S: System> Host<S> {
     fn find_end(&mut self, number: u64) -> Option<TaskResult> {
         let Some(Task { state: State::Running(runner), .. }) = self.tasks.get_mut(&number) else { return None };
         let folder = self.orders.folder(number);
-        // The lock comes first: the runner may end between the two looks.
+
+        // The lock is checked before the result is read, because the runner may end between the two checks.
         let found = folder
             .is_locked()
             .and_then(|is_locked| if is_locked { Ok(None) } else { end_of(&self.orders.system, &folder, number) });
+
         let result = found.unwrap_or_else(|error| {
             let reason = format!("cannot read the files of the order: {error}");
             warn!(order = number, "{reason}");
-            // Those that are gone or damaged stay so. Any other error may pass, as when too many files are open.
+            // Missing or damaged files stay that way, so the order fails. Any other error may be temporary, as when too
+            // many files are open.
             let is_final = matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData);
             is_final.then(|| without_code(number, Outcome::Failed, &reason, 0))
         })?;
+
         if let Some(runner) = runner {
             self.orders.system.reap(runner);
         }
         Some(result)
     }
 
+    /// Marks an order as ended, and sends its result.
     fn end(&mut self, number: u64, result: TaskResult) {
         info!(order = number, outcome = ?result.outcome, reason = result.reason, "ended");
+
         if let Some(task) = self.tasks.get_mut(&number) {
             task.state = State::Ended(result.clone());
-            // The server must know the components when the update ends.
+            // The facts go before the result, because the server must know the components when the update ends.
             if task.is_update {
                 self.has_ended_update = true;
                 self.tell_facts();
             }
         }
+
         self.send(FromHost::Result(result));
     }
 
-    /// Starts the runner of an order that waits, unless it is exclusive and another such one runs.
+    /// Starts the runner of a waiting order, unless the order is exclusive and another exclusive order is running.
     fn start(&mut self, number: u64) {
         let Some(Task { state: State::Waiting(_), is_exclusive, .. }) = self.tasks.get(&number) else { return };
         let folder = self.orders.folder(number);
+
         let is_running = |task: &Task<S>| task.is_exclusive && matches!(task.state, State::Running(_));
-        // The runner of a cancelled order ends at once.
+        // A cancelled order need not wait, because its runner ends at once.
         if *is_exclusive && self.tasks.values().any(is_running) && !folder.is_cancelled() {
             return;
         }
+
         let Some(task) = self.tasks.get_mut(&number) else { return };
         if let State::Waiting(file) = std::mem::replace(&mut task.state, State::Running(None)) {
             match self.orders.system.start_runner(folder.path(), file) {
                 Ok(runner) => task.state = State::Running(Some(runner)),
-                // Nothing holds the lock now, so the order ends as interrupted.
+                // Nothing holds the lock now, so the next check ends the order as interrupted.
                 Err(error) => warn!(order = number, "cannot start the runner: {error}"),
             }
         }
     }
 
-    /// Sends logs, a part of each in turn, until the window is full.
+    /// Sends the logs in turn, one part of each at a time, until the window is full or no log has anything new.
     fn send_logs(&mut self) {
         let Some(Session { window: Some(window), .. }) = self.session else { return };
         let on_their_way = |tasks: &BTreeMap<u64, Task<S>>| -> u64 {
             tasks.values().map(|task| task.sent.saturating_sub(task.saved)).sum()
         };
+
+        // `idle` counts the consecutive orders that had nothing to send.
         let mut idle = 0;
         while idle < self.tasks.len() {
             let room = window.saturating_sub(on_their_way(&self.tasks)).min(CHUNK);
             let next = self.tasks.range(self.last_log + 1..).chain(&self.tasks).next();
             let Some(number) = next.map(|(&number, _)| number).filter(|_| room > 0) else { return };
             self.last_log = number;
+
             let Some(task) = self.tasks.get_mut(&number) else { return };
             match next_part(&self.orders.system, self.orders.folder(number).path(), number, task, room) {
                 Some(log) => {
@@ -303,6 +341,7 @@ impl<S: System> Host<S> {
         }
     }
 
+    /// Sends the facts at the start of a session, and then at the interval `FACTS`.
     fn send_facts(&mut self, now: Duration) {
         if let Some(Session { window: Some(_), facts_at }) = &mut self.session
             && facts_at.is_none_or(|at| now >= at + FACTS)
@@ -312,7 +351,8 @@ impl<S: System> Host<S> {
         }
     }
 
-    /// Sends a message, if there is a session. The next one begins with all that is still worth telling.
+    /// Queues a message if the server has welcomed the session, and drops it otherwise. Nothing is lost, because each
+    /// session begins by sending everything that still matters.
     fn send(&mut self, message: FromHost) {
         if let Some(Session { window: Some(_), .. }) = &self.session {
             self.messages.push_back(message);
@@ -320,12 +360,15 @@ impl<S: System> Host<S> {
     }
 }
 
-/// Returns the result of an order that has no runner any more. Without a result the runner has died, and the processes that it left are ended
-/// first. If it died because the machine was told to restart, the order ends after that.
+/// Returns the result of an order whose runner is gone, or `None` if the order cannot end yet.
+///
+/// If no result was saved, the runner has died, and the processes that it left behind are killed first. If it died
+/// because the order was to reboot the machine, the order ends after the reboot.
 fn end_of<S: System>(system: &S, folder: &Folder<'_, S>, number: u64) -> io::Result<Option<TaskResult>> {
     if let Some(result) = folder.read_result()? {
         return Ok(Some(result));
     }
+
     match system.has_restarted(folder.path())? {
         Some(true) => {
             let result = without_code(number, Outcome::Successful, "", system.log_length(folder.path())?);
@@ -334,25 +377,28 @@ fn end_of<S: System>(system: &S, folder: &Folder<'_, S>, number: u64) -> io::Res
         Some(false) if !folder.is_cancelled() => return Ok(None),
         _ => {}
     }
+
     if system.kill_left(folder.path())? {
         return Ok(None);
     }
+
     let undone = system.undo(folder.path());
     let reason = undone.map_or_else(|error| format!("interrupted, and {error}"), |()| "interrupted".to_owned());
     let result = without_code(number, Outcome::Failed, &reason, system.log_length(folder.path())?);
     conclude(folder, result)
 }
 
-/// Saves a result that the agent has worked out itself.
+/// Saves and returns a result that the agent has determined itself, because the runner left none.
 fn conclude<S: System>(folder: &Folder<'_, S>, result: TaskResult) -> io::Result<Option<TaskResult>> {
     match folder.write_result(&result) {
-        // A power failure may have taken the result's room. The next agent comes to the same outcome without the file.
+        // A full disk is tolerated, because a power failure may have lost the space that was reserved for the result.
+        // The next agent reaches the same outcome without the file.
         Err(error) if !matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => Err(error),
         _ => Ok(Some(result)),
     }
 }
 
-/// Returns the next part of a log that was not sent yet.
+/// Returns the next unsent part of an order's log, with at most `max` bytes, or `None` if there is nothing to send.
 fn next_part<S: System>(system: &S, folder: &Path, order: u64, task: &Task<S>, max: u64) -> Option<Log> {
     let end = match &task.state {
         State::Waiting(_) => return None,
@@ -362,9 +408,10 @@ fn next_part<S: System>(system: &S, folder: &Path, order: u64, task: &Task<S>, m
     if matches!(task.state, State::Ended(_)) && end.is_none() {
         return None;
     }
+
     match system.read_log(folder, task.sent, max) {
         Ok(Some((offset, data))) => Some(Log { order, offset, data }),
-        // The disk had no room for the end.
+        // If the disk had no room for the end of the log, an empty part at the final offset reports the gap.
         Ok(None) => end.map(|offset| Log { order, offset, data: Vec::new() }),
         Err(error) => {
             warn!(order, "cannot read the log: {error}");

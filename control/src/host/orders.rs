@@ -1,4 +1,7 @@
-//! The folders in which a host keeps its orders.
+//! Stores a host's orders on disk, one folder for each order.
+//!
+//! An *order* is the numbered message in which the server tells a host to run a task, and its *runner* is the process
+//! that runs it. The host *forgets* an order once the server has saved the result and the log.
 //!
 //! ```text
 //! orders/57/
@@ -9,7 +12,8 @@
 //!   log.0        output of the command: see `log`
 //! ```
 //!
-//! The newest folder stays when its order is forgotten, since its name is the highest number that this host ever accepted.
+//! The newest folder stays when its order is forgotten, because its name records the highest order number that this
+//! host has ever accepted.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,10 +22,10 @@ use super::System;
 use crate::model::text;
 use crate::session::{Order, Outcome, TaskResult};
 
-/// Room for a result, in bytes.
+/// The disk space that is reserved for a result, in bytes.
 const RESULT_MAX: usize = 4096;
 
-/// Longest reason in a result, in bytes. As JSON it may be six times as long.
+/// The maximum length of the reason in a result, in bytes. Escaping for JSON can make it six times as long.
 const REASON_MAX: usize = 512;
 
 /// All orders of this host.
@@ -29,6 +33,7 @@ const REASON_MAX: usize = 512;
 pub struct Orders<S> {
     pub(super) system: S,
     path: PathBuf,
+    /// The highest order number that this host has ever accepted, or 0 if it has accepted none.
     last: u64,
 }
 
@@ -40,7 +45,8 @@ pub struct Folder<'a, S> {
 }
 
 impl<S: System> Orders<S> {
-    /// Opens the folder below `data`. Returns the numbers of the orders that are not forgotten, too.
+    /// Opens the folder `orders` below `data`, and creates it if necessary. Also returns the numbers of the orders that
+    /// are not forgotten.
     ///
     /// Fails without deleting anything if an order or its result is unreadable.
     pub fn open(system: S, data: &Path) -> io::Result<(Self, Vec<u64>)> {
@@ -48,13 +54,16 @@ impl<S: System> Orders<S> {
         if !system.exists(&path) {
             system.create_folder(&path)?;
         }
-        // The last agent may have died before it made its last order safe. Otherwise the server might hear of an order that a power failure
-        // takes later, and refuse this host.
+
+        // The previous agent may have died before it synced its last order. Without these syncs, the server might hear
+        // of an order that a later power failure loses, and would then refuse this host.
         system.sync(data)?;
         system.sync(&path)?;
+
         let mut numbers: Vec<u64> = system.list(&path)?.iter().filter_map(|name| name.parse().ok()).collect();
         numbers.sort_unstable();
         let orders = Self { system, path, last: numbers.last().copied().unwrap_or(0) };
+
         let (open, forgotten): (Vec<u64>, _) =
             numbers.into_iter().partition(|&number| orders.folder(number).has_order());
         open.iter().try_for_each(|&number| orders.folder(number).check_readable())?;
@@ -80,11 +89,14 @@ impl<S: System> Orders<S> {
         let (new, folder) = (self.path.join("new"), self.folder(order.number).path);
         let saved = self.save(order, &new, &folder);
         if saved.is_err() {
-            // What cannot be removed now is found at the next start. It never runs, since nothing holds its lock.
+            // Errors are ignored, because whatever cannot be removed now is found at the next start. Such an order
+            // never runs, since nothing holds its lock.
             let _ = self.system.remove_folder(&new);
             let _ = self.system.remove_folder(&folder);
             return saved;
         }
+
+        // If the previous order is forgotten, its folder was only kept to record the highest number.
         let former = std::mem::replace(&mut self.last, order.number);
         if former > 0 && !self.folder(former).has_order() {
             let _ = self.sweep(former);
@@ -92,16 +104,20 @@ impl<S: System> Orders<S> {
         saved
     }
 
+    /// Writes an order into the temporary folder `new` and renames that to `folder`, so that the order appears
+    /// atomically. Returns the order's locked file.
     fn save(&self, order: &Order, new: &Path, folder: &Path) -> io::Result<S::File> {
         let system = &self.system;
         if system.exists(new) {
             system.remove_folder(new)?;
         }
         system.create_folder(new)?;
-        // A full disk must not keep an order from ending.
+
+        // These files are created in advance, so that a full disk cannot keep the order from ending or being cancelled.
         system.reserve(&new.join("result.new"), &[b' '; RESULT_MAX])?;
         system.reserve(&new.join("cancel.new"), &[])?;
         let file = system.create(&new.join("order"), &serde_json::to_vec(order)?)?;
+
         system.sync(new)?;
         system.rename(new, folder)?;
         system.sync(&self.path)?;
@@ -111,12 +127,14 @@ impl<S: System> Orders<S> {
     /// Deletes an order whose result and log are safe at the server.
     pub(super) fn forget(&self, number: u64) -> io::Result<()> {
         self.folder(number).check_readable()?;
-        // An order without this file does not exist, whatever else is left of it.
+        // The file `order` is removed first. Without it the order no longer exists, whatever else remains in its
+        // folder.
         self.system.remove(&self.folder(number).order())?;
         self.sweep(number)
     }
 
-    /// Deletes what is left of a forgotten order.
+    /// Deletes what is left of a forgotten order. The newest folder is only emptied, because its name records the
+    /// highest number.
     fn sweep(&self, number: u64) -> io::Result<()> {
         let folder = self.folder(number).path;
         if number < self.last {
@@ -127,16 +145,17 @@ impl<S: System> Orders<S> {
 }
 
 impl<'a, S: System> Folder<'a, S> {
-    /// Names the folder of an order.
+    /// Returns a handle for the order folder at `path`, without accessing the disk.
     pub fn new(system: &'a S, path: PathBuf) -> Self {
         Self { system, path }
     }
 
-    /// Returns its path, which marks the processes of the order.
+    /// Returns the folder's path, which also serves to identify the processes of the order.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
+    /// Returns the path of the file that holds the order.
     fn order(&self) -> PathBuf {
         self.path.join("order")
     }
@@ -145,7 +164,8 @@ impl<'a, S: System> Folder<'a, S> {
         !self.system.is_missing(&self.order())
     }
 
-    /// Fails if the order or its result is unreadable. No crash causes that: both are synced before they are renamed.
+    /// Fails if the order or its result is unreadable. A crash cannot cause that, because both files are synced before
+    /// they are renamed.
     fn check_readable(&self) -> io::Result<()> {
         let explain = |name: &str, error: io::Error| {
             let (file, folder) = (self.path.join(name), self.path.display());
@@ -161,11 +181,12 @@ impl<'a, S: System> Folder<'a, S> {
         Ok(serde_json::from_slice(&self.system.read(&self.order())?)?)
     }
 
-    /// Returns whether the order waits or runs.
+    /// Returns whether the order's file is locked, which means that the order is waiting or running.
     pub(super) fn is_locked(&self) -> io::Result<bool> {
         self.system.is_locked(&self.order())
     }
 
+    /// Marks the order as cancelled, and wakes its runner.
     pub(super) fn cancel(&self) -> io::Result<()> {
         if self.is_cancelled() {
             return Ok(());
@@ -185,6 +206,7 @@ impl<'a, S: System> Folder<'a, S> {
         let file = self.path.join("result");
         // Checked before the read, because a runner may write the result in between.
         let was_missing = self.system.is_missing(&file);
+
         let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
         match self.system.read(&file) {
             Ok(text) => serde_json::from_slice(&text).map(Some).map_err(invalid),
@@ -193,11 +215,12 @@ impl<'a, S: System> Folder<'a, S> {
         }
     }
 
-    /// Writes the result into its room. It is there completely or not at all.
+    /// Writes the result into the space that was reserved for it. The result appears completely or not at all.
     pub fn write_result(&self, result: &TaskResult) -> io::Result<()> {
         let new = self.path.join("result.new");
         let mut text = serde_json::to_vec(result)?;
         text.resize(RESULT_MAX, b' ');
+
         self.system.overwrite(&new, &text)?;
         self.system.rename(&new, &self.path.join("result"))?;
         self.system.sync(&self.path)

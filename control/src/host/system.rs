@@ -1,10 +1,14 @@
-//! The interface between the decisions of a host and its operating system.
+//! The interface through which a host's logic reaches the operating system.
+//!
+//! An *order* is a task that the server has sent to the host. Each order has a folder, and a process that runs it,
+//! which is called its *runner*.
 
 use std::fmt::Debug;
 use std::io;
 use std::path::Path;
 
-/// The files and processes of a machine. An agent has real ones, the simulator others that fail on purpose.
+/// The files and processes of a machine. The agent implements this with real ones, and the simulator with simulated
+/// ones that fail on purpose.
 pub trait System {
     /// An open file with a lock. The lock lasts until every process that has the file open has closed it or ended.
     type File: Debug;
@@ -31,21 +35,21 @@ pub trait System {
     /// Creates a folder.
     fn create_folder(&self, folder: &Path) -> io::Result<()>;
 
-    /// Creates a file, locks it, and makes its content safe.
+    /// Creates a file, locks it, and syncs its content to the disk.
     fn create(&self, file: &Path, content: &[u8]) -> io::Result<Self::File>;
 
-    /// Creates a file that only reserves room on the disk. A power failure may take its content.
+    /// Creates a file only to reserve disk space. Its content may be lost in a power failure.
     fn reserve(&self, file: &Path, content: &[u8]) -> io::Result<()> {
         self.create(file, content).map(drop)
     }
 
-    /// Replaces the content of a file by one of the same length, which needs no room on the disk, and makes it safe.
+    /// Overwrites a file with content of the same length, which needs no further disk space, and syncs it to the disk.
     fn overwrite(&self, file: &Path, content: &[u8]) -> io::Result<()>;
 
     /// Renames a file or folder.
     fn rename(&self, old: &Path, new: &Path) -> io::Result<()>;
 
-    /// Makes the names in a folder safe.
+    /// Syncs the entries of a folder to the disk.
     fn sync(&self, folder: &Path) -> io::Result<()>;
 
     /// Deletes a file.
@@ -54,30 +58,32 @@ pub trait System {
     /// Deletes a folder with all that is in it.
     fn remove_folder(&self, folder: &Path) -> io::Result<()>;
 
-    /// Returns at most `max` bytes of an order's log from `offset` on, or from where the log goes on after a gap. Returns nothing at the end.
+    /// Reads at most `max` bytes of an order's log, starting at `offset`, or after the gap if the log has a gap there.
+    /// Returns the actual offset and the bytes, or `None` at the end of the log.
     fn read_log(&self, folder: &Path, offset: u64, max: u64) -> io::Result<Option<(u64, Vec<u8>)>>;
 
-    /// Returns the offset behind the last byte of an order's log.
+    /// Returns the offset just past the last byte of an order's log.
     fn log_length(&self, folder: &Path) -> io::Result<u64>;
 
-    /// Starts the runner of an order. It gets the open file of the order, and so the lock.
+    /// Starts the runner of an order. The runner inherits the order's open file, and with it the lock.
     fn start_runner(&self, folder: &Path, order: Self::File) -> io::Result<Self::Runner>;
 
-    /// Makes the runner of an order look for its cancellation now, and not only within a second.
+    /// Makes the runner of an order check for a cancellation at once. Otherwise it would notice one within a second.
     fn wake_runner(&self, _folder: &Path) {}
 
     /// Cleans up after a runner that has ended.
     fn reap(&self, runner: &mut Self::Runner);
 
-    /// Kills the processes that an order has left, and returns whether there were any.
+    /// Kills the processes that an order has left behind, and returns whether there were any.
     fn kill_left(&self, folder: &Path) -> io::Result<bool>;
 
-    /// Returns whether the machine has restarted since an order for that. Returns nothing if this is another order, or has not come so far.
+    /// Returns whether the machine has rebooted since the order in `folder` asked it to. Returns `None` if the order is
+    /// not a reboot, or has not got that far.
     fn has_restarted(&self, folder: &Path) -> io::Result<Option<bool>>;
 
-    /// Undoes what the dead runner of an order left half done. Returns what is impossible as the error.
+    /// Undoes what the dead runner of an order has left half done. The error describes what could not be undone.
     fn undo(&self, folder: &Path) -> Result<(), String>;
 
-    /// Returns facts about the machine as JSON.
+    /// Returns facts about the machine as JSON. The figures for disk space refer to the file system of `folder`.
     fn facts(&self, folder: &Path) -> String;
 }

@@ -1,19 +1,22 @@
-//! Waiting for a version to be healthy.
+//! Waits for a version of a component to be healthy, after an update has installed or restored it on a host.
 
 use std::time::Duration;
 
 use super::{Record, Side, Surroundings};
 
-/// Time between two checks. While a version is starting, it begins at `FIRST_INTERVAL` and doubles.
+/// The interval between two health checks. While a version is starting, the interval begins at `FIRST_INTERVAL` and
+/// doubles up to this value.
 const INTERVAL: Duration = Duration::from_secs(1);
 const FIRST_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Requires the new version to pass its check within `ready`, and then every second for `soak`.
+/// Requires the new version to pass its health check within the release's `ready` time, and then every second for its
+/// `soak` time.
 pub(super) async fn settle(host: &mut impl Surroundings, record: &Record) -> Result<(), String> {
     let failed = |reason| format!("health check failed: {reason}");
     let ready = await_ready(host, record, Side::New).await;
     ready.map_err(|reason| if is_abandoned(host, record) { "cancelled".to_owned() } else { failed(reason) })?;
     host.say("health check passed");
+
     let end = host.now() + record.release.soak;
     while host.now() < end {
         if is_abandoned(host, record) {
@@ -25,22 +28,24 @@ pub(super) async fn settle(host: &mut impl Surroundings, record: &Record) -> Res
     Ok(())
 }
 
-/// Requires a version to pass its check once within `ready`.
+/// Requires the old or the new version to pass its health check once within the release's `ready` time.
 pub(super) async fn await_ready(host: &mut impl Surroundings, record: &Record, side: Side) -> Result<(), String> {
-    // The old version gets the time that it had when it was installed.
+    // The old version gets at least as much time as it had when it was installed.
     let end = host.now() + record.release.ready.max(record.release_of(side).ready);
+
     let mut interval = FIRST_INTERVAL;
     loop {
         let health = host.check(record, side).await;
         if health.is_ok() || host.now() >= end || side == Side::New && is_abandoned(host, record) {
             return health;
         }
+
         host.sleep(interval.min(end.saturating_sub(host.now()))).await;
         interval = INTERVAL.min(interval * 2);
     }
 }
 
-/// Returns whether the new version will be undone whatever its health.
+/// Returns whether the step is cancelled and the new version will therefore be undone, whatever its health.
 fn is_abandoned(host: &impl Surroundings, record: &Record) -> bool {
     host.is_cancelled() && !record.release.no_rollback
 }

@@ -1,4 +1,7 @@
-//! The steps of an update on one host.
+//! The steps of an update on one host: prepare, install, verify and restore.
+//!
+//! An update installs a *release*, which is one version of a named piece of software, the *component*. A random
+//! `Ticket` identifies the update on its hosts.
 //!
 //! An agent and the simulator run the same steps. All IO is behind [`Surroundings`]. Its functions are `async` so that
 //! the simulator can interleave steps, and kill one by dropping it.
@@ -21,22 +24,22 @@ use std::time::Duration;
 use crate::model::release::Release;
 use crate::model::step::Ticket;
 
-/// Most restores of one update that an agent begins by itself.
+/// The maximum number of restores of one update that an agent begins by itself, without the server.
 pub const RECOVERIES_MAX: u32 = 3;
 
-/// Number of the newest records that stay, so that a repeated restore finds its own.
+/// The number of recent records that are always kept, so that a repeated restore still finds its record.
 const RECORDS_KEPT: usize = 4;
 
-/// Time between two attempts to take the lock.
+/// The interval between two attempts to take the lock for installing and restoring.
 const LOCK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The end of a step that did not succeed.
+/// The outcome of a step that did not succeed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Failure {
-    /// Another step is installing or restoring. This one has done nothing.
+    /// Another step is installing or restoring, so this step has done nothing and should be repeated later.
     Later,
-    /// It failed for this reason.
+    /// The step failed for this reason.
     Failed(String),
 }
 
@@ -46,13 +49,14 @@ impl From<String> for Failure {
     }
 }
 
-/// Checks and stores all that installing and restoring need.
+/// Checks that a release can be installed, and stores everything that installing and restoring will need.
 ///
 /// # Errors
 /// The release cannot be installed here. Nothing was stopped.
 pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Release) -> Result<(), Failure> {
     let mut records = host.records().await?;
     records.sort_by_key(|record| std::cmp::Reverse(record.number));
+
     if records.iter().any(|record| record.ticket == *ticket) {
         return Err("this update was prepared here before: start a new one".to_owned().into());
     }
@@ -60,9 +64,12 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
         let title = record.release.title();
         return Err(format!("the update to {title} did not finish here: roll it back, or use --force").into());
     }
-    // Each patch stands for itself.
+
+    // A patch, which upgrades the host's installed packages, is independent of earlier patches and so has no
+    // predecessor.
     let current = current(&records).filter(|_| !release.is_patch());
     let release = &succession::follow(host, current.map(|record| &record.release), release)?;
+
     let mut record = Record {
         format: if release.newer_fields().is_empty() { FORMAT } else { FORMAT_WITH_OPTIONS },
         ticket: ticket.clone(),
@@ -75,6 +82,7 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
         mark: None,
         recoveries: 0,
     };
+
     if let Some(previous) = &record.findings.previous {
         succession::refuse_downgrade(release, previous)?;
         let health = host.check(&record, Side::Old).await;
@@ -83,25 +91,30 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
         let installed = format!("{} {previous} is installed, and", release.name);
         host.say(&format!("{} {health}", if release.is_patch() { "this host" } else { &installed }));
     }
+
     host.write(&record).await?;
     if let Err(error) = clean(host, &record, &records).await {
         host.say(&format!("warning: cannot delete older releases: {error}"));
     }
+
     host.say(&format!("prepared {}", release.title()));
     Ok(())
 }
 
-/// Deletes what is not needed to undo either the new update or the last change. `others` has the newest first.
+/// Deletes the records and stored versions that are not needed to undo either the new update or the last change.
+/// `others` holds the earlier records, the newest first.
 async fn clean(host: &mut impl Surroundings, new: &Record, others: &[Record]) -> Result<(), String> {
-    // Undoing the last change makes the record before it current.
+    // The record before the last change is kept too, because undoing that change makes it current again.
     let change = others.iter().find(|record| record.stands() && !record.findings.is_identical);
     let before = change.and_then(|change| others.iter().find(|it| it.stands() && it.number < change.number));
     let standing: Vec<&Record> = [current(others), change, before].into_iter().flatten().collect();
+
     for record in others.iter().skip(RECORDS_KEPT) {
         if !record.is_unfinished() && !standing.contains(&record) {
             host.remove(record).await?;
         }
     }
+
     let kept: Vec<&Record> = [Some(new), current(others), change, unfinished(others)].into_iter().flatten().collect();
     host.prune(&kept).await
 }
@@ -118,13 +131,16 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
         }
         host.sleep(LOCK_INTERVAL).await;
     }
+
     let records = host.records().await?;
     let mut record = find(&records, ticket)?;
     if record.phase != Phase::Prepared || records.iter().any(|other| other.number > record.number) {
         return Err("this update was rolled back or replaced here: nothing was installed".to_owned().into());
     }
+
     host.confirm(&record).await?;
     abandon_others(host, &records).await?;
+
     let title = record.release.title();
     if record.findings.is_identical {
         let (finding, remedy) = if record.release.is_patch() {
@@ -135,17 +151,20 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
                 "This version was installed already, and --force installs it again",
             )
         };
+
         host.say(&finding);
         host.keep(&record).await?;
         health::settle(host, &record).await.map_err(|reason| format!("{reason}. {remedy}"))?;
         return Ok(enter(host, &mut record, Phase::Installed).await?);
     }
+
     enter(host, &mut record, Phase::Installing).await?;
     host.say(&format!("installing {title}"));
     let Err(reason) = apply(host, &mut record).await else {
         host.say(&format!("installed {title}"));
         return Ok(());
     };
+
     host.say(&reason);
     let undone = if record.release.no_rollback {
         enter(host, &mut record, Phase::Failed).await
@@ -155,9 +174,11 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
     if let Err(error) = undone {
         host.say(&error);
     }
+
     Err(reason.into())
 }
 
+/// Installs the new version, waits until it has stayed healthy, and makes it durable.
 async fn apply(host: &mut impl Surroundings, record: &mut Record) -> Result<(), String> {
     host.install(record).await.map_err(|reason| format!("installation failed: {reason}"))?;
     health::settle(host, record).await?;
@@ -165,7 +186,7 @@ async fn apply(host: &mut impl Surroundings, record: &mut Record) -> Result<(), 
     enter(host, record, Phase::Installed).await
 }
 
-/// Gives up the unfinished updates over which a forced one is installed.
+/// Abandons the unfinished updates that a forced update replaces, and kills their remaining processes.
 async fn abandon_others(host: &mut impl Surroundings, records: &[Record]) -> Result<(), String> {
     for record in records.iter().filter(|record| record.is_unfinished()) {
         kill_leftovers(host, record).await?;
@@ -177,19 +198,20 @@ async fn abandon_others(host: &mut impl Surroundings, records: &[Record]) -> Res
 /// Checks that an installed release is still healthy.
 ///
 /// # Errors
-/// It is not.
+/// The release is no longer installed, or it fails its health check.
 pub async fn verify(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(), Failure> {
     let record = find(&host.records().await?, ticket)?;
     if record.phase != Phase::Installed {
         return Err("the new version is no longer installed".to_owned().into());
     }
+
     host.check(&record, Side::New).await.map_err(|reason| format!("health check failed: {reason}"))?;
     let title = if record.release.is_patch() { "this host".to_owned() } else { record.release.title() };
     host.say(&format!("{title} is healthy"));
     Ok(())
 }
 
-/// Undoes an update, however far it came, and keeps it from installing later.
+/// Undoes an update, however far it got, and prevents it from being installed later.
 ///
 /// # Errors
 /// The old version is not back, or is not as healthy as it was.
@@ -197,16 +219,20 @@ pub async fn restore(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
     if !host.lock().await? {
         return Err(Failure::Later);
     }
+
     let records = host.records().await?;
     let mut record = find(&records, ticket)?;
     let later = records.iter().filter(|it| it.number > record.number && (it.stands() || it.is_unfinished()));
     let (repetitions, replacements): (Vec<&Record>, Vec<&Record>) = later.partition(|it| it.findings.is_identical);
-    // After a restore, an update that changed nothing has found the old version, and stands for that.
+    // A later update that changed nothing is a repetition, and normally does not block the restore. If this update is
+    // already restored, however, the later one has found the old version and confirmed it, so it does block.
     let newer = replacements.first().or(repetitions.first().filter(|_| record.phase == Phase::Restored));
     if let Some(newer) = newer.filter(|_| !record.findings.is_identical) {
         return Err(format!("the update to {} has replaced this one here", newer.release.title()).into());
     }
+
     match record.phase {
+        // A mark shows that this update had begun to change the host before it was dropped.
         Phase::Dropped if record.mark.is_some() => {
             return Err("a forced update has replaced this one here".to_owned().into());
         }
@@ -215,7 +241,8 @@ pub async fn restore(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
             return Ok(enter(host, &mut record, Phase::Dropped).await?);
         }
         Phase::Restored if host.has_leftovers(&record).await? => host.confirm_harmless(&record).await?,
-        // The step that restored it may have died since, and its daemons with it.
+        // The health is checked again, because the step that restored the old version may have died since, and its
+        // daemons with it.
         Phase::Restored if !record.was_healthy || host.check(&record, Side::Old).await.is_ok() => {
             host.say(&restored(&record));
             return Ok(());
@@ -223,6 +250,7 @@ pub async fn restore(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
         Phase::Installed => host.confirm_harmless(&record).await?,
         _ => {}
     }
+
     for repetition in repetitions {
         enter(host, &mut repetition.clone(), Phase::Dropped).await?;
     }
@@ -230,14 +258,15 @@ pub async fn restore(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
     Ok(undo(host, record).await?)
 }
 
-/// Restores what an interrupted step has left, without the server.
+/// Restores the old version after a step was interrupted, without an order from the server.
 ///
 /// # Errors
-/// Like [`restore`].
+/// The errors are the same as for [`restore`].
 pub async fn recover(host: &mut impl Surroundings) -> Result<(), Failure> {
     if !host.lock().await? {
         return Err(Failure::Later);
     }
+
     let Some(mut record) = unfinished(&host.records().await?).cloned() else { return Ok(()) };
     if record.release.no_rollback {
         return Ok(enter(host, &mut record, Phase::Failed).await?);
@@ -245,12 +274,15 @@ pub async fn recover(host: &mut impl Surroundings) -> Result<(), Failure> {
     if record.recoveries >= RECOVERIES_MAX {
         return Err(format!("{RECOVERIES_MAX} attempts to restore have failed").into());
     }
+
     record.recoveries += 1;
     kill_leftovers(host, &record).await?;
     Ok(undo(host, record).await?)
 }
 
-/// A maintainer script outlives a killed dpkg, and would go on beside the restore.
+/// Kills the processes that the interrupted step of an unfinished update has left behind.
+///
+/// A maintainer script outlives a killed dpkg, and would otherwise keep running during the restore.
 async fn kill_leftovers(host: &mut impl Surroundings, record: &Record) -> Result<(), String> {
     match record.mark.as_ref().filter(|_| record.is_unfinished()) {
         Some(mark) => host.kill(mark).await,
@@ -258,19 +290,23 @@ async fn kill_leftovers(host: &mut impl Surroundings, record: &Record) -> Result
     }
 }
 
+/// Restores the old version, and requires it to be healthy again if it was healthy before the update.
 async fn undo(host: &mut impl Surroundings, mut record: Record) -> Result<(), String> {
     enter(host, &mut record, Phase::Restoring).await?;
     host.say(&format!("rolling back {}", record.release.title()));
     host.restore(&record).await.map_err(|reason| format!("restore failed: {reason}"))?;
+
     if record.was_healthy {
         let health = health::await_ready(host, &record, Side::Old).await;
         health.map_err(|reason| format!("the old version fails its health check: {reason}"))?;
     }
+
     enter(host, &mut record, Phase::Restored).await?;
     host.say(&restored(&record));
     Ok(())
 }
 
+/// Returns the log line that reports a finished restore.
 fn restored(record: &Record) -> String {
     let name = &record.release.name;
     match &record.findings.previous {
@@ -280,6 +316,8 @@ fn restored(record: &Record) -> String {
     }
 }
 
+/// Moves a record to another phase, and saves it. When an installation or restore begins, the record also gets the mark
+/// that identifies this step's processes.
 async fn enter(host: &mut impl Surroundings, record: &mut Record, phase: Phase) -> Result<(), String> {
     record.phase = phase;
     if record.is_unfinished() {

@@ -1,4 +1,7 @@
-//! The record of an update on a host.
+//! The record that a host saves for each update of a component, which is a named piece of software.
+//!
+//! The steps of the update write their progress into the record, so that the host can restore the old version even
+//! after a crash.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -9,8 +12,8 @@ use crate::model::step::Ticket;
 /// Format version of a [`Record`].
 pub const FORMAT: u32 = 1;
 
-/// Format version of a record whose release has [newer fields](Release::newer_fields). An agent that would ignore them
-/// refuses it.
+/// Format version of a record whose release has [newer fields](Release::newer_fields). An older agent, which would
+/// ignore those fields, refuses this format.
 pub const FORMAT_WITH_OPTIONS: u32 = 2;
 
 /// Progress of an update on one host.
@@ -27,17 +30,17 @@ pub const FORMAT_WITH_OPTIONS: u32 = 2;
 pub enum Phase {
     /// Both versions are stored, and nothing has changed.
     Prepared,
-    /// Anything may have changed.
+    /// The installation has begun and not ended, so anything may have changed.
     Installing,
     /// The new version passed its health check.
     Installed,
     /// The installation failed, and the release forbids a rollback.
     Failed,
-    /// Anything may have changed.
+    /// The restore has begun and not ended, so anything may have changed.
     Restoring,
     /// The old version is back.
     Restored,
-    /// The update changed nothing, or a forced one replaced it. It never will change anything.
+    /// The update changed nothing, or a forced update replaced it. It will never change anything from now on.
     Dropped,
 }
 
@@ -45,13 +48,13 @@ pub enum Phase {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Side {
-    /// The one before it.
+    /// The version that the host had before the update.
     Old,
-    /// The one that it installs.
+    /// The version that the update installs.
     New,
 }
 
-/// The result of preparing.
+/// The information that a host gathers while it prepares an update.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Findings {
@@ -59,38 +62,40 @@ pub struct Findings {
     pub previous: Option<String>,
     /// True if exactly this release is installed already.
     pub is_identical: bool,
-    /// All else that the kind needs to install, check and restore.
+    /// Everything else that this kind of update, such as apt or archive, needs in order to install, check and restore.
     pub details: Value,
 }
 
-/// An update on one host.
+/// The saved state of one update on one host.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Record {
     /// [`FORMAT`] or [`FORMAT_WITH_OPTIONS`].
     pub format: u32,
-    /// Ticket of the update.
+    /// The random name that identifies the update.
     pub ticket: Ticket,
-    /// Later records of the component have higher numbers.
+    /// The position among the component's records. Later records have higher numbers.
     pub number: u64,
-    /// Progress.
+    /// The progress of the update on this host.
     pub phase: Phase,
     /// The new version.
     pub release: Release,
     /// The old version, if an update installed it.
     pub old_release: Option<Release>,
-    /// The result of preparing.
+    /// The information that was gathered while preparing.
     pub findings: Findings,
-    /// True if the old version passed its health check. Then it has to after a restore.
+    /// True if the old version passed its health check before the update. If so, it must also pass after a restore.
     pub was_healthy: bool,
-    /// The mark on the processes of the step that last began to install or restore.
+    /// The mark that identifies the processes of the step that last began to install or restore. A later step uses it
+    /// to kill the processes that are left.
     pub mark: Option<String>,
     /// Number of restores that the agent began by itself.
     pub recoveries: u32,
 }
 
 impl Record {
-    /// Returns the release whose `services` and `check` apply to a side.
+    /// Returns the release whose `services` and `check` apply to the old or the new version. If no update installed the
+    /// old version, the new release applies to both.
     #[must_use]
     pub fn release_of(&self, side: Side) -> &Release {
         self.old_release.as_ref().filter(|_| side == Side::Old).unwrap_or(&self.release)
@@ -102,7 +107,7 @@ impl Record {
         matches!(self.phase, Phase::Installing | Phase::Restoring)
     }
 
-    /// Returns whether its new version was installed and not undone, with or without success.
+    /// Returns whether the update's new version was installed, successfully or not, and has not been undone.
     #[must_use]
     pub fn stands(&self) -> bool {
         matches!(self.phase, Phase::Installed | Phase::Failed)

@@ -1,4 +1,4 @@
-//! The relation of a new release to the one that a host has.
+//! Compares a new release of a component with the release that a host already has, while the host prepares an update.
 
 use std::path::Path;
 
@@ -6,9 +6,13 @@ use super::Surroundings;
 use crate::model::release::{Kind, Release};
 use crate::model::version::is_newer;
 
-/// Returns the release as this host installs it: with the checks that it inherits. Warns about those that it drops.
+/// Returns the new release as this host installs it, including the services and the health check that it inherits from
+/// `old`. Warns about any services and check that it drops.
+///
+/// Fails if the new release has another kind or another installation folder than the old one.
 pub(super) fn follow(host: &mut impl Surroundings, old: Option<&Release>, new: &Release) -> Result<Release, String> {
     let (mut new, Some(old)) = (new.clone(), old) else { return Ok(new.clone()) };
+
     let name = &old.name;
     if old.kind != new.kind {
         return Err(format!("{name} has the kind {} here: keep that kind, or choose another name", old.kind.name()));
@@ -17,10 +21,12 @@ pub(super) fn follow(host: &mut impl Surroundings, old: Option<&Release>, new: &
         let manner = old.into.as_ref().map_or_else(|| "by hooks".to_owned(), |folder| format!("with --into {folder}"));
         return Err(format!("{name} was installed {manner} here: keep that, or choose another name"));
     }
+
     if new.inherit {
         new.inherit_checks(old);
     }
-    // An update of Hearsay gets its unit and a check without being asked.
+
+    // An update of Hearsay itself needs no warning, because it gets its unit and a check automatically.
     if !new.is_hearsay() {
         let services =
             old.services.iter().filter(|unit| !new.has_service(unit)).map(|unit| format!("--service {unit}"));
@@ -29,12 +35,13 @@ pub(super) fn follow(host: &mut impl Surroundings, old: Option<&Release>, new: &
             host.warn(&format!("this update drops {dropped}: --inherit keeps it"));
         }
     }
+
     Ok(new)
 }
 
-/// Fails if a release forbids going back from the installed version.
+/// Fails if the release forbids downgrades and the installed version is newer.
 pub(super) fn refuse_downgrade(new: &Release, installed: &str) -> Result<(), String> {
-    // A container that somebody started has the name of its image as its version.
+    // A container that somebody started by hand has the name of its image as its version, so only the tag is compared.
     let version =
         if new.kind == Kind::Container { installed.rsplit(':').next().unwrap_or(installed) } else { installed };
     if new.no_downgrade && is_newer(new.kind, version, &new.version) {

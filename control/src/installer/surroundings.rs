@@ -1,4 +1,7 @@
-//! The machine on which a step runs.
+//! The interface through which the steps of an update reach the machine on which they run.
+//!
+//! The agent implements it with real files and processes, and the simulator with simulated ones. A *component* is the
+//! software that an update installs, and a `Record` is the saved state of one update on the host.
 
 use std::time::Duration;
 
@@ -8,30 +11,33 @@ use crate::model::step::Ticket;
 
 /// Files, processes and time, as one step of one component sees them.
 ///
-/// A step may be killed during any call. Errors are one line for people, with the remedy if there is one.
+/// A step may be killed during any call. Each error is one line for people to read, and includes the remedy if there is
+/// one.
 #[allow(async_fn_in_trait, reason = "a step runs on one thread")]
 pub trait Surroundings {
     /// Returns the time on a steady clock.
     fn now(&self) -> Duration;
 
-    /// Waits.
+    /// Waits for the given time.
     async fn sleep(&mut self, time: Duration);
 
     /// Appends a line to the step's log.
     fn say(&mut self, line: &str);
 
-    /// Tells the update's author about an effect that they may not expect.
+    /// Warns the update's author of an effect that they may not expect.
     fn warn(&mut self, warning: &str) {
         self.say(&format!("warning: {warning}"));
     }
 
-    /// Returns the mark that all processes of this step inherit, and those of no other.
+    /// Returns the mark that identifies the processes of this step. They all inherit it, and no other step's processes
+    /// have it.
     fn mark(&self) -> String;
 
-    /// Returns whether the step's order is cancelled.
+    /// Returns whether the server has cancelled the step.
     fn is_cancelled(&self) -> bool;
 
-    /// Takes the agent's lock for installing and restoring, until this step ends. Returns false if another one has it.
+    /// Takes the agent's lock for installing and restoring, and holds it until this step ends. Returns false if another
+    /// step holds it.
     async fn lock(&mut self) -> Result<bool, String>;
 
     /// Returns the records of the component, in any order.
@@ -46,11 +52,11 @@ pub trait Surroundings {
     /// Kills the processes with a mark, and returns when they are gone.
     async fn kill(&mut self, mark: &str) -> Result<(), String>;
 
-    /// Checks that the release can be installed and undone, stores both versions, and makes them and the installed
-    /// one durable. It stops nothing.
+    /// Checks that the release can be installed and undone, and stores the old and the new version. Makes both stored
+    /// versions and the present installation durable. Stops no services.
     async fn prepare(&mut self, ticket: &Ticket, new: &Release, current: Option<&Record>) -> Result<Findings, String>;
 
-    /// Deletes the stored versions that none of these records has as its old or new one.
+    /// Deletes the stored versions that are neither the old nor the new version of any record in `kept`.
     async fn prune(&mut self, kept: &[&Record]) -> Result<(), String>;
 
     /// Fails if the component is no longer as it was when the record was prepared.
@@ -60,7 +66,8 @@ pub trait Surroundings {
     /// none of the commands that it started is still running.
     async fn install(&mut self, record: &Record) -> Result<(), String>;
 
-    /// Does what a release asks for beside installing, on a host that has it already.
+    /// Does the additional work that a release asks for, such as restarting units, on a host that already has this
+    /// release.
     async fn keep(&mut self, _record: &Record) -> Result<(), String> {
         Ok(())
     }
@@ -73,13 +80,13 @@ pub trait Surroundings {
         Ok(())
     }
 
-    /// Returns true if a finished restore has left something that another one would now undo.
+    /// Returns true if a finished restore has left changes behind that a further restore could now undo.
     async fn has_leftovers(&mut self, _record: &Record) -> Result<bool, String> {
         Ok(false)
     }
 
-    /// Brings back the old version or its absence, durably and within the release's `timeout`. It may find any part of
-    /// an installation or of an earlier restore.
+    /// Brings back the old version, or removes the component if there was none, durably and within the release's
+    /// `timeout`. It must cope with an installation or an earlier restore that stopped at any point.
     async fn restore(&mut self, record: &Record) -> Result<(), String>;
 
     /// Checks the health of one version, once.

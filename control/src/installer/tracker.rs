@@ -1,4 +1,7 @@
-//! The health of a host's components between updates, and the times of its checks and recoveries.
+//! Tracks the health of a host's components between updates, and schedules the agent's health checks and recoveries.
+//!
+//! A *component* is a piece of software that an update has installed, and each update leaves a `Record` on the host.
+//! A *recovery* is a restore that the agent begins by itself after an interrupted update.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,16 +15,16 @@ use crate::model::text;
 /// Number of consecutive failures after which a component is unhealthy.
 const FAILURES: u32 = 2;
 
-/// Longest reason that is remembered, in bytes.
+/// The maximum length of the stored reason for a failed check, in bytes.
 const REASON_MAX: usize = 200;
 
-/// Longest time until the first check of a component.
+/// The maximum delay before the first check of a component.
 const FIRST_CHECK: Duration = Duration::from_secs(2);
 
-/// Time between two recoveries of a component.
+/// The pause between two recoveries of a component.
 const RECOVERY_PAUSE: Duration = Duration::from_secs(60);
 
-/// Most checks at a time.
+/// The maximum number of checks that run at the same time.
 const CHECKS_MAX: usize = 4;
 
 /// The outcome of a component's latest checks.
@@ -30,7 +33,9 @@ const CHECKS_MAX: usize = 4;
 pub struct Verdict {
     /// Number and phase of the record that last changed the component. Another change makes the verdict obsolete.
     change: Option<(u64, Phase)>,
+    /// The number of consecutive failed checks, counted up to `FAILURES`.
     failures: u32,
+    /// The reason why the latest check failed, if it did.
     reason: Option<String>,
 }
 
@@ -43,7 +48,8 @@ impl Verdict {
         Self { change, failures: if reason.is_some() { FAILURES.min(failures + 1) } else { 0 }, reason }
     }
 
-    /// Returns itself, or what the last step found if there was no check since.
+    /// Returns this verdict if the component has not changed since it was made. Otherwise returns a new verdict with
+    /// the health that the last change found.
     fn valid_for(&self, records: &[Record]) -> Self {
         let changes = records.iter().filter(|record| !matches!(record.phase, Phase::Prepared | Phase::Dropped));
         let last = changes.max_by_key(|record| record.number);
@@ -51,6 +57,7 @@ impl Verdict {
         if change == self.change {
             return self.clone();
         }
+
         let reason = last.and_then(|record| match record.phase {
             Phase::Failed => Some("its installation failed"),
             Phase::Restored if !record.was_healthy => Some("it failed its health check before the last update"),
@@ -60,13 +67,16 @@ impl Verdict {
     }
 }
 
-/// Returns a component as the facts list it, if an update installed it. Patches are only listed while they are
-/// inconsistent. `is_changing` says that the step which began its unfinished record is still running.
+/// Returns a component as the host reports it to the server, or `None` if no update has installed it. Patches are only
+/// reported while they are inconsistent.
+///
+/// `is_changing` is true if the step that began the component's unfinished record is still running.
 #[must_use]
 pub fn describe(records: &[Record], verdict: &Verdict, is_changing: bool) -> Option<Component> {
     let entry = |record: &Record, state, reason| {
         Component::new(record.release.name.clone(), record.release.version.clone(), state, reason)
     };
+
     let verdict = match unfinished(records) {
         Some(record) if !is_changing => {
             let work = if record.phase == Phase::Installing { "installation" } else { "rollback" };
@@ -75,6 +85,7 @@ pub fn describe(records: &[Record], verdict: &Verdict, is_changing: bool) -> Opt
         Some(_) => verdict.valid_for(&records.iter().filter(|it| !it.is_unfinished()).cloned().collect::<Vec<_>>()),
         None => verdict.valid_for(records),
     };
+
     let (state, reason) =
         if verdict.failures >= FAILURES { (Health::Unhealthy, verdict.reason) } else { (Health::Healthy, None) };
     current(records).filter(|record| !record.release.is_patch()).map(|record| entry(record, state, reason))
@@ -86,32 +97,37 @@ pub fn describe(records: &[Record], verdict: &Verdict, is_changing: bool) -> Opt
 pub enum Duty {
     /// A health check.
     Check,
-    /// [`recover`](super::recover).
+    /// A restore after an interrupted step, with [`recover`](super::recover).
     Recover,
 }
 
 /// The schedule of an agent's checks and recoveries.
 ///
 /// Call [`observe`](Self::observe) with each component at the start, and again after anything has changed its records.
-/// Call [`next`](Self::next) when it is [`due`](Self::due), unless a step is running, and [`end`](Self::end) after the
-/// duty.
+/// Call [`next`](Self::next) at the time that [`due`](Self::due) returns, unless a step of an update is running. Call
+/// [`end`](Self::end) when the duty has finished.
 #[derive(Debug, Default)]
 pub struct Tracker {
+    /// The next duty of each component, by the component's name.
     plans: BTreeMap<String, Plan>,
+    /// The duties that have begun and not ended, by the component's name.
     running: BTreeMap<String, Duty>,
 }
 
+/// The next duty of one component, and its timing.
 #[derive(Debug)]
 struct Plan {
     duty: Duty,
-    /// Number of the record that it is for.
+    /// The number of the record to which the duty applies.
     record: u64,
+    /// The time between the end of the duty and its repetition.
     pause: Duration,
     due: Duration,
 }
 
 impl Tracker {
-    /// Takes note of a component's records.
+    /// Plans a component's next duty from its records. An existing plan for the same duty and record keeps its due
+    /// time.
     pub fn observe(&mut self, name: &str, records: &[Record], now: Duration) {
         let plan = |duty, record: &Record, pause, delay| Plan { duty, record: record.number, pause, due: now + delay };
         let new = match (unfinished(records), current(records)) {
@@ -126,6 +142,7 @@ impl Tracker {
                 return;
             }
         };
+
         if self.plans.get(name).is_none_or(|old| (old.duty, old.record) != (new.duty, new.record)) {
             self.plans.insert(name.to_owned(), new);
         }
@@ -137,7 +154,7 @@ impl Tracker {
         self.first().map(|(_, plan)| plan.due)
     }
 
-    /// Returns a duty to begin now, with the name of its component.
+    /// Returns a duty that is due, with the name of its component, and marks it as running.
     pub fn next(&mut self, now: Duration) -> Option<(String, Duty)> {
         let (name, duty) =
             self.first().filter(|(_, plan)| plan.due <= now).map(|(name, plan)| (name.clone(), plan.duty))?;
@@ -145,7 +162,7 @@ impl Tracker {
         Some((name, duty))
     }
 
-    /// Notes the end of a component's duty.
+    /// Records that a component's duty has ended, and schedules its repetition.
     pub fn end(&mut self, name: &str, now: Duration) {
         let duty = self.running.remove(name);
         if let Some(plan) = self.plans.get_mut(name).filter(|plan| Some(plan.duty) == duty) {
@@ -153,10 +170,12 @@ impl Tracker {
         }
     }
 
+    /// Returns the earliest plan whose duty need not wait for a running one. No duty may begin while a recovery runs.
     fn first(&self) -> Option<(&String, &Plan)> {
         if self.running.values().any(|&duty| duty == Duty::Recover) {
             return None;
         }
+
         let has_room = |plan: &Plan| plan.duty == Duty::Recover || self.running.len() < CHECKS_MAX;
         let ready = self.plans.iter().filter(|(name, plan)| !self.running.contains_key(*name) && has_room(plan));
         ready.min_by_key(|(_, plan)| plan.due)
@@ -214,10 +233,13 @@ mod tests {
     fn checks_begin_soon_and_only_some_run_at_once() {
         let mut tracker = Tracker::default();
         assert_eq!(tracker.due(), None);
+
         let observe = |tracker: &mut Tracker, name, now| tracker.observe(name, &[record(1, Phase::Installed)], now);
         ["a", "b", "c", "d", "e"].into_iter().for_each(|name| observe(&mut tracker, name, at(0)));
+
         assert_eq!((tracker.next(at(1)), tracker.due()), (None, Some(FIRST_CHECK)));
         assert_eq!(std::iter::from_fn(|| tracker.next(at(2))).count(), CHECKS_MAX);
+
         ["a", "b"].into_iter().for_each(|name| tracker.end(name, at(3)));
         observe(&mut tracker, "a", at(3));
         assert_eq!((tracker.next(at(3)), tracker.due()), (Some(("e".to_owned(), Duty::Check)), Some(at(63))));
@@ -227,6 +249,7 @@ mod tests {
     fn recoveries_are_a_minute_apart_and_end_after_three() {
         let (mut tracker, mut records) = (Tracker::default(), [record(1, Phase::Installing)]);
         tracker.observe("web", &records, at(0));
+
         let mut times = Vec::new();
         while let Some(now) = tracker.due() {
             assert_eq!(tracker.next(now), Some(("web".to_owned(), Duty::Recover)));
@@ -235,6 +258,7 @@ mod tests {
             tracker.end("web", now);
             tracker.observe("web", &records, now);
         }
+
         assert_eq!(times, [0, 60, 120].map(at));
     }
 }

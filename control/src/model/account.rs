@@ -1,4 +1,4 @@
-//! Accounts: what a person or program may do.
+//! The roles of accounts, which decide what a person or program may do in each cluster of hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ pub enum Role {
     Viewer,
     /// Starts and cancels jobs, and labels hosts.
     Operator,
-    /// Adds and removes hosts. In all clusters: accounts as well.
+    /// Adds and removes hosts. An admin of all clusters also manages accounts.
     Admin,
 }
 
@@ -31,19 +31,20 @@ impl Role {
     }
 }
 
-/// Roles by cluster. The one for [`ALL`] counts everywhere.
+/// An account's roles, by cluster. The role for [`ALL`] applies in every cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Roles(pub BTreeMap<String, Role>);
 
 impl Roles {
-    /// Returns whether they include a role in a cluster. For [`ALL`]: whether they include it everywhere.
+    /// Returns whether the account has at least `role` in a cluster. If `cluster` is [`ALL`], returns whether it has
+    /// that role everywhere.
     #[must_use]
     pub fn have(&self, role: Role, cluster: &str) -> bool {
         [cluster, ALL].iter().any(|&cluster| self.0.get(cluster).is_some_and(|&own| own >= role))
     }
 
-    /// Returns the clusters in which they include a role. `None` means all.
+    /// Returns the clusters in which the account has at least `role`. `None` means all clusters.
     #[must_use]
     pub fn clusters(&self, role: Role) -> Option<BTreeSet<String>> {
         let fits = |(cluster, _): &(&String, &Role)| self.have(role, cluster);
@@ -59,6 +60,7 @@ mod tests {
     fn a_role_includes_those_before_it_and_counts_in_its_cluster() {
         let roles =
             |roles: &[(&str, Role)]| Roles(roles.iter().map(|&(cluster, role)| (cluster.to_owned(), role)).collect());
+
         let olga = roles(&[("web", Role::Operator), ("db", Role::Viewer)]);
         assert!(olga.have(Role::Viewer, "web") && olga.have(Role::Operator, "web") && !olga.have(Role::Admin, "web"));
         assert!(olga.have(Role::Viewer, "db") && !olga.have(Role::Operator, "db"));

@@ -1,4 +1,6 @@
-//! Actions of tasks.
+//! The actions that a stage of a job can perform on each host: run a command, write a file, or reboot.
+//!
+//! A *step*, which is work that the agent's own program does, has no variant of its own and is encoded as a command.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,22 +20,22 @@ pub enum Action {
     Reboot(Reboot),
 }
 
-/// A command. No shell reads it.
+/// A command, which runs directly and not through a shell.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Exec {
     /// Program and arguments.
     pub command: Vec<String>,
-    /// File at the host with secrets for the environment of the command: a line `NAME=value` for each.
+    /// A file on the host with secrets for the command's environment, one `NAME=value` on each line.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub env_file: Option<String>,
 }
 
-/// A file that hosts get, in place of the one that they have.
+/// A file to write on each host, replacing any existing file at that path.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct File {
-    /// Its path at the host.
+    /// The file's path on the host.
     pub to: String,
     /// Its content. The API leaves it out when it shows a job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -41,10 +43,11 @@ pub struct File {
     /// In a job file: the local file with the content. The command line reads it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
-    /// Its mode as octal digits. Without a value it has that of the old file, or 644.
+    /// The file's mode as octal digits. Without a value, the file keeps the mode of the old file, or gets 644 if it is
+    /// new.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<String>,
-    /// Command for a shell that runs when the file is in its place. If it fails, the old file comes back.
+    /// A shell command that runs once the file is in place. If the command fails, the old file is restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub check: Option<String>,
     /// True if the host only prints the difference to the old file.
@@ -57,14 +60,14 @@ pub struct File {
 #[serde(deny_unknown_fields)]
 pub struct Reboot {}
 
-/// The meaning of an [`Action`]. A step travels as an `exec`, so a match on the action itself would take it for a
-/// command.
+/// An [`Action`] in which steps are distinguished from commands. A step is encoded as an `exec`, so a match on the
+/// action itself would mistake it for a command.
 ///
-/// It is exhaustive on purpose: the compiler then lists each place that a new kind of action concerns.
+/// This enum is exhaustive on purpose, so that the compiler lists every place that must handle a new kind of action.
 #[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ActionView<'a> {
-    /// A command that is no step.
+    /// An ordinary command, which is not a step.
     Command(&'a Exec),
     /// A file whose content is in the action.
     File(&'a File),
@@ -75,10 +78,10 @@ pub enum ActionView<'a> {
 }
 
 impl Action {
-    /// Longest action: the bytes of all its texts.
+    /// The maximum size of an action, as the total bytes of its strings.
     pub const BYTES_MAX: usize = 128 * 1024;
 
-    /// Returns its meaning.
+    /// Returns a view of the action in which steps are distinguished from commands.
     #[doc(hidden)]
     #[must_use]
     pub fn view(&self) -> ActionView<'_> {
@@ -101,7 +104,8 @@ impl Action {
         }
     }
 
-    /// Returns whether a job with this action waits for other exclusive jobs, unless it says otherwise.
+    /// Returns whether a job with this action is exclusive by default. An exclusive job waits for earlier exclusive
+    /// jobs with which it shares a host.
     #[must_use]
     pub fn is_exclusive(&self) -> bool {
         match self.view() {
@@ -131,7 +135,8 @@ impl Action {
 }
 
 impl ActionView<'_> {
-    /// Returns the file that it writes, whether the content is in the action or in an artifact.
+    /// Returns the file that the action writes, whether its content is in the action or in an artifact, which is a file
+    /// stored at the server.
     #[must_use]
     pub fn file(&self) -> Option<&File> {
         match self {
@@ -141,7 +146,7 @@ impl ActionView<'_> {
         }
     }
 
-    /// Returns its step, if it is one.
+    /// Returns the step, if the action is one.
     #[must_use]
     pub fn into_step(self) -> Option<Step> {
         match self {
@@ -157,10 +162,12 @@ impl Exec {
         if command.first().is_none_or(String::is_empty) {
             return Err("`command` is empty: name a program, such as [\"uname\", \"-r\"]".to_owned());
         }
+
         command.iter().try_for_each(|part| text::check("`command`", part, Action::BYTES_MAX))?;
         if command.iter().map(String::len).sum::<usize>() > Action::BYTES_MAX {
             return Err(format!("`command` is longer than {} bytes", Action::BYTES_MAX));
         }
+
         env_file.as_ref().map_or(Ok(()), |path| check_path("`env_file`", path))
     }
 }
@@ -169,7 +176,7 @@ impl File {
     /// Returns the mode as a number.
     ///
     /// # Errors
-    /// The mode is no octal number, or too large.
+    /// The mode is not an octal number, or is too large.
     pub fn mode_bits(&self) -> Result<Option<u32>, String> {
         let read = |mode: &String| match u32::from_str_radix(mode, 8) {
             Ok(bits) if bits <= 0o7777 => Ok(bits),
@@ -183,9 +190,11 @@ impl File {
         if self.from.is_some() {
             return Err("only `hearsay job submit` reads `from`: send the text as `content`".to_owned());
         }
+
         let content = self.content.as_ref().ok_or("the file has no `content`")?;
         let remedy = |error| format!("{error}. An `artifact` in its place may be any file");
         text::check("`content`", content, Action::BYTES_MAX).map_err(remedy)?;
+
         if let Some(check) = &self.check {
             text::check("`check`", check, PATH_MAX)?;
         }
@@ -193,9 +202,10 @@ impl File {
     }
 }
 
-/// Longest path, in bytes. Linux has the same limit.
+/// The maximum length of a path, in bytes. Linux has the same limit.
 const PATH_MAX: usize = 4096;
 
+/// Checks that `path` is absolute and does not end with a slash. `what` names the field in the error.
 pub(super) fn check_path(what: &str, path: &str) -> Result<(), String> {
     text::check(what, path, PATH_MAX)?;
     if !path.starts_with('/') || path.ends_with('/') {
@@ -217,7 +227,9 @@ mod tests {
         let body = json!({ "name": "web", "version": "2", "ticket": "0123456789abcdef" }).to_string();
         let carrier = exec(&["/proc/self/exe", "step", "install", &body]);
         let step = Step::parse("install", &body).unwrap();
+
         assert_eq!(Action::Exec(carrier.clone()).view(), ActionView::Step(step, &carrier));
+
         for other in [exec(&["hearsay", "step", "install", &body]), exec(&["/proc/self/exe", "step", "install", "{}"])]
         {
             assert_eq!(Action::Exec(other.clone()).view(), ActionView::Command(&other));

@@ -1,4 +1,7 @@
-//! Batches: one command for each of many items, on whichever host is free.
+//! Batches, which run one command for each of many items, on whichever host is free.
+//!
+//! An *item* is a number or a line of text, and replaces `{}` in the command. This module has the request for a batch,
+//! its checks, and the rows that the server stores.
 
 mod template;
 
@@ -18,34 +21,34 @@ use template::Field;
 #[doc(hidden)]
 pub use template::Template;
 
-/// Number of a batch. Batches are counted apart from jobs.
+/// The number of a batch. Batches are numbered separately from jobs.
 pub type BatchId = u64;
 
-/// Most items of a batch.
+/// The maximum number of items in a batch.
 pub const ITEMS_MAX: u32 = 1_000_000;
 
-/// Longest item, in bytes.
+/// The maximum length of an item, in bytes.
 pub const ITEM_BYTES_MAX: usize = 4096;
 
-/// Most bytes of a list of items, with a line end for each.
+/// The maximum size of a list of items, in bytes, counting a line end for each item.
 pub const LIST_BYTES_MAX: usize = 256 << 20;
 
-/// Most further attempts of an item.
+/// The maximum number of times that an item may be retried.
 pub const RETRIES_MAX: u32 = 100;
 
 /// The text in an argument that stands for the item.
 pub const PLACEHOLDER: &str = "{}";
 
-/// Longest text in place of that, in bytes.
+/// The maximum length of a custom placeholder, in bytes.
 const PLACEHOLDER_MAX: usize = 64;
 
-/// The variable that has the item.
+/// The environment variable that holds the item.
 const VARIABLE: &str = "HEARSAY_ITEM";
 
 /// Programs that run the word after `-c` as shell code.
 const SHELLS: [&str; 12] = ["ash", "bash", "csh", "dash", "fish", "flock", "ksh", "runuser", "sh", "su", "tcsh", "zsh"];
 
-/// A batch that a user asks for. It has one of `count`, `items` and `artifact`.
+/// A user's request for a batch. It has exactly one of `count`, `items` and `artifact`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -54,13 +57,13 @@ pub struct NewBatch {
     pub on: Select,
     /// Program and arguments.
     pub command: Vec<String>,
-    /// The items are the numbers below this one, from 0.
+    /// The number of items, if the items are the numbers from 0 to `count - 1`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<u32>,
     /// The items.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub items: Option<Vec<String>>,
-    /// A file with an item on each line.
+    /// A file, stored at the server, with one item on each line.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub artifact: Option<Digest>,
     /// Number of further attempts for an item that failed or was lost.
@@ -72,7 +75,7 @@ pub struct NewBatch {
     /// The options of each item's command. The values of variables, standard input and the script are secret.
     #[serde(default, skip_serializing_if = "is_default")]
     pub options: HostOptions,
-    /// File at the hosts with variables for the command.
+    /// A file on each host with environment variables for the command.
     #[serde(default, skip_serializing_if = "is_default")]
     pub env_file: Option<String>,
     /// The text that stands for the item, in place of [`PLACEHOLDER`].
@@ -81,7 +84,7 @@ pub struct NewBatch {
     /// True if GNU parallel's other replacement strings, such as `{.}`, are replaced too.
     #[serde(default, skip_serializing_if = "is_default")]
     pub expand: bool,
-    /// Number of failed items at which the waiting ones are cancelled.
+    /// The number of failed items at which the waiting items are cancelled.
     #[serde(default, skip_serializing_if = "is_default")]
     pub max_failures: Option<u32>,
 }
@@ -90,7 +93,7 @@ pub struct NewBatch {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Batch {
-    /// Number. Later batches have higher ones.
+    /// The batch's number. Later batches have higher numbers.
     pub id: BatchId,
     /// Account that started it.
     pub author: String,
@@ -100,7 +103,7 @@ pub struct Batch {
     pub hosts: BTreeMap<String, String>,
     /// Number of items.
     pub count: u32,
-    /// Name of its list in the database. Without one the items are their own numbers.
+    /// The name of the list of items in the database. Without a list, each item is its own number.
     pub list: Option<String>,
     /// Number of further attempts for an item that failed or was lost.
     pub retries: u32,
@@ -112,7 +115,7 @@ pub struct Batch {
     /// The options of each item's command. The values of variables, standard input and the script are secret.
     #[serde(default, skip_serializing_if = "is_default")]
     pub options: HostOptions,
-    /// File at the hosts with variables for the command.
+    /// A file on each host with environment variables for the command.
     #[serde(default, skip_serializing_if = "is_default")]
     pub env_file: Option<String>,
     /// The text that stands for the item, in place of [`PLACEHOLDER`].
@@ -121,7 +124,7 @@ pub struct Batch {
     /// True if GNU parallel's other replacement strings, such as `{.}`, are replaced too.
     #[serde(default, skip_serializing_if = "is_default")]
     pub expand: bool,
-    /// Number of failed items at which the waiting ones are cancelled.
+    /// The number of failed items at which the waiting items are cancelled.
     #[serde(default, skip_serializing_if = "is_default")]
     pub max_failures: Option<u32>,
 }
@@ -132,7 +135,7 @@ pub struct Batch {
 pub struct Progress {
     /// State. A batch is successful only if all its items are.
     pub state: State,
-    /// The reason why it waits, or did not succeed.
+    /// The reason why the batch is waiting, or did not succeed.
     pub reason: Option<String>,
     /// Items that wait for their first or a further attempt.
     pub pending: u32,
@@ -144,9 +147,9 @@ pub struct Progress {
     pub failed: u32,
     /// Items that were cancelled, before or after their start.
     pub canceled: u32,
-    /// Items from this number on have not had their turn since the batch was started or retried.
+    /// The number of the first item that has not had its turn since the batch was started or retried.
     pub next: u32,
-    /// Items from this number on have never started, and so have no row.
+    /// The number of the first item that has never started. Items from this number on have no row in the database.
     pub fresh: u32,
     /// Time at which it was cancelled.
     pub cancelled_at: Option<Time>,
@@ -158,13 +161,13 @@ pub struct Progress {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Item {
-    /// Place in the batch, from 0.
+    /// The item's position in the batch, from 0.
     pub number: u32,
-    /// The argument.
+    /// The text that replaces the placeholder in the command.
     pub item: String,
     /// State. See [`Progress::state_of`].
     pub state: State,
-    /// Why its last attempt did not succeed.
+    /// The reason why the item's last attempt did not succeed.
     pub reason: Option<String>,
     /// Job of its last attempt.
     pub job: JobId,
@@ -172,7 +175,7 @@ pub struct Item {
     pub host: String,
     /// Hosts of its earlier attempts since the batch was started or retried, in order.
     pub earlier_hosts: Vec<String>,
-    /// The value of `{%}` in its last attempt, if the command has that.
+    /// The value that replaced `{%}` in the item's last attempt, if the command contains `{%}`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub slot: Option<u32>,
 }
@@ -197,7 +200,7 @@ impl NewBatch {
         }
     }
 
-    /// Returns the command of a batch that has passed its check.
+    /// Returns the command as a template for items. The batch must have passed its check.
     #[doc(hidden)]
     #[must_use]
     pub fn template(&self) -> Template<'_> {
@@ -211,7 +214,7 @@ impl NewBatch {
     /// Checks a batch that somebody sent.
     ///
     /// # Errors
-    /// It is incomplete or exceeds a limit. The first name in backquotes is that of the field.
+    /// The batch is incomplete or exceeds a limit. The first name in backquotes in the error is the name of the field.
     pub fn check(&self) -> Result<(), String> {
         match (self.count, &self.items, &self.artifact) {
             (Some(count), None, None) => check_count("`count`", count as usize)?,
@@ -223,21 +226,27 @@ impl NewBatch {
             (None, None, Some(_)) => {}
             _ => return Err("a batch needs exactly one of `count`, `items` and `artifact`".to_owned()),
         }
+
         self.check_command(self.count.is_none())
     }
 
-    /// Checks all but the items. `has_list` is false if they are numbers.
+    /// Checks everything except the items. `has_list` is false if the items are numbers.
     pub(crate) fn check_command(&self, has_list: bool) -> Result<(), String> {
         let action = self.action();
         action.check()?;
+
         if self.options.variables().any(|(name, _)| name == VARIABLE) {
             return Err(format!("`env` has {VARIABLE}, which the batch sets itself: choose another name"));
         }
+
+        // The options must stay within their limits even with the longest item in the environment.
         let mut options = self.options.clone();
         options.env.insert(VARIABLE.to_owned(), "x".repeat(ITEM_BYTES_MAX));
         options.check(&action)?;
+
         self.check_template(has_list)?;
         self.check_length()?;
+
         if self.retries > RETRIES_MAX {
             return Err(format!("`retries` is {}, and may be at most {RETRIES_MAX}", self.retries));
         }
@@ -250,12 +259,14 @@ impl NewBatch {
         Ok(())
     }
 
+    /// Checks the placeholder, and refuses commands in which an item could become the program or shell code.
     fn check_template(&self, has_list: bool) -> Result<(), String> {
         let template = self.template();
         if template.placeholder.is_empty() {
             return Err("`placeholder` is empty: write a text that the command has nowhere else, such as @".to_owned());
         }
         text::check("`placeholder`", template.placeholder, PLACEHOLDER_MAX)?;
+
         let program = &self.command[0];
         let in_program = template.fields(program).next().map(|(text, _)| text);
         if in_program.is_some() || program.contains('=') && self.options.script.is_none() {
@@ -265,6 +276,7 @@ impl NewBatch {
                 text::clean(in_program.unwrap_or(template.placeholder), PLACEHOLDER_MAX)
             ));
         }
+
         if let Some((found, _)) = template.all_fields().find(|&(_, field)| field == Field::Unsupported) {
             return Err(format!(
                 "`command` has `{}`, which cannot be expanded: an item is one column, and no Perl code runs. Use \
@@ -272,6 +284,7 @@ impl NewBatch {
                 text::clean(found, PLACEHOLDER_MAX)
             ));
         }
+
         let mut in_code = shell_code(&self.command).flat_map(|code| template.fields(code));
         match in_code.find(|(_, field)| has_list && field.is_of_item()) {
             None => Ok(()),
@@ -287,9 +300,11 @@ impl NewBatch {
 
     /// Refuses a command that the longest item would make too long.
     fn check_length(&self) -> Result<(), String> {
+        // The item also appears once in the prefix `env HEARSAY_ITEM=…`, which is put before the command.
         let (template, prefix) = (self.template(), "env".len() + VARIABLE.len() + 1);
         let uses = 1 + template.all_fields().count();
         let length: usize = template.fill("", 0, 0).iter().map(String::len).sum();
+
         if prefix + length + uses * ITEM_BYTES_MAX > Action::BYTES_MAX {
             return Err(format!(
                 "`command` could exceed {} bytes with an item: shorten it, or use `{{}}` less often",
@@ -299,7 +314,7 @@ impl NewBatch {
         Ok(())
     }
 
-    /// Returns the action without an item.
+    /// Returns the action with its placeholders still unreplaced.
     pub(crate) fn action(&self) -> Action {
         Action::Exec(Exec { command: self.command.clone(), env_file: self.env_file.clone() })
     }
@@ -309,7 +324,7 @@ impl NewBatch {
     }
 }
 
-/// Checks the number of items that `what` has.
+/// Checks the number of items. `what` names their source in the error.
 ///
 /// # Errors
 /// There are none, or too many.
@@ -324,12 +339,12 @@ pub fn check_count(what: &str, count: usize) -> Result<(), String> {
 /// Checks an item.
 ///
 /// # Errors
-/// It cannot be an argument, or is too long.
+/// The item contains U+0000, which no argument can hold, or it is too long.
 pub fn check_item(item: &str) -> Result<(), String> {
     text::check("the item", item, ITEM_BYTES_MAX)
 }
 
-/// Returns the item on a line of a list. A blank line has none.
+/// Returns the item on a line of a list, without the line end and any byte order mark. Returns `None` for a blank line.
 #[must_use]
 pub fn item_of_line(line: &str) -> Option<&str> {
     let line = line.strip_suffix('\n').unwrap_or(line);
@@ -343,6 +358,7 @@ fn shell_code(command: &[String]) -> impl Iterator<Item = &String> {
     let is_flag_c = |word: &&String| {
         *word == "--command" || word.strip_prefix('-').is_some_and(|it| !it.starts_with('-') && it.contains('c'))
     };
+
     let starts = (0..command.len()).filter(move |&i| is_shell(&command[i]));
     starts.filter_map(move |i| {
         command[i..].iter().skip_while(|word| !is_flag_c(word)).find(|word| !word.starts_with(['-', '+']))
@@ -358,14 +374,15 @@ impl Batch {
         }
     }
 
-    /// Returns the action of an item, with its options.
+    /// Returns the action that runs one item, with its options. `number` is the item's position, and `slot` is the
+    /// value of `{%}`.
     pub(crate) fn work(&self, item: &str, number: u32, slot: u32) -> (Action, HostOptions) {
         let (mut command, mut options) = (self.template().fill(item, number, slot), self.options.clone());
         if options.script.is_some() {
-            // The first word is the script's name.
+            // The command cannot get a prefix here, because its first word is the script's name.
             options.env.insert(VARIABLE.to_owned(), item.to_owned());
         } else {
-            // Agents of every version can run this.
+            // Setting the variable through `env` works with agents of every version.
             command.splice(..0, ["env".to_owned(), format!("{VARIABLE}={item}")]);
         }
         (Action::Exec(Exec { command, env_file: self.env_file.clone() }), options)
@@ -373,8 +390,10 @@ impl Batch {
 }
 
 impl Progress {
-    /// Returns the state of an item, given that of its row. Cancelling and retrying a batch write no rows for the items
-    /// that have not had their turn.
+    /// Returns the state of an item, given the state in its database row, if it has one.
+    ///
+    /// The row alone is not enough, because cancelling or retrying a batch writes no rows for the items that have not
+    /// had their turn.
     #[must_use]
     pub fn state_of(&self, number: u32, row: Option<State>) -> State {
         match row {
@@ -391,19 +410,22 @@ mod tests {
 
     use super::*;
 
+    /// Checks a request for `gzip {}` on all hosts, after adding or replacing `fields`.
     fn check(fields: &Value) -> Result<(), String> {
         let mut batch = json!({"on": "all", "command": ["gzip", "{}"]});
         batch.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
         serde_json::from_value::<NewBatch>(batch).unwrap().check()
     }
 
-    /// Returns a row as release 0.1.2 stored it, with further keys.
+    /// Returns a batch from a row as release 0.1.2 stored it, extended by `fields`. Asserts that the batch serialises
+    /// to the same JSON.
     fn stored(fields: &Value) -> Batch {
         let mut row = json!({
             "id": 1, "author": "olga", "command": ["mv", "{}", "{.}"], "hosts": {"h1": "default"}, "count": 1,
             "list": null, "retries": 0, "timeout": "1h", "created_at": 5,
         });
         row.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+
         let batch: Batch = serde_json::from_value(row.clone()).unwrap();
         assert_eq!(json!(batch), row);
         batch
@@ -431,7 +453,7 @@ mod tests {
         assert_eq!(json!(options)["env"], json!({"A": "1", "HEARSAY_ITEM": "a.b"}));
     }
 
-    /// The server hashes this text for `Idempotency-Key`, and has hashes of earlier releases.
+    /// The server hashes this JSON for `Idempotency-Key`, and still holds hashes that earlier releases computed.
     #[test]
     fn a_request_without_options_keeps_its_json() {
         let text = r#"{"on":"all","command":["id"],"count":1,"retries":0}"#;
@@ -448,9 +470,11 @@ mod tests {
             assert!(check(&json!({"items": ["a"], "command": command})).unwrap_err().contains("$HEARSAY_ITEM"));
             assert_eq!(check(&json!({"count": 3, "command": command})), Ok(()));
         }
+
         for command in [json!(["sh", "-c", "cat \"$1\"", "sh", "{}"]), json!(["wc", "-c", "{}"])] {
             assert_eq!(check(&json!({"items": ["a"], "command": command})), Ok(()));
         }
+
         for command in [json!(["{}"]), json!(["A=1", "{}"])] {
             assert!(check(&json!({"count": 1, "command": command})).unwrap_err().contains("name of a program"));
         }

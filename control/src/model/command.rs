@@ -1,4 +1,6 @@
-//! Short forms of usual jobs: `{"command":"restart","service":"nginx","on":"h1"}`.
+//! Short forms of common jobs, such as `{"command":"restart","service":"nginx","on":"h1"}`.
+//!
+//! A request or a job file may contain one of these commands instead of stages.
 
 use serde::Deserialize;
 
@@ -6,7 +8,8 @@ use super::action::{Action, Exec, File, Reboot};
 use super::job::{NewJob, NewStage};
 use super::select::Select;
 
-/// Upgrades the packages that follow. It asks nobody, and keeps changed configuration.
+/// A shell script that upgrades the packages named in its arguments. It asks no questions, and keeps configuration
+/// files that were changed.
 const UPDATE: &str = "if command -v apt-get >/dev/null; then
     export DEBIAN_FRONTEND=noninteractive
     apt-get update && apt-get install --yes --only-upgrade -o Dpkg::Options::=--force-confold -- \"$@\"
@@ -14,10 +17,12 @@ else
     dnf upgrade --assumeyes -- \"$@\"
 fi";
 
-/// Sends SIGTERM to the processes with the name that follows, except itself and its runner. It needs no procps.
+/// A shell script that sends SIGTERM to all processes with the name in its argument, except itself and its parent, the
+/// runner of the task. It does not need procps.
 ///
-/// Linux keeps 15 bytes of a name (proc_pid_comm(5)). The rest is in the path of the program, or among the arguments:
-/// in the first one that begins alike, which for a script follows its interpreter.
+/// Linux keeps only 15 bytes of a process name (proc_pid_comm(5)). A longer name is therefore looked for among the
+/// arguments and in the program's path. The first word that begins with those 15 bytes decides; for a script, that word
+/// follows the interpreter.
 const KILL: &str = r#"name=$1 found= failed= LC_ALL=C
 is_named() {
     { IFS= read -r short <"$1/comm"; } 2>/dev/null || return 1
@@ -45,36 +50,36 @@ done
 [ -n "$found$failed" ] || printf 'no process is named %s\n' "$name" >&2
 [ -n "$found" ] && [ -z "$failed" ]"#;
 
-/// A command for some hosts. Each one becomes a job with one stage.
+/// A command for some hosts. Each command becomes a job with one stage.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(tag = "command", rename_all = "lowercase", deny_unknown_fields)]
 pub enum Command {
-    /// Starts a service of systemd.
+    /// Starts a systemd service.
     Start {
         /// The hosts.
         on: Select,
         /// Name of the service.
         service: String,
     },
-    /// Stops a service of systemd.
+    /// Stops a systemd service.
     Stop {
         /// The hosts.
         on: Select,
         /// Name of the service.
         service: String,
     },
-    /// Restarts a service of systemd.
+    /// Restarts a systemd service.
     Restart {
         /// The hosts.
         on: Select,
         /// Name of the service.
         service: String,
     },
-    /// Ends processes.
+    /// Sends SIGTERM to processes.
     Kill {
         /// The hosts.
         on: Select,
-        /// Name of the processes, or the number of one.
+        /// The name of the processes, or a single process id.
         process: String,
     },
     /// Upgrades a package, if it is installed.
@@ -103,15 +108,17 @@ impl From<Command> for NewJob {
         let systemctl = |verb: &str, on, service: String| {
             (format!("{verb} {service}"), on, exec(&["systemctl", verb, "--", &service]))
         };
+
         let mut exclusive = None;
         let (name, on, action) = match command {
             Command::Start { on, service } => systemctl("start", on, service),
             Command::Stop { on, service } => systemctl("stop", on, service),
             Command::Restart { on, service } => systemctl("restart", on, service),
             Command::Kill { on, process } => {
-                // 0 would be the runner itself.
+                // Only numbers from 2 count as process ids. `kill 0` would signal the task's runner itself.
                 let action = match process.parse::<i32>() {
-                    // The program `kill` belongs to procps, so this is that of the shell.
+                    // This uses the shell's built-in `kill`, because the program of that name belongs to procps, which
+                    // may be missing.
                     Ok(number @ 2..) => exec(&["sh", "-c", "kill \"$1\"", "kill", &number.to_string()]),
                     _ => exec(&["sh", "-c", KILL, "kill", &process]),
                 };
@@ -124,6 +131,7 @@ impl From<Command> for NewJob {
             Command::Configure { on, file } => (format!("configure {}", file.to), on, Action::File(file)),
             Command::Reboot { on } => ("reboot".to_owned(), on, Action::Reboot(Reboot {})),
         };
+
         Self { name: name.chars().take(60).collect(), exclusive, stage: vec![NewStage::new(on, action)] }
     }
 }

@@ -1,4 +1,7 @@
-//! Components: what updates have installed on hosts, and its health.
+//! Components, the named pieces of software that updates install on hosts.
+//!
+//! An agent reports the version and the health of each component in its *facts*, the JSON that describes its host to
+//! the server.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +11,7 @@ use super::patch::Pending;
 use super::report::Report;
 use super::step::Ticket;
 
-/// Most components of a host. Their facts must fit into one message.
+/// The maximum number of components on a host. It is limited because the host's facts must fit into one message.
 pub const COMPONENTS_MAX: usize = 100;
 
 /// Health of a component on a host.
@@ -68,20 +71,21 @@ impl Component {
 #[serde(default)]
 #[non_exhaustive]
 pub struct Facts {
-    /// The [level](super::step::LEVEL) of steps that its agent implements.
+    /// The [level](super::step::LEVEL) of steps that the host's agent implements.
     pub steps: u64,
-    /// Its components. There is no list if the agent cannot read them.
+    /// The host's components, or `None` if the agent cannot read them.
     pub components: Option<Vec<Component>>,
-    /// For the newest update of each component: the version that the host had before it, if it had one.
+    /// The version that the host had before the newest update of each component, by the ticket that identifies the
+    /// update. There is no entry if the host had no version.
     pub previous: BTreeMap<Ticket, String>,
-    /// Those of these updates that found exactly their release installed.
+    /// The tickets of those newest updates that found exactly their release already installed.
     pub unchanged: BTreeSet<Ticket>,
-    /// The [level](super::release::LEVEL) of the options of updates that its agent implements.
+    /// The [level](super::release::LEVEL) of update options that the host's agent implements.
     pub updates: u64,
-    /// Its report on the update whose step ran last.
+    /// The host's report on the update whose step ran last.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub report: Option<Report>,
-    /// The result of its last search for patches.
+    /// The result of the host's last search for package upgrades.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pending: Option<Pending>,
 }

@@ -1,4 +1,4 @@
-//! The names of artifacts.
+//! The SHA-256 digests that name artifacts, which are the files that the server stores for its hosts.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,4 +1,5 @@
-//! Durations as text: `30s`, `5m`, `1h30m`, `2d`. For `#[serde(with = "…")]`.
+//! Reads and writes durations as text, such as `30s`, `5m`, `1h30m` or `2d`. The module can be named in `#[serde(with =
+//! "…")]`.
 
 use std::time::Duration;
 
@@ -8,10 +9,11 @@ use serde::{Deserialize, Deserializer, Serializer, de};
 /// Units with their length in seconds.
 const UNITS: [(&str, u64); 4] = [("d", 86_400), ("h", 3600), ("m", 60), ("s", 1)];
 
-/// Longest duration: a year.
+/// The maximum duration in seconds, which is a leap year.
 const SECONDS_MAX: u64 = 366 * 86_400;
 
-/// Most digits of a text. With more, humantime can reach the largest `Duration`, and panics beyond it.
+/// The maximum number of digits in the text of a duration. With more digits, humantime can reach the largest
+/// `Duration`, and it panics beyond that.
 const DIGITS_MAX: usize = 11;
 
 /// Reads a duration in the grammar of humantime, such as `90s`, `1h 30m`, `1.5h` or `2weeks`.
@@ -23,10 +25,11 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     if unsigned.trim_start_matches('0').bytes().filter(u8::is_ascii_digit).count() > DIGITS_MAX {
         return Err(format!("`{text}` is longer than a year, or has too many digits"));
     }
+
     match humantime::parse_duration(unsigned) {
         Ok(duration) if duration.as_secs() > SECONDS_MAX => Err(format!("`{text}` is longer than a year")),
         Ok(duration) if duration.subsec_nanos() == 0 => Ok(duration),
-        // The latter is also the error for a fraction that the unit cannot express.
+        // humantime also returns `NumberOverflow` for a fraction that the unit cannot express.
         Ok(_) | Err(DurationError::NumberOverflow) => {
             Err(format!("`{text}` is not a whole number of seconds: round it, as in 1s or 90s"))
         }
@@ -46,7 +49,7 @@ pub fn format(duration: Duration) -> String {
 /// Writes a duration as text.
 ///
 /// # Errors
-/// Those of the serializer.
+/// The serializer fails.
 pub fn serialize<S: Serializer>(duration: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(&format(*duration))
 }
@@ -59,14 +62,14 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duratio
     parse(&String::deserialize(deserializer)?).map_err(de::Error::custom)
 }
 
-/// The same for a duration that may be absent.
+/// Reads and writes an `Option<Duration>` in the same way.
 pub mod option {
     use super::{Deserialize, Deserializer, Duration, Serializer, de, format, parse};
 
     /// Writes a duration as text.
     ///
     /// # Errors
-    /// Those of the serializer.
+    /// The serializer fails.
     #[allow(clippy::ref_option, reason = "serde asks for this signature")]
     pub fn serialize<S: Serializer>(duration: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
         match duration {
@@ -90,6 +93,7 @@ mod tests {
 
     #[test]
     fn texts_of_5318529_keep_their_meaning_beside_the_new_ones() {
+        // Earlier releases accepted these texts, so their meaning must not change.
         let released = [("0s", 0), ("30s", 30), ("+5m", 300), ("0000000000001h", 3600), ("366d", SECONDS_MAX)];
         let new = [("1h30m", 5400), ("1.5h", 5400), ("2 weeks", 1_209_600), ("2000ms", 2)];
         for (text, seconds) in released.into_iter().chain(new) {

@@ -1,4 +1,4 @@
-//! History.
+//! The events in the server's history, which record what happened and who caused it.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,11 +8,11 @@ use super::time::Time;
 /// One line of history: one row of the table `event`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// Number. Later events have higher ones.
+    /// The event's number. Later events have higher numbers.
     pub id: u64,
     /// Time.
     pub at: Time,
-    /// Account or host that caused it, or `server`, or `membership`.
+    /// The account or host that caused the event, or `server`, or `membership` for the gossip protocol.
     pub who: String,
     /// Kind.
     pub what: What,
@@ -45,10 +45,10 @@ pub enum What {
     /// A task ended.
     #[serde(rename = "task.ended")]
     TaskEnded,
-    /// A host reported the end of a task that the server had given up.
+    /// A host reported the end of a task on which the server had already given up.
     #[serde(rename = "task.late")]
     TaskLate,
-    /// A host has orders that the database does not have.
+    /// A host has orders, which are numbered messages to run tasks, that the server's database does not know.
     #[serde(rename = "order.unknown")]
     OrderUnknown,
     /// A host was enrolled.
@@ -66,10 +66,10 @@ pub enum What {
     /// The session of a host ended.
     #[serde(rename = "host.disconnected")]
     HostDisconnected,
-    /// Membership says that a host is alive.
+    /// The gossip protocol reports that a host is alive.
     #[serde(rename = "host.alive")]
     HostAlive,
-    /// Membership says that a host is dead.
+    /// The gossip protocol reports that a host is dead.
     #[serde(rename = "host.dead")]
     HostDead,
     /// An account was added.
@@ -81,7 +81,7 @@ pub enum What {
     /// An account was removed.
     #[serde(rename = "account.removed")]
     AccountRemoved,
-    /// Somebody made a token for a program or for new hosts.
+    /// Somebody created a token for a program or for new hosts.
     #[serde(rename = "token.added")]
     TokenAdded,
     /// Somebody removed a token.

@@ -1,4 +1,4 @@
-//! Hosts.
+//! The server's record of a host, which is an enrolled machine that runs the server's jobs.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::time::Time;
 
-/// Most labels of a host.
+/// The maximum number of labels on a host.
 #[doc(hidden)]
 pub const LABELS_MAX: usize = 64;
 
@@ -24,17 +24,17 @@ pub struct Host {
     pub key_hash: String,
     /// Labels that people gave it.
     pub labels: BTreeMap<String, String>,
-    /// Facts that its agent tells, as JSON. Empty until then.
+    /// The facts that the agent has reported about the machine, as JSON. Empty until the first report.
     #[serde(skip)]
     pub facts: String,
-    /// Number of its next order.
+    /// The number for the host's next order. An order is the message that tells a host to run a task.
     pub next_order: u64,
-    /// The highest order number that is known to have arrived.
+    /// The highest order number that is known to have reached the host.
     pub seen_order: u64,
     /// Its address in the gossip network. Empty until its first session.
     pub gossip_address: String,
     /// Time at which it was enrolled.
     pub enrolled_at: Time,
-    /// Time at which its agent was last heard.
+    /// Time at which the server last heard from the host's agent.
     pub seen_at: Time,
 }

@@ -1,4 +1,7 @@
-//! Jobs, their stages and tasks.
+//! Jobs, stages and tasks, as users request them and as the server stores them.
+//!
+//! A job is a list of stages that run in order. A stage is one action on some hosts, and a task is that action on one
+//! host. A task is *due* when its turn has come and it only waits for its host.
 
 use std::time::Duration;
 
@@ -48,14 +51,17 @@ impl State {
     }
 }
 
-/// A job that a user asks for: the body of a request and the content of a job file. A
-/// [`Command`](super::command::Command) is read as one, too. [`JobSpec`] also reads options.
+/// A job that a user asks for: the body of a request, or the content of a job file.
+///
+/// A [`Command`](super::command::Command) also deserialises to this type. A job with options must be read as a
+/// [`JobSpec`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "JobSpec")]
 pub struct NewJob {
     /// Name for people. May be empty.
     pub name: String,
-    /// True if it waits for earlier exclusive jobs that share a host. Without a value the actions decide.
+    /// True if the job waits for earlier exclusive jobs with which it shares a host. Without a value, its actions
+    /// decide.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exclusive: Option<bool>,
     /// Stages in order. Each one starts when the one before has succeeded.
@@ -68,14 +74,16 @@ pub struct NewJob {
 pub struct NewStage {
     /// The hosts.
     pub on: Select,
-    /// Most tasks that may be due or running at once. 0 means all.
+    /// The maximum number of tasks that may be due or running at once. 0 means all.
     pub parallel: u32,
-    /// Most tasks that may fail before the stage does.
+    /// The number of tasks that may fail without failing the stage.
     pub tolerate: u32,
-    /// Time that a due task waits for its host. Without a value: [`WAIT`](Self::WAIT), or not at all if membership calls the host dead.
+    /// The time for which a due task waits for its host. Without a value, the task waits for [`WAIT`](Self::WAIT), or
+    /// not at all if the gossip protocol reports the host as dead.
     #[serde(with = "super::duration::option", skip_serializing_if = "Option::is_none")]
     pub wait: Option<Duration>,
-    /// Time that the action may take. Without a value: [`TIMEOUT`](Self::TIMEOUT), or [`REBOOT`](Self::REBOOT).
+    /// The time that the action may take. It defaults to [`TIMEOUT`](Self::TIMEOUT), or to [`REBOOT`](Self::REBOOT) for
+    /// a reboot.
     #[serde(with = "super::duration")]
     pub timeout: Duration,
     /// The action.
@@ -84,14 +92,14 @@ pub struct NewStage {
 }
 
 impl NewStage {
-    /// Time that a due task waits for its host.
+    /// The default time for which a due task waits for its host.
     pub const WAIT: Duration = Duration::from_secs(30);
-    /// Time that an action may take.
+    /// The default time that an action may take.
     pub const TIMEOUT: Duration = Duration::from_secs(3600);
-    /// Time that a machine may take to restart.
+    /// The default time that a machine may take to restart.
     pub const REBOOT: Duration = Duration::from_secs(600);
 
-    /// Returns a stage with the usual limits.
+    /// Returns a stage with the default limits.
     #[must_use]
     pub fn new(on: Select, action: Action) -> Self {
         let timeout = if matches!(action, Action::Reboot(_)) { Self::REBOOT } else { Self::TIMEOUT };
@@ -102,24 +110,24 @@ impl NewStage {
 /// A job: one row of the table `job`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
-    /// Number. Later jobs have higher ones.
+    /// The job's number. Later jobs have higher numbers.
     pub id: JobId,
     /// Name for people. May be empty.
     pub name: String,
     /// State.
     pub state: State,
-    /// The obstacle to its start, or the cause of its failure.
+    /// The reason why the job cannot start yet, or why it failed.
     pub reason: Option<String>,
     /// Account that submitted it.
     pub author: String,
-    /// Key of the request. The same author and key mean the same job.
+    /// The idempotency key of the request. Requests with the same author and key get the same job.
     pub request_key: Option<String>,
     /// Hash of the request with this key.
     #[serde(skip)]
     pub request_hash: Option<String>,
-    /// True if it waits for earlier exclusive jobs that share a host.
+    /// True if the job waits for earlier exclusive jobs with which it shares a host.
     pub exclusive: bool,
-    /// Job of which this one is a retry.
+    /// The earlier job that this job retries.
     pub retry_of: Option<JobId>,
     /// Time at which it was submitted.
     pub created_at: Time,
@@ -136,15 +144,15 @@ pub struct Job {
 pub struct Stage {
     /// Its job.
     pub job: JobId,
-    /// Place in the job, from 1.
+    /// The stage's position in the job, from 1.
     pub number: u32,
     /// State.
     pub state: State,
     /// The action.
     pub action: Action,
-    /// Most tasks that may be due or running at once. 0 means all.
+    /// The maximum number of tasks that may be due or running at once. 0 means all.
     pub parallel: u32,
-    /// Most tasks that may fail before the stage does.
+    /// The number of tasks that may fail without failing the stage.
     pub tolerate: u32,
     /// Time that a due task waits for its host. See [`NewStage::wait`].
     #[serde(with = "super::duration::option")]
@@ -167,20 +175,22 @@ pub struct Task {
     pub state: State,
     /// Cause of its failure.
     pub reason: Option<String>,
-    /// Number of its order. No two tasks of a host share one.
+    /// The number of the order, which is the message that tells the host to run the task. No two tasks of a host share
+    /// a number.
     pub order_number: Option<u64>,
     /// Exit code of the command.
     pub exit_code: Option<i32>,
     /// Length of its log.
     pub log_bytes: u64,
-    /// Time until which it waits for its host. It is set when the task is due.
+    /// Time until which the task waits for its host. It is set when the task becomes due.
     pub start_by: Option<Time>,
     /// Time at which its order was saved.
     pub started_at: Option<Time>,
-    /// Time at which the server gives it up.
+    /// Time at which the server gives up on the task.
     pub deadline: Option<Time>,
     /// Time at which it ended.
     pub ended_at: Option<Time>,
-    /// Time at which its host reported the end. A task without a report was given up, or never ran.
+    /// Time at which the host reported the task's end. Without a report, the server gave up on the task, or the task
+    /// never ran.
     pub reported_at: Option<Time>,
 }

@@ -1,4 +1,4 @@
-//! The nouns: types of the API, of job files and of the database.
+//! The data types of the control plane, which the API, job files and the database share.
 
 pub mod account;
 pub mod action;

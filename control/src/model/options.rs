@@ -1,4 +1,6 @@
-//! Options of jobs, stages and actions that [`NewJob`](super::job::NewJob) and [`Action`] have no field for.
+//! Options of jobs, stages and actions for which [`NewJob`](super::job::NewJob) and [`Action`] have no field.
+//!
+//! The options of an action reach the host in an *order*, the message in which the server tells a host to run a task.
 
 use std::collections::BTreeMap;
 
@@ -8,13 +10,14 @@ use serde_json::{Map, Value};
 use super::action::Action;
 use super::text;
 
-/// Level of [`HostOptions`] that this version implements. An agent reports it as `options` in its facts.
+/// The feature level of [`HostOptions`] that this version implements. An agent reports it to the server as `options` in
+/// its facts.
 pub const LEVEL: u64 = 2;
 
-/// Longest name of a stage, and longest user or owner, in bytes.
+/// The maximum length of a stage's name, a user or an owner, in bytes.
 const NAME_MAX: usize = 256;
 
-/// Longest working directory, in bytes.
+/// The maximum length of a working directory, in bytes.
 const PATH_MAX: usize = 4096;
 
 /// The options of a job.
@@ -46,7 +49,9 @@ pub struct StageOptions {
     pub host: HostOptions,
 }
 
-/// The options of an action. They travel in orders, beside the action's own keys.
+/// The options of an action. An order carries them in the same JSON object as the action's own keys.
+///
+/// The description of each field begins with the action to which the field applies.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -72,10 +77,10 @@ pub struct HostOptions {
     /// `file`: `USER`, `USER:GROUP` or `:GROUP`.
     #[serde(skip_serializing_if = "is_default")]
     pub owner: Option<String>,
-    /// `file`: true if the missing folders above it are created.
+    /// `file`: true if missing parent folders are created.
     #[serde(skip_serializing_if = "is_default")]
     pub parents: bool,
-    /// `exec`, in a batch: the log of a command that succeeds has nothing but its standard output.
+    /// `exec`, in a batch: true if the log of a successful command contains only its standard output.
     #[serde(skip_serializing_if = "is_default")]
     pub stdout_only: bool,
 }
@@ -156,7 +161,7 @@ impl HostOptions {
         options.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect()
     }
 
-    /// Returns the [`LEVEL`] that an agent needs for them.
+    /// Returns the [`LEVEL`] that an agent needs for these options.
     pub(crate) fn level(&self) -> u64 {
         if self.secret_env.is_empty() { 1 } else { 2 }
     }
@@ -171,12 +176,14 @@ impl HostOptions {
         if let Some(name) = self.names().into_iter().find(|name| !belongs(name)) {
             return Err(format!("`{}` has no option `{name}`: remove it", action.name()));
         }
+
         let is_account = |name: &str| {
             (1..=NAME_MAX).contains(&name.len()) && !name.starts_with('-') && !name.contains(is_account_separator)
         };
         if let Some(user) = self.user.as_ref().filter(|user| !is_account(user)) {
             return Err(format!("`user` is {:?}: write the name or number of a user", text::clean(user, NAME_MAX)));
         }
+
         let is_owner = |owner: &str| match owner.split_once(':') {
             Some((user, group)) => (user.is_empty() || is_account(user)) && is_account(group),
             None => is_account(owner),
@@ -184,12 +191,14 @@ impl HostOptions {
         if let Some(owner) = self.owner.as_ref().filter(|owner| !is_owner(owner)) {
             return Err(format!("`owner` is {:?}: write USER, USER:GROUP or :GROUP", text::clean(owner, NAME_MAX)));
         }
+
         if let Some(cwd) = &self.cwd {
             text::check("`cwd`", cwd, PATH_MAX)?;
             if !cwd.starts_with('/') {
                 return Err(format!("`cwd` is {cwd:?}: write an absolute path, such as /srv/app"));
             }
         }
+
         self.script.iter().try_for_each(|script| text::check("`script`", script, Action::BYTES_MAX))?;
         if let Some(length) = self.stdin.as_ref().map(Vec::len).filter(|&length| length > Action::BYTES_MAX) {
             return Err(format!("`stdin` has {length} bytes, and may have {}", Action::BYTES_MAX));
@@ -205,6 +214,7 @@ impl HostOptions {
             if !is_name {
                 return Err(format!("`env` has the name {shown:?}: use letters, digits and `_`, with no digit first"));
             }
+
             if ["HEARSAY_HOST", "HEARSAY_INDEX", "HEARSAY_COUNT", "HEARSAY_TASK"].contains(&name.as_str()) {
                 return Err(format!("`env` has {name}, which the host sets itself: choose another name"));
             }
@@ -213,6 +223,7 @@ impl HostOptions {
             }
             text::check(&format!("the value of {shown}"), value, Action::BYTES_MAX)?;
         }
+
         // Linux limits each `NAME=value` to 128 KiB, with its terminator.
         if self.variables().map(|(name, value)| name.len() + value.len() + 2).sum::<usize>() > Action::BYTES_MAX {
             return Err(format!("`env` is longer than {} bytes: use `env_file`", Action::BYTES_MAX));
@@ -221,11 +232,13 @@ impl HostOptions {
     }
 }
 
-/// Reads variables. Unlike serde's own errors, these quote no value.
+/// Deserialises environment variables. Unlike serde's own errors, the errors here quote no value, because values are
+/// secret.
 pub(super) fn variables<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, String>, D::Error> {
     let Value::Object(variables) = Value::deserialize(deserializer)? else {
         return Err(de::Error::custom("variables need names and values, as in { NAME = \"value\" }"));
     };
+
     let read = |(name, value): (String, Value)| match value {
         Value::String(value) => Ok((name, value)),
         _ => Err(de::Error::custom(format!("the value of {} needs quotes", text::clean(&name, text::NAME_MAX)))),
@@ -245,7 +258,7 @@ impl std::fmt::Debug for HostOptions {
 }
 
 impl Work {
-    /// Reads the action of an order.
+    /// Parses the JSON action of an order, and separates its options from it.
     ///
     /// # Errors
     /// The text is not an action, or has a key that this version does not know.
@@ -255,15 +268,18 @@ impl Work {
         for keys in action.values_mut() {
             options.extend(HostOptions::KEYS.iter().filter_map(|&key| keys.remove_entry(key)));
         }
+
         let action = serde_json::from_value(serde_json::to_value(action)?)?;
         Ok(Self { action, options: serde_json::from_value(options.into())? })
     }
 
-    /// Returns the action of an order. An agent that predates an option refuses the unknown key, and runs nothing.
+    /// Returns the JSON action of an order, with the options merged in. An agent that predates an option refuses the
+    /// unknown key, and runs nothing.
     pub(crate) fn json(action: &Action, options: &HostOptions) -> String {
         if is_default(options) {
             return action.to_json();
         }
+
         let (mut json, options) = (serde_json::json!(action), serde_json::json!(options));
         if let (Some(keys), Value::Object(options)) = (json[action.name()].as_object_mut(), options) {
             keys.extend(options);
@@ -272,7 +288,7 @@ impl Work {
     }
 }
 
-/// Optional bytes as base64. For `#[serde(with = "…")]`.
+/// Reads and writes optional bytes as base64. The module can be named in `#[serde(with = "…")]`.
 pub(super) mod base64_option {
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
@@ -311,10 +327,12 @@ mod tests {
             parents: true,
             stdout_only: true,
         };
+
         let json = Work::json(&exec(), &options);
         assert!(serde_json::from_str::<Action>(&json).is_err());
         assert!(!format!("{options:?}").contains("tiger"));
         assert_eq!(Work::from_json(&json).unwrap(), Work { action: exec(), options });
+
         assert_eq!(Work::json(&exec(), &HostOptions::default()), r#"{"exec":{"command":["id"]}}"#);
         assert!(Work::from_json(r#"{"exec":{"command":["id"],"nice":5}}"#).is_err());
     }

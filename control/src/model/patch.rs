@@ -1,4 +1,4 @@
-//! Patches: updates that upgrade the packages which each host has installed.
+//! Patches, which upgrade the packages that each host already has installed.
 //!
 //! A patch is an [update](super::update) whose release has the kind [`Kind::Patch`] and the name [`NAME`].
 
@@ -15,16 +15,17 @@ use super::spec::Parallel;
 use super::time::Time;
 use super::update::NewUpdate;
 
-/// The name under which hosts and the server keep patches. No component can have it.
+/// The component name under which hosts and the server store patches. No real component can have this name.
 pub const NAME: &str = "_patches";
 
-/// Most packages of a patch on one host, and of its list of pending ones. They must fit into its facts.
+/// The maximum number of packages that a patch changes on one host, and of a host's pending upgrades. Both lists must
+/// fit into the facts that the host sends to the server.
 pub const PACKAGES_MAX: usize = 1500;
 
-/// Most names or patterns in each list of a request.
+/// The maximum number of names or patterns in each list of a request.
 const PATTERNS_MAX: usize = 200;
 
-/// Longest name of a package with its version, in bytes.
+/// The maximum length of a package's name with its version, in bytes.
 const PATTERN_MAX: usize = 200;
 
 /// Default time limit for each of preparing, installing and restoring.
@@ -41,13 +42,14 @@ pub struct Choice {
     pub security: bool,
     /// Names or patterns of packages that must not change.
     pub exclude: Vec<String>,
-    /// Units that are restarted on hosts where they run, if packages have changed or they are stale.
+    /// The systemd units to restart on hosts where they run. A unit is restarted if packages have changed, or if it is
+    /// stale, which means that it still uses replaced files.
     pub restart: Vec<String>,
     /// True if units with stale libraries are restarted.
     pub restart_stale: bool,
-    /// True if hosts use their package lists as they are.
+    /// True if hosts do not refresh their package lists first.
     pub no_refresh: bool,
-    /// The package manager. Without a value each host uses that of its system.
+    /// The package manager. Without a value, each host uses its system's own.
     pub manager: Option<Manager>,
 }
 
@@ -68,13 +70,16 @@ impl Choice {
             if list.len() > PATTERNS_MAX {
                 return Err(format!("`{field}` has {} names, and may have {PATTERNS_MAX}: use `*`", list.len()));
             }
+
             for pattern in list {
                 let (name, version) = pattern.split_once('=').unwrap_or((pattern, "0"));
+                // A name without a version may contain `*`, even at its start.
                 let is_plain =
                     !pattern.contains('=') && check_word(field, &name.replace('*', "x"), others, PATTERN_MAX).is_ok();
                 if !is_plain {
                     check_word(field, pattern, others, PATTERN_MAX)?;
                 }
+
                 if name.contains(':') || version.is_empty() || version.contains('=') {
                     return Err(format!(
                         "`{field}` has {pattern:?}: write NAME or NAME=VERSION, without an architecture"
@@ -82,6 +87,7 @@ impl Choice {
                 }
             }
         }
+
         check_units("restart", &self.restart)
     }
 
@@ -91,7 +97,8 @@ impl Choice {
         self.exclude.iter().any(|pattern| fits(pattern, name))
     }
 
-    /// Returns whether a pending upgrade is chosen, other than by a version.
+    /// Returns whether the names and patterns select a pending upgrade. Returns false for a package that was given as
+    /// `NAME=VERSION`.
     #[must_use]
     pub fn includes(&self, upgrade: &Upgrade) -> bool {
         let is_named = self.packages.is_empty() || self.packages.iter().any(|pattern| fits(pattern, &upgrade.name));
@@ -104,7 +111,7 @@ impl Choice {
         self.packages.iter().filter_map(|package| package.split_once('='))
     }
 
-    /// Returns the names and patterns, also the excluded ones, that none of these packages fits.
+    /// Returns the names and patterns, including the excluded ones, that match none of the `installed` packages.
     #[must_use]
     pub fn unmatched(&self, installed: &[&str]) -> Vec<&str> {
         let names = self.packages.iter().map(|package| package.split('=').next().unwrap_or(package));
@@ -122,22 +129,22 @@ pub struct Upgrade {
     pub name: String,
     /// Its architecture.
     pub architecture: String,
-    /// The installed version, unless the package is added.
+    /// The installed version, or `None` if the package is newly added.
     pub old: Option<String>,
-    /// The version that replaces it.
+    /// The version that is to be installed.
     pub new: String,
     /// True if it contains a security update.
     pub security: bool,
     /// True if the package is held, or its upgrade would need a held package or remove one. A patch leaves it out.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub kept_back: bool,
-    /// True if its distribution has not released it to this host yet. A patch installs it only if it is named, or is a
-    /// security update.
+    /// True if the distribution rolls out the upgrade in phases, and has not yet released it to this host. A patch
+    /// installs it only if the package is named, or if it is a security update.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub phased: bool,
 }
 
-/// A change that a patch has fixed for the hosts with one operating system.
+/// A package change that a patch has settled on for all hosts with one operating system.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Planned {
@@ -155,7 +162,7 @@ pub struct Planned {
 pub struct Pending {
     /// Time of the search, on the host's clock.
     pub checked_at: Time,
-    /// True if packages have changed since.
+    /// True if packages have changed since the search.
     pub outdated: bool,
     /// The reason why the list may be incomplete.
     pub problem: Option<String>,
@@ -166,14 +173,14 @@ pub struct Pending {
     pub staleness: Staleness,
 }
 
-/// The step that searches for updates.
+/// The parameters of the step in which a host searches for package upgrades.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Scan {
-    /// True if the host uses its package lists as they are.
+    /// True if the host does not refresh its package lists first.
     pub no_refresh: bool,
-    /// The package manager. Without a value the host uses that of its system.
+    /// The package manager. Without a value, the host uses its system's own.
     pub manager: Option<Manager>,
 }
 
@@ -248,6 +255,7 @@ impl From<NewPatch> for NewUpdate {
             ..usual
         };
         release.set_previous_files(patch.previous);
+
         let usual = Self::new(release, patch.on);
         let canary = patch.canary.unwrap_or(usual.canary);
         Self { canary, parallel: patch.parallel, skip_absent: patch.skip_absent, ..usual }
@@ -270,9 +278,11 @@ mod tests {
             let pending = pending.map(|(name, security)| Upgrade { name: name.into(), security, ..Upgrade::default() });
             pending.iter().filter(|it| choice.includes(it)).map(|it| &*it.name).collect::<Vec<_>>().join(" ")
         };
+
         assert_eq!(chosen(choice(&[], false)), "libc6 libfoo tzdata");
         assert_eq!(chosen(choice(&[], true)), "libc6");
         assert_eq!(chosen(choice(&["lib*", "libc6=2"], false)), "libfoo");
+
         assert_eq!(
             choice(&["lib*", "ngnix", "vim=2"], false).unmatched(&["libc6", "nginx", "vim"]),
             ["ngnix", "*-doc"]

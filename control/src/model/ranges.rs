@@ -1,12 +1,14 @@
-//! Ranges in host names: `h[1-3]`, `web[01:10]`, `h[1,4-6]`, `db-[a-c]`.
+//! Expands ranges in host names, such as `h[1-3]`, `web[01:10]`, `h[1,4-6]` and `db-[a-c]`. Users write them when they
+//! choose hosts with `--on`.
 
-/// Most names that the ranges of one choice may produce.
+/// The maximum number of names that all ranges in one choice of hosts may produce.
 pub(super) const NAMES_MAX: usize = 100_000;
 
-/// Most names with `*` that one pattern may produce. Each is compared with every host.
+/// The maximum number of names with `*` that one pattern may produce. It is lower because each such name is compared
+/// with every host.
 const WILDCARDS_MAX: usize = 1000;
 
-/// Longest pattern with ranges, in bytes.
+/// The maximum length of a pattern with ranges, in bytes.
 const PATTERN_MAX: usize = 1024;
 
 /// Returns the names that a pattern stands for.
@@ -17,9 +19,11 @@ pub(super) fn expand(pattern: &str) -> Result<Vec<String>, String> {
     if pattern.len() > PATTERN_MAX {
         return Err(format!("a name with ranges has {} bytes, and may have {PATTERN_MAX}: split it", pattern.len()));
     }
+
     let invalid = || format!("`{pattern}` has an invalid range: write h[1-3], h[01-10], h[1,4-6] or db-[a-c]");
     let max = if pattern.contains('*') { WILDCARDS_MAX } else { NAMES_MAX };
     let (mut names, mut rest) = (vec![String::new()], pattern);
+
     while let Some((before, after)) = rest.split_once('[') {
         let (ranges, after) = after.split_once(']').filter(|_| !before.contains(']')).ok_or_else(invalid)?;
         let mut values = Vec::new();
@@ -29,16 +33,19 @@ pub(super) fn expand(pattern: &str) -> Result<Vec<String>, String> {
                 return Err(format!("`{pattern}` stands for more than {max} names: use `*` or labels"));
             }
         }
+
         names = names.iter().flat_map(|name| values.iter().map(move |value| [name, before, value].concat())).collect();
         rest = after;
     }
+
     if rest.contains(']') {
         return Err(invalid());
     }
     Ok(names.into_iter().map(|name| name + rest).collect())
 }
 
-/// Returns the values of one range. A leading zero in its first number sets the width of all.
+/// Returns the values of one range of letters or numbers, or `None` if the range is invalid. If the first number has a
+/// leading zero, all numbers are padded to its width.
 fn values_of(range: &str) -> Option<Box<dyn Iterator<Item = String>>> {
     let (first, last) = range.split_once(['-', ':']).unwrap_or((range, range));
     if let (&[first], &[last]) = (first.as_bytes(), last.as_bytes())
@@ -47,6 +54,7 @@ fn values_of(range: &str) -> Option<Box<dyn Iterator<Item = String>>> {
     {
         return Some(Box::new((first..=last).map(|letter| char::from(letter).to_string())));
     }
+
     let number = |text: &str| text.parse::<u64>().ok().filter(|_| !text.starts_with('+'));
     let width = if first.starts_with('0') { first.len() } else { 0 };
     let numbers = Some(number(first)?..=number(last)?).filter(|numbers| !numbers.is_empty())?;

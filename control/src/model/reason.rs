@@ -1,13 +1,14 @@
-//! The facts in the reason of a task.
+//! Extracts information from the `reason` of a task, the text that says why the task did not succeed.
 //!
-//! [`Task`] cannot gain a field, and releases have stored only the text. So the wordings here are a stored format:
-//! add new ones, and keep the old ones.
+//! [`Task`] cannot gain a field, and earlier releases have stored only this text. So the wordings here are a stored
+//! format: add new ones, and keep the old ones.
 
 use super::job::{State, Task};
 
+/// The prefix of a skipped task's reason.
 const SKIPPED: &str = "skipped: ";
 
-/// What stands before and after the name of the host, in the reasons that the server writes.
+/// The pairs of texts that come before and after the host's name in the reasons that the server writes.
 const AROUND_HOST: [(&str, &str); 9] = [
     ("", " is "),
     ("", " was "),
@@ -26,7 +27,8 @@ pub(crate) fn skipped(host: &str, failed_stage: u32) -> String {
 }
 
 impl Task {
-    /// Returns whether it never had its turn because its host failed in an earlier stage of a job that keeps going.
+    /// Returns whether the task was skipped because its host failed in an earlier stage of a job with the option
+    /// `keep_going`.
     #[doc(hidden)]
     #[must_use]
     pub fn is_skipped(&self) -> bool {
@@ -34,12 +36,14 @@ impl Task {
         self.state == State::Canceled && self.start_by.is_none() && says_so
     }
 
-    /// Returns its reason with `the host` in place of the name, so that it is equal for hosts with the same fate.
+    /// Returns the task's reason with `the host` in place of the host's name, so that hosts with the same outcome have
+    /// equal reasons.
     #[doc(hidden)]
     #[must_use]
     pub fn common_reason(&self) -> Option<String> {
         let reason = self.reason.as_deref()?;
         let reason = reason.strip_prefix(SKIPPED).filter(|_| self.is_skipped()).unwrap_or(reason);
+
         let without_name = |(before, after): (&str, &str)| {
             let rest = reason.strip_prefix(before)?.strip_prefix(&self.host)?;
             rest.starts_with(after).then(|| format!("{before}the host{rest}"))
@@ -82,6 +86,7 @@ mod tests {
         ] {
             assert_eq!(cancelled("h1", &common.replace("the host", "h1")).common_reason().unwrap(), common);
         }
+
         let common = cancelled("h1", "skipped: h1 failed in stage 1").common_reason();
         assert_eq!(common.unwrap(), "the host failed in stage 1");
     }

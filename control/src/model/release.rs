@@ -1,4 +1,8 @@
-//! A version of a component, with all that a host needs to install and check it.
+//! Defines and validates a *release*: one version of a component, with everything that a host needs to install and
+//! check it.
+//!
+//! A component is a named piece of software that `hearsay update` installs. An *artifact* is a file that the server
+//! stores under its digest.
 
 use std::time::Duration;
 
@@ -8,31 +12,32 @@ use super::digest::Digest;
 use super::patch::{self, Choice};
 use super::{duration, text};
 
-/// Longest version, in bytes.
+/// The maximum length of a version, in bytes.
 const VERSION_MAX: usize = 128;
 
-/// Longest name of a unit or an image, in bytes.
+/// The maximum length of the name of a systemd unit or a container image, in bytes.
 const UNIT_MAX: usize = 255;
 
-/// Longest health check, in bytes.
+/// The maximum length of a health check's command, in bytes.
 const CHECK_MAX: usize = 4096;
 
-/// Most services.
+/// The maximum number of systemd units in one list, such as `services`.
 const SERVICES_MAX: usize = 64;
 
-/// Most bytes of all arguments of a container.
+/// The maximum total size of a container's arguments, in bytes.
 const ARGUMENTS_MAX: usize = 16 * 1024;
 
-/// Most files of installed packages.
+/// The maximum number of package files in `previous` and `more_previous` together.
 const PREVIOUS_MAX: usize = 200;
 
-/// Longest folder of an archive, in bytes.
+/// The maximum length of `into`, the folder in which an archive is installed, in bytes.
 const FOLDER_MAX: usize = 1024;
 
-/// Level of the options that this version implements. An agent reports it as `updates` in its facts.
+/// The feature level of release options that this version implements. An agent reports it to the server as `updates` in
+/// its facts.
 pub const LEVEL: u64 = 2;
 
-/// Longest of the times.
+/// The upper limit for each of `ready`, `soak`, `every` and `timeout`.
 const TIME_MAX: Duration = Duration::from_secs(86_400);
 
 /// The way in which a component is installed.
@@ -50,7 +55,7 @@ pub enum Kind {
     Container,
     /// A kernel module.
     Driver,
-    /// Upgrades of installed packages. Only the routes of patches have this kind.
+    /// Upgrades of installed packages. Only the API's routes for patches use this kind.
     Patch,
 }
 
@@ -70,34 +75,39 @@ impl Kind {
 }
 
 /// A version of a component.
+///
+/// A field whose description begins with a kind, such as "Archives:", applies only to that kind.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Release {
     /// Name of the component, which is also that of its package or container.
     pub name: String,
-    /// Version. For a package it is the package's.
+    /// The version. For a package, this is the package's own version.
     pub version: String,
     /// Kind.
     pub kind: Kind,
     /// The archive, module, package file or saved image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub artifact: Option<Digest>,
-    /// Packages: the file of the installed version, for hosts that find it nowhere else.
+    /// Packages: the package file of the version that is installed now. Hosts use it for a rollback if they find that
+    /// version nowhere else.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<Digest>,
-    /// Packages: the files of further installed packages that change.
+    /// Packages: like `previous`, for further installed packages that the update changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub more_previous: Vec<Digest>,
-    /// Archives: the folder with `releases` and `current`. Such an archive needs no hooks.
+    /// Archives: the folder in which versions are unpacked below `releases`, and the link `current` points to one of
+    /// them. Such an archive needs no hook scripts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub into: Option<String>,
-    /// Archives: true if a folder that contains all other entries is kept below `into`.
+    /// Archives: true if a single top-level folder in the archive is kept, instead of being stripped, when the archive
+    /// is unpacked below `into`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_top: bool,
     /// Archives: true if symbolic links may lead anywhere.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub outside_links: bool,
-    /// Patches: the packages.
+    /// Patches: the packages to upgrade, and the units to restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub patch: Option<Choice>,
     /// Containers: true if the component's images that no rollback needs are removed.
@@ -112,36 +122,37 @@ pub struct Release {
     /// Containers: the image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
-    /// Containers: options of `docker run`. After an element `--` the container's command follows.
+    /// Containers: options of `docker run`. Any elements after `--` are the container's command.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub arguments: Vec<String>,
     /// Drivers and packages: the kernel module. A driver without one has the component's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub module: Option<String>,
-    /// Units of systemd that are stopped for the installation, and must be active after it.
+    /// The systemd units that are stopped for the installation, and must be active after it.
     pub services: Vec<String>,
     /// Shell command that succeeds while the component is healthy.
     pub check: Option<String>,
     /// Time after the installation within which the health check must pass.
     #[serde(with = "duration")]
     pub ready: Duration,
-    /// Time for which it must then pass every second.
+    /// Time for which the health check must then keep passing. It runs every second.
     #[serde(with = "duration")]
     pub soak: Duration,
-    /// Interval of the health tracker.
+    /// The interval at which the agent checks the component's health after the update.
     #[serde(with = "duration")]
     pub every: Duration,
     /// Time limit for each of preparing, installing and restoring.
     #[serde(with = "duration")]
     pub timeout: Duration,
-    /// True if a failure leaves every host as it is.
+    /// True if nothing is rolled back after a failure.
     pub no_rollback: bool,
-    /// True if it may be installed over an inconsistent component.
+    /// True if the release may be installed over an inconsistent component, and is installed again on hosts that
+    /// already have it.
     pub force: bool,
 }
 
 impl Release {
-    /// Returns whether it is the package of Hearsay itself.
+    /// Returns whether the release is the package of Hearsay itself.
     #[doc(hidden)]
     #[must_use]
     pub fn is_hearsay(&self) -> bool {
@@ -154,7 +165,7 @@ impl Release {
         self.kind == Kind::Patch
     }
 
-    /// Returns the word for its updates in commands and events.
+    /// Returns `patch` or `update`, the word that commands and events use for this release.
     #[must_use]
     pub fn noun(&self) -> &'static str {
         if self.is_patch() { "patch" } else { "update" }
@@ -177,18 +188,20 @@ impl Release {
         (self.previous, self.more_previous) = (files.next(), files.collect());
     }
 
-    /// Adds the services of an earlier release, and takes its check unless it has one.
+    /// Adds the services of an earlier release to this one. Also takes over the earlier health check, unless this
+    /// release has its own.
     pub(crate) fn inherit_checks(&mut self, earlier: &Self) {
         let services: Vec<String> = earlier.services.iter().filter(|it| !self.has_service(it)).cloned().collect();
         self.services.extend(services);
         self.check = self.check.take().or_else(|| earlier.check.clone());
     }
 
+    /// Returns whether `services` lists a unit, with or without the suffix `.service`.
     pub(crate) fn has_service(&self, unit: &str) -> bool {
         self.services.iter().any(|own| own.trim_end_matches(".service") == unit.trim_end_matches(".service"))
     }
 
-    /// Returns the fields in use that need an agent of [`LEVEL`] 2. An older one would ignore them.
+    /// Returns the names of the fields in use that need an agent of [`LEVEL`] 2. An older agent would ignore them.
     #[must_use]
     pub fn newer_fields(&self) -> Vec<&'static str> {
         let fields = [
@@ -235,10 +248,11 @@ impl Release {
         }
     }
 
-    /// Checks a release that somebody sent. Afterwards no name is an option of a program, or leaves a folder.
+    /// Checks a release that somebody sent. Once it has passed, none of its names can be mistaken for a program's
+    /// option, or lead out of a folder.
     ///
     /// # Errors
-    /// The text names the field that is wrong.
+    /// A field is invalid. The error names that field.
     pub fn check(&self) -> Result<(), String> {
         if !self.is_patch() {
             check_name(&self.name)?;
@@ -249,26 +263,31 @@ impl Release {
         self.image.iter().try_for_each(|image| check_word("image", image, "._-/:@", UNIT_MAX))?;
         self.module.iter().try_for_each(|module| check_word("module", module, "_-", text::NAME_MAX))?;
         check_units("services", &self.services)?;
+
         if self.previous_files().count() > PREVIOUS_MAX {
             return Err(format!("`previous` has {} files, and may have {PREVIOUS_MAX}", self.previous_files().count()));
         }
         self.patch.iter().try_for_each(Choice::check)?;
         self.check_folder()?;
+
         if let Some(check) = &self.check {
             text::check("`check`", check, CHECK_MAX)?;
             if check.trim().is_empty() {
                 return Err("`check` is empty, so it would always pass: write a command, or leave it out".to_owned());
             }
         }
+
         text::check("`arguments`", &self.arguments.join(" "), ARGUMENTS_MAX)?;
         self.check_times()?;
         self.check_kind()
     }
 
+    /// Checks the installation folder `into`, and the option `keep_top` that depends on it.
     fn check_folder(&self) -> Result<(), String> {
         let Some(folder) = &self.into else {
             return if self.keep_top { Err("`keep_top` needs `into`: remove it".to_owned()) } else { Ok(()) };
         };
+
         text::check("`into`", folder, FOLDER_MAX)?;
         let is_plain = |part: &str| !matches!(part, "." | "..") && !part.contains(char::is_control);
         if folder.starts_with('/') && !folder.trim_matches('/').is_empty() && folder.split('/').all(is_plain) {
@@ -290,6 +309,7 @@ impl Release {
         Ok(())
     }
 
+    /// Checks that the release has the field that its kind needs, and no field that its kind does not support.
     fn check_kind(&self) -> Result<(), String> {
         let (needed, allowed): (Option<&str>, &[&str]) = match self.kind {
             Kind::Archive => (Some("artifact"), &["into", "outside_links"]),
@@ -298,6 +318,7 @@ impl Release {
             Kind::Driver => (Some("artifact"), &["module"]),
             Kind::Patch => (Some("patch"), &["previous", "more_previous"]),
         };
+
         let fields = [
             ("artifact", self.artifact.is_some()),
             ("previous", self.previous.is_some()),
@@ -310,6 +331,7 @@ impl Release {
             ("patch", self.patch.is_some()),
             ("prune", self.prune),
         ];
+
         let kind = self.kind.name();
         for (field, is_set) in fields {
             match (is_set, needed == Some(field)) {
@@ -324,7 +346,7 @@ impl Release {
     }
 }
 
-/// Checks the name of a component, which is also that of a folder.
+/// Checks the name of a component, which is also used as the name of a folder.
 ///
 /// # Errors
 /// It is empty or too long, or has characters that no package name has.
@@ -332,10 +354,10 @@ pub fn check_name(name: &str) -> Result<(), String> {
     check_word("name", name, "._+-", text::NAME_MAX)
 }
 
-/// Like [`check_name`], but accepts the name of the patches too.
+/// Like [`check_name`], but also accepts the reserved name under which patches are stored.
 ///
 /// # Errors
-/// It is neither.
+/// The name is neither a valid component name nor the reserved name.
 #[doc(hidden)]
 pub fn check_folder_name(name: &str) -> Result<(), String> {
     if name == patch::NAME { Ok(()) } else { check_name(name) }
@@ -352,7 +374,8 @@ pub(super) fn check_units(field: &str, units: &[String]) -> Result<(), String> {
     units.iter().try_for_each(|unit| check_word(field, unit, "._-:@\\", UNIT_MAX))
 }
 
-/// Accepts letters, digits and `others`, with a letter or digit first.
+/// Checks that `word` has at most `max` bytes, begins with a letter or digit, and contains only letters, digits and the
+/// characters in `others`.
 pub(super) fn check_word(field: &str, word: &str, others: &str, max: usize) -> Result<(), String> {
     let is_word = word.len() <= max
         && word.starts_with(|first: char| first.is_ascii_alphanumeric())
@@ -360,6 +383,7 @@ pub(super) fn check_word(field: &str, word: &str, others: &str, max: usize) -> R
     if is_word {
         return Ok(());
     }
+
     let shown = text::clean(word, max);
     Err(format!("`{field}` is {shown:?}: use up to {max} letters, digits and `{others}`, with a letter or digit first"))
 }

@@ -1,4 +1,7 @@
-//! The report of a host about an update, beside the result of its steps.
+//! The report that a host sends to the server about an update, in addition to the results of the update's steps.
+//!
+//! It lists warnings, restarted units and processes that still use replaced files. For a patch, it also lists the
+//! packages that change.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,27 +9,27 @@ use super::patch::Upgrade;
 use super::step::Ticket;
 use super::text;
 
-/// Most lines of each list.
+/// The maximum number of lines in each list of a report.
 pub const LINES_MAX: usize = 40;
 
-/// Longest line, in bytes.
+/// The maximum length of a line, in bytes.
 const LINE_MAX: usize = 400;
 
 /// A host's report on the update whose step ran last.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Report {
-    /// The update.
+    /// The ticket that identifies the update.
     pub ticket: Ticket,
-    /// The part for people.
+    /// The warnings and findings that are shown to users.
     #[serde(flatten)]
     pub notes: Notes,
-    /// The changes of a patch, from its preparation until its installation.
+    /// The packages that a patch changes. They are reported from its preparation until its installation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<Plan>,
 }
 
-/// Things to know about a host after an update.
+/// The warnings and findings about a host that users should know after an update.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -37,7 +40,7 @@ pub struct Notes {
     /// The units that were restarted on request.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub restarted: Vec<String>,
-    /// The packages that the last restore has left as they were, for a cause that a warning names.
+    /// The packages that the last restore has left unchanged. A warning gives the reason.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub kept: Vec<String>,
     /// The processes that still use replaced files.
@@ -77,7 +80,7 @@ impl Report {
 }
 
 impl Notes {
-    /// Returns the notes within their limits.
+    /// Truncates each list and each line to its size limit.
     #[must_use]
     pub fn cleaned(self) -> Self {
         Self {
@@ -90,14 +93,15 @@ impl Notes {
 }
 
 impl Staleness {
-    /// Returns it within its limits.
+    /// Truncates the list of stale processes and the reboot reason to their size limits.
     #[must_use]
     pub fn cleaned(self) -> Self {
         Self { stale: clean(&self.stale), reboot: self.reboot.map(|reason| text::clean(&reason, LINE_MAX)) }
     }
 }
 
-/// The last line of a list that is too long counts the rest.
+/// Truncates a list to `LINES_MAX` lines, and each line to `LINE_MAX` bytes. If lines are dropped, the last line says
+/// how many.
 fn clean(lines: &[String]) -> Vec<String> {
     let kept = if lines.len() > LINES_MAX { LINES_MAX - 1 } else { lines.len() };
     let rest = (kept < lines.len()).then(|| format!("and {} more", lines.len() - kept));

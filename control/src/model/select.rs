@@ -1,4 +1,5 @@
-//! Which hosts a stage means: `role=web,&env=test,!h3`.
+//! Parses a choice of hosts, such as `role=web,&env=test,!h3`, and finds the hosts that it selects. Users write it as
+//! `--on`, or as the field `on` of a request.
 //!
 //! Terms are joined by commas: `all`, a name with `*` or ranges, or `label=value`. The plain terms form a union, each
 //! `&` term restricts it, and each `!` term excludes hosts, in whatever order they stand. `|` joins alternatives within
@@ -17,37 +18,44 @@ use super::{ranges, text};
 #[serde(into = "String")]
 pub struct Select {
     terms: Vec<Term>,
-    /// Clusters outside of which no host is chosen. The text does not have them.
+    /// If set, only hosts of these clusters can be chosen. This restriction is not part of the choice's text.
     clusters: Option<BTreeSet<String>>,
 }
 
+/// One of the comma-separated terms of a choice.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Term {
     operator: Operator,
-    /// Alternatives.
+    /// The alternatives that `|` joins. A host matches the term if it matches any of them.
     parts: Vec<Part>,
 }
 
+/// The way in which a term affects the chosen hosts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Operator {
+    /// A term without a prefix adds its hosts.
     Union,
+    /// A term with the prefix `&` keeps only its hosts.
     Restrict,
+    /// A term with the prefix `!` removes its hosts.
     Exclude,
 }
 
+/// One alternative within a term.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Part {
     All,
     /// A name, which may have ranges, and in which `*` stands for any characters.
     Name(String),
+    /// The name and the value of a label.
     Label(String, String),
 }
 
 impl Select {
-    /// Longest text of a choice, in bytes.
+    /// The maximum length of a choice's text, in bytes.
     pub const BYTES_MAX: usize = 64 * 1024;
 
-    /// Leaves out all hosts of other clusters, as if they did not exist.
+    /// Restricts the choice to `clusters`. Hosts of other clusters are treated as if they did not exist.
     pub fn narrow(&mut self, clusters: BTreeSet<String>) {
         self.clusters = Some(clusters);
     }
@@ -55,12 +63,15 @@ impl Select {
     /// Returns the names of the chosen hosts, in the order of `hosts`.
     ///
     /// # Errors
-    /// No host is left, or a term fits no host. That includes exclusions: a mistyped one would widen the choice.
+    /// No host is left, or a term matches no host. That applies to exclusions too, because a mistyped exclusion would
+    /// widen the choice.
     pub fn choose<'a>(&self, hosts: impl Iterator<Item = &'a Host> + Clone) -> Result<Vec<String>, String> {
         let is_near = |host: &&Host| self.clusters.as_ref().is_none_or(|clusters| clusters.contains(&host.cluster));
         let hosts: Vec<&Host> = hosts.filter(is_near).collect();
         let all: BTreeSet<&str> = hosts.iter().map(|host| host.name.as_str()).collect();
+
         let with = |operator| self.terms.iter().filter(move |term| term.operator == operator);
+        // A choice that only restricts or excludes starts from all hosts.
         let mut chosen = if with(Operator::Union).next().is_none() { all.clone() } else { BTreeSet::new() };
         for term in with(Operator::Union) {
             chosen.extend(term.find(&hosts, &all)?);
@@ -73,6 +84,7 @@ impl Select {
                 chosen.remove(name);
             }
         }
+
         if chosen.is_empty() {
             let shown = text::clean(&self.to_string(), 200);
             return Err(format!("`{shown}` leaves no host: `hearsay host ls` lists the hosts with their labels"));
@@ -95,22 +107,26 @@ impl Part {
         }
     }
 
-    /// Returns the hosts that fit. `all` has the names of `hosts`.
+    /// Returns the names of the matching hosts, and fails if there are none. `all` holds the names of all `hosts`.
     fn find<'a>(&self, hosts: &[&'a Host], all: &BTreeSet<&'a str>) -> Result<BTreeSet<&'a str>, String> {
         let none_fits = |what: &dyn fmt::Display| {
             format!("no host fits `{what}`: `hearsay host ls` lists the hosts with their labels")
         };
+
         let mut found = BTreeSet::new();
         match self {
             Self::All if all.is_empty() => {
                 return Err("there is no host yet: `hearsay host add` tells how to add one".to_owned());
             }
             Self::All => found.clone_from(all),
+
             Self::Label(name, value) => {
+                // `cluster=NAME` selects by cluster, unless some host has a real label of that name.
                 let is_cluster = name == "cluster" && hosts.iter().all(|host| !host.labels.contains_key(name));
                 let own = |host: &'a Host| if is_cluster { Some(&host.cluster) } else { host.labels.get(name) };
                 found.extend(hosts.iter().filter(|host| own(host) == Some(value)).map(|host| host.name.as_str()));
             }
+
             Self::Name(pattern) => {
                 for name in ranges::expand(pattern)? {
                     if name.contains('*') {
@@ -123,10 +139,12 @@ impl Part {
                 }
             }
         }
+
         if found.is_empty() { Err(none_fits(self)) } else { Ok(found) }
     }
 }
 
+/// Returns the error for an unknown host name, with a hint if the name looks like a list with the wrong separator.
 fn no_host(name: &str) -> String {
     if name.contains([':', ';', ' ']) {
         return format!("there is no host {name}: separate hosts by commas");
@@ -134,13 +152,14 @@ fn no_host(name: &str) -> String {
     format!("there is no host {name}: `hearsay host ls` lists the hosts, `hearsay host add` adds one")
 }
 
-/// Returns whether `name` fits a pattern, in which `*` stands for any characters.
+/// Returns whether `name` matches a pattern, in which `*` stands for any characters.
 #[doc(hidden)]
 #[must_use]
 pub fn fits(pattern: &str, name: &str) -> bool {
     let Some((first, rest)) = pattern.split_once('*') else { return pattern == name };
     let Some(mut name) = name.strip_prefix(first) else { return false };
     let Some((middle, last)) = rest.rsplit_once('*') else { return name.ends_with(rest) };
+
     for piece in middle.split('*') {
         let Some(at) = name.find(piece) else { return false };
         name = &name[at + piece.len()..];
@@ -153,11 +172,14 @@ impl TryFrom<String> for Select {
 
     fn try_from(text: String) -> Result<Self, String> {
         text::check("`on`", &text, Self::BYTES_MAX)?;
+
+        // A comma inside the brackets of a range, as in `h[1,3]`, does not separate terms.
         let mut is_in_range = false;
         let is_separator = |character| {
             is_in_range = character == '[' || (is_in_range && character != ']');
             character == ',' && !is_in_range
         };
+
         let (mut terms, mut names) = (Vec::new(), 0);
         for term in text.split(is_separator) {
             let term = Term::parse(term)?;
@@ -170,6 +192,7 @@ impl TryFrom<String> for Select {
             }
             terms.push(term);
         }
+
         Ok(Self { terms, clusters: None })
     }
 }
@@ -182,6 +205,7 @@ impl Term {
             (_, Some(rest)) => (Operator::Exclude, rest.trim_start()),
             _ => (Operator::Union, text),
         };
+
         let parts = text.split('|').map(|part| Part::parse(part.trim()));
         Ok(Self { operator, parts: parts.collect::<Result<_, _>>()? })
     }
@@ -196,7 +220,7 @@ impl Term {
 }
 
 impl<'de> Deserialize<'de> for Select {
-    /// Reads a text, or a list of texts as if they were joined by commas.
+    /// Reads a string, or a list of strings as if they were joined by commas.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Visitor;
 
@@ -217,7 +241,7 @@ impl<'de> Deserialize<'de> for Select {
             }
         }
 
-        // Binary formats do not tell a text from a list.
+        // Binary formats cannot distinguish a string from a list, so they are always read as a string.
         if deserializer.is_human_readable() {
             deserializer.deserialize_any(Visitor)
         } else {
@@ -287,6 +311,8 @@ mod tests {
         ]
     }
 
+    /// Returns the chosen names, separated by spaces. Also asserts that the choice survives being printed and parsed
+    /// again.
     fn choose(text: &str, hosts: &[Host]) -> Result<String, String> {
         let select = Select::try_from(text.to_owned())?;
         assert_eq!(Select::try_from(select.to_string()).as_ref(), Ok(&select));

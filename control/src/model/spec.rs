@@ -1,4 +1,7 @@
-//! A job as users write it, in a request or in a job file: [`NewJob`] together with its options.
+//! Reads and writes a job as users write it, in a request or in a job file: a [`NewJob`] together with its options.
+//!
+//! The `…Fields` types mirror the keys that users write. Their conversions separate the options from the actions, and
+//! report common mistakes with a remedy.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,7 +19,7 @@ use super::select::Select;
 use super::step::Step;
 use super::step::transfer::{Get, Put};
 
-/// A job with its options. Without any, its JSON is that of [`NewJob`].
+/// A job with its options. Without any options, its JSON is the same as that of [`NewJob`].
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "JobFields")]
 #[non_exhaustive]
@@ -32,7 +35,8 @@ pub struct JobSpec {
 #[serde(try_from = "StageFields")]
 pub(super) struct StageSpec(NewStage, StageOptions);
 
-/// The keys of a job. What is none of them may be a command.
+/// The keys of a job. Any other keys are collected in `others`, because they may form a `Command`, the short form of a
+/// job.
 #[derive(Deserialize)]
 struct JobFields {
     #[serde(default)]
@@ -45,7 +49,8 @@ struct JobFields {
     others: Map<String, Value>,
 }
 
-/// The keys of a stage. With a flattened enum serde could not refuse unknown ones.
+/// The keys of a stage. Each action has a field of its own, because serde cannot refuse unknown keys beside a flattened
+/// enum.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct StageFields {
@@ -65,6 +70,7 @@ struct StageFields {
     get: Option<Get>,
 }
 
+/// The keys of the action `exec`, including its options.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ExecFields {
@@ -86,6 +92,7 @@ struct ExecFields {
     stdin_base64: Option<Vec<u8>>,
 }
 
+/// The keys of the action `file`, including its options.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct FileFields {
@@ -151,6 +158,7 @@ impl TryFrom<JobFields> for JobSpec {
             }
             (None, None) => return Err("the job has no `stage`".to_owned()),
         };
+
         Ok(Self { job, options: JobOptions { keep_going, stages } })
     }
 }
@@ -172,6 +180,7 @@ impl TryFrom<StageFields> for StageSpec {
             }
             _ => return Err("a stage has one action: write a stage for each".to_owned()),
         };
+
         let (parallel, parallel_percent) = parallel.split();
         let usual = NewStage::new(on, action);
         let stage = NewStage { parallel, tolerate, wait, timeout: timeout.unwrap_or(usual.timeout), ..usual };
@@ -180,6 +189,7 @@ impl TryFrom<StageFields> for StageSpec {
 }
 
 impl ExecFields {
+    /// Checks the keys, and splits them into an action and its options.
     fn split(self) -> Result<(Action, HostOptions), &'static str> {
         let Self {
             command,
@@ -195,12 +205,14 @@ impl ExecFields {
             stdin,
             stdin_base64,
         } = self;
+
         if script.is_none() && (args.is_some() || script_name.is_some()) {
             return Err("`args` and `script_name` belong to `script`: `command` has its arguments after the program");
         }
         if stdin.is_some() && stdin_base64.is_some() {
             return Err("`exec` has `stdin` and `stdin_base64`: remove one");
         }
+
         let command = match (command, shell, &script) {
             (Some(command), None, None) => command,
             (None, Some(line), None) => vec!["sh".to_owned(), "-c".to_owned(), line],
@@ -210,6 +222,7 @@ impl ExecFields {
             }
             _ => return Err("`exec` needs exactly one of `command`, `shell` and `script`"),
         };
+
         let stdin = stdin.map(String::into_bytes).or(stdin_base64);
         Ok((
             Action::Exec(Exec { command, env_file }),
@@ -219,6 +232,8 @@ impl ExecFields {
 }
 
 impl FileFields {
+    /// Checks the keys, and splits them into an action and its options. With an `artifact`, which is a file stored at
+    /// the server, the action is a `Put` step that holds the options itself.
     fn split(self) -> Result<(Action, HostOptions), String> {
         let Self {
             to,
@@ -235,6 +250,7 @@ impl FileFields {
             delete,
             exclude,
         } = self;
+
         let file = File { to, content, from, mode, check, dry_run };
         match artifact {
             Some(artifact) => {
@@ -257,10 +273,12 @@ impl Serialize for JobSpec {
         if self.options.is_empty() {
             return self.job.serialize(serializer);
         }
+
         let mut json = json!(self.job);
         if self.options.keep_going {
             json["keep_going"] = true.into();
         }
+
         for (i, (stage, options)) in self.job.stage.iter().zip(&self.options.stages).enumerate() {
             let json = &mut json["stage"][i];
             if let Some(name) = &options.name {
@@ -269,21 +287,25 @@ impl Serialize for JobSpec {
             if let Some(percent) = options.parallel_percent {
                 json["parallel"] = format!("{percent}%").into();
             }
+
             let (Some(keys), Value::Object(host)) = (json[stage.action.name()].as_object_mut(), json!(options.host))
             else {
                 continue;
             };
             keys.extend(host);
+            // A script's command is written back in the form in which users write it.
             if let (Action::Exec(exec), Some(_)) = (&stage.action, &options.host.script) {
                 keys.remove("command");
                 keys.insert("script_name".to_owned(), json!(exec.command.first()));
                 keys.insert("args".to_owned(), json!(exec.command.get(1..)));
             }
         }
+
         json.serialize(serializer)
     }
 }
 
+/// The error for reading a job with options into a type that would lose them.
 const OPTIONS_LOST: &str = "this job has options, which only `JobSpec` keeps: read it as that type";
 
 impl TryFrom<JobSpec> for NewJob {
@@ -341,7 +363,8 @@ impl<'de> Deserialize<'de> for Parallel {
     }
 }
 
-/// Reads `command`, with a remedy for a command line in one string.
+/// Deserialises `command` as a list of words. If the user wrote a command line as one string, the error suggests
+/// `shell`.
 fn words<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<String>>, D::Error> {
     struct Visitor;
 
@@ -360,7 +383,8 @@ fn words<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<String
     deserializer.deserialize_seq(Visitor).map(Some)
 }
 
-/// Reads `mode`. A number is refused: 600 and 0o600 are different numbers, and both are meant as the same mode.
+/// Deserialises `mode`, which must be a string. A number is refused as ambiguous, because users mean the same mode by
+/// 600 and by 0o600, which are different numbers.
 fn mode<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
     match Value::deserialize(deserializer)? {
         Value::String(mode) => Ok(Some(mode)),
@@ -383,16 +407,18 @@ mod tests {
                 { on = "all", exec = { command = ["cat"], stdin = "x" } },
                 { on = "all", file = { to = "/a", content = "", owner = "olga:adm" } },
             ]"#;
+
         let spec: JobSpec = toml::from_str(text).unwrap();
         let command = |stage: &NewStage| json!(stage.action)["exec"]["command"].clone();
         assert_eq!(command(&spec.job.stage[0]), json!(["script", "-u"]));
         assert_eq!(command(&spec.job.stage[1]), json!(["sh", "-c", "df | tail -1"]));
         assert_eq!(spec.options.stage(0).parallel_percent, Some(25));
+
         assert_eq!(serde_json::from_value::<JobSpec>(json!(spec)).unwrap(), spec);
         assert!(toml::from_str::<NewJob>(text).unwrap_err().message().contains("`JobSpec`"));
     }
 
-    /// The server hashes this text for `Idempotency-Key`, and has hashes of earlier releases.
+    /// The server hashes this JSON for `Idempotency-Key`, and still holds hashes that earlier releases computed.
     #[test]
     fn a_job_without_options_keeps_its_json() {
         let text = concat!(

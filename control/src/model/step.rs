@@ -1,6 +1,8 @@
-//! Steps: work that the agent's own program does.
+//! Steps, the pieces of work that the agent's own program does on a host: the parts of updates, of operations on
+//! services, and of file transfers.
 //!
-//! [`Action`] cannot gain a variant, so a step travels as an `exec` of that program. Only this module knows how.
+//! [`Action`] cannot gain a variant, so a step is sent as an `exec` of that program. Only this module knows the
+//! encoding.
 
 #[doc(hidden)]
 pub mod patterns;
@@ -19,21 +21,23 @@ use super::release::{self, Release};
 use service::ServiceStep;
 use transfer::{Get, Put};
 
-/// Level of [`Step`] that this version implements. An agent reports it as `steps` in its facts.
+/// The feature level of [`Step`] that this version implements. An agent reports it to the server as `steps` in its
+/// facts.
 pub const LEVEL: u64 = 1;
 
 /// Exit code of a step that cannot run now, and asks to be repeated (`EX_TEMPFAIL` of sysexits.h).
 pub const LATER: u8 = 75;
 
-/// The words before a step's verb. An upgrade may have removed the program from its usual path.
+/// The words of a step's command that come before its verb. The program is named by `/proc/self/exe`, because an
+/// upgrade may have removed it from its usual path.
 const PREFIX: [&str; 2] = ["/proc/self/exe", "step"];
 
-/// A step.
+/// A piece of work that the agent's own program does on a host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Step {
-    /// Checks and stores all that installing and restoring need, and stops nothing.
+    /// Checks and stores everything that installing and restoring a release need. It stops no services.
     Prepare(Ticket, Box<Release>),
     /// Installs a prepared release.
     Install(Target),
@@ -41,7 +45,7 @@ pub enum Step {
     Verify(Target),
     /// Undoes an installation. It is safe to repeat.
     Restore(Target),
-    /// Writes an artifact as a file or folder.
+    /// Writes an artifact, which is a file stored at the server, to the host as a file or folder.
     Put(Box<Put>),
     /// Sends a file to the server.
     Get(Get),
@@ -51,7 +55,9 @@ pub enum Step {
     Scan(Scan),
 }
 
-/// A random name of an update. Its number could be used again after the server's database was replaced.
+/// The random name that identifies an update, or an operation of a service, on the hosts.
+///
+/// The update's number would not do, because it could be used again after the server's database was replaced.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Ticket(String);
@@ -69,7 +75,7 @@ pub struct Target {
 }
 
 impl Step {
-    /// Returns the action that runs it.
+    /// Returns the `exec` action that runs the step.
     #[must_use]
     pub fn to_action(&self) -> Action {
         let json = serde_json::to_value(self).expect("a step has nothing that JSON cannot express");
@@ -83,6 +89,7 @@ impl Step {
         action.view().into_step()
     }
 
+    /// Returns the step that a command encodes, or `None` if the command is not a valid step.
     pub(super) fn of_command(exec: &Exec) -> Option<Self> {
         let [program, subcommand, verb, body] = exec.command.as_slice() else { return None };
         ([program, subcommand] == PREFIX).then(|| Self::parse(verb, body).ok()).flatten()
@@ -91,10 +98,11 @@ impl Step {
     /// Reads the two arguments of `hearsay step`.
     ///
     /// # Errors
-    /// They are no valid step.
+    /// The arguments are not a valid step.
     pub fn parse(verb: &str, body: &str) -> Result<Self, String> {
         let read = |body: Value| serde_json::from_value(Value::Object([(verb.to_owned(), body)].into_iter().collect()));
         let step: Self = serde_json::from_str(body).and_then(read).map_err(|error| error.to_string())?;
+
         match &step {
             Self::Prepare(_, release) => release.check()?,
             Self::Install(target) | Self::Verify(target) | Self::Restore(target) => {
@@ -105,10 +113,11 @@ impl Step {
             Self::Get(get) => get.check()?,
             Self::Service(step) => step.check()?,
         }
+
         Ok(step)
     }
 
-    /// Returns the artifacts that its host may fetch.
+    /// Returns the artifacts that a host may download for this step.
     #[must_use]
     pub fn artifacts(&self) -> Vec<&Digest> {
         match self {
@@ -119,13 +128,14 @@ impl Step {
         }
     }
 
-    /// Returns whether it belongs to an update, or to an operation of a service.
+    /// Returns whether the step belongs to an update, or to an operation of a service.
     #[must_use]
     pub fn is_update(&self) -> bool {
         matches!(self, Self::Prepare(..) | Self::Install(_) | Self::Verify(_) | Self::Restore(_) | Self::Service(_))
     }
 
-    /// Returns the key of a host's facts, and the level that it must have for this step.
+    /// Returns the feature level that an agent needs for this step, as a key of the host's facts and the minimum value
+    /// of that key.
     pub(crate) fn level(&self) -> (&'static str, u64) {
         match self {
             Self::Prepare(_, release) if release.newer_fields().is_empty() => ("steps", LEVEL),
@@ -136,14 +146,16 @@ impl Step {
         }
     }
 
-    /// Returns whether its success has a reason, which the next stage gets.
+    /// Returns whether the step reports a result even when it succeeds. The result becomes the task's `reason`, and is
+    /// passed to the next stage.
     #[doc(hidden)]
     #[must_use]
     pub fn is_survey(&self) -> bool {
         matches!(self, Self::Service(step) if matches!(step.verb, service::Verb::Survey | service::Verb::Promote))
     }
 
-    /// Returns whether it runs to its end although it is cancelled: a package manager must not be interrupted.
+    /// Returns whether the step runs to its end even if it is cancelled. A package manager, for example, must not be
+    /// interrupted.
     #[must_use]
     pub fn is_uninterruptible(&self) -> bool {
         match self {
@@ -154,7 +166,7 @@ impl Step {
 }
 
 impl fmt::Display for Step {
-    /// Writes its meaning, such as `install web 2.0`.
+    /// Writes a short description of the step, such as `install web 2.0`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Prepare(_, release) => write!(f, "prepare {}", release.title()),
@@ -170,7 +182,7 @@ impl fmt::Display for Step {
 }
 
 impl Target {
-    /// Returns the update with this ticket.
+    /// Returns the target for the update that has this release and ticket.
     #[must_use]
     pub fn new(release: &Release, ticket: &Ticket) -> Self {
         Self { name: release.name.clone(), version: release.version.clone(), ticket: ticket.clone() }

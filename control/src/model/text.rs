@@ -1,9 +1,9 @@
-//! Limits of texts and names.
+//! Validates and truncates the texts and names that users and agents send to the server.
 
-/// Longest name of a host, cluster, label or account.
+/// The maximum length of the name of a host, cluster, label or account, in bytes.
 pub const NAME_MAX: usize = 64;
 
-/// Checks a text that somebody sent.
+/// Checks a text that somebody sent. `what` names the text in the error.
 ///
 /// # Errors
 /// It is longer than `max` bytes, or has the character U+0000, which PostgreSQL does not store.
@@ -17,15 +17,17 @@ pub fn check(what: &str, text: &str, max: usize) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks the name of a host, cluster or label. Names are also names of files.
+/// Checks the name of a host, cluster or label. The rules are strict because these names are also used as file names.
 ///
 /// # Errors
-/// It is empty or too long, or has characters other than letters, digits, `-`, `_` and `.`, or does not begin with a letter or digit.
+/// The name is empty or too long, has characters other than letters, digits, `-`, `_` and `.`, or does not begin with a
+/// letter or digit.
 pub fn check_name(what: &str, name: &str) -> Result<(), String> {
     let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     let is_name = name.len() <= NAME_MAX
         && name.bytes().all(is_part)
         && name.starts_with(|first: char| first.is_ascii_alphanumeric());
+
     if !is_name {
         let shown: String = name.chars().take(NAME_MAX).collect();
         return Err(format!(
@@ -35,17 +37,20 @@ pub fn check_name(what: &str, name: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Accepts the names that a template can write after a dot.
+/// Checks that a name is an identifier, which a template can use after a dot: a letter, followed by letters, digits and
+/// `_`.
 pub(crate) fn check_identifier(what: &str, name: &str) -> Result<(), String> {
     let is_part = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
     if name.len() <= NAME_MAX && name.starts_with(char::is_alphabetic) && name.bytes().all(is_part) {
         return Ok(());
     }
+
     let shown = clean(name, NAME_MAX);
     Err(format!("{what} is {shown:?}: use up to {NAME_MAX} letters, digits and `_`, with a letter first"))
 }
 
-/// Makes a text of an agent fit for the database: without U+0000, and at most `max` bytes long.
+/// Makes a text, such as one from an agent, fit for the database: replaces U+0000, and truncates the text to at most
+/// `max` bytes.
 #[must_use]
 pub fn clean(text: &str, max: usize) -> String {
     let mut text = text.replace('\0', "\u{fffd}");

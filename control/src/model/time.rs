@@ -1,4 +1,5 @@
-//! Points in time.
+//! Points in time for the control plane: wall-clock timestamps, and the present moment as both a wall clock and a
+//! steady clock show it.
 
 use std::fmt;
 use std::time::Duration;
@@ -25,29 +26,34 @@ impl Time {
 }
 
 impl fmt::Display for Time {
-    /// Writes `2026-12-18 10:42:07 UTC`.
+    /// Writes the time in the form `2026-12-18 10:42:07 UTC`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (days, second) = (self.0 / 86_400_000, self.0 / 1000 % 86_400);
-        // Days since 1 March of the year 0, in cycles of 400 years (146,097 days).
+
+        // The date is computed from the days since 1 March of the year 0, so that a leap day is the last day of its
+        // year. The calendar repeats every 400 years (146,097 days).
         let days = days + 719_468;
         let (cycle, day) = (days / 146_097, days % 146_097);
         let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
         let day = day - (365 * year + year / 4 - year / 100);
+
+        // Months count from March, and every five of them have 153 days.
         let month = (5 * day + 2) / 153;
         let day = day - (153 * month + 2) / 5 + 1;
         let (month, is_next_year) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
         let year = cycle * 400 + year + is_next_year;
+
         let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
         write!(f, "{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02} UTC")
     }
 }
 
-/// A moment by two clocks.
+/// A moment, as the wall clock and a steady clock show it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Now {
-    /// The wall clock, for stamps. It may jump.
+    /// The wall clock, for timestamps. It may jump.
     pub wall: Time,
-    /// Time since any fixed moment, for deadlines. It never runs backwards.
+    /// The time since an arbitrary fixed moment, for deadlines. It never runs backwards.
     pub steady: Duration,
 }
 

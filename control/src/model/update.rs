@@ -1,4 +1,7 @@
-//! Updates: one release for many hosts, of which either all keep it or none.
+//! Updates, as users request them and as the server stores them.
+//!
+//! An update installs one *release*, a version of a piece of software, on many hosts. Either all hosts keep the
+//! release, or all are rolled back.
 
 use std::time::Duration;
 
@@ -27,13 +30,14 @@ pub struct NewUpdate {
     pub on: Select,
     /// Number of hosts that must succeed before any other is changed.
     pub canary: u32,
-    /// Most hosts that are changed at once. Without a value it is a tenth of the hosts, rounded up.
+    /// The maximum number of hosts that are changed at once. Without a value it is a tenth of the hosts, rounded up.
     pub parallel: Option<Parallel>,
-    /// True if hosts without a session are left out. Otherwise they prevent the update.
+    /// True if hosts that are not connected are left out. Otherwise they prevent the update.
     pub skip_absent: bool,
 }
 
-/// The keys of an update. With a flattened release serde could not refuse unknown ones.
+/// The keys of a request for an update. They repeat the release's fields, because serde cannot refuse unknown keys
+/// beside a flattened struct.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Fields {
@@ -116,6 +120,7 @@ impl From<Fields> for NewUpdate {
             force,
             ..usual
         };
+
         let usual = Self::new(release, fields.on);
         let canary = fields.canary.unwrap_or(usual.canary);
         Self { canary, parallel: fields.parallel, skip_absent: fields.skip_absent, ..usual }
@@ -131,9 +136,9 @@ pub enum State {
     Running,
     /// All hosts that were not skipped have the new version.
     Successful,
-    /// It changed no host, or it forbids a rollback.
+    /// The update failed, and either changed no host or forbids a rollback.
     Failed,
-    /// Some hosts owe a restore.
+    /// Some hosts still have to restore their old version.
     RollingBack,
     /// All hosts have their old version.
     RolledBack,
@@ -167,21 +172,21 @@ impl State {
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum HostState {
-    /// It was not told to install.
+    /// The host was not told to install.
     Untouched,
-    /// It was absent, and takes no part.
+    /// The host was not connected, and takes no part.
     Skipped,
-    /// It was told to install.
+    /// The host was told to install, so it may have changed.
     Touched,
-    /// It has the new version.
+    /// The host has the new version.
     Updated,
-    /// It has to restore its old version.
+    /// The host has to restore its old version.
     Owed,
-    /// It has its old version again.
+    /// The host has its old version again.
     Restored,
-    /// Its version is uncertain. The server sends it nothing more by itself.
+    /// The host's version is uncertain. The server sends it no further steps unless somebody asks.
     Inconsistent,
-    /// It was removed before the update ended.
+    /// The host was removed before the update ended.
     Removed,
 }
 
@@ -215,27 +220,29 @@ pub struct Update {
     pub state: State,
     /// Cause of its failure or rollback.
     pub reason: Option<String>,
-    /// Its name on the hosts.
+    /// The random name that identifies the update on the hosts.
     pub ticket: Ticket,
     /// Account that started it.
     pub author: String,
-    /// Most hosts that are changed at once.
+    /// The maximum number of hosts that are changed at once.
     pub parallel: u32,
-    /// True if it succeeded, and all its hosts had its release already. Then it is no step for a rollback.
+    /// True if the update succeeded, and all its hosts already had its release. Such an update has nothing to roll
+    /// back.
     #[serde(default)]
     pub unchanged: bool,
-    /// The update whose release it brings to further hosts, if `update sync` started it.
+    /// If `update sync` started this update: the original update, whose release this one brings to further hosts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sync_of: Option<JobId>,
-    /// With `inherit`: what the server knows of the options that its hosts have kept.
+    /// If the release has `inherit`: the options that the hosts have kept from earlier updates, as far as the server
+    /// knows them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inherited: Option<Inherited>,
-    /// Patches: the changes of all hosts that have prepared.
+    /// For a patch: the package changes of all hosts that have prepared.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub packages: Vec<Planned>,
     /// Time at which it was accepted.
     pub created_at: Time,
-    /// Time at which it succeeded. It stays after a rollback.
+    /// Time at which the update succeeded. The value is kept after a rollback.
     pub succeeded_at: Option<Time>,
     /// Time at which it ended.
     pub ended_at: Option<Time>,
@@ -246,13 +253,14 @@ pub struct Update {
 #[serde(default)]
 #[non_exhaustive]
 pub struct Inherited {
-    /// Their services.
+    /// The systemd units that the earlier updates named.
     pub services: Vec<String>,
-    /// The latest check.
+    /// The most recent health check.
     pub check: Option<String>,
-    /// The latest options of the container.
+    /// The most recent options of the container.
     pub arguments: Vec<String>,
-    /// False if containers have further options. Without an earlier update it has no value.
+    /// False if the containers have further options that the server does not know. `None` if there was no earlier
+    /// update.
     pub is_complete: Option<bool>,
 }
 
@@ -266,7 +274,7 @@ pub struct UpdateHost {
     pub state: HostState,
     /// Its version before the update, once it has prepared.
     pub previous: Option<String>,
-    /// Its present problem.
+    /// The host's present problem, if it has one.
     pub reason: Option<String>,
     /// True if it installs before the others.
     pub canary: bool,
@@ -275,21 +283,22 @@ pub struct UpdateHost {
     pub unchanged: bool,
     /// True if one of its tasks in the update's job failed.
     pub failed: bool,
-    /// True if it owes a restore that cannot be expected soon: it is absent, or keeps asking for a later time.
+    /// True if the host owes a restore that cannot be expected soon, because the host is not connected or keeps asking
+    /// for the restore to be repeated later.
     pub deferred: bool,
     /// Number of restores that reported a failure.
     pub failed_restores: u32,
     /// Its latest restore jobs, the oldest first.
     pub jobs: Vec<JobId>,
-    /// Patches: the positions of its changes in [`Update::packages`], once it has prepared.
+    /// For a patch: the positions of the host's changes in [`Update::packages`], once the host has prepared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub packages: Option<Vec<usize>>,
-    /// Its warnings and findings, beside the results of its steps.
+    /// The host's warnings and findings, in addition to the results of its steps.
     #[serde(flatten)]
     pub notes: Notes,
 }
 
-/// An update with all its rows.
+/// An update together with the rows of all its hosts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SavedUpdate {
@@ -307,14 +316,14 @@ impl SavedUpdate {
         Self { update, hosts }
     }
 
-    /// Returns the row of a host that takes part.
+    /// Returns the row of a host, or `None` if the host was skipped or is not part of the update.
     #[must_use]
     pub fn host(&self, name: &str) -> Option<&UpdateHost> {
         let index = self.hosts.binary_search_by(|row| row.host.as_str().cmp(name)).ok()?;
         Some(&self.hosts[index]).filter(|row| row.state != HostState::Skipped)
     }
 
-    /// Returns whether it has ended, or only waits for deferred hosts.
+    /// Returns whether the update has ended, or only waits for hosts whose restore is deferred.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.update.state != State::Running
@@ -329,11 +338,11 @@ pub struct Preview {
     /// The release that it installs.
     #[serde(flatten)]
     pub release: Release,
-    /// Most hosts that are changed at once.
+    /// The maximum number of hosts that are changed at once.
     pub parallel: u32,
-    /// Its hosts. Their `previous` is known only if an update installed it.
+    /// The update's hosts. A host's `previous` version is known only if an update installed that version.
     pub hosts: Vec<UpdateHost>,
-    /// Exclusive jobs for which it would wait, for people.
+    /// Descriptions of the exclusive jobs for which the update would wait.
     pub waits_for: Vec<String>,
 }
 

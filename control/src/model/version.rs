@@ -1,4 +1,4 @@
-//! The order of versions.
+//! Compares the versions of software that updates install, so that the server and the hosts can avoid downgrades.
 
 use std::cmp::Ordering;
 
@@ -6,8 +6,8 @@ use super::release::Kind;
 
 /// Returns whether a version is certainly newer than another. Names such as `stable` and commit hashes have no order.
 ///
-/// The order is that of Debian's packages. For other kinds, a suffix such as `-rc1` marks a pre-release, and for RPMs
-/// the epoch and the release only count if both versions have them.
+/// Versions are ordered as Debian orders its packages. For kinds other than apt and dnf, a suffix such as `-rc1` marks
+/// a pre-release. For RPMs, the epoch and the release count only if both versions have them.
 #[must_use]
 pub fn is_newer(kind: Kind, version: &str, than: &str) -> bool {
     let (Some(a), Some(b)) = (split(kind, version), split(kind, than)) else { return false };
@@ -16,35 +16,41 @@ pub fn is_newer(kind: Kind, version: &str, than: &str) -> bool {
     orders.find(|order| order.is_ne()) == Some(Ordering::Greater)
 }
 
-/// Returns the epoch, the upstream version and the revision.
+/// Returns the epoch, the upstream version and the revision, or `None` if the version has no order.
 fn split(kind: Kind, version: &str) -> Option<[String; 3]> {
     if matches!(kind, Kind::Apt | Kind::Dnf) {
         let (epoch, rest) = version.split_once(':').unwrap_or(("", version));
         let (upstream, revision) = rest.rsplit_once('-').unwrap_or((rest, ""));
         return Some([epoch, upstream, revision].map(str::to_owned));
     }
+
     let version = version.strip_prefix(['v', 'V']).unwrap_or(version);
     let is_hash = version.len() >= 7
         && version.bytes().all(|byte| byte.is_ascii_hexdigit())
         && version.bytes().any(|byte| byte.is_ascii_alphabetic());
+
+    // A tilde before each pre-release word makes the version sort before the final release.
     let ordered =
         ["alpha", "beta", "dev", "pre", "rc", "snapshot"].into_iter().fold(version.to_lowercase(), |it, word| {
             it.replace(&format!("-{word}"), word).replace(&format!(".{word}"), word).replace(word, &format!("~{word}"))
         });
+
     (version.starts_with(|first: char| first.is_ascii_digit()) && !is_hash)
         .then(|| [String::new(), ordered, String::new()])
 }
 
-/// Compares runs of other characters and runs of digits in turn.
+/// Compares two parts of versions as Debian does: it alternates between runs of non-digits and runs of digits.
 fn compare(a: &str, b: &str) -> Ordering {
     let (mut a, mut b) = (a.as_bytes(), b.as_bytes());
     while !a.is_empty() || !b.is_empty() {
         let [text_a, text_b] = [&mut a, &mut b].map(|rest| take(rest, |byte| !byte.is_ascii_digit()));
         let [number_a, number_b] = [&mut a, &mut b].map(|rest| {
+            // Without leading zeros, the longer number is the greater one, so no number has to be parsed.
             take(rest, |byte| byte == b'0');
             let digits = take(rest, |byte| byte.is_ascii_digit());
             (digits.len(), digits)
         });
+
         let order = weights(text_a).cmp(weights(text_b)).then(number_a.cmp(&number_b));
         if order.is_ne() {
             return order;
@@ -53,13 +59,15 @@ fn compare(a: &str, b: &str) -> Ordering {
     Ordering::Equal
 }
 
+/// Removes and returns the leading bytes of `rest` for which `belongs` returns true.
 fn take<'a>(rest: &mut &'a [u8], belongs: impl Fn(u8) -> bool) -> &'a [u8] {
     let run;
     (run, *rest) = rest.split_at(rest.iter().take_while(|&&byte| belongs(byte)).count());
     run
 }
 
-/// A tilde comes before the end, and letters come before other characters.
+/// Returns the sort keys of a run of non-digits. A tilde sorts before the end of the run, and letters sort before other
+/// characters.
 fn weights(text: &[u8]) -> impl Iterator<Item = i32> {
     let weight = |&byte: &u8| match byte {
         b'~' => -1,
@@ -85,6 +93,7 @@ mod tests {
                 }
             }
         }
+
         for (kind, a, b) in
             [(Kind::Dnf, "1:2.0-3", "2.0"), (Kind::Archive, "9f3a1bc", "1"), (Kind::Archive, "new", "1")]
         {

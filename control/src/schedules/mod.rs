@@ -1,14 +1,15 @@
-//! Decides which due times of a schedule start, and which are skipped.
+//! Decides which due times of a schedule start a run, and which are skipped.
 //!
-//! This knows neither cron nor the work. A run is an ordinary request of the schedule's owner.
+//! A schedule is saved work that the server starts at set times or on request. This module knows neither the cron
+//! syntax nor the work itself. Each run is submitted as an ordinary request of the schedule's owner.
 //!
 //! # How to drive it
-//! 1. If [`Progress::claim`] has a run, look its key up among the jobs, and call [`Progress::settle`].
+//! 1. If [`Progress::claim`] returns a run, look for its key among the jobs, and call [`Progress::settle`].
 //! 2. Call [`Progress::poll`]. Save the progress together with an event for each [`Skip`].
 //! 3. If there is a claim now, submit the work under its key, call [`Progress::settle`], and save again.
 //! 4. Repeat after [`Progress::poll_timeout`].
 //!
-//! A due time is saved as taken before its work is submitted, so a crash can lose a run, and never repeats one.
+//! A due time is saved as taken before its work is submitted, so a crash can lose a run, but never repeats one.
 
 mod skip;
 mod spans;
@@ -26,13 +27,13 @@ use crate::model::job::JobId;
 use crate::model::time::{Now, Time};
 use spans::Spans;
 
-/// Longest delay with which a run still starts.
+/// The maximum delay after its due time with which a run still starts.
 pub const DELAY_MAX: Duration = Duration::from_secs(60);
 
-/// Longest time between two looks at the wall clock, which may jump at any moment.
+/// The maximum interval between two polls of the wall clock, which may jump at any moment.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(20);
 
-/// Most missed times that are counted. A clock may jump by decades.
+/// The maximum number of missed due times that are counted. It is limited because a clock may jump by decades.
 pub const COUNTED_MAX: u32 = 10_000;
 
 /// The due times of a schedule.
@@ -41,26 +42,27 @@ pub trait Calendar {
     fn after(&self, time: Time) -> Option<Time>;
 }
 
-/// All that a schedule remembers of its runs. Its JSON is a stored format.
+/// Everything that a schedule remembers of its runs. Its JSON is a stored format.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// The due times up to this one are dealt with. It follows a clock that goes back.
+    /// The time up to which all due times have been handled. If the clock goes back, the cursor goes back with it.
     cursor: Time,
-    /// The due times that had their turn. Missed ones had none, so they still start if the clock returns to them.
+    /// The due times that have had their turn. Missed times are not among them, so they still start if the clock
+    /// returns to them.
     taken: Spans,
     claim: Option<Claim>,
     last_run: Option<Run>,
     last_skip: Option<Skip>,
 }
 
-/// A run whose work may have been submitted.
+/// A run that has been decided on, but whose outcome is not yet known. Its work may or may not have been submitted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
-    /// There is none if somebody asked for the run.
+    /// The due time, or `None` if somebody requested the run.
     pub due: Option<Time>,
-    /// Account in whose name it is submitted.
+    /// The account in whose name the work is submitted.
     pub author: String,
-    /// Key of that request.
+    /// The idempotency key of the request that submits the work.
     pub key: String,
 }
 
@@ -69,22 +71,22 @@ pub struct Claim {
 pub struct Run {
     /// Time of its start.
     pub at: Time,
-    /// There is none if it found nothing to do.
+    /// The run's job, or `None` if the run found nothing to do.
     pub job: Option<JobId>,
 }
 
 /// The facts about a schedule that a poll needs.
 #[derive(Debug, Clone, Copy)]
 pub struct Situation<'a> {
-    /// Tells the schedule from all others, also from earlier ones with its name.
+    /// An id that distinguishes the schedule from all others, including earlier schedules with the same name.
     pub id: &'a str,
-    /// Account in whose name it runs.
+    /// The account in whose name the schedule runs.
     pub owner: &'a str,
-    /// The job of the last run, if that has not ended.
+    /// The job of the last run, if that job has not ended.
     pub open: Option<JobId>,
 }
 
-/// The end of a claim.
+/// The outcome of the attempt to submit a claimed run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     /// The work was accepted. It has no job if there was nothing to do.
@@ -96,12 +98,14 @@ pub enum Outcome {
 }
 
 impl Progress {
-    /// Passes over the due times so far without reporting them: for a new or resumed schedule, or another calendar.
+    /// Passes over all due times up to `now`, without reporting them as skipped. Call this when a schedule is new, is
+    /// resumed, or gets another calendar.
     pub fn begin(&mut self, now: Time) {
         self.cursor = now;
     }
 
-    /// Deals with the due times up to now. Returns those that are skipped, and [claims](Self::claim) one that starts.
+    /// Handles the due times up to now. Returns the times that are skipped, and [claims](Self::claim) the time that
+    /// starts a run, if there is one.
     ///
     /// `now.steady` counts from the start of the server. Nothing that was due before then starts, since the database
     /// may come from a backup that lacks the run.
@@ -109,14 +113,18 @@ impl Progress {
         if self.claim.is_some() || !self.is_due(now.wall, calendar) {
             return Vec::new();
         }
+
         if now.wall < self.cursor {
-            // The clock went back at some moment since the last poll.
+            // The clock went back at some moment since the last poll, so due times within one poll interval may just
+            // have passed.
             self.cursor = before(now.wall, POLL_INTERVAL);
         }
+
         let earliest = self.cursor.max(before(now.wall, DELAY_MAX.min(now.steady)));
         let due = times(calendar, earliest).take_while(|&time| time <= now.wall).last();
         let mut skips = Vec::from_iter(self.missed(now.wall, due, calendar));
         self.cursor = now.wall;
+
         if let Some(due) = due {
             let cause = if self.taken.insert(due, calendar) {
                 situation.open.map(Cause::Overlap)
@@ -131,21 +139,24 @@ impl Progress {
                 }
             }
         }
+
         self.last_skip = skips.last().cloned().or(self.last_skip.take());
         skips
     }
 
-    /// Claims a run that somebody asks for. The same `key` means the same run. An earlier claim must be settled.
+    /// Claims a run that somebody has requested. Requests with the same `key` mean the same run. Any earlier claim must
+    /// have been settled first.
     ///
     /// # Errors
-    /// The job of the last run, which has not ended.
+    /// The job of the last run has not ended. The error is the number of that job.
     pub fn request(&mut self, situation: Situation<'_>, key: String) -> Result<(), JobId> {
         situation.open.map_or(Ok(()), Err)?;
         self.claim = Some(Claim { due: None, author: situation.owner.to_owned(), key });
         Ok(())
     }
 
-    /// Ends the claim. Returns a skip if a due time did not start. Who asked for a run gets the refusal instead.
+    /// Ends the claim with its outcome. Returns a skip if a due time did not start. A requested run yields no skip,
+    /// because the requester gets the refusal directly.
     pub fn settle(&mut self, at: Time, outcome: Outcome) -> Option<Skip> {
         let due = self.claim.take()?.due;
         let cause = match outcome {
@@ -156,6 +167,7 @@ impl Progress {
             Outcome::Refused(reason) => Cause::Refused(reason),
             Outcome::Lost => Cause::Interrupted,
         };
+
         Some(self.last_skip.insert(Skip { at, due: due?, cause }).clone())
     }
 
@@ -169,7 +181,7 @@ impl Progress {
         calendar.after(self.cursor).map_or(POLL_INTERVAL, |due| due.since(now).min(POLL_INTERVAL))
     }
 
-    /// Returns the times after `time` that have not had their turn.
+    /// Returns the due times after `time` that have not had their turn.
     pub fn upcoming(&self, time: Time, calendar: &impl Calendar) -> impl Iterator<Item = Time> {
         let next = move |mut time| loop {
             let due = calendar.after(time)?;
@@ -197,10 +209,12 @@ impl Progress {
         self.last_skip.as_ref()
     }
 
-    /// Counts the due times since the cursor, except the one that is still in time.
+    /// Returns one skip for all due times that were missed since the cursor, or `None` if there are none. `in_time` is
+    /// the due time that can still start, which does not count as missed.
     fn missed(&self, now: Time, in_time: Option<Time>, calendar: &impl Calendar) -> Option<Skip> {
         let mut missed = self.upcoming(self.cursor, calendar).take_while(|&time| time <= now && Some(time) != in_time);
         let due = missed.next()?;
+
         let counted = missed.by_ref().take(COUNTED_MAX as usize - 1);
         let (count, last) = counted.fold((1, due), |(count, _), time| (count + 1, time));
         let has_more = count == COUNTED_MAX && missed.next().is_some();
@@ -208,10 +222,12 @@ impl Progress {
     }
 }
 
+/// Returns all due times that are later than `after`, in order.
 fn times(calendar: &impl Calendar, after: Time) -> impl Iterator<Item = Time> {
     successors(calendar.after(after), |&time| calendar.after(time))
 }
 
+/// Returns the time that is `duration` earlier than `time`, but not before the Unix epoch.
 fn before(time: Time, duration: Duration) -> Time {
     Time(time.0.saturating_sub(Time(0).after(duration).0))
 }

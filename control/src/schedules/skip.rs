@@ -1,4 +1,4 @@
-//! Due times that did not start, and their wording.
+//! Describes the due times of a schedule that did not start a run, and formats the message that explains why.
 
 use std::fmt;
 
@@ -24,18 +24,18 @@ pub struct Skip {
 pub enum Cause {
     /// The server noticed these times too late.
     Missed {
-        /// Their number.
+        /// The number of missed times.
         count: u32,
-        /// The last one. There is none if there were more than were counted.
+        /// The last missed time, or `None` if there were too many to count.
         last: Option<Time>,
     },
-    /// This job of an earlier run had not ended.
+    /// The job of an earlier run, which has this number, had not ended.
     Overlap(JobId),
-    /// The time had its turn before the clock went back.
+    /// The clock went back, and this due time had already had its turn.
     Repeated,
-    /// The request was refused.
+    /// The request that submits the work was refused for this reason.
     Refused(String),
-    /// The server stopped between the claim and the request.
+    /// The server stopped after it had decided to start the run, but before it submitted the work.
     Interrupted,
 }
 
@@ -50,6 +50,7 @@ impl fmt::Display for Skip {
                 write!(f, "skipped the run of {due}: ")?;
             }
         }
+
         match &self.cause {
             Cause::Missed { .. } => f.write_str("the server was stopped or restored, or its clock jumped"),
             Cause::Overlap(job) => write!(f, "job {job} of an earlier run has not ended"),

@@ -1,11 +1,14 @@
-//! A set of due times that stays small.
+//! A compact set of the due times of a schedule, in which consecutive due times are stored as one span.
+//!
+//! A schedule uses it to remember which times have had their turn, so that no run is repeated if the clock goes back.
 
 use serde::{Deserialize, Serialize};
 
 use super::Calendar;
 use crate::model::time::Time;
 
-/// Most spans. Beyond that the earliest two become one, so the set gains times and never loses one.
+/// The maximum number of spans. Beyond that, the earliest two are merged, so the set may gain times but never loses
+/// one.
 const SPANS_MAX: usize = 64;
 
 /// The first and the last time of each unbroken series of due times, in order.
@@ -14,21 +17,23 @@ const SPANS_MAX: usize = 64;
 pub(super) struct Spans(Vec<(Time, Time)>);
 
 impl Spans {
-    /// Returns the end of the span that has this time.
+    /// Returns the end of the span that contains `time`, if there is such a span.
     pub(super) fn end_around(&self, time: Time) -> Option<Time> {
         self.0.iter().find(|&&(first, last)| (first..=last).contains(&time)).map(|&(_, last)| last)
     }
 
-    /// Adds a due time. Returns false if it was there.
+    /// Adds a due time. Returns false if the set already contained it.
     pub(super) fn insert(&mut self, due: Time, calendar: &impl Calendar) -> bool {
         if self.end_around(due).is_some() {
             return false;
         }
+
         let place = self.0.partition_point(|&(first, _)| first < due);
         match self.0[..place].last_mut() {
             Some((_, last)) if calendar.after(*last) == Some(due) => *last = due,
             _ => self.0.insert(place, (due, due)),
         }
+
         if self.0.len() > SPANS_MAX {
             self.0[0].1 = self.0.remove(1).1;
         }

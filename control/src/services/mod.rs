@@ -1,11 +1,12 @@
-//! Stacks and services.
+//! Stacks and services, with which the control plane installs and operates clustered software such as ZooKeeper or
+//! Redis.
 //!
-//! A [`stack`] describes software: its settings, roles and scripts. A [`Service`] is a stack at work in one cluster.
-//! A *member* is one role of it on one host.
+//! A [`stack`] describes software: its settings, roles and scripts. A [`Service`] is an installation of a stack in one
+//! cluster. A *member* is one role of a service on one host.
 //!
-//! A request becomes a [`draft`]. The server renders its templates, and the [fleet](crate::fleet) runs the result as an
-//! [`Operation`]: one exclusive job of [steps](crate::model::step::service). On the host, [`member`] decides what each
-//! step does.
+//! A request becomes a [`draft`] of the changed service, whose templates the server renders. The [fleet](crate::fleet),
+//! which is the server's state machine, runs the result as an [`Operation`]: one exclusive job of
+//! [steps](crate::model::step::service). On the host, [`member`] decides what each step does.
 
 pub mod draft;
 #[doc(hidden)]

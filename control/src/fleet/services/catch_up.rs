@@ -1,4 +1,9 @@
-//! Members whose hosts were absent during a promotion or their own removal. They catch up when the host returns.
+//! Lets the members of a service catch up on a promotion, or on their own removal, that happened while their host was
+//! absent.
+//!
+//! A member is one role of a service on one host. It is *behind* until it has learnt of a promotion, and *departed* if
+//! it has left the service but may still run. When its host connects again, the server starts a job that redirects or
+//! removes the member.
 
 use super::stages::{Cast, work};
 use super::{Fleet, Key, Services, requests};
@@ -9,11 +14,13 @@ use crate::services::draft::Draft;
 use crate::services::{Facts, Kind, Member, Operation, Service, Wanted};
 
 impl Services {
-    /// A step of any job has succeeded on a host of a cluster.
+    /// Records that a member has caught up, if `step` redirected a member that was behind or removed a departed one.
+    /// The fleet calls this for every service step that succeeds, whichever job it belongs to.
     pub(super) fn on_caught_up(&mut self, cluster: &str, host: &str, step: &ServiceStep) {
         let key = (cluster.to_owned(), step.service.clone());
         let is_it = |member: &Member| member.host == host && member.folder() == step.folder(host);
         let Some(service) = self.rows.get(&key) else { return };
+
         if step.verb == Verb::Follow {
             self.change_member(&key, is_it, |member| member.behind = false);
         } else if step.verb == Verb::Dismiss && service.departed.iter().any(is_it) {
@@ -23,12 +30,14 @@ impl Services {
 }
 
 impl Fleet {
-    /// Starts a job for each connected host that has to catch up, once for each of its sessions.
+    /// Starts a job for each connected host that has to catch up, at most once for each of the host's sessions. Does
+    /// nothing while the service has an open operation.
     pub(super) fn catch_up(&mut self, now: Now, key: &Key) {
         let Some(service) = self.services.rows.get(key).filter(|it| !self.services.open.contains_key(&it.operation))
         else {
             return;
         };
+
         let late = service.members.iter().filter(|member| member.behind).chain(&service.departed);
         let hosts: Vec<String> = late.map(|member| member.host.clone()).collect();
         for host in hosts {
@@ -40,19 +49,26 @@ impl Fleet {
         }
     }
 
-    /// Returns the stages that an operation needs first, in case such a job has failed.
+    /// Returns the catch-up stages that must precede an operation's own stages, in case an earlier catch-up job has
+    /// failed.
     pub(super) fn catch_up_before(&self, draft: &Draft, row: &Operation) -> Vec<StageHosts> {
         let Some(service) = draft.based_on.as_ref().filter(|_| row.kind != Kind::Stop) else { return Vec::new() };
+
         let fits = |member: &Member, has_departed: bool| match row.kind {
             Kind::Remove => has_departed,
-            // A promotion does this work itself, and must not wait for it.
+            // A promotion that moves a role redirects the members itself, and must not wait for them to catch up.
             Kind::Promote => super::plan::deposed(draft).is_none() && !has_departed,
             _ => super::plan::chosen(draft).any(|it| it.host == member.host),
         };
+
         self.catch_up_stages(service, fits, service.wanted == Wanted::Running && row.kind.is_rolling())
     }
 
-    /// `fits` gets each late member, and whether it has departed.
+    /// Returns the stages that remove departed members and redirect the members that are behind. Members are left out
+    /// if their host is absent, or if its agent cannot change membership.
+    ///
+    /// `fits` selects the members, and its second argument is true for a departed one. If `starts` is true, the
+    /// redirected members are also started.
     fn catch_up_stages(
         &self,
         service: &Service,
@@ -66,14 +82,19 @@ impl Fleet {
         let behind = service.members.iter().filter(|member| member.behind && fits(member, false));
         let members: Vec<&Member> = behind.filter(is_ready).collect();
         let departed: Vec<&Member> = service.departed.iter().filter(|it| fits(it, true)).filter(is_ready).collect();
+
+        // This operation is never saved. It only supplies the fields of the steps.
         let mut row = requests::operation(Kind::Promote, service.deployment.clone(), service.operation.into());
         row.service.clone_from(&service.name);
         row.folders = requests::folders(members.iter().chain(&departed).copied());
+
         let dismiss = |member: &&Member| work(&row, Verb::Dismiss, &member.role, [&member.host].into_iter());
         let mut stages: Vec<StageHosts> = departed.iter().map(dismiss).collect();
+
         let cast = Cast { operation: &row, members, others: Vec::new() };
         stages.extend([vec![cast.prepare()], cast.each(Verb::Follow, &cast.members)].concat());
         stages.extend(if starts { cast.each(Verb::Start, &cast.members) } else { Vec::new() });
+
         stages.retain(|(_, hosts)| !hosts.is_empty());
         stages
     }

@@ -1,4 +1,8 @@
-//! The stages in which the members of a Redis service compare their data, before any of them stops or starts.
+//! Plans the stages in which the members of a Redis service compare their data, before any of them stops or starts.
+//!
+//! A Redis replica drops its own data when it copies its primary, so an empty or outdated primary would erase it. To
+//! prevent that, the primary reports how far its data goes (the *survey*), and each replica checks that it has nothing
+//! more.
 
 use super::Fleet;
 use super::stages::{script, stage_of, work};
@@ -8,7 +12,8 @@ use crate::services::draft::Draft;
 use crate::services::{Facts, Kind, Member, Operation};
 
 impl Fleet {
-    /// Adds them to the stages of an operation in which `members` take part.
+    /// Inserts the comparison after the first of an operation's `stages`, which prepares the hosts. `members` are the
+    /// members that the operation starts or changes. Does nothing for services other than Redis.
     pub(super) fn add_comparison(
         &self,
         stages: &mut Vec<StageHosts>,
@@ -16,29 +21,37 @@ impl Fleet {
         row: &Operation,
         members: &[&Member],
     ) {
-        // A copy of the built-in stack may have any name. Its hosts know whether it is one.
+        // A copy of the built-in stack may have any name, so Redis is recognised by a setting and a role. The hosts
+        // know for certain whether the stack is such a copy.
         let manifest = &draft.version.recipe.stack.manifest;
         let is_redis = manifest.settings.contains_key("appendfsync") && manifest.role("primary").is_ok();
-        // A change of a stopped service only prepares.
+
+        // A change of a stopped service has a single stage, which only prepares, so it needs no comparison.
         if !is_redis || matches!(row.kind, Kind::Stop | Kind::Remove | Kind::Shrink | Kind::Promote) || stages.len() < 2
         {
             return;
         }
+
         let host = |member: &Member| self.host_in(&draft.cluster, &member.host);
         let is_present = |member: &Member| self.engine.absent_since(&member.host).is_none();
         let compares = |member: &Member| is_present(member) && host(member).is_some_and(|it| Facts::of(it).compares);
         let primary = draft.members.iter().find(|member| member.role == "primary" && compares(member));
         let replicas = members.iter().filter(|member| member.role == "replica");
 
+        // An unasked member can neither compare its data nor set it aside, because its host is absent or its agent is
+        // too old.
         let is_unasked = |it: &&Member| host(it).is_some() && !compares(it) && !(is_present(it) && row.manner.force);
         // After a refused `add`, a member that was never initialised may hold the storage of a removed service.
         let may_have_data = |it: &&Member| it.initialised || row.kind != Kind::Add && !is_present(it);
         let mut survey = row.step(Verb::Survey, "primary");
         survey.unasked =
             draft.members.iter().filter(may_have_data).filter(is_unasked).map(|it| it.host.clone()).collect();
+
         let primary_host = || primary.into_iter().map(|member| &member.host);
         let compare = work(row, Verb::Compare, "replica", replicas.filter(|it| compares(it)).map(|it| &it.host));
 
+        // Agents of release 0.1.2 cannot compare data, so they run a script with simpler checks instead. If the primary
+        // has such an agent, all replicas run the script.
         let is_primary_old = members.iter().any(|member| member.role == "primary" && !compares(member));
         let [old_primary, old_replicas] = ["primary", "replica"].map(|role| {
             let old = members.iter().filter(|it| it.role == role && (is_primary_old || !compares(it)));
@@ -47,7 +60,8 @@ impl Fleet {
 
         stages.splice(1..1, [old_primary, stage_of(row, survey, primary_host()), compare, old_replicas]);
         if matches!(row.kind, Kind::Add | Kind::Start | Kind::Grow | Kind::Replace) {
-            // The primary begins a stream when its first replica connects, and has to note that before it can crash.
+            // The primary begins a new replication stream when its first replica connects. This last check records the
+            // stream before the primary can crash.
             stages.push(work(row, Verb::Verify, "primary", primary_host()));
         }
         stages.retain(|(_, hosts)| !hosts.is_empty());

@@ -1,31 +1,39 @@
-//! Updates a service's list of members from the steps of operations and the reports of hosts.
+//! Updates a service's list of members on the server, as the steps of an operation succeed and as hosts report.
+//!
+//! A member is one role of a service on one host. An operation is a command, such as `grow` or `promote`, that runs as
+//! one job.
 
 use super::{Services, key};
 use crate::model::job::{self, JobId, Task};
 use crate::model::step::service::Verb;
 use crate::services::{Kind, Member, Operation, Service};
 
-/// Most former members that a service remembers, to stop them when their hosts return.
+/// The maximum number of former members that a service remembers, in order to stop them when their hosts connect again.
 const DEPARTED_MAX: usize = 1000;
 
 impl Services {
-    /// A task of an operation's own job has changed.
+    /// Updates the `initialised` or `joining` flag of a member after its task has changed. The task belongs to an
+    /// operation's own job, not to a rollback job.
     pub(super) fn note_progress(&mut self, task: &Task, verb: Verb, role: &str) {
         let (row, is_done) = (&self.open[&task.job].row, task.state == job::State::Successful);
         let change: fn(&mut Member) = match verb {
             Verb::Init if is_done => |member| member.initialised = true,
-            // From now on the others may know it, so only `shrink` can drop it.
+            // Once the order to join has been issued, the other members may know this one, so only `shrink` may drop
+            // it.
             Verb::Join if task.order_number.is_some() => |member| member.initialised = true,
             Verb::Await if is_done => |member| member.joining = false,
             _ => return,
         };
+
         self.change_member(&key(row), |member| member.host == task.host && member.role == role, change);
     }
 
-    /// Changes a member, and saves its service if that made a difference.
+    /// Applies `change` to the first member for which `is_it` returns true, and saves the service if that made a
+    /// difference.
     pub(super) fn change_member(&mut self, key: &super::Key, is_it: impl Fn(&Member) -> bool, change: fn(&mut Member)) {
         let members = self.rows.get(key).map_or(&[][..], |service| &service.members);
         let Some((at, before)) = members.iter().enumerate().find(|(_, member)| is_it(member)) else { return };
+
         let mut after = before.clone();
         change(&mut after);
         if after != *before {
@@ -33,13 +41,17 @@ impl Services {
         }
     }
 
-    /// Gives a service the members and files of its operation. Nothing is rolled back after this.
+    /// Carries out an operation's pending switch: the service takes on the operation's members, roles and files.
+    /// Nothing is rolled back after this point.
     pub(super) fn switch(&mut self, id: JobId) {
         let row = self.open[&id].row.clone();
         let Some(switch) = &row.switch else { return };
+
         let mut notes = Vec::new();
         self.change_service(&key(&row), |service| {
+            // The highest id is remembered before any member leaves, so that ids are never reused.
             service.last_member = service.last_member.max(service.members.last().map(|member| member.id));
+
             let left = service.members.extract_if(.., |member| switch.leaving.contains(&member.id));
             for member in left.filter(|member| row.skipped.contains(&member.host)) {
                 let Member { host, role, .. } = &member;
@@ -47,7 +59,9 @@ impl Services {
                 service.departed.push(member);
             }
             service.departed.drain(..service.departed.len().saturating_sub(DEPARTED_MAX));
+
             let manifest = &row.target.version.recipe.stack.manifest;
+            // After a promotion, all members in the successor role, such as Redis replicas, have yet to learn of it.
             let successor = switch.moved.iter().find_map(|it| manifest.role(&it.role).ok()?.successor.as_ref());
             for member in &mut service.members {
                 if let Some(moved) = switch.moved.iter().find(|moved| moved.id == member.id) {
@@ -56,10 +70,12 @@ impl Services {
                 member.behind |= Some(&member.role) == successor;
                 member.replacing &= switch.leaving.is_empty();
             }
+
             if service.deployment != row.target {
                 (service.deployment, service.revision) = (row.target.clone(), id);
             }
         });
+
         self.change_operation(id, |row| {
             (row.switch, row.debts) = (None, Vec::new());
             row.notes.extend(notes);
@@ -67,12 +83,15 @@ impl Services {
     }
 }
 
-/// Drops the new members on which an operation has started nothing, since they must not hinder later ones. Returns
-/// whether a `grow` has added others.
+/// After a `grow` or `replace`, drops the new members on which the operation has started nothing, so that they do not
+/// hinder later operations.
+///
+/// Returns true if the operation is a `grow` and at least one of its new members remains.
 pub(super) fn drop_unused(service: &mut Service, row: &Operation) -> bool {
     if !matches!(row.kind, Kind::Grow | Kind::Replace) {
         return false;
     }
+
     let is_new = |member: &Member| !service.deployment.fingerprints.contains_key(&member.key());
     service.members.retain(|member| member.initialised || !is_new(member));
     row.kind == Kind::Grow && service.members.iter().any(is_new)

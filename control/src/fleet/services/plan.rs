@@ -1,4 +1,8 @@
-//! The job of an operation: who takes part, and in which stages.
+//! Plans the job of an operation on a service: which members take part, and which stages run in which order.
+//!
+//! A member is one role of a service on one host, and a `Draft` describes the service as it should be after the
+//! operation. An operation that adds, removes or promotes members has a *switch*, the point between two stages at which
+//! the new members and roles take effect.
 
 use super::Fleet;
 use super::stages::{Cast, stage_of};
@@ -18,7 +22,8 @@ pub(super) fn chosen(draft: &Draft) -> impl Iterator<Item = &Member> {
     })
 }
 
-/// Returns the other members that learn of it, if their hosts are connected.
+/// Returns the other members that an operation informs by running one of their scripts, provided that their hosts are
+/// connected.
 pub(super) fn informed(draft: &Draft) -> impl Iterator<Item = &Member> {
     let manifest = &draft.version.recipe.stack.manifest;
     let listens = move |member: &Member| {
@@ -29,27 +34,32 @@ pub(super) fn informed(draft: &Draft) -> impl Iterator<Item = &Member> {
         };
         scripts.iter().any(|script| manifest.has(&member.role, *script))
     };
+
     draft.members.iter().filter(move |it| !draft.named.contains(&it.id) && is_in(draft, it) && listens(it))
 }
 
-/// Returns false for what a failed `grow` has left, if only a repeated one can start it.
+/// Returns whether a member is a full part of the service. Returns false for a member that a failed `grow` has left
+/// behind, if only a repeated `grow` can start it.
 fn is_in(draft: &Draft, member: &Member) -> bool {
     let role = draft.version.recipe.stack.manifest.role(&member.role);
     let has_files = draft.kept.as_ref().is_none_or(|kept| kept.fingerprints.contains_key(&member.key()));
     has_files && !(member.joining && role.is_ok_and(Role::has_admission))
 }
 
-/// Returns the member whose role a promotion gives to another, unless that has happened.
+/// Returns the member that loses its role in a promotion. Returns `None` for other operations, and for a repeated
+/// promotion whose roles have already been exchanged.
 pub(super) fn deposed(draft: &Draft) -> Option<&Member> {
     moved(draft).find(|member| !draft.named.contains(&member.id))
 }
 
+/// Returns the members whose role a promotion changes, with their new roles.
 fn moved(draft: &Draft) -> impl Iterator<Item = &Member> {
     let before = draft.based_on.iter().flat_map(|service| &service.members).filter(|_| draft.kind == Kind::Promote);
     draft.members.iter().zip(before).filter(|(new, old)| new.role != old.role).map(|(new, _)| new)
 }
 
-/// Returns the stage of one member.
+/// Returns a stage that runs a step on one member. `subject` is another member that the step concerns, such as the
+/// member that leaves.
 fn single(row: &Operation, verb: Verb, member: &Member, subject: Option<&Member>) -> StageHosts {
     let subject = subject.map(|Member { host, id, address, offset, .. }| Subject {
         host: host.clone(),
@@ -62,15 +72,17 @@ fn single(row: &Operation, verb: Verb, member: &Member, subject: Option<&Member>
 }
 
 impl Fleet {
-    /// Returns the stages of an operation's own job, and the point at which its members change.
+    /// Returns the stages of an operation's own job, and its switch if the operation changes members or roles.
     pub(super) fn plan(&self, draft: &Draft, row: &Operation) -> Result<(Vec<StageHosts>, Option<Switch>), String> {
         let is_present = |member: &&Member| !row.skipped.contains(&member.host);
         let others = informed(draft).filter(is_present).collect();
         let cast = Cast { operation: row, members: chosen(draft).filter(is_present).collect(), others };
         let is_stopped = draft.based_on.as_ref().is_some_and(|service| service.wanted == Wanted::Stopped);
-        // The stages up to the switch, and those after it.
+
+        // `stages` run before the switch, and `rest` after it.
         let (mut stages, mut rest) = (vec![cast.prepare()], Vec::new());
         stages.retain(|(_, hosts)| !hosts.is_empty());
+
         match row.kind {
             Kind::Stop => stages = cast.each(Verb::Stop, &cast.members).into_iter().rev().collect(),
             Kind::Remove => stages = cast.each(Verb::Remove, &cast.members).into_iter().rev().collect(),
@@ -91,9 +103,13 @@ impl Fleet {
             _ if is_stopped => {}
             _ => stages.extend(cast.roll()),
         }
+
+        // The next two calls insert their stages after the preparation, so they must come before the catch-up stages
+        // are put in front.
         self.add_comparison(&mut stages, draft, row, &cast.members);
         self.add_voters(&mut stages, draft, row);
         stages.splice(..0, self.catch_up_before(draft, row));
+
         let switch = Switch {
             stage: u32::try_from(stages.len()).unwrap_or(u32::MAX),
             leaving: draft.leaving.iter().map(|member| member.id).collect(),
@@ -107,29 +123,38 @@ impl Fleet {
         draft.based_on.as_ref().is_some_and(|service| self.member_report(service, member).state == State::Healthy)
     }
 
-    /// Dead members leave first, since they burden a quorum. Healthy ones leave when the new ones have joined.
+    /// Returns the stages in which members join and leave.
+    ///
+    /// Unhealthy members whose role has `leave.sh` leave first, because they burden a quorum. The others leave after
+    /// the new members have joined.
     fn resize(&self, draft: &Draft, cast: &Cast<'_>) -> Result<Vec<StageHosts>, String> {
         let (row, manifest) = (cast.operation, &draft.version.recipe.stack.manifest);
         let has_admission = |it: &&Member| it.joining && manifest.role(&it.role).is_ok_and(Role::has_admission);
         let (admitted, plain): (Vec<&Member>, Vec<&Member>) = cast.members.iter().copied().partition(has_admission);
         let (late, early): (Vec<&Member>, Vec<&Member>) =
             draft.leaving.iter().partition(|it| self.is_healthy(draft, it) || !manifest.has(&it.role, Script::Leave));
+
         let mut stages = if cast.members.is_empty() { Vec::new() } else { cast.rotate() };
         for member in early {
             stages.extend(self.take_out(draft, row, member, &cast.others)?);
         }
+
+        // Members that must be made known to the others join one at a time. The remaining new members start together.
         for member in admitted {
             let verbs = [Verb::Join, Verb::Replace, Verb::Admit, Verb::Await];
             stages.extend(verbs.map(|verb| single(row, verb, member, None)));
         }
         stages.extend(cast.start(&plain));
+
         for member in late {
             stages.extend(self.take_out(draft, row, member, &[&cast.others[..], &cast.members].concat())?);
         }
+
         Ok(stages)
     }
 
-    /// Returns the stages in which a member leaves. One of those that stay runs `leave.sh`.
+    /// Returns the stages in which a member leaves. If its role has `leave.sh`, one of the `staying` members of that
+    /// role runs the script, preferably a healthy one.
     fn take_out(
         &self,
         draft: &Draft,
@@ -140,32 +165,37 @@ impl Fleet {
         let Member { host, role, .. } = member;
         let own = |verb| (!row.skipped.contains(host)).then(|| single(row, verb, member, None));
         let mut stages = Vec::from_iter(own(Verb::Spare).filter(|_| !member.joining));
+
         if draft.version.recipe.stack.manifest.has(role, Script::Leave) {
             let peers = staying.iter().filter(|peer| peer.role == *role);
             let peer = peers.min_by_key(|peer| !self.is_healthy(draft, peer));
             let peer = peer.ok_or_else(|| format!("no other {role} is connected that could take {host} out"))?;
             stages.push(single(row, Verb::Leave, peer, Some(member)));
         }
+
         stages.extend(own(Verb::Dismiss));
         Ok(stages)
     }
 }
 
-/// Returns the stages up to the change of roles, and those after it.
+/// Returns the stages of a promotion as two lists: those up to the change of roles, and those after it.
 fn promote(draft: &Draft, cast: &Cast<'_>) -> [Vec<StageHosts>; 2] {
     let row = cast.operation;
     let Some(new) = cast.members.iter().find(|member| draft.named.contains(&member.id)) else {
         return Default::default();
     };
+
     let manifest = &draft.version.recipe.stack.manifest;
     let successor = manifest.role(&new.role).ok().and_then(|role| role.successor.as_ref());
     let followers: Vec<&Member> = cast.members.iter().copied().filter(|it| Some(&it.role) == successor).collect();
+
     let (mut before, mut after) = (Vec::new(), Vec::new());
     if let Some(old) = deposed(draft) {
         before.extend((!row.skipped.contains(&old.host)).then(|| single(row, Verb::Hold, old, None)));
         before.push(single(row, Verb::Promote, new, Some(old)));
         after = cast.each(Verb::Follow, &followers);
     }
+
     after.extend([cast.rotate(), cast.each(Verb::Start, &followers), cast.reload()].concat());
     after.extend([cast.each(Verb::Await, &followers), cast.each(Verb::Await, &[new])].concat());
     [before, after]

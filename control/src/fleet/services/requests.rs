@@ -1,4 +1,7 @@
-//! Admitting and beginning operations.
+//! Checks a request for an operation on a service, such as `add`, `set` or `stop`, and begins the operation's job.
+//!
+//! The request carries a `Draft`, which describes the service as it should be afterwards. It is refused if the service
+//! is busy or has changed meanwhile, if a dependency forbids it, or if the hosts of its members cannot take part.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,21 +19,26 @@ use crate::services::{
     Deployment, Facts, Kind, LEVEL, MEMBERS_PER_HOST_MAX, Member, Operation, Script, Service, State, Wanted,
 };
 
+/// Returns a refusal of the kind `Conflict`, which also says that nothing was started.
 fn conflict(detail: &str) -> Refusal {
     refuse(Problem::Conflict, format!("{detail}. Nothing was started"))
 }
 
 impl Fleet {
+    /// Begins the requested operation, and answers request `id` with the number of its job or with a refusal.
     pub(in crate::fleet) fn on_service_request(&mut self, now: Now, id: u64, begin: Begin) {
         let operation = self.begin(now, begin);
         self.engine.answer(id, operation.map(Answer::Job));
     }
 
+    /// Checks a request, starts its job and returns the job's number. A request that repeats an idempotency key returns
+    /// the earlier job instead.
     fn begin(&mut self, now: Now, begin: Begin) -> Result<JobId, Refusal> {
         let Begin { draft, deployment, ticket, key: request_key, former } = begin;
         if let Some(id) = self.engine.replay(&draft.author, request_key.as_ref(), former)? {
             return Ok(id);
         }
+
         let (superseded, skipped) = self.admit(&draft)?;
         let concerned = || draft.members.iter().chain(&draft.leaving);
         let hosts: BTreeSet<&String> = concerned().map(|member| &member.host).collect();
@@ -47,15 +55,21 @@ impl Fleet {
             outdated: hosts.into_iter().filter(is_outdated).cloned().collect(),
             ..operation(draft.kind, deployment, ticket)
         };
+
         check_agents(&draft, &row)?;
         let (stages, switch) = self.plan(&draft, &row).map_err(|detail| conflict(&detail))?;
         row.switch = switch;
         self.engine.check_room(stages.iter().map(|(_, hosts)| hosts.len()).sum())?;
+
+        // All checks have passed, so a waiting rollback that this operation replaces can now be abandoned.
         superseded.into_iter().for_each(|id| self.end_operation(now, id, update::State::Inconsistent));
+
         let name = format!("service {} {}", draft.kind.name(), draft.name);
         row.id = self.engine.submit_steps(now, &draft.author, name.clone(), request_key, true, stages);
         self.record(now, &draft.author, "service.started", Some(row.id), None, name);
         self.save_service(draft, &row);
+
+        // A switch, which changes the service's members, takes effect at once if no stage precedes it.
         let (id, has_switched) = (row.id, row.switch.as_ref().is_some_and(|switch| switch.stage == 0));
         self.services.changes.push_back(ServiceChange::Operation(Box::new(row.clone())));
         self.services
@@ -67,15 +81,19 @@ impl Fleet {
         Ok(id)
     }
 
-    /// Saves what holds from the beginning of an operation.
+    /// Saves the changes to a service that take effect as soon as its operation begins. Creates the service if it is
+    /// new.
     fn save_service(&mut self, draft: Draft, operation: &Operation) {
         let Draft { kind, cluster, name, mut members, leaving, uses, version, based_on, .. } = draft;
-        // Members leave and change their roles only at the operation's switch.
+
+        // Members leave and change their roles only later, at the operation's switch. Until then the saved list keeps
+        // the leaving members and the old roles.
         members.extend(leaving);
         members.sort_by_key(|member| member.id);
         if let Some(before) = based_on.filter(|_| kind == Kind::Promote) {
             members.iter_mut().zip(&before.members).for_each(|(member, old)| member.set_role(&old.role));
         }
+
         let key = key(operation);
         let new = Service {
             cluster,
@@ -93,6 +111,7 @@ impl Fleet {
             departed: Vec::new(),
         };
         let is_new_version = version.number > self.services.rows.entry(key.clone()).or_insert(new).last_version;
+
         self.services.change_service(&key, |service| {
             (service.members, service.operation) = (members, operation.id);
             service.uses = uses.into_iter().map(|(stack, used)| (stack, used.name)).collect();
@@ -108,12 +127,14 @@ impl Fleet {
                 _ => {}
             }
         });
+
         if is_new_version {
             self.services.changes.push_back(ServiceChange::Version(key, Box::new(version)));
         }
     }
 
-    /// Returns the waiting rollback that a draft replaces, and the hosts that it leaves out.
+    /// Checks that the operation of a draft may begin. Returns the number of the operation whose waiting rollback it
+    /// replaces, if any, and the hosts that it leaves out.
     fn admit(&self, draft: &Draft) -> Result<(Option<JobId>, Vec<String>), Refusal> {
         let (own, name): (Key, _) = ((draft.cluster.clone(), draft.name.clone()), &draft.name);
         let open = self.services.open.values().find(|open| key(&open.row) == own);
@@ -129,13 +150,17 @@ impl Fleet {
                 return Err(conflict(&format!("{name} is busy with `{kind}`, job {id}: {remedy}")));
             }
         }
+
         if self.services.rows.get(&own) != draft.based_on.as_ref() {
             return Err(conflict(&format!("{name} has just been changed by another request: look at it, and retry")));
         }
+
         self.check_dependencies(draft)?;
         Ok((open.map(|open| open.row.id), self.check_member_hosts(draft)?))
     }
 
+    /// Refuses to stop or remove a service that another service needs, and to add or start a service whose dependencies
+    /// are stopped or unhealthy.
     fn check_dependencies(&self, draft: &Draft) -> Result<(), Refusal> {
         let (name, neighbours) = (&draft.name, self.services.rows.values().filter(|it| it.cluster == draft.cluster));
         let mut users = neighbours.filter(|service| service.uses.values().any(|used| used == name));
@@ -148,12 +173,14 @@ impl Fleet {
         if let Some(Service { name: user, .. }) = user {
             return Err(conflict(&format!("{user} uses {name}: {verb} {user} first")));
         }
+
         for used in draft.uses.values().filter(|_| matches!(draft.kind, Kind::Add | Kind::Start)) {
             let other = &used.name;
             let service = self.services.rows.get(&(draft.cluster.clone(), other.clone()));
             let Some(service) = service.filter(|service| service.wanted == Wanted::Running) else {
                 return Err(conflict(&format!("{name} needs {other}, which is stopped: start it first")));
             };
+
             let present = service.members.iter().filter(|it| self.host_in(&draft.cluster, &it.host).is_some());
             let ill = present.filter(|member| self.member_report(service, member).state != State::Healthy);
             if let Some(hosts) = list_hosts(ill.map(|member| &member.host)).filter(|_| !draft.manner.force) {
@@ -161,11 +188,14 @@ impl Fleet {
                 return Err(conflict(&format!("{name} needs {other}, which is not healthy on {hosts}: {remedy}")));
             }
         }
+
         Ok(())
     }
 
-    /// Refuses hosts that cannot take part. Returns those that are left out.
+    /// Refuses the operation if the hosts of its members cannot take part. Otherwise returns the absent and removed
+    /// hosts that the operation leaves out.
     fn check_member_hosts(&self, draft: &Draft) -> Result<Vec<String>, Refusal> {
+        // A promotion does not need the host of the former primary, which may be dead.
         let is_deposed = |member: &&Member| deposed(draft).is_some_and(|old| old.id == member.id);
         let needed: BTreeSet<&String> = chosen(draft).filter(|it| !is_deposed(it)).map(|it| &it.host).collect();
         let all = chosen(draft).chain(informed(draft)).chain(&draft.leaving);
@@ -173,10 +203,13 @@ impl Fleet {
         let is_removed = |host: &String| self.host_in(&draft.cluster, host).is_none();
         let is_away = |host: &&String| is_removed(host) || self.engine.absent_since(host).is_some();
         let (skipped, present): (Vec<&String>, Vec<&String>) = hosts.into_iter().partition(is_away);
+
         let refuse_any = |hosts: Vec<&String>, problem: &str, remedy: &str| match list_hosts(hosts.into_iter()) {
             Some(hosts) => Err(conflict(&format!("{problem} {hosts}: {remedy}"))),
             None => Ok(()),
         };
+
+        // The hosts that the request names must be connected, even with `--skip-absent`.
         let named = draft.members.iter().filter(|it| draft.kind == Kind::Add || draft.named.contains(&it.id));
         let named: BTreeSet<&String> = named.map(|member| &member.host).collect();
         let absent = || skipped.iter().copied().filter(|host| needed.contains(host));
@@ -185,25 +218,29 @@ impl Fleet {
             let remedy = "start the agent there, or use --skip-absent";
             refuse_any(absent().filter(|host| !is_removed(host)).collect(), "no connection to", remedy)?;
         }
+
         let is_ending = matches!(draft.kind, Kind::Stop | Kind::Remove | Kind::Shrink);
         if present.is_empty() && !is_ending {
             refuse_any(skipped.clone(), "no connection to", "start an agent there")?;
         }
+
         let rows = present.iter().filter_map(|host| self.engine.host_row(host));
         let new = rows.clone().filter(|host| host.facts.is_empty());
         refuse_any(new.map(|host| &host.name).collect(), "no facts yet from", "try again in a moment")?;
         let old = rows.filter(|host| Facts::of(host).stacks < LEVEL).map(|host| &host.name).collect();
         refuse_any(old, "the agent cannot run services on", "it needs a newer version, on the host itself")?;
+
         let others = self.services.rows.values().filter(|it| it.cluster == draft.cluster && it.name != draft.name);
         let all: Vec<&Member> = others.flat_map(|service| &service.members).chain(&draft.members).collect();
         let is_full = |host: &&String| all.iter().filter(|it| it.host == **host).count() > MEMBERS_PER_HOST_MAX;
         let full = present.into_iter().filter(is_full).collect();
         refuse_any(full, &format!("more than {MEMBERS_PER_HOST_MAX} members would be on"), "choose other hosts")?;
+
         Ok(skipped.into_iter().cloned().collect())
     }
 }
 
-/// Refuses agents that cannot do their part in a change of membership.
+/// Refuses the operation if an agent is too old for its part in a change of membership.
 fn check_agents(draft: &Draft, row: &Operation) -> Result<(), Refusal> {
     let manifest = &draft.version.recipe.stack.manifest;
     let needs_new = |member: &&Member| {
@@ -211,13 +248,14 @@ fn check_agents(draft: &Draft, row: &Operation) -> Result<(), Refusal> {
         is_admitted || row.kind == Kind::Promote || member.folder() != member.role
     };
     let runs_leave = |member: &&Member| !draft.leaving.is_empty() && manifest.has(&member.role, Script::Leave);
+
     let needed = chosen(draft).filter(needs_new).chain(informed(draft).filter(runs_leave)).chain(&draft.leaving);
     let old = needed.map(|it| &it.host).filter(|host| row.outdated.contains(host) && !row.skipped.contains(host));
     let refusal = |hosts| conflict(&format!("the agent on {hosts} is too old for this: upgrade it"));
     list_hosts(old.collect::<BTreeSet<_>>().into_iter()).map_or(Ok(()), |hosts| Err(refusal(hosts)))
 }
 
-/// Returns an operation that has not begun, without its service and author.
+/// Returns an operation that has not begun. Its number, cluster, service and author are left for the caller to fill in.
 pub(super) fn operation(kind: Kind, target: Deployment, ticket: Ticket) -> Operation {
     Operation {
         id: 0,
@@ -244,7 +282,8 @@ pub(super) fn operation(kind: Kind, target: Deployment, ticket: Ticket) -> Opera
     }
 }
 
-/// Returns, by role and host, the folders that have the name of another role.
+/// Returns, by role and host, the names of the members' folders that differ from their role. Such folders exist because
+/// a promotion changes a member's role without renaming its folder.
 pub(super) fn folders<'a>(members: impl Iterator<Item = &'a Member>) -> BTreeMap<String, BTreeMap<String, String>> {
     let mut folders = BTreeMap::<_, BTreeMap<_, _>>::new();
     for member in members.filter(|member| member.folder() != member.role) {

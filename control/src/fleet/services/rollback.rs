@@ -1,4 +1,7 @@
-//! Rollback jobs for the members that owe a restore.
+//! Rolls back a failed operation on a service.
+//!
+//! Each member that the operation may have changed has a `Debt`: it owes a restore. The server starts rollback jobs for
+//! these members, with growing delays, until each of them is restored or has failed too often.
 
 use std::time::Duration;
 
@@ -10,52 +13,59 @@ use crate::model::time::Now;
 use crate::model::update::State;
 use crate::services::Debt;
 
-/// Time before a rollback job is repeated. It doubles each time.
+/// The initial delay before a rollback job is repeated. The delay doubles each time, up to `RETRY_MAX`.
 const RETRY: Duration = Duration::from_secs(5);
 const RETRY_MAX: Duration = Duration::from_secs(300);
 
-/// Number of failed restores after which a member is given up.
+/// The number of failed restores after which the server gives up on a member.
 const FAILURES_MAX: u32 = 3;
 
-/// A rollback is deferred after so long without a session of any host that owes.
+/// A rollback is marked as deferred once all hosts that owe a restore have been disconnected for this long.
 const ABSENCE: Duration = Duration::from_secs(15);
 
-/// Most rollback jobs that an operation lists.
+/// The maximum number of rollback jobs that an operation lists. Older jobs are dropped from the list.
 const JOBS_MAX: usize = 10;
 
 impl Services {
+    /// Records the outcome of a member's restore in operation `id`. A success clears the member's debt.
     pub(super) fn on_undo_ended(&mut self, id: JobId, task: &Task, role: &str) {
         self.change_operation(id, |row| {
             let Some(at) = row.debts.iter().position(|debt| debt.host == task.host && debt.role == role) else {
                 return;
             };
+
             let debt = &mut row.debts[at];
             if task.state == job::State::Successful {
                 row.debts.remove(at);
             } else if task.exit_code == Some(LATER.into()) {
                 (debt.reason, row.deferred) = (Some("not safe to stop yet".to_owned()), true);
             } else {
+                // Only a failure that the host itself has reported counts towards `FAILURES_MAX`.
                 debt.failures += u32::from(task.state == job::State::Failed && task.reported_at.is_some());
                 debt.reason.clone_from(&task.reason);
             }
         });
     }
 
-    /// A rollback job has ended.
+    /// Sets the earliest time of the next rollback job of operation `id`, after its previous one has ended.
     pub(super) fn postpone(&mut self, now: Now, id: JobId) {
         let Some(open) = self.open.get_mut(&id) else { return };
         open.retry_at = now.steady + RETRY_MAX.min(RETRY * (1 << open.attempts.min(8)));
         open.attempts = open.attempts.saturating_add(1);
     }
 
-    /// A host that returns may be what a rollback waits for, as a debtor or for the quorum.
+    /// Re-examines waiting rollbacks when a member's host connects, disconnects or is removed. A rollback may be
+    /// waiting for that host, either because the host owes a restore or because the quorum needs it.
     pub(super) fn on_event(&mut self, event: &Event) {
+        // A new session entitles the host to another catch-up job.
         if event.what == What::HostConnected {
             self.caught_up.retain(|(host, _)| Some(host) != event.host.as_ref());
         }
+
         if !matches!(event.what, What::HostConnected | What::HostDisconnected | What::HostRemoved) {
             return;
         }
+
         for (&id, open) in self.open.iter_mut().filter(|(_, open)| open.row.state == State::RollingBack) {
             let members = self.rows.get(&super::key(&open.row)).map_or(&[][..], |service| &service.members);
             if members.iter().any(|member| Some(&member.host) == event.host.as_ref()) {
@@ -67,36 +77,44 @@ impl Services {
 }
 
 impl Fleet {
-    /// Goes on with a failed operation that has no open job.
+    /// Advances a failed operation that has no open job: starts the next rollback job, waits, or ends the operation.
     pub(super) fn roll_service_back(&mut self, now: Now, id: JobId, reason: String) {
         let row = &self.services.open[&id].row;
         if row.state == State::Running && row.debts.is_empty() {
             return self.end_operation(now, id, State::Failed);
         }
+
+        // The debts of hosts that have left the cluster are dropped.
         let is_present = |debt: &&Debt| self.host_in(&row.cluster, &debt.host).is_some();
         let debts: Vec<Debt> = row.debts.iter().filter(is_present).cloned().collect();
         if row.state == State::Running {
             self.record(now, "server", "service.rolling_back", Some(id), None, reason);
         }
         self.services.change_operation(id, |row| (row.state, row.debts) = (State::RollingBack, debts));
+
         let open = &self.services.open[&id];
         let owing = open.row.debts.iter().filter(|debt| debt.failures < FAILURES_MAX);
         let connected: Vec<&Debt> =
             owing.clone().filter(|debt| self.engine.absent_since(&debt.host).is_none()).collect();
+
+        // The value matched is the time of the latest disconnection among the hosts that owe a restore.
         let wake_at = match owing.filter_map(|debt| self.engine.absent_since(&debt.host)).max() {
             _ if !connected.is_empty() && open.retry_at <= now.steady => {
                 let (author, stages) = (open.row.author.clone(), stages::backward(&open.row, &connected));
                 let name = format!("roll back service {} (job {id})", open.row.service);
-                // It is not exclusive, so no queue delays it.
+                // The job is not exclusive, so it does not wait behind other jobs.
                 let job = self.engine.submit_steps(now, &author, name, None, false, stages);
+
                 self.services.open.entry(id).and_modify(|open| open.job = Some(job));
                 return self.services.change_operation(id, |row| {
                     row.rollbacks.drain(..row.rollbacks.len().saturating_sub(JOBS_MAX - 1));
                     row.rollbacks.push(job);
                 });
             }
+
             _ if !connected.is_empty() => open.retry_at,
             Some(since) if since + ABSENCE > now.steady => since + ABSENCE,
+
             Some(_) => {
                 return self.services.change_operation(id, |row| {
                     let absent = row.debts.iter_mut().filter(|debt| debt.failures < FAILURES_MAX);
@@ -104,9 +122,11 @@ impl Fleet {
                     row.deferred = true;
                 });
             }
+
             None if open.row.debts.is_empty() => return self.end_operation(now, id, State::RolledBack),
             None => return self.end_operation(now, id, State::Inconsistent),
         };
+
         self.services.open.entry(id).and_modify(|open| open.wake_at = Some(wake_at));
     }
 }

@@ -1,4 +1,7 @@
-//! The stages of an operation's jobs.
+//! Builds the stages of the jobs that carry out an operation on a service, or roll it back.
+//!
+//! Each stage runs one step on the hosts of some members, where a member is one role of the service on one host. This
+//! module also sets each stage's time limit, and how many hosts run it at once.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,21 +13,22 @@ use crate::model::step::Step;
 use crate::model::step::service::{Pass, ServiceStep, Verb};
 use crate::services::{Debt, Kind, Manner, Member, Operation, Script};
 
-/// Most hosts that prepare at once. They all download from the server.
+/// The maximum number of hosts that prepare at once. It is limited because they all download from the server.
 const PREPARING_MAX: u32 = 32;
 
-/// Time that a step needs beside those of its operation: for stopping twice, single checks, and the disk.
+/// The time that a step gets in addition to its operation's time limits. It allows for stopping a member twice, for
+/// single health checks, and for the disk.
 const MARGIN: Duration = Duration::from_secs(600);
 
-/// Most checks of a step that are outside its other time limits.
+/// The maximum number of health checks that a step runs outside its other time limits.
 const LATE_CHECKS: u32 = 12;
 
 /// The members that take part in an operation. Their hosts are connected.
 pub(super) struct Cast<'a> {
     pub(super) operation: &'a Operation,
-    /// Those that it starts, changes or stops.
+    /// The members that the operation starts, changes or stops.
     pub(super) members: Vec<&'a Member>,
-    /// The others that learn of it.
+    /// The members that are only informed of the operation, by running one of their scripts.
     pub(super) others: Vec<&'a Member>,
 }
 
@@ -33,15 +37,17 @@ impl<'a> Cast<'a> {
         [&self.members[..], &self.others].concat()
     }
 
+    /// Returns the stage in which all hosts store the new files and install the software.
     pub(super) fn prepare(&self) -> StageHosts {
         work(self.operation, Verb::Prepare, "", self.all().into_iter().map(|member| &member.host))
     }
 
-    /// Returns a stage for each role.
+    /// Returns one stage for each role that occurs among `members`, in the order of the stack's roles.
     pub(super) fn each(&self, verb: Verb, members: &[&Member]) -> Vec<StageHosts> {
         self.in_pass(verb, Pass::All, members)
     }
 
+    /// Like `each`, but `pass` restricts the step to some of the members, such as the slow ones.
     fn in_pass(&self, verb: Verb, pass: Pass, members: &[&Member]) -> Vec<StageHosts> {
         let of = |role| {
             let hosts = members.iter().filter(|member| member.role == role).map(|member| &member.host);
@@ -60,12 +66,13 @@ impl<'a> Cast<'a> {
         self.each(Verb::Rotate, &self.with(Script::Rotate, &self.all()))
     }
 
-    /// Returns the stages in which members learn who else there is, without a restart.
+    /// Returns the stages in which members load the new list of members, without a restart.
     pub(super) fn reload(&self) -> Vec<StageHosts> {
         self.each(Verb::Reload, &self.with(Script::Reload, &self.all()))
     }
 
-    /// Returns the stages that start members. All of a role start before any is checked, because a quorum needs that.
+    /// Returns the stages that initialise and start members, role by role. All members of a role start before any of
+    /// them is checked, because a quorum can only form that way.
     pub(super) fn start(&self, members: &[&Member]) -> Vec<StageHosts> {
         let Operation { kind, manner, .. } = self.operation;
         let of = |role| {
@@ -75,25 +82,33 @@ impl<'a> Cast<'a> {
             let start = if *kind == Kind::Add { Verb::Replace } else { Verb::Start };
             [self.each(Verb::Init, &new), self.each(start, &own), self.each(Verb::Await, &own)].concat()
         };
+
         roles(self.operation).flat_map(of).collect()
     }
 
-    /// Returns the stages of a change that rolls through the members. Those that lead come last.
+    /// Returns the stages of a rolling change, which restarts the members in turn.
+    ///
+    /// Unhealthy members change first, then members whose checks time out, then the rest role by role. Leaders change
+    /// last.
     pub(super) fn roll(&self) -> Vec<StageHosts> {
         let (members, leaders) = (&self.members, self.with(Script::Leader, &self.members));
         let (may_lead, rest): (Vec<&Member>, Vec<&Member>) =
             members.iter().partition(|member| leaders.iter().any(|it| it.id == member.id));
         let is_current = |member: &&Member| !self.operation.outdated.contains(&member.host);
         let current: Vec<&Member> = members.iter().copied().filter(|it| is_current(it) && members.len() > 1).collect();
+
         let mut stages = [self.rotate(), self.each(Verb::Repair, members)].concat();
         stages.extend(self.in_pass(Verb::Repair, Pass::Slow, &current));
+
         for role in roles(self.operation) {
             for (pass, members) in [(Pass::All, &rest), (Pass::Followers, &may_lead)] {
                 let own: Vec<&Member> = members.iter().copied().filter(|member| member.role == role).collect();
                 stages.extend(self.in_pass(Verb::Change, pass, &own));
             }
         }
+
         stages.extend([self.each(Verb::Change, &may_lead), self.each(Verb::Verify, members)].concat());
+        // The old secrets must stay valid if some members were left out of the restart.
         if self.others.is_empty() {
             stages.extend(self.each(Verb::Settle, &self.with(Script::Rotate, members)));
         }
@@ -101,30 +116,36 @@ impl<'a> Cast<'a> {
     }
 }
 
-/// Returns whether a member's role has a script, and its agent knows such scripts.
+/// Returns whether a member can run an optional script: its role has the script, and its agent is new enough to support
+/// it.
 fn runs(operation: &Operation, script: Script, host: &String, role: &str) -> bool {
     operation.target.version.recipe.stack.manifest.has(role, script) && !operation.outdated.contains(host)
 }
 
-/// Returns the stages of a rollback job. A failure on one member does not keep the others from being restored.
+/// Returns the stages of a rollback job for the members in `debts`. A failure on one member does not keep the others
+/// from being restored.
 pub(super) fn backward(operation: &Operation, debts: &[&Debt]) -> Vec<StageHosts> {
     let of = |verb: Verb, role: &str| {
         let rotates = |debt: &Debt| operation.kind.is_rolling() && runs(operation, Script::Rotate, &debt.host, role);
         let is_needed = |debt: &Debt| matches!(verb, Verb::UndoFailed | Verb::Undo) || rotates(debt);
         let hosts = debts.iter().filter(|debt| debt.role == role && is_needed(debt)).map(|debt| &debt.host);
+
         let (mut stage, hosts) = work(operation, verb, role, hosts);
         stage.tolerate = u32::try_from(hosts.len()).unwrap_or(u32::MAX);
         (stage, hosts)
     };
+
     let verbs = [Verb::Rotate, Verb::UndoFailed, Verb::Undo, Verb::Settle];
     let stages = verbs.into_iter().flat_map(|verb| roles(operation).map(move |it| of(verb, it)));
     stages.filter(|(_, hosts)| !hosts.is_empty()).collect()
 }
 
+/// Returns the names of the stack's roles, in the order of its manifest.
 fn roles(operation: &Operation) -> impl Iterator<Item = &str> {
     operation.target.version.recipe.stack.manifest.roles.iter().map(|role| role.name.as_str())
 }
 
+/// Returns a stage that runs the step `verb` for one role on `hosts`.
 pub(super) fn work<'a>(
     operation: &Operation,
     verb: Verb,
@@ -134,7 +155,8 @@ pub(super) fn work<'a>(
     stage_of(operation, operation.step(verb, role), hosts)
 }
 
-/// Returns a stage that agents of any version can run. Its script gets the service, the role, and further arguments.
+/// Returns a stage that runs a Bash script instead of a step, so that agents of any version can run it. The script's
+/// arguments are the service, the role, and then `arguments`.
 pub(super) fn script<'a>(
     operation: &Operation,
     script: &str,
@@ -144,17 +166,21 @@ pub(super) fn script<'a>(
 ) -> StageHosts {
     let words = ["bash", "-c", script, "bash", &operation.service, role].map(str::to_owned);
     let command = words.into_iter().chain(arguments.iter().copied().cloned()).collect();
+
+    // The stage takes only its limits from `Verb::Init`, since its action is replaced.
     let (mut stage, hosts) = work(operation, Verb::Init, role, hosts);
     stage.action = Action::Exec(Exec { command, env_file: None });
     (stage, hosts)
 }
 
+/// Returns a stage that runs `step` on `hosts`, with the parallelism and the time limit that suit its verb.
 pub(super) fn stage_of<'a>(
     operation: &Operation,
     step: ServiceStep,
     hosts: impl Iterator<Item = &'a String>,
 ) -> StageHosts {
     let Manner { ready, soak, timeout, .. } = step.manner;
+    // A parallelism of 0 lets all hosts run at once.
     let (parallel, time) = match step.verb {
         Verb::Prepare => (PREPARING_MAX, timeout * 2),
         Verb::Init => (0, timeout),
@@ -163,8 +189,10 @@ pub(super) fn stage_of<'a>(
         Verb::Change | Verb::Undo => (1, ready * 2 + soak),
         _ => (u32::from(step.pass == Pass::Slow), ready * 2 + soak),
     };
+
     let role = operation.target.version.recipe.stack.manifest.role(&step.role);
     let checks = role.ok().and_then(|role| role.check_timeout).unwrap_or_default() * LATE_CHECKS;
+
     let step = Step::Service(Box::new(step));
     stage(&step, parallel, time + checks + MARGIN, hosts.cloned().collect::<BTreeSet<_>>().into_iter().collect())
 }

@@ -1,4 +1,7 @@
-//! The stage that saves the data of a quorum's members before empty ones start, which could outvote and erase them.
+//! Protects the data of *voters*, the ZooKeeper servers and Kafka controllers that form a quorum.
+//!
+//! Voters that start with empty storage could outvote the others and erase their data. So before an operation may start
+//! an empty voter, a stage copies the existing data aside.
 
 use super::Fleet;
 use super::stages::script;
@@ -7,17 +10,20 @@ use crate::services::draft::Draft;
 use crate::services::{Kind, Operation};
 
 impl Fleet {
-    /// Adds it to an operation that may initialise storage.
+    /// Inserts the stage that saves the voters' data, if the operation may initialise storage. The stage follows the
+    /// first of `stages`, which prepares the hosts.
     pub(super) fn add_voters(&self, stages: &mut Vec<StageHosts>, draft: &Draft, row: &Operation) {
         let role = match &*draft.version.recipe.stack.manifest.name {
             "zookeeper" => "server",
             "kafka" => "controller",
             _ => return,
         };
+
         let voters =
             draft.members.iter().filter(|it| it.role == role && self.host_in(&row.cluster, &it.host).is_some());
         let initialises = row.manner.force || voters.clone().any(|voter| !voter.initialised);
         let (absent, present): (Vec<_>, Vec<_>) = voters.map(|it| &it.host).partition(|it| row.skipped.contains(it));
+
         if matches!(row.kind, Kind::Add | Kind::Start) && initialises && !present.is_empty() {
             stages.insert(1, script(row, include_str!("voters.sh"), role, &absent, present.into_iter()));
         }

@@ -1,4 +1,7 @@
-//! The texts in a batch's command that stand for the item: the placeholder, and GNU parallel's replacement strings.
+//! Puts an item into the command of a batch, which runs one command for each of many items.
+//!
+//! The item replaces a placeholder, by default `{}`. On request, GNU parallel's other replacement strings, such as
+//! `{.}`, are replaced too.
 
 use super::PLACEHOLDER;
 
@@ -7,26 +10,34 @@ use super::PLACEHOLDER;
 #[derive(Debug, Clone, Copy)]
 pub struct Template<'a> {
     pub(super) command: &'a [String],
-    /// Not empty.
+    /// The text that stands for the item. It must not be empty.
     pub(super) placeholder: &'a str,
+    /// True if GNU parallel's other replacement strings are replaced too.
     pub(super) expand: bool,
 }
 
 /// The meaning of a replacement string.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Field {
+    /// `{}`: the whole item.
     Item,
+    /// `{.}`: the item without its extension.
     WithoutExtension,
+    /// `{/}`: the item's last path component.
     Name,
+    /// `{//}`: the folder that contains the item.
     Folder,
+    /// `{/.}`: the item's last path component without its extension.
     NameWithoutExtension,
+    /// `{#}`: the item's position in the batch, from 1.
     Sequence,
+    /// `{%}`: a number from 1 that no other running item of the batch has.
     Slot,
-    /// Perl code, or another column than the only one.
+    /// Perl code, or a reference to a further column. An item has only one column.
     Unsupported,
 }
 
-/// The ends of replacement strings. They follow `{` and the number of a column, if there is one.
+/// The endings of replacement strings. Each follows `{` and an optional column number.
 const ENDS: [(&str, Field); 7] = [
     ("}", Field::Item),
     (".}", Field::WithoutExtension),
@@ -38,11 +49,12 @@ const ENDS: [(&str, Field); 7] = [
 ];
 
 impl<'a> Template<'a> {
-    /// Returns program and arguments for an item. `number` counts from 0, and `slot` from 1.
+    /// Returns the program and its arguments for an item. `number` counts from 0, and `slot` from 1.
     #[must_use]
     pub fn fill(&self, item: &str, number: u32, slot: u32) -> Vec<String> {
         let (sequence, slot) = ((u64::from(number) + 1).to_string(), slot.to_string());
         let name = item.rsplit('/').next().unwrap_or(item);
+
         let value = |(text, field)| match field {
             None | Some(Field::Unsupported) => text,
             Some(Field::Item) => item,
@@ -53,6 +65,7 @@ impl<'a> Template<'a> {
             Some(Field::Sequence) => &sequence,
             Some(Field::Slot) => &slot,
         };
+
         self.command.iter().map(|word| self.pieces(word).into_iter().map(value).collect()).collect()
     }
 
@@ -62,7 +75,7 @@ impl<'a> Template<'a> {
         self.all_fields().any(|(_, field)| field.is_of_item())
     }
 
-    /// Returns the texts that GNU parallel would replace and this template does not, each once.
+    /// Returns the strings in the command that GNU parallel would replace but this template does not, each only once.
     #[must_use]
     pub fn unexpanded(&self) -> Vec<&'a str> {
         let expanding = Self { expand: true, ..*self };
@@ -71,26 +84,31 @@ impl<'a> Template<'a> {
         texts.filter(|text| !self.expand && seen.insert(text)).collect()
     }
 
+    /// Returns whether the command has a `{%}` that is replaced.
     pub(crate) fn has_slot(&self) -> bool {
         self.expand && self.all_fields().any(|(_, field)| field == Field::Slot)
     }
 
+    /// Returns the replacement strings in all words of the command, each with its meaning.
     pub(super) fn all_fields(self) -> impl Iterator<Item = (&'a str, Field)> {
         self.command.iter().flat_map(move |word| self.fields(word))
     }
 
+    /// Returns the replacement strings in one word, each with its meaning.
     pub(super) fn fields(self, word: &'a str) -> impl Iterator<Item = (&'a str, Field)> {
         self.pieces(word).into_iter().filter_map(|(text, field)| Some((text, field?)))
     }
 
-    /// Splits a word into plain texts and those that are replaced.
+    /// Splits a word into pieces. A piece that is replaced comes with its meaning, and plain text with `None`.
     fn pieces(self, word: &'a str) -> Vec<(&'a str, Option<Field>)> {
         let (mut pieces, mut done, code_end) = (Vec::new(), 0, word.rfind("=}"));
+
         for (at, _) in word.char_indices() {
             let rest = &word[at..];
             let found = match rest {
                 _ if at < done => None,
                 _ if rest.starts_with(self.placeholder) => Some((self.placeholder.len(), Field::Item)),
+                // With a custom placeholder, `{}` and `{1}` stay plain text.
                 _ if self.expand => replacement(rest, code_end > Some(at))
                     .filter(|&(_, field)| field != Field::Item || self.placeholder == PLACEHOLDER),
                 _ => None,
@@ -100,18 +118,21 @@ impl<'a> Template<'a> {
                 done = at + length;
             }
         }
+
         pieces.push((&word[done..], None));
         pieces
     }
 }
 
 impl Field {
+    /// Returns whether the replacement contains text from the item, and not just a number.
     pub(super) fn is_of_item(self) -> bool {
         !matches!(self, Self::Sequence | Self::Slot)
     }
 }
 
-/// Returns the length and the meaning of the replacement string with which a text begins.
+/// Returns the length and the meaning of the replacement string at the start of `text`, if there is one.
+/// `may_have_code` is false if no `=}` follows, which would end Perl code.
 fn replacement(text: &str, may_have_code: bool) -> Option<(usize, Field)> {
     let inside = text.strip_prefix('{')?;
     let digits = inside.strip_prefix('-').unwrap_or(inside);
@@ -119,10 +140,13 @@ fn replacement(text: &str, may_have_code: bool) -> Option<(usize, Field)> {
     let column = Some(&digits[..digits.len() - after.len()]).filter(|column| !column.is_empty());
     let rest = if column.is_some() { after.trim_start_matches([' ', '\t']) } else { inside };
     let start = text.len() - rest.len();
+
     if let Some(code) = rest.strip_prefix('=').filter(|_| may_have_code) {
         return code.find("=}").map(|length| (start + length + "==}".len(), Field::Unsupported));
     }
+
     let (end, field) = ENDS.into_iter().find(|(end, _)| rest.starts_with(end))?;
+    // An item has only one column, to which the numbers 0, 1 and -1 all refer.
     let is_item = |column: &str| matches!(column.trim_start_matches('0'), "" | "1") && field.is_of_item();
     Some((start + end.len(), if column.is_none_or(is_item) { field } else { Field::Unsupported }))
 }
@@ -131,7 +155,7 @@ fn without_extension(path: &str) -> &str {
     path.rsplit_once('.').filter(|(_, extension)| !extension.contains('/')).map_or(path, |(stem, _)| stem)
 }
 
-/// As `dirname`.
+/// Returns the folder part of a path, as `dirname` does.
 fn folder(path: &str) -> &str {
     match path.trim_end_matches('/').rsplit_once('/').map(|(folder, _)| folder.trim_end_matches('/')) {
         Some(folder) if !folder.is_empty() => folder,
@@ -163,6 +187,7 @@ mod tests {
             assert_eq!(fill("{.}|{/}|{//}|{/.}", "{}", true, item), expected);
             assert_eq!(fill("{1.}|{-1/}|{01 //}|{0/.}", "{}", true, item), expected);
         }
+
         assert_eq!(fill("{#} {%} {{}} { } {-} {..} {=", "{}", true, "a"), "7 2 {a} { } {-} {..} {=");
     }
 
@@ -170,6 +195,7 @@ mod tests {
     fn only_the_placeholder_is_replaced_by_default() {
         assert_eq!(fill("{} {.} {#}", "{}", false, "a.b {}"), "a.b {} {.} {#}");
         assert_eq!(fill("{} @ {1} {.}", "@", true, "a.b"), "{} a.b {1} a");
+
         let command = ["{} {.} {2} {.}", "{= s/a/b/ =} {a}"].map(str::to_owned);
         let template = Template { command: &command, placeholder: "{}", expand: false };
         assert_eq!(template.unexpanded(), ["{.}", "{2}", "{= s/a/b/ =}"]);

@@ -1,4 +1,5 @@
-//! Patterns for the names of files: those that `get` fetches, and those that a transfer leaves out.
+//! Patterns for file names in transfers between the server and its hosts. They select the files that `hearsay get`
+//! fetches from a host, and the files that a transfer leaves out.
 
 use std::ffi::OsStr;
 use std::path::{Component, Path};
@@ -7,8 +8,9 @@ use glob::{MatchOptions, Pattern};
 
 use crate::model::text;
 
-/// Most exclusions, and the longest one in bytes.
+/// The maximum number of patterns in `exclude`.
 const EXCLUSIONS_MAX: usize = 100;
+/// The maximum length of a pattern in `exclude`, in bytes.
 const EXCLUSION_BYTES_MAX: usize = 256;
 
 /// The entries of a folder that a transfer leaves alone, as with `rsync --exclude`.
@@ -18,16 +20,17 @@ pub struct Exclusions(Vec<Exclusion>);
 #[derive(Debug)]
 struct Exclusion {
     pattern: Pattern,
-    /// True if it ended with a slash.
+    /// True if the pattern ended with a slash, and so matches only folders.
     is_for_folders: bool,
 }
 
-/// The path of a `get`, split before the first name that its archive has.
+/// The path of a `get` that fetches several files as an archive. It is split into a fixed base folder and the names or
+/// patterns below it.
 #[derive(Debug)]
 pub struct Selection<'a> {
-    /// The folder at which the paths of the archive begin.
+    /// The folder to which the paths in the archive are relative.
     pub base: &'a Path,
-    /// A pattern for each level below it. There is at least one.
+    /// A pattern for each level below `base`. There is at least one.
     pub levels: Vec<Level>,
 }
 
@@ -35,13 +38,16 @@ pub struct Selection<'a> {
 #[derive(Debug)]
 pub struct Level(Pattern);
 
+/// Compiles a pattern in the syntax of a shell. `what` names the pattern in errors.
 fn pattern(what: &str, text: &str) -> Result<Pattern, String> {
-    // The library would take these for plain characters, and so not match what rsync and a shell do.
+    // The `glob` crate would read backslashes and named classes as plain characters, and so would not match what rsync
+    // and a shell match.
     if text.contains('\\') || text.split_once("[:").is_some_and(|(_, rest)| rest.contains(":]")) {
         return Err(format!(
             "{what} has `\\` or a class such as `[:digit:]`: write `[*]` for a plain `*`, and `[0-9]`"
         ));
     }
+
     Pattern::new(&text.replace("[^", "[!"))
         .map_err(|error| format!("{what} has an invalid pattern: {}. For a plain `[`, write `[[]`", error.msg))
 }
@@ -52,9 +58,10 @@ pub fn has_wildcard(text: &str) -> bool {
     text.contains(['*', '?', '['])
 }
 
-/// Returns whether a link stays inside a folder. `depth` is the number of folders between the link and that one.
+/// Returns whether a symbolic link to `target` stays inside a top folder. `depth` is the number of folders between the
+/// link and that top folder.
 ///
-/// `..` is accepted only at the start: after a name, which may be another link, it could lead anywhere.
+/// `..` is accepted only at the start of the target. After a name, which may be another link, it could lead anywhere.
 #[must_use]
 pub fn is_link_inside(target: &Path, depth: usize) -> bool {
     let parts = || target.components().filter(|&part| part != Component::CurDir);
@@ -63,31 +70,36 @@ pub fn is_link_inside(target: &Path, depth: usize) -> bool {
 }
 
 impl Exclusions {
-    /// Reads patterns. One that begins with a slash matches from the top, and any other at each depth.
+    /// Parses patterns. A pattern that begins with a slash matches from the top folder, and any other pattern matches
+    /// at every depth.
     ///
     /// # Errors
-    /// One is invalid, or there are too many.
+    /// A pattern is invalid, or there are too many.
     pub fn new(texts: &[String]) -> Result<Self, String> {
         if texts.len() > EXCLUSIONS_MAX {
             return Err(format!("`exclude` has {} patterns, and may have {EXCLUSIONS_MAX}", texts.len()));
         }
+
         let read = |text: &String| {
             text::check("a pattern of `exclude`", text, EXCLUSION_BYTES_MAX)?;
             let (what, path) = (format!("`exclude` {text:?}"), text.trim_matches('/'));
-            // It would match nothing, and so not protect what was meant.
+            // Such a pattern would match nothing, and so would not protect the files that the user meant.
             if path.split('/').any(|name| ["", ".", ".."].contains(&name)) {
                 return Err(format!("{what} is no path in the folder: write NAME, or /NAME for only the top"));
             }
+
             let anywhere = if text.starts_with('/') { "" } else { "**/" };
             Ok(Exclusion {
                 pattern: pattern(&what, &format!("{anywhere}{path}"))?,
                 is_for_folders: text.ends_with('/'),
             })
         };
+
         texts.iter().map(read).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Returns whether an entry is left out. Its path begins below the top. The caller skips what is in such a folder.
+    /// Returns whether an entry is excluded. `path` is relative to the top folder. The caller must skip the contents of
+    /// an excluded folder itself.
     #[must_use]
     pub fn has(&self, path: &Path, is_folder: bool) -> bool {
         let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
@@ -97,10 +109,12 @@ impl Exclusions {
 }
 
 impl<'a> Selection<'a> {
-    /// Splits an absolute path that does not end with a slash.
+    /// Splits an absolute path before its first name with a wildcard, or else before its last name. Wildcards count
+    /// only if `is_pattern` is true. The path must not end with a slash.
     pub(super) fn new(path: &'a str, is_pattern: bool) -> Result<Self, String> {
         let end = path.find(['*', '?', '[']).filter(|_| is_pattern).unwrap_or(path.len());
         let (base, rest) = path.split_at(path[..end].rfind('/').map_or(0, |slash| slash + 1));
+
         let level = |name: &str| match name {
             "." | ".." => Err(format!("`path` has `{name}` at its end or after a wildcard: write the folder's name")),
             "**" if is_pattern => Err("`path` has `**`: write `*` for each level, or get the whole folder".to_owned()),
@@ -113,7 +127,7 @@ impl<'a> Selection<'a> {
 }
 
 impl Level {
-    /// As in a shell, no wildcard matches a dot at the start.
+    /// Returns whether a file name matches the pattern. As in a shell, no wildcard matches a leading dot.
     #[must_use]
     pub fn matches(&self, name: &OsStr) -> bool {
         let options = MatchOptions { require_literal_leading_dot: true, ..MatchOptions::new() };
@@ -144,6 +158,7 @@ mod tests {
             let exclusions = Exclusions::new(&[pattern.to_owned()]).unwrap();
             assert_eq!(exclusions.has(Path::new(path), is_folder), expected, "{pattern} {path}");
         }
+
         for pattern in ["", "/", "./a", "a//b", "a[", "a**", "*.[[:digit:]]", "a\\*"] {
             assert!(Exclusions::new(&[pattern.to_owned()]).is_err(), "{pattern}");
         }

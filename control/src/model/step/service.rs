@@ -1,4 +1,8 @@
-//! The steps of an operation on a service. One step is the same for all hosts of its stage.
+//! The steps that the server sends to hosts during an operation on a service, such as `add`, `set` or `promote`.
+//!
+//! Most steps act on a *member*, which is one role of the service on one host, and whose *storage* is the folder with
+//! its data. The scripts named here, such as `install.sh`, come from the service's *stack*, which describes its
+//! software. All hosts of a stage get the same step.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,23 +14,24 @@ use super::Ticket;
 use crate::model::digest::Digest;
 use crate::model::{duration, text};
 
-/// Longest of the times.
+/// The upper limit for each of `ready`, `soak` and `timeout`.
 const TIME_MAX: Duration = Duration::from_secs(86_400);
 
-/// The work of a step.
+/// The kind of work that a step does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Verb {
-    /// For all roles of the host: stores the files, and runs `install.sh`. It stops nothing.
+    /// Stores the files and runs `install.sh`, for all roles of the host. It stops no member.
     Prepare,
     /// Runs `init.sh`, if the storage is new.
     Init,
-    /// Starts the member, unless it runs.
+    /// Starts the member, unless it is already running.
     Start,
     /// Like `Start`, but also restarts a member that runs with other files.
     Replace,
-    /// Waits until the member is healthy, and has stayed so. A check may have reached another program on its port.
+    /// Waits until the member is healthy and has stayed so. One check is not enough, because it may have reached
+    /// another program on the member's port.
     Await,
     /// Like `Change`, but only for an unhealthy member.
     Repair,
@@ -36,19 +41,20 @@ pub enum Verb {
     Verify,
     /// Like `Undo`, but only for an unhealthy member, and without waiting.
     UndoFailed,
-    /// Takes back `Repair` and `Change`. It is safe to repeat.
+    /// Reverts `Repair` and `Change`. It is safe to repeat.
     Undo,
     /// Stops the member.
     Stop,
-    /// Stops the member, and deletes all but its storage.
+    /// Stops the member, and deletes everything except its storage.
     Remove,
-    /// Reports how far the data of a primary goes. It stops nothing.
+    /// Reports how far the data of a primary goes, for a later `Compare`. It stops no member.
     Survey,
-    /// Fails if a replica has data that the surveyed primary lacks. With `force` it sets that aside.
+    /// Fails if a replica has data that the surveyed primary lacks. With `force`, it sets the replica's data aside
+    /// instead.
     Compare,
-    /// Lets the member accept the prepared secrets beside its own.
+    /// Makes the member accept the prepared secrets in addition to its own.
     Rotate,
-    /// Lets it accept only its own secrets again.
+    /// Makes the member accept only its own secrets again.
     Settle,
     /// Sets earlier data of a new member aside, and runs `join.sh` and `init.sh`.
     Join,
@@ -56,46 +62,50 @@ pub enum Verb {
     Admit,
     /// Waits until the service can spare the member.
     Spare,
-    /// Runs `leave.sh` for the subject.
+    /// Runs `leave.sh` to take the step's `subject` out of the service.
     Leave,
-    /// Like `Remove`, and sets the member's data aside.
+    /// Like `Remove`, but also sets the member's data aside.
     Dismiss,
-    /// Gives the member the prepared files without a restart, if they differ only in other members.
+    /// Gives the member the prepared files without a restart, if the files differ only because other members have
+    /// changed.
     Reload,
     /// Keeps a primary from restarting while another member takes over.
     Hold,
-    /// Makes the member take over the step's role from the subject.
+    /// Makes the member take over the step's role from the step's `subject`.
     Promote,
-    /// Makes the member follow a promoted one, or else stops it and sets its data aside.
+    /// Makes the member follow a newly promoted member. If that fails, stops the member and sets its data aside.
     Follow,
 }
 
-/// The members that a [`Verb::Repair`] or [`Verb::Change`] concerns. Agents of 0.1.2 treat all as `All`.
+/// The members to which a [`Verb::Repair`] or [`Verb::Change`] applies. Agents of release 0.1.2 treat every pass as
+/// `All`.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Pass {
     #[default]
     All,
-    /// Those whose checks have timed out. They may still serve.
+    /// The members whose health checks have timed out. They may still be serving.
     Slow,
-    /// Those for which `leader.sh` fails.
+    /// The members that do not lead, which means that their `leader.sh` fails.
     Followers,
 }
 
-/// Another member that a step is about.
+/// Another member that a step concerns: the member that leaves, or the former primary in a promotion.
 #[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subject {
     pub host: String,
+    /// The member's permanent number within the service.
     pub id: u32,
     pub address: String,
+    /// The number that is added to the member's ports, to tell apart members with the same address.
     pub offset: u32,
     /// True if its host takes part in the operation.
     pub is_present: bool,
 }
 
-/// The limits within which an operation works.
+/// The time limits and flags with which an operation runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Manner {
@@ -108,9 +118,10 @@ pub struct Manner {
     /// Time limit for installing, and for initialising.
     #[serde(with = "duration")]
     pub timeout: Duration,
-    /// True if it ignores `safe.sh` and an unfinished rollback. A start then initialises lost storage again.
+    /// True if the operation ignores `safe.sh` and an unfinished rollback. A `start` then initialises lost storage
+    /// again.
     pub force: bool,
-    /// True if hosts without a session are left out. Otherwise they prevent the operation.
+    /// True if hosts that are not connected are left out. Otherwise they prevent the operation.
     pub skip_absent: bool,
 }
 
@@ -136,23 +147,23 @@ impl Manner {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ServiceStep {
-    /// The work.
+    /// The kind of work to do.
     pub verb: Verb,
     /// Name of the service.
     pub service: String,
     /// The role. It is empty for [`Verb::Prepare`].
     pub role: String,
-    /// Ticket of the operation.
+    /// The random name that identifies the operation on the hosts.
     pub ticket: Ticket,
     /// True if a member restarts although its files are unchanged.
     pub restart: bool,
-    /// The limits of the operation.
+    /// The time limits and flags of the operation.
     pub manner: Manner,
-    /// The artifact with the files of all members.
+    /// The artifact, a file stored at the server, that holds the rendered files of all members.
     pub config: Digest,
     /// The stack's artifact.
     pub stack: Digest,
-    /// The package.
+    /// The artifact with the software, if the service has one.
     pub package: Option<Digest>,
     /// For [`Verb::Survey`]: the hosts whose replicas can neither compare their data nor set it aside.
     #[doc(hidden)]
@@ -162,20 +173,24 @@ pub struct ServiceStep {
     #[doc(hidden)]
     #[serde(default)]
     pub operation: String,
+    /// The members to which the step applies.
     #[doc(hidden)]
     #[serde(default)]
     pub pass: Pass,
-    /// By host: the member's folder, if it is not named after the role.
+    /// The name of the member's folder by host, for members whose folder is not named after the role. A promotion
+    /// changes the role but does not rename the folder.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub folders: BTreeMap<String, String>,
+    /// The other member that the step concerns, if any.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<Subject>,
 }
 
 impl Verb {
-    /// Returns whether a cancellation lets it end by itself. It would otherwise kill the member that it has started.
+    /// Returns whether the step runs to its end even if it is cancelled. Interrupting it would kill the member that it
+    /// has started.
     pub(crate) fn is_uninterruptible(self) -> bool {
         !matches!(self, Self::Await | Self::Verify)
     }
@@ -196,6 +211,7 @@ impl ServiceStep {
         self.folders.get(host).unwrap_or(&self.role)
     }
 
+    /// Returns the artifacts that a host may download for this step. Only `Prepare` needs any.
     pub(crate) fn artifacts(&self) -> Vec<&Digest> {
         let all = [&self.config, &self.stack].into_iter().chain(&self.package);
         all.filter(|_| self.verb == Verb::Prepare).collect()
@@ -239,7 +255,7 @@ impl fmt::Display for ServiceStep {
     }
 }
 
-/// Checks the name of a role, which is also that of a folder and part of a unit's.
+/// Checks the name of a role, which is also the name of a folder and part of the name of a systemd unit.
 pub(crate) fn check_role(name: &str) -> Result<(), String> {
     text::check_identifier("the role", name)?;
     if name == "templates" { Err("`templates` is the name of a folder: rename the role".to_owned()) } else { Ok(()) }

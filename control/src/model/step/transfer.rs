@@ -1,4 +1,7 @@
-//! Steps that move files between the server and a host.
+//! The steps, performed by the agent's own program, that move files between the server and a host.
+//!
+//! `Put` writes an *artifact*, which is a file stored at the server, to a host. `Get` sends a host's files to the
+//! server.
 
 use std::fmt;
 
@@ -9,18 +12,19 @@ use crate::model::action::{Action, File, check_path};
 use crate::model::digest::Digest;
 use crate::model::options::{HostOptions, StageOptions};
 
-/// Level of the options of these steps that this version implements. An agent reports it as `files` in its facts.
+/// The feature level of transfer options that this version implements. An agent reports it to the server as `files` in
+/// its facts.
 #[doc(hidden)]
 pub const LEVEL: u64 = 1;
 
-/// Most bytes of all files of a folder.
+/// The maximum total size of the files in a folder that is copied, in bytes.
 #[doc(hidden)]
 pub const FOLDER_BYTES_MAX: u64 = 32 << 30;
 
-/// Largest artifact, and largest file that a host sends, in bytes.
+/// The maximum size of an artifact, and of a file that a host sends, in bytes.
 pub const SIZE_MAX: u64 = 64 << 30;
 
-/// Most files, folders and links of a folder that is copied.
+/// The maximum number of files, folders and links in a folder that is copied.
 pub const ENTRIES_MAX: usize = 100_000;
 
 /// The action `file` with an artifact as its content.
@@ -28,17 +32,17 @@ pub const ENTRIES_MAX: usize = 100_000;
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Put {
-    /// Path, mode, check and dry run. It has no content.
+    /// The path, mode, check and dry-run flag. Its `content` and `from` must not be set.
     pub file: File,
     /// The content.
     pub artifact: Digest,
-    /// `USER`, `USER:GROUP` or `:GROUP`.
+    /// The owner, as `USER`, `USER:GROUP` or `:GROUP`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
     /// True if the artifact is a tar archive, whose entries go into the folder at the path.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub folder: bool,
-    /// True if the files of a folder get the modes of the archive also where they exist already.
+    /// True if the files of a folder get their modes from the archive, even if they already exist.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub preserve: bool,
     /// True if the missing folders above the path are created.
@@ -55,12 +59,12 @@ pub struct Put {
     pub exclude: Vec<String>,
 }
 
-/// A file that each host sends to the server. With `recursive` or `glob` it is a tar archive that the host makes.
+/// A file that each host sends to the server. With `recursive` or `glob`, the host creates and sends a tar archive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Get {
-    /// Its path at the host.
+    /// The path on the host.
     pub path: String,
     /// True if the path may be a folder.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -90,7 +94,7 @@ impl Put {
         }
     }
 
-    /// Returns whether it needs a server and agents that are newer than release 0.1.2.
+    /// Returns whether the step needs a server and agents that are newer than release 0.1.2.
     #[doc(hidden)]
     #[must_use]
     pub fn has_newer_options(&self) -> bool {
@@ -104,7 +108,7 @@ impl Put {
     /// Checks a step that somebody sent.
     ///
     /// # Errors
-    /// It has a second content, or a field that the action `file` refuses.
+    /// The step has `content` or `from` besides its artifact, or has a field that is invalid for the action `file`.
     pub fn check(&self) -> Result<(), String> {
         if self.file.content.is_some() || self.file.from.is_some() {
             return Err("`file` needs exactly one of `content`, `from` and `artifact`".to_owned());
@@ -113,6 +117,8 @@ impl Put {
             return Err("`outside_links`, `delete` and `exclude` belong to a folder".to_owned());
         }
         Exclusions::new(&self.exclude)?;
+
+        // The remaining fields are checked as those of an ordinary `file` action with empty content.
         let action = Action::File(File { content: Some(String::new()), ..self.file.clone() });
         let host = HostOptions { owner: self.owner.clone(), ..HostOptions::default() };
         action.check().and_then(|()| StageOptions { host, ..StageOptions::default() }.check(&action))
@@ -132,10 +138,10 @@ impl Get {
         self.recursive || self.glob
     }
 
-    /// Returns the entries that the archive begins with.
+    /// Returns the base folder of the archive, and the patterns that select its entries.
     ///
     /// # Errors
-    /// The path is no valid pattern, or does not end with a name.
+    /// The path is not a valid pattern, or does not end with a name.
     #[doc(hidden)]
     pub fn selection(&self) -> Result<Selection<'_>, String> {
         Selection::new(&self.path, self.glob)
@@ -144,7 +150,7 @@ impl Get {
     /// Checks a step that somebody sent.
     ///
     /// # Errors
-    /// The path is not the absolute one of a file, or a pattern is invalid.
+    /// The path is not the absolute path of a file, or a pattern is invalid.
     pub fn check(&self) -> Result<(), String> {
         check_path("`path`", &self.path)?;
         match self.is_archive() {

@@ -1,7 +1,7 @@
-//! From a user's request to what a service shall be.
+//! Turns a user's request into a draft, which describes a service as it should be after the requested operation.
 //!
-//! A [`Draft`] depends only on saved rows, so the server can make and render it outside the fleet's thread. The fleet
-//! refuses it if the service has changed since.
+//! A [`Draft`] depends only on saved rows, so the server can build and render it outside the thread of the fleet, its
+//! state machine. The fleet refuses the draft if the service has changed since.
 
 mod context;
 mod members;
@@ -23,26 +23,26 @@ use crate::model::time::Time;
 use members::Roster;
 use membership::Edit;
 
-/// Longest path of a file with secrets, in bytes.
+/// The maximum length of the path of a file with secrets, in bytes.
 const PATH_MAX: usize = 4096;
 
-/// A user's request. Each kind reads only the fields that concern it.
+/// A user's request for an operation. Each kind of operation reads only the fields that concern it.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Request {
-    /// Account that asks.
+    /// The account that makes the request.
     pub author: String,
     /// Time of the request.
     pub at: Time,
-    /// The limits of the operation.
+    /// The time limits and flags of the operation.
     pub manner: Manner,
-    /// A stack, or another version of the service's.
+    /// The stack, which describes the software, of a new service, or another version of an existing service's stack.
     pub stack: Option<Stack>,
-    /// A package.
+    /// The archive with the software, which is stored at the server.
     pub package: Option<Digest>,
-    /// A file with secrets. An empty path removes it.
+    /// The path of a file with secrets on each host. An empty path removes this setting.
     pub env_file: Option<String>,
-    /// Settings. `null` brings back the default.
+    /// The settings to change. The value `null` returns a setting to its default.
     pub settings: Settings,
     /// For `revert`: the content of the earlier version.
     pub earlier: Option<Recipe>,
@@ -52,19 +52,19 @@ pub struct Request {
     pub host: Option<String>,
     /// For `replace`: the host that leaves.
     pub old: Option<String>,
-    /// For `add`: the services that it uses.
+    /// For `add`: the names of the services that the new service uses.
     pub uses: Vec<String>,
 }
 
-/// A service as it shall be after an operation.
+/// A service as it should be after an operation.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Draft {
     /// Kind of the operation.
     pub kind: Kind,
-    /// Account that asks.
+    /// The account that makes the request.
     pub author: String,
-    /// The limits of the operation.
+    /// The time limits and flags of the operation.
     pub manner: Manner,
     /// Cluster of the service.
     pub cluster: String,
@@ -72,15 +72,15 @@ pub struct Draft {
     pub name: String,
     /// The service as it was, if it existed.
     pub based_on: Option<Service>,
-    /// All members.
+    /// All members that the service has after the operation. A member is one role on one host.
     pub members: Vec<Member>,
-    /// The members, by `id`, that the request names to add, promote or restart them.
+    /// The ids of the members that the request names in order to add, promote or restart them.
     pub(crate) named: Vec<u32>,
-    /// The members that it takes out.
+    /// The members that the operation takes out of the service.
     pub(crate) leaving: Vec<Member>,
     /// True if a member has another address than before.
     pub(crate) has_moved: bool,
-    /// By stack: the services that it uses.
+    /// The services that this service uses, by the name of their stack.
     pub uses: BTreeMap<String, Service>,
     /// The settings version, which may be the current one.
     pub version: Version,
@@ -93,7 +93,8 @@ fn invalid(detail: String) -> Refusal {
 }
 
 impl Draft {
-    /// Drafts a new service, or continues one that was not added completely. The user may choose among `hosts`.
+    /// Drafts a new service, or continues a service that was not added completely. `hosts` are the hosts among which
+    /// the user may choose.
     ///
     /// # Errors
     /// The request is not valid, or the name is taken.
@@ -101,6 +102,7 @@ impl Draft {
         text::check_name("the service", name).and_then(|()| request.manner.check()).map_err(invalid)?;
         let stack = request.stack.clone().ok_or_else(|| invalid("`stack` is missing".to_owned()))?;
         let (cluster, mut members) = request.placement.first(&stack.manifest, hosts).map_err(invalid)?;
+
         let former = services.iter().find(|service| service.cluster == cluster && service.name == name);
         if let Some(former) = former {
             let places = |members: &[Member]| members.iter().map(|it| (it.host.clone(), it.role.clone())).collect();
@@ -113,10 +115,13 @@ impl Draft {
                     format!("{cluster} has a service {name} already{how}: {remedy}"),
                 ));
             }
+
             members.iter_mut().zip(&former.members).for_each(|(new, old)| new.initialised = old.initialised);
         }
+
         let uses = find_uses(&stack, &request.uses, &cluster, services).map_err(invalid)?;
         let recipe = edit(Recipe { stack, package: None, env_file: None, chosen: Settings::new() }, request)?;
+
         Ok(Self {
             kind: Kind::Add,
             author: request.author.clone(),
@@ -134,7 +139,7 @@ impl Draft {
         })
     }
 
-    /// Drafts any other operation.
+    /// Drafts an operation on an existing service, of any kind except `add`.
     ///
     /// # Errors
     /// The request is not valid, or does not fit the service's state.
@@ -147,12 +152,14 @@ impl Draft {
     ) -> Result<Self, Refusal> {
         request.manner.check().map_err(invalid)?;
         check_state(kind, service)?;
+
         let hosts: Vec<Host> = hosts.iter().filter(|host| host.cluster == service.cluster).cloned().collect();
         let current = &service.version().recipe;
         let recipe = match kind {
             Kind::Set | Kind::Revert => edit(request.earlier.as_ref().unwrap_or(current).clone(), request)?,
             _ => current.clone(),
         };
+
         let (mut roster, manifest) = (Roster::of(service), &recipe.stack.manifest);
         let is_resumed = kind == Kind::Start && service.wanted == Wanted::Running;
         let has_moved = roster.refresh(&hosts, |member, host| match kind {
@@ -162,14 +169,18 @@ impl Draft {
             _ if is_resumed => Report::of(Some(host), true, &service.name, member.folder()).state != State::Healthy,
             _ => true,
         });
-        // The members that still run must not become stale because another one is started again.
+        // A `start` of a running service keeps the rendered files, so that starting one member again does not leave the
+        // running members with outdated files.
         let is_kept = matches!(kind, Kind::Stop | Kind::Remove) || is_resumed && !has_moved;
+
         let mut change = Edit { service, request, hosts: &hosts, roster, named: Vec::new(), leaving: Vec::new() };
         change.apply(kind).map_err(invalid)?;
         let Edit { roster: Roster { members, .. }, named, leaving, .. } = change;
         members::check_roles(manifest, &members).map_err(invalid)?;
+
         let used: Vec<String> = service.uses.values().cloned().collect();
         let uses = find_uses(&recipe.stack, &used, &service.cluster, services).map_err(invalid)?;
+
         Ok(Self {
             kind,
             author: request.author.clone(),
@@ -187,14 +198,17 @@ impl Draft {
         })
     }
 
-    /// Returns the differences between the current settings version and its own, and between the roles of hosts.
+    /// Returns what the draft changes: the differences from the current settings version, and the roles of each host
+    /// whose roles change.
     #[must_use]
     pub fn changes(&self) -> Changes {
         let Some(old) = &self.based_on else { return Changes::new() };
+
         let mut roles = BTreeMap::<&str, [Vec<&str>; 2]>::new();
         for (side, members) in [&old.members, &self.members].into_iter().enumerate() {
             members.iter().for_each(|member| roles.entry(&member.host).or_default()[side].push(&member.role));
         }
+
         let show = |roles: Vec<&str>| if roles.is_empty() { Value::Null } else { roles.join(", ").into() };
         let changed = roles.into_iter().filter(|(_, [old, new])| old != new);
         let members = changed.map(|(host, sides)| (format!("member.{host}"), sides.map(show)));
@@ -209,6 +223,8 @@ impl Draft {
     }
 }
 
+/// Refuses an operation that does not fit the service's state, because the service is stopped or was not added
+/// completely.
 fn check_state(kind: Kind, service: &Service) -> Result<(), Refusal> {
     let name = &service.name;
     let detail = match kind {
@@ -224,7 +240,7 @@ fn check_state(kind: Kind, service: &Service) -> Result<(), Refusal> {
     Err(refuse(Problem::Conflict, detail))
 }
 
-/// Applies a request to a recipe.
+/// Applies a request to a recipe, which holds a service's stack, package, file with secrets and settings.
 fn edit(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal> {
     if let Some(stack) = &request.stack {
         let (old, new) = (&recipe.stack.manifest.name, &stack.manifest.name);
@@ -233,11 +249,13 @@ fn edit(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal> {
         }
         recipe.stack = stack.clone();
     }
+
     let manifest = &recipe.stack.manifest;
     recipe.package = request.package.clone().or(recipe.package);
     if manifest.package && recipe.package.is_none() {
         return Err(invalid(format!("`package`: {} needs the software's archive: use --package FILE", manifest.name)));
     }
+
     recipe.env_file = request.env_file.clone().or(recipe.env_file).filter(|path| !path.is_empty());
     if let Some(path) = &recipe.env_file {
         text::check("`env_file`", path, PATH_MAX).map_err(invalid)?;
@@ -245,25 +263,32 @@ fn edit(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal> {
             return Err(invalid("`env_file` is a file on each host: write its absolute path".to_owned()));
         }
     }
+
     for (name, value) in &request.settings {
         let at = |detail| invalid(format!("`settings`: {detail}"));
         if !value.is_null() {
             recipe.chosen.insert(name.clone(), manifest.setting(name, value).map_err(at)?);
         } else if recipe.chosen.remove(name).is_none() && !manifest.settings.contains_key(name) {
+            // Unsetting a name that was never set changes nothing, but an unknown name is still reported.
             manifest.setting(name, &"".into()).map_err(at)?;
         }
     }
+
     if recipe.chosen.keys().filter(|name| name.starts_with(CONF)).count() > SETTINGS_MAX {
         return Err(invalid(format!("`settings`: a service may have {SETTINGS_MAX} of {CONF}NAME: unset some")));
     }
+
+    // Settings that were chosen earlier must also be valid for the stack's new version.
     for (name, value) in &mut recipe.chosen {
         let unfit = |detail| invalid(format!("`settings`: {detail}. Drop the old value with --unset {name}"));
         *value = manifest.setting(name, value).map_err(unfit)?;
     }
+
     Ok(recipe)
 }
 
-/// Returns the current version if it has this content, and else a new one.
+/// Returns the service's current settings version if it has this recipe, and otherwise a new version with the next
+/// number.
 fn number(recipe: Recipe, service: Option<&Service>, request: &Request) -> Version {
     match service {
         Some(service) if service.version().recipe == recipe => service.version().clone(),
@@ -274,7 +299,10 @@ fn number(recipe: Recipe, service: Option<&Service>, request: &Request) -> Versi
     }
 }
 
-/// Returns a service for each stack that a stack needs. They exist already, so there can be no cycle.
+/// Finds the services in `names`, and checks that there is exactly one for each stack that `stack` needs. Returns them
+/// by the name of their stack.
+///
+/// These services must already exist, so dependencies cannot form a cycle.
 fn find_uses(
     stack: &Stack,
     names: &[String],
@@ -286,6 +314,7 @@ fn find_uses(
         let found = services.iter().find(|it| it.cluster == cluster && it.name == *name && it.established);
         let shown = text::clean(name, text::NAME_MAX);
         let used = found.ok_or_else(|| format!("`uses`: {cluster} has no complete service {shown:?}: add it first"))?;
+
         if !needs.iter().any(|needed| needed == used.stack()) {
             return Err(format!("`uses`: {name} has the stack {}, which {own} does not need", used.stack()));
         }
@@ -293,6 +322,7 @@ fn find_uses(
             return Err(format!("`uses` names two services of the stack {}: choose one", used.stack()));
         }
     }
+
     match needs.iter().find(|needed| !uses.contains_key(*needed)) {
         Some(needed) => Err(format!("`uses`: {own} needs a service of the stack {needed}: name it with --use")),
         None => Ok(uses),
