@@ -1,4 +1,4 @@
-//! Datagrams as text, for traces.
+//! Formats gossip datagrams as text, for the traces of chaos tests and of replayed recordings.
 
 use std::fmt::{Debug, Write as _};
 use std::net::SocketAddr;
@@ -7,11 +7,11 @@ use gossip_core::wire::sealed::{Seal, SenderKey};
 use gossip_core::wire::{self, DecodeError, Item, MAGIC_SEALED};
 use gossip_core::{ClusterTag, Key};
 
-/// Longest text of a message. The rest of it is left out.
+/// The maximum length of a message's text. A longer text is truncated.
 const MESSAGE_MAX: usize = 100;
 
-/// Describes a datagram: its message, the incarnation and digest of its sender, and its items. Opens a sealed one if its key is among
-/// `keys`.
+/// Describes a datagram: its message, the incarnation and digest of its sender, and its items. A sealed (encrypted)
+/// datagram is decrypted if its key is among `keys`.
 pub(crate) fn describe(
     bytes: &[u8],
     cluster: ClusterTag,
@@ -28,6 +28,7 @@ pub(crate) fn describe(
         Ok(datagram) => datagram,
         Err(error) => return format!("{} bytes: {error}", bytes.len()),
     };
+
     let (message, sender) = (shortened(&datagram.message), datagram.sender);
     let mut text = format!("{message} [incarnation {}, digest {:08x}]", sender.incarnation, sender.digest);
     for item in datagram.items {
@@ -48,7 +49,7 @@ fn shortened(value: &impl Debug) -> String {
     if text.len() > MESSAGE_MAX { text.chars().take(MESSAGE_MAX).chain("…".chars()).collect() } else { text }
 }
 
-/// Opens a sealed datagram. Returns the version of its format.
+/// Decrypts a sealed datagram into `opened`. Returns the version of its format.
 fn open(
     bytes: &[u8],
     cluster: ClusterTag,
@@ -58,6 +59,7 @@ fn open(
 ) -> Result<u8, DecodeError> {
     let seal = Seal::read(bytes, cluster)?;
     let key = keys.iter().find(|key| key.id() == seal.key_id).ok_or(DecodeError::UnknownKey(seal.key_id))?;
+
     opened.resize(bytes.len(), 0);
     let len = SenderKey::new(key, &from, seal.session).open(bytes, &seal, &to, opened)?;
     opened.truncate(len);

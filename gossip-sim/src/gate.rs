@@ -1,7 +1,9 @@
-//! The propagation gate: fails when spreading, cost or failure detection is worse than a stored table says.
+//! The propagation gate, a regression check of the gossip protocol. It fails if the speed of spreading, the traffic or
+//! the failure detection is worse than the baseline in a stored table.
 //!
-//! A plan runs under several seeds in virtual time, so the same build measures the same numbers on every machine.
-//! A change that does not touch the protocol changes none of them.
+//! The gate simulates a plan, which describes an experiment with several cluster sizes and settings, under several
+//! seeds. The runs use virtual time, so the same build measures the same numbers on every machine. A change that does
+//! not touch the protocol changes none of these numbers.
 
 mod metrics;
 mod records;
@@ -25,10 +27,10 @@ pub use self::table::{TableError, check_rows, from_csv, read_table, to_csv};
 use crate::meter::Meter;
 use crate::run::{Show, SimError, Sweep};
 
-/// Runs of the plan, each with a seed of its own: the plan's seed and those that follow it.
+/// The number of times that the gate runs a plan. The runs use the plan's seed and the seeds that follow it.
 pub const SEEDS: u64 = 40;
 
-/// Speed at which events spread, for one size and setting.
+/// One row of the gate's table: the speed and cost at which events spread, for one cluster size and setting.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Cell {
     /// Size of the cluster.
@@ -39,9 +41,9 @@ pub struct Cell {
     pub half_know_ms: f64,
     /// Mean time until all nodes know an event, in milliseconds.
     pub all_know_ms: f64,
-    /// Bytes that a node sends for each event, everything else that it sends included.
+    /// The bytes that a node sends per event, including all of its other traffic.
     pub bytes: f64,
-    /// Events that did not reach every node within the plan's limit.
+    /// The number of events that did not reach every node within the plan's time limit.
     pub incomplete: u64,
 }
 
@@ -69,16 +71,16 @@ pub enum GateError {
     /// The records cannot be read.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// A temporary folder cannot be made.
+    /// A temporary folder cannot be created.
     #[error("no temporary folder: {0}")]
     Io(#[from] std::io::Error),
-    /// The stored table does not have this form.
+    /// The stored table is malformed.
     #[error("line {line} of the table is not `{HEADER}`: correct it, or restore the table")]
     Table {
         /// Number of the line, from 1.
         line: usize,
     },
-    /// No event was started.
+    /// No event was started in the cluster of this size.
     #[error("the plan starts no event at {0} nodes")]
     NoEvent(u32),
 }
@@ -91,7 +93,8 @@ pub fn measure(plan: &Plan, seeds: u64, threads: usize) -> Result<Vec<Cell>, Gat
     measure_extended(&plan.clone().into(), seeds, threads, Show::No)
 }
 
-/// Same as [`measure`] for an extended plan. Its repetitions are further samples, and it has no idle time.
+/// Works like [`measure`], but takes an extended plan. The plan's repetitions count as further samples, and its idle
+/// time is skipped.
 ///
 /// # Errors
 /// [`GateError`].
@@ -103,23 +106,24 @@ pub fn measure_extended(plan: &ExtendedPlan, seeds: u64, threads: usize, show: S
 #[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct Measurement {
-    /// The values.
+    /// The value of each metric, for each size and setting.
     pub table: Table,
     /// For each row of the table, the sample of each metric.
     samples: Vec<[Sample; METRICS.len()]>,
 }
 
-/// The values that exceed the stored ones by more than their tolerance, in words.
+/// Descriptions of the values that exceed the stored ones by more than their tolerance.
 #[doc(hidden)]
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Verdict {
-    /// Those that fail the gate.
+    /// The regressions that fail the gate.
     pub worse: Vec<String>,
-    /// Those that other seeds alone could cause.
+    /// The differences that a different choice of seeds alone could cause. They do not fail the gate.
     pub chance: Vec<String>,
 }
 
+/// A visitor that passes each line of the records to the run that it belongs to.
 struct Reading(Vec<Run>);
 
 impl Visit for Reading {
@@ -129,7 +133,7 @@ impl Visit for Reading {
 }
 
 impl Measurement {
-    /// Measures as [`measure_extended`] does.
+    /// Measures a plan as [`measure_extended`] does, and also keeps the samples.
     ///
     /// # Errors
     /// [`GateError`].
@@ -137,20 +141,26 @@ impl Measurement {
         let (mut plan, keys) = (plan.clone(), keys_of(plan));
         plan.extensions.idle = netem::spec::Span::default();
         let (planned, limit_ns) = (plan.plan.events.count, plan.plan.events.limit.get().as_nanos() as u64);
+
         let mut samples: Vec<[Sample; METRICS.len()]> = vec![Default::default(); keys.len()];
         let mut meter = Meter::new(show);
         for done in 0..seeds {
             meter.update(done as f64 / seeds as f64, &format!("{done} of {seeds} seeds"));
+
             let out = tempfile::tempdir()?;
             let mut sweep = Sweep::new(&plan, Build { commit: String::new(), dirty: false });
             sweep.threads = threads;
+
             let mut log = Reading(sweep.runs().iter().map(|run| Run::new(&plan, &run.key.setting)).collect());
             visit(&sweep.start(out.path(), "")?.folder.join(RECORDS), &mut log)?;
             for (index, run) in log.0.iter().enumerate() {
+                // Each repetition has the same sizes and settings in the same order, and adds to the same samples.
                 metrics::add(&mut samples[index % keys.len()], run, planned, limit_ns);
             }
+
             plan.plan.seed = plan.plan.seed.wrapping_add(1);
         }
+
         let mut table = Table::with_columns((0..METRICS.len()).collect());
         for (key, samples) in keys.into_iter().zip(&samples) {
             let values: [Option<f64>; METRICS.len()] = std::array::from_fn(|at| METRICS[at].value(&samples[at]));
@@ -160,14 +170,16 @@ impl Measurement {
         Ok(Self { table, samples })
     }
 
-    /// Judges the columns that `stored` has. A table that has only the required ones is judged by [`compare`].
+    /// Compares the measurement with the baseline, in the columns that `stored` has. A table that has only the required
+    /// columns is judged by [`compare`].
     ///
     /// # Errors
-    /// Only one side has a time for the detection of crashes.
+    /// Fails if only one of the two tables has a time for the detection of crashes.
     pub fn judge(&self, stored: &Table) -> Result<Verdict, String> {
         if stored.columns.len() == REQUIRED {
             return Ok(Verdict { worse: compare(&stored.cells, &self.table.cells), chance: Vec::new() });
         }
+
         let (mut worse, mut chance) = (Vec::new(), Vec::new());
         for ((cell, values), samples) in self.table.cells.iter().zip(&self.table.values).zip(&self.samples) {
             let name = cell.name();
@@ -175,6 +187,7 @@ impl Measurement {
                 worse.push(format!("{name}: not in the table"));
                 continue;
             };
+
             for &at in &stored.columns {
                 let (was, now) = match (stored.values[row][at], values[at]) {
                     (Some(was), Some(now)) => (was, now),
@@ -189,10 +202,12 @@ impl Measurement {
                         ));
                     }
                 };
+
                 let list = if METRICS[at].may_be_chance(was, &samples[at]) { &mut chance } else { &mut worse };
                 list.extend(METRICS[at].excess(was, now).map(|text| format!("{name}: {text}")));
             }
         }
+
         Ok(Verdict { worse, chance })
     }
 }
@@ -203,7 +218,8 @@ pub fn keys_of(plan: &ExtendedPlan) -> Vec<RunKey> {
     plan.runs().into_iter().filter(|run| run.repetition == 0).map(|run| run.key).collect()
 }
 
-/// Names every metric that is worse than the stored one by more than its tolerance.
+/// Describes every metric that is worse than the stored one by more than its tolerance, and every measured row that the
+/// stored table lacks.
 #[must_use]
 pub fn compare(stored: &[Cell], measured: &[Cell]) -> Vec<String> {
     let mut worse = Vec::new();
@@ -213,14 +229,16 @@ pub fn compare(stored: &[Cell], measured: &[Cell]) -> Vec<String> {
             worse.push(format!("{name}: not in the table"));
             continue;
         };
+
         let values = stored[was].values().into_iter().zip(now.values());
         let excesses = METRICS.iter().zip(values).filter_map(|(metric, (was, now))| metric.excess(was, now));
         worse.extend(excesses.map(|text| format!("{name}: {text}")));
     }
+
     worse
 }
 
-/// Name of the table that belongs to a plan: the same with the ending `csv`.
+/// Returns the path of the table that belongs to a plan: the plan's path with the extension `csv`.
 #[must_use]
 pub fn table_of(plan: &Path) -> std::path::PathBuf {
     plan.with_extension("csv")
@@ -234,6 +252,7 @@ mod tests {
     fn a_table_of_another_form_is_refused_with_its_line() {
         assert!(matches!(from_csv("nodes\n"), Err(GateError::Table { line: 1 })));
         assert!(matches!(from_csv(&format!("{HEADER}\n50,p0,1,2,x,0\n")), Err(GateError::Table { line: 2 })));
+
         let now = Cell {
             nodes: 5,
             setting: "new".to_owned(),

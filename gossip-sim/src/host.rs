@@ -1,4 +1,5 @@
-//! A process around one node: its life, its clock and its faults.
+//! The state of one host in a simulated gossip cluster: the process that runs a node, its clock and its faults. A life
+//! is one run of the node, from its start to its exit or crash.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,11 +10,11 @@ use netem::Netem;
 
 use crate::addresses::NodeId;
 
-/// Number of datagrams that wait for a process that does not read. Later ones are lost. The receive buffer of a Linux socket
-/// holds about as many small ones (212,992 bytes, 768 for each).
+/// The number of datagrams that can wait for a process that is not reading. Later datagrams are lost. The receive
+/// buffer of a Linux socket holds about as many small datagrams (212,992 bytes, at 768 for each).
 pub const INBOX_MAX: usize = 277;
 
-/// Clock of a node at virtual time 0. It is not 0, so that a clock can be slow.
+/// The time that a node's clock shows at virtual time 0. It is not 0, so that a clock can be slow.
 pub const ORIGIN: Instant = Instant::from_millis(1_000);
 
 /// Options for starting a node. The default has no metadata, no keyring, and an exact clock.
@@ -21,17 +22,19 @@ pub const ORIGIN: Instant = Instant::from_millis(1_000);
 pub struct StartOptions<'a, A: Address> {
     /// Metadata, which every member can read.
     pub metadata: &'a [u8],
-    /// Keys that seal its datagrams.
+    /// The keys that seal (encrypt) the node's datagrams.
     pub keyring: Option<&'a Keyring>,
-    /// Error of its clock in parts per million. Positive: the clock is fast.
+    /// The drift of the node's clock in parts per million. A positive value makes the clock fast.
     pub drift_ppm: i32,
-    /// Members that it knows from birth.
+    /// The members that the node knows from its start.
     pub members: Option<&'a MemberTable<A>>,
-    /// Snapshot from which it is restored, and the age of the snapshot.
+    /// The snapshot from which the node is restored, and the age of the snapshot.
     pub snapshot: Option<(&'a [u8], Duration)>,
-    /// Seed of its randomness and of its fault models in all its lives. The default is derived from the cluster's.
+    /// The seed of the node's random numbers and fault models, in all its lives. By default it is derived from the
+    /// cluster's seed.
     pub seed: Option<u64>,
-    /// Host whose address it uses as well. The default is an address of its own.
+    /// Another host whose address the node shares, which makes the node a twin. By default it has an address of its
+    /// own.
     pub twin_of: Option<NodeId>,
 }
 
@@ -41,55 +44,58 @@ impl<A: Address> Default for StartOptions<'_, A> {
     }
 }
 
-/// Memory with which a process restarts.
+/// The state that a process has when it restarts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Restart {
-    /// Only its configuration and metadata. It has to join.
+    /// The node has only its configuration and metadata, and has to join again.
     Fresh,
-    /// The last [`snapshot`](crate::Cluster::snapshot), or its state at the crash if there is none.
+    /// The node is restored from the last [`snapshot`](crate::Cluster::snapshot), or from its state at the crash if
+    /// there is no snapshot.
     FromSnapshot,
-    /// A given snapshot.
+    /// The node is restored from the given snapshot.
     From {
         /// The snapshot.
         bytes: Arc<[u8]>,
-        /// Its age.
+        /// The age of the snapshot.
         taken_ago: Duration,
     },
 }
 
-/// A host. Times are virtual, in nanoseconds.
+/// The state of a simulated host. Times are virtual, in nanoseconds.
 pub(crate) struct HostState<A: Address> {
     /// The node of the present life, or of the last one after a crash.
     pub(crate) node: Option<Node<A>>,
     pub(crate) is_up: bool,
     /// True if the node has left and not joined again.
     pub(crate) has_left: bool,
-    /// Host number of its address: another host's for a twin.
+    /// The number of the host whose address this host uses. It is the host's own number, except for a twin.
     pub(crate) address: NodeId,
-    /// Time of its timer event in the queue. `u64::MAX` if there is none.
+    /// The time of this host's timer event in the simulation's queue, or `u64::MAX` if there is none.
     pub(crate) scheduled: u64,
-    /// Deadline of its node: `scheduled` or later. `u64::MAX` if there is none.
+    /// The time at which the node's next timeout is due, or `u64::MAX` if there is none. It is `scheduled` or later.
     pub(crate) due: u64,
-    /// Time of its last datagram, and the number of datagrams before that one at the same time.
+    /// The time at which the host last sent a datagram, and the number of earlier datagrams that it sent at that same
+    /// time.
     pub(crate) last_sent: (u64, u32),
     pub(crate) clock: Clock,
     pub(crate) faults: Option<Box<HostFaults>>,
-    /// Answer of its application to every query.
+    /// The answer that the host's application gives to every query.
     pub(crate) answer: Option<Bytes>,
-    /// Rarely needed, and apart from the fields that every datagram needs.
+    /// The parameters of the process. They are rarely needed, and boxed to keep them apart from the fields that every
+    /// datagram needs.
     pub(crate) birth: Box<Birth>,
 }
 
-/// Faults of a host. Times are virtual, in nanoseconds; 0 if a fault is not in force.
+/// The faults of a host. Times are virtual, in nanoseconds, and are 0 if a fault is not in force.
 #[derive(Debug, Default)]
 pub(crate) struct HostFaults {
-    /// End of a time in which all its datagrams are lost, in and out. The node runs on.
+    /// The time until which all datagrams to and from the host are lost. The node keeps running.
     pub(crate) disconnected_until: u64,
-    /// End of a time in which the process does not run.
+    /// The time until which the process is stopped.
     pub(crate) stopped_until: u64,
-    /// Least and greatest pause of the process after each time that it ran.
+    /// The shortest and the longest pause of the process after each time that it has run.
     pub(crate) starved: Option<(Duration, Duration)>,
-    /// Time that the process takes for each datagram, and number of datagrams that can wait.
+    /// The time that the process takes for each datagram, and the number of datagrams that can wait.
     pub(crate) service: Option<(Duration, usize)>,
     /// Datagrams that the process has not read yet.
     pub(crate) inbox: VecDeque<Datagram>,
@@ -134,27 +140,27 @@ pub(crate) struct Birth {
     pub(crate) snapshot: Option<(Arc<[u8]>, u64)>,
 }
 
-/// The clock of a node: a line through a point.
+/// The clock of a node. Its reading is a linear function of virtual time, given by a reference point and a drift.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Clock {
-    /// Virtual time of the point, in nanoseconds.
+    /// The virtual time of the reference point, in nanoseconds.
     since: u64,
-    /// Time that the clock showed then, in nanoseconds.
+    /// The time that the clock showed at the reference point, in nanoseconds.
     shown: u64,
-    /// Error since then, in parts per million.
+    /// The drift since the reference point, in parts per million.
     drift_ppm: i32,
 }
 
 const MILLION: i128 = 1_000_000;
 
 impl Clock {
-    /// Makes a clock that is exact at `now`.
+    /// Creates a clock that is exact at `now`.
     pub(crate) fn new(now: u64, drift_ppm: i32) -> Self {
         assert!(drift_ppm.abs() < 1_000_000, "a clock that stands still or runs backwards");
         Self { since: now, shown: now + ORIGIN.as_nanos(), drift_ppm }
     }
 
-    /// Changes the error of the clock from `now` on, and sets it forward.
+    /// Changes the drift of the clock from `now` on, and sets the clock forward.
     pub(crate) fn adjust(&mut self, now: u64, drift_ppm: i32, forward: Duration) {
         let shown = self.at(now).as_nanos() + forward.as_nanos() as u64;
         *self = Self { since: now, shown, drift_ppm };
@@ -172,6 +178,7 @@ impl Clock {
         if self.drift_ppm == 0 {
             return Instant::from_nanos(self.shown.saturating_add(passed));
         }
+
         let drift = i128::from(passed) * i128::from(self.drift_ppm) / MILLION;
         Instant::from_nanos(self.shown.saturating_add((i128::from(passed) + drift) as u64))
     }
@@ -183,9 +190,11 @@ impl Clock {
         if left == 0 || self.drift_ppm == 0 {
             return self.since.saturating_add(left);
         }
+
         let estimate = i128::from(left) * MILLION / (MILLION + i128::from(self.drift_ppm));
         let Ok(estimate) = u64::try_from(estimate) else { return u64::MAX };
         let mut when = self.since.saturating_add(estimate);
+
         // Both divisions round, so the estimate is off by one or two.
         while when > self.since && self.at(when - 1) >= local {
             when -= 1;
@@ -209,6 +218,7 @@ mod tests {
         let hour = 3_600_000_000_000;
         let mut fast = Clock::new(0, 100);
         assert_eq!(fast.at(hour), ORIGIN + Duration::from_nanos(hour + 360_000_000));
+
         fast.adjust(hour, 0, Duration::from_secs(1));
         assert_eq!(fast.at(2 * hour), ORIGIN + Duration::from_nanos(2 * hour + 1_000_000_000 + 360_000_000));
     }

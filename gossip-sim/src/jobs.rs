@@ -9,11 +9,11 @@ use crate::run::Show;
 /// Options of a batch of jobs.
 #[derive(Debug, Clone, Copy)]
 pub struct Batch<'a> {
-    /// Name of the jobs in the progress, in the plural.
+    /// The word for the jobs in the progress display, in the plural.
     pub noun: &'a str,
     /// Number of parallel jobs.
     pub threads: usize,
-    /// Says if progress is shown.
+    /// Whether the progress is shown.
     pub show: Show,
 }
 
@@ -21,7 +21,7 @@ impl Batch<'_> {
     /// Returns the result of `work` for each job, in the order of the jobs. `cost` is a job's relative duration.
     ///
     /// # Errors
-    /// The error of the earliest job that failed. No job begins after a failure.
+    /// Returns the error of the earliest job that failed. No job begins after a failure.
     pub fn map<J: Sync, R: Send, E: Send>(
         self,
         jobs: &[J],
@@ -31,6 +31,7 @@ impl Batch<'_> {
         let (next, failed) = (AtomicUsize::new(0), AtomicBool::new(false));
         let (send, receive) = mpsc::channel();
         let mut results: Vec<Option<Result<R, E>>> = jobs.iter().map(|_| None).collect();
+
         std::thread::scope(|scope| {
             for _ in 0..self.threads.clamp(1, jobs.len().max(1)) {
                 let (send, next, failed, work) = (send.clone(), &next, &failed, &work);
@@ -43,6 +44,8 @@ impl Batch<'_> {
                     }
                 });
             }
+
+            // With this sender dropped, the channel disconnects as soon as all workers have ended.
             drop(send);
             let total: f64 = jobs.iter().map(&cost).sum();
             let (mut meter, mut done, mut count) = (Meter::new(self.show), 0.0, 0);
@@ -59,6 +62,7 @@ impl Batch<'_> {
                 meter.update(done / total, &format!("{count} of {} {}", jobs.len(), self.noun));
             }
         });
+
         results.into_iter().flatten().collect()
     }
 }

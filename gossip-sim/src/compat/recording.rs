@@ -1,4 +1,4 @@
-//! Reads recordings of format version 1.
+//! Reads recordings of format version 1. A recording is the file in which a real node has logged its inputs.
 //!
 //! ```text
 //! "hsinputs" | version u16 | chunk | chunk | …        chunk: length u32 | CRC-32 u32 | entries in bincode
@@ -17,8 +17,10 @@ use gossip_core::recording::ReplayError;
 use serde::Deserialize;
 
 const HEADER: &[u8] = b"hsinputs\x01\x00";
+/// The maximum length of a chunk, in bytes. A longer chunk counts as damage.
 const CHUNK_MAX: usize = 1 << 18;
-/// Bincode counts the decoded size of a value, which can exceed its encoded size.
+/// The limit on the decoded size of one entry. Bincode counts the decoded size of a value, which can exceed its encoded
+/// size.
 const DECODED_MAX: usize = 16 * CHUNK_MAX;
 
 /// Returns true if the bytes begin like a recording of version 1.
@@ -27,7 +29,7 @@ pub fn is_version_1(bytes: &[u8]) -> bool {
     bytes.starts_with(HEADER)
 }
 
-/// A recording whose labels and birth have been read.
+/// A recording whose first two entries, the labels and the node's starting parameters (`birth`), have been read.
 pub(crate) struct Recording<'a> {
     pub(crate) labels: Vec<(String, String)>,
     pub(crate) birth: Box<Birth>,
@@ -35,6 +37,7 @@ pub(crate) struct Recording<'a> {
 }
 
 impl<'a> Recording<'a> {
+    /// Checks the header, and reads the labels and the node's starting parameters.
     pub(crate) fn open(bytes: &'a [u8]) -> Result<Self, ReplayError> {
         let rest = bytes.strip_prefix(HEADER).ok_or(ReplayError::Foreign)?;
         let mut entries = Entries { len: bytes.len(), chunk: &[], rest };
@@ -45,6 +48,7 @@ impl<'a> Recording<'a> {
     }
 }
 
+/// A cursor over the entries of a recording.
 pub(crate) struct Entries<'a> {
     /// Length of the whole recording.
     len: usize,
@@ -55,7 +59,7 @@ pub(crate) struct Entries<'a> {
 }
 
 impl Entries<'_> {
-    /// Returns `None` after the last whole chunk.
+    /// Decodes the next entry. Returns `None` after the last complete chunk.
     pub(crate) fn next_entry(&mut self) -> Result<Option<Entry>, ReplayError> {
         let damaged = ReplayError::Damaged { at: (self.len - self.rest.len() - self.chunk.len()) as u64 };
         if self.chunk.is_empty() {
@@ -66,11 +70,13 @@ impl Entries<'_> {
                 return Err(damaged);
             }
             let Some((chunk, rest)) = rest.split_at_checked(len) else { return Ok(None) };
+
             if crc32fast::hash(chunk) != u32::from_le_bytes(*checksum) {
                 return Err(damaged);
             }
             (self.chunk, self.rest) = (chunk, rest);
         }
+
         let config = bincode::config::standard().with_limit::<DECODED_MAX>();
         let (entry, len) = bincode::serde::decode_from_slice(self.chunk, config).map_err(|_| damaged)?;
         self.chunk = &self.chunk[len..];
@@ -92,6 +98,7 @@ pub(crate) enum Entry {
     End { is_full: bool },
 }
 
+/// The parameters with which the recorded node was created.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Birth {
     pub(crate) at_ns: u64,

@@ -1,4 +1,5 @@
-//! Clock, random numbers, checkers and counts of a world.
+//! The state that all parts of a control plane simulation share: the clock, the random numbers, the checkers and the
+//! statistics.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -9,17 +10,18 @@ use control::model::time::{Now, Time};
 use super::checkers::Checkers;
 use crate::chaos::draw::Draw;
 
-/// Receiver of a line for each event.
+/// A callback that receives one line of text for each event of a run.
 pub type Trace = Box<dyn FnMut(&str)>;
 
-/// Time, chance, checkers and counts.
+/// The clock, random numbers, checkers and statistics of one run.
 pub(super) struct Base {
-    /// The wall clock is the server's.
+    /// The current virtual time. Its wall clock is the server's wall clock.
     pub(super) now: Now,
+    /// The stream of random numbers, derived from the run's seed.
     pub(super) draw: Draw,
     pub(super) checkers: Checkers,
     pub(super) tally: Tally,
-    /// False after the last fault.
+    /// True while faults are injected. It is false in the last phase of a run, in which the system recovers.
     pub(super) has_faults: bool,
     trace: Option<Trace>,
 }
@@ -36,26 +38,27 @@ impl Base {
         }
     }
 
-    /// Returns true with a probability of `per_mille`, and never after the last fault.
+    /// Decides whether a fault happens. Returns true with a probability of `per_mille` in 1000, and never once the
+    /// faults have ended.
     pub(super) fn fault(&mut self, per_mille: u64) -> bool {
         self.has_faults && self.draw.below(1000) < per_mille
     }
 
-    /// Writes a line of the trace.
+    /// Writes a line to the trace. Without a trace, `what` is not called.
     pub(super) fn say(&mut self, what: impl FnOnce() -> String) {
         if let Some(trace) = &mut self.trace {
             trace(&format!("{:>9.2}  {}", self.now.steady.as_secs_f64(), what()));
         }
     }
 
-    /// Counts something, and writes it to the trace.
+    /// Counts one event of this `kind`, and writes it to the trace. `whom` names the affected host, task or job.
     pub(super) fn count(&mut self, kind: &'static str, whom: &str) {
         *self.tally.counts.entry(kind).or_default() += 1;
         self.say(|| format!("{kind}: {whom}"));
     }
 }
 
-/// Counts of one run, or sums over many.
+/// The statistics of one run, or their sums over many runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Number of runs.
@@ -64,9 +67,9 @@ pub struct Tally {
     pub tasks: u64,
     /// Number of messages between server and hosts.
     pub messages: u64,
-    /// Virtual time.
+    /// The virtual time that has passed.
     pub virtual_time: Duration,
-    /// Faults and other events by kind.
+    /// The number of faults and other events of each kind.
     pub counts: BTreeMap<&'static str, u64>,
 }
 
@@ -82,7 +85,7 @@ impl Tally {
         }
     }
 
-    /// Returns a report for people.
+    /// Formats `counts` as a table with one line for each kind.
     #[must_use]
     pub fn report(&self) -> String {
         let mut out = String::new();

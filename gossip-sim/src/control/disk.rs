@@ -1,4 +1,5 @@
-//! The disk of a simulated machine. A power failure may take back all that was not made safe.
+//! The disk of a machine in the control plane's simulation: an in-memory file system, in which a power failure may undo
+//! any change that has not been synced.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -7,14 +8,16 @@ use std::rc::{Rc, Weak};
 
 use crate::chaos::draw::Draw;
 
-/// The disk. Its first node is the root.
+/// A simulated file system.
 #[derive(Debug, Clone)]
 pub(super) struct Disk {
+    /// All files and folders, which refer to each other by index. The first node is the root folder.
     nodes: Vec<Node>,
     /// True if there is no room for new files.
     pub(super) is_full: bool,
 }
 
+/// A file or a folder. The fields named `safe` hold the state at the last sync, which survives a power failure.
 #[derive(Debug, Clone)]
 enum Node {
     Folder {
@@ -24,12 +27,12 @@ enum Node {
     File {
         content: Rc<[u8]>,
         safe: Rc<[u8]>,
-        /// Alive while a process has the lock.
+        /// The file is locked for as long as a `File` holds a strong reference to this value.
         lock: Weak<()>,
     },
 }
 
-/// An open file with a lock.
+/// An open file. It holds the file's lock until it and all its clones are dropped.
 #[derive(Debug, Clone)]
 pub(super) struct File {
     pub(super) content: Rc<[u8]>,
@@ -41,6 +44,7 @@ impl Disk {
         Self { nodes: vec![folder()], is_full: false }
     }
 
+    /// Returns the index of the node at `path`.
     fn find(&self, path: &Path) -> io::Result<usize> {
         path.iter().try_fold(0, |node, name| {
             let (Node::Folder { names, .. }, Some(name)) = (&self.nodes[node], name.to_str()) else {
@@ -50,11 +54,12 @@ impl Disk {
         })
     }
 
-    /// Returns the names in the folder of a path, and the last part of the path.
+    /// Returns the entries of the folder that contains `path`, and the last component of `path`.
     fn place<'a>(&mut self, path: &'a Path) -> io::Result<(&mut BTreeMap<String, usize>, &'a str)> {
         let (Some(folder), Some(name)) = (path.parent(), path.file_name().and_then(|name| name.to_str())) else {
             return Err(ErrorKind::InvalidInput.into());
         };
+
         let folder = self.find(folder)?;
         match &mut self.nodes[folder] {
             Node::Folder { names, .. } => Ok((names, name)),
@@ -68,6 +73,7 @@ impl Disk {
         if names.contains_key(name) {
             return Err(ErrorKind::AlreadyExists.into());
         }
+
         names.insert(name.to_owned(), next);
         self.nodes.push(node);
         Ok(())
@@ -101,7 +107,7 @@ impl Disk {
         self.add(path, folder())
     }
 
-    /// Creates a file with a lock. On a full disk it stays empty.
+    /// Creates a file and locks it. On a full disk, a file with content is created empty, and an error is returned.
     pub(super) fn create(&mut self, path: &Path, content: &[u8]) -> io::Result<File> {
         let room = if content.is_empty() { Ok(()) } else { self.check_room() };
         let content: Rc<[u8]> = if room.is_ok() { content.into() } else { [].into() };
@@ -114,12 +120,13 @@ impl Disk {
         if self.is_full { Err(ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 
-    /// Replaces the content of a file. A longer one needs room.
+    /// Replaces the content of a file. On a full disk, this fails if the new content is longer.
     pub(super) fn write(&mut self, path: &Path, new: &[u8]) -> io::Result<()> {
         let node = self.find(path)?;
         if new.len() > self.read(path)?.len() {
             self.check_room()?;
         }
+
         match &mut self.nodes[node] {
             Node::File { content, .. } => *content = new.into(),
             Node::Folder { .. } => return Err(ErrorKind::IsADirectory.into()),
@@ -133,6 +140,7 @@ impl Disk {
         {
             return Err(ErrorKind::DirectoryNotEmpty.into());
         }
+
         let node = self.find(old)?;
         let (names, name) = self.place(old)?;
         names.remove(name);
@@ -141,7 +149,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Makes the content of a file or the names in a folder safe.
+    /// Makes the content of a file, or the entries of a folder, survive a power failure.
     pub(super) fn sync(&mut self, path: &Path) -> io::Result<()> {
         let node = self.find(path)?;
         match &mut self.nodes[node] {
@@ -156,7 +164,8 @@ impl Disk {
         names.remove(name).map(drop).ok_or_else(|| ErrorKind::NotFound.into())
     }
 
-    /// Keeps of each file and folder either what it has, or what is safe.
+    /// Simulates a power failure. At random, each file and folder either keeps its current state or reverts to its last
+    /// synced state.
     pub(super) fn lose_power(&mut self, draw: &mut Draw) {
         for node in &mut self.nodes {
             let is_lost = draw.chance(50);

@@ -1,4 +1,4 @@
-//! Faults. Each seed has some kinds of them.
+//! Injects random faults into the control plane's simulation. Each seed enables a random subset of the kinds of faults.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use control::model::time::Time;
 use super::world::World;
 use crate::chaos::draw::Draw;
 
-/// Kinds of faults, with their usual number in 1000 steps.
+/// The kinds of faults, each with its usual rate per 1000 simulation steps and its name in the statistics.
 const KINDS: [(Kind, u64, &str); 15] = [
     (Kind::ServerDies, 4, "the server dies"),
     (Kind::ServerLosesPower, 2, "the server loses power"),
@@ -38,36 +38,43 @@ enum Kind {
     HostIsCutOff,
     AgentStops,
     DiskIsFull,
+    /// Ends the fault `DiskIsFull`. It is enabled in every run.
     DiskHasRoom,
     SeemsDead,
     Removed,
     Reinstalled,
     ClockJumps,
+    /// Takes a backup of the server's database or of a host's disk, or restores the backup that was taken earlier.
     OldState,
+    /// Kills a process that performs a step of an update, such as the installation.
     StepDies,
+    /// Suspends a process that performs a step of an update.
     StepStalls,
 }
 
-/// The faults of a seed.
+/// The faults that are enabled in one run.
 #[derive(Debug)]
 pub(super) struct Faults {
     kinds: Vec<(Kind, u64, &'static str)>,
-    /// An old database comes back in this run, or old states of agents. Both together may run a command twice.
+    /// True if this run restores backups of the server's database, false if it restores backups of the hosts' disks. No
+    /// run does both, because together they may run a command twice.
     is_database_old: bool,
 }
 
 impl Faults {
+    /// Chooses the faults of a run at random.
     pub(super) fn draw(draw: &mut Draw) -> Self {
         let kinds = KINDS.into_iter().filter(|&(kind, ..)| kind == Kind::DiskHasRoom || draw.chance(60)).collect();
         Self { kinds, is_database_old: draw.chance(50) }
     }
 
-    /// Lets steps die and stall too, and makes faults rare enough in some seeds that updates succeed. No old state
-    /// comes back: it would not know of the updates since.
+    /// Adapts the faults to a run with updates. The steps of updates can also die and stall, and in some seeds faults
+    /// become rare enough that updates succeed. No backup is restored, because it would not know of later updates.
     pub(super) fn adapt_to_updates(&mut self, draw: &mut Draw) {
         self.kinds.retain(|&(kind, ..)| kind != Kind::OldState);
         self.kinds.push((Kind::StepDies, 40, "a step dies"));
         self.kinds.extend(draw.chance(60).then_some((Kind::StepStalls, 60, "a step stalls")));
+
         let divisor = draw.pick(&[1, 1, 2, 4]);
         for (_, rate, _) in self.kinds.iter_mut().filter(|(kind, ..)| *kind != Kind::DiskHasRoom) {
             *rate /= divisor;
@@ -76,7 +83,7 @@ impl Faults {
 }
 
 impl World {
-    /// Lets some faults happen.
+    /// Gives each enabled kind of fault one chance to happen, on a random host.
     pub(super) fn strike(&mut self) {
         for i in 0..self.faults.kinds.len() {
             let (kind, rate, name) = self.faults.kinds[i];
@@ -89,12 +96,14 @@ impl World {
         }
     }
 
-    /// Returns whether the fault could happen.
+    /// Applies a fault to the server or to the host at `index`. Returns false if nothing failed, for example because
+    /// there was no process to kill.
     fn act(&mut self, kind: Kind, index: usize) -> bool {
         let Self { base, network, server, hosts, alive, faults, .. } = self;
         let host = &mut hosts[index];
         let now = base.now.steady;
         let until = now + base.draw.time(Duration::from_secs(1), Duration::from_secs(90));
+
         match kind {
             Kind::ServerDies => server.crash(base, network, Duration::from_secs(60)),
             Kind::ServerLosesPower => server.lose_power(base, network),
@@ -132,18 +141,21 @@ impl World {
         true
     }
 
-    /// Makes a backup of a machine's disk, or brings it back. Returns whether it came back.
+    /// Takes a backup of a host's disk if there is none, and otherwise tries to restore the backup. Returns whether it
+    /// was restored.
     fn age_machine(&mut self, index: usize) -> bool {
         let Self { base, network, server, hosts, .. } = self;
         let host = &mut hosts[index];
         let Some(disk) = host.backup.take() else {
-            // It is like the disk after a power failure at this moment.
+            // The backup has what the disk would have after a power failure at this moment.
             let mut disk = host.machine.borrow().disk.clone();
             disk.lose_power(&mut base.draw);
             host.backup = Some(disk);
             return false;
         };
-        // If the server does not know yet that an order has arrived, nothing can keep it from running again.
+
+        // Restore only if the server knows of every order (task) that has arrived at the host. Otherwise nothing could
+        // keep that order from running again.
         let seen = server.store.hosts.get(&host.name).map(|row| row.seen_order);
         let (last, _) = host.machine.borrow().orders();
         let is_known = seen.is_none_or(|seen| seen >= last);

@@ -1,4 +1,8 @@
-//! A machine with its agent: the real decisions about orders, on simulated files and processes.
+//! A managed host in the control plane's simulation. Its agent runs the real logic of `control::host` on simulated
+//! files and processes.
+//!
+//! The server sends the agent orders, each of which tells it to run one task. The agent starts a runner process for
+//! each order.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -17,44 +21,49 @@ use super::process::{Machine, Process};
 use super::runner::Runner;
 use super::server::{Server, TASK};
 
-/// Longest pause between two sessions.
+/// The longest pause between the end of a session and the agent's next attempt to connect.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// Time in which an administrator notices that a host has no session.
+/// The longest time that an administrator takes to enrol a refused host again.
 const ATTENTION: Duration = Duration::from_secs(100);
 
-/// A machine.
+/// A simulated machine with its agent and its runners.
 pub(super) struct Host {
     pub(super) name: String,
     /// Content of `/etc/machine-id`.
     id: String,
-    /// Key of its agent. Each join token brings a new one.
+    /// The key with which the agent authenticates. Each join token brings a new key.
     key: String,
     is_enrolled: bool,
     pub(super) machine: Rc<RefCell<Machine>>,
-    /// Nothing while the agent does not run.
+    /// The agent's process, or `None` while it is not running.
     agent: Option<Agent>,
+    /// The earliest time at which the agent starts again after it was killed.
     starts_at: Duration,
     runners: Vec<Runner>,
-    /// The agent does nothing until then.
+    /// The time until which the agent is stalled and does nothing.
     pub(super) asleep_until: Duration,
-    /// No link works until then.
+    /// The time until which the host is cut off from the network.
     pub(super) cut_until: Duration,
-    /// Time at which an administrator enrols it again.
+    /// The time at which an administrator enrols the host again, after the server has refused it.
     repair_at: Option<Duration>,
-    /// The next death of the agent is one of the machine.
+    /// True if the agent's next death during a disk operation is a power failure of the whole machine.
     is_power: bool,
+    /// An earlier copy of the disk, which a fault may restore.
     pub(super) backup: Option<Disk>,
-    /// True if the backup came back since it was enrolled.
+    /// True if the disk was restored from a backup since the host was enrolled.
     has_old_state: bool,
 }
 
+/// A running agent process.
 struct Agent {
     host: control::host::Host<Process>,
     process: Process,
+    /// The number of the agent's connection to the server, if it has one.
     link: Option<u64>,
     /// True after the server's Welcome.
     has_session: bool,
+    /// The earliest time of the next attempt to connect.
     dial_at: Duration,
 }
 
@@ -87,7 +96,7 @@ impl Host {
         }
     }
 
-    /// Returns whether it has a session and nothing to do.
+    /// Returns whether the host has a session with the server and nothing left to do.
     pub(super) fn is_idle(&self) -> bool {
         self.agent.as_ref().is_some_and(|agent| agent.has_session)
             && self.runners.is_empty()
@@ -96,11 +105,12 @@ impl Host {
             && self.machine.borrow().orders().1.is_empty()
     }
 
+    /// Returns whether the agent is running, not stalled and not cut off from the network.
     pub(super) fn is_running(&self, now: Duration) -> bool {
         self.agent.is_some() && self.asleep_until <= now && self.cut_until <= now
     }
 
-    /// Ends all faults that go on.
+    /// Ends all of this host's ongoing faults.
     pub(super) fn calm_down(&mut self) {
         self.machine.borrow_mut().disk.is_full = false;
         (self.asleep_until, self.cut_until) = (Duration::ZERO, Duration::ZERO);
@@ -109,25 +119,29 @@ impl Host {
         }
     }
 
-    /// Lets agent and runners work for a moment.
+    /// Advances the agent, the runners and any running update by one simulation step.
     pub(super) fn work(&mut self, base: &mut Base, network: &mut Network, server: &mut Server) {
         let now = base.now.steady;
         if now >= self.asleep_until {
             self.work_agent(base, network, server);
         } else if base.draw.chance(20) {
-            // The server hears nothing any more.
+            // The server hears nothing from a stalled agent, so the connection eventually breaks.
             network.cut(&self.name, now, &mut base.draw);
         }
+
         let started = std::mem::take(&mut self.machine.borrow_mut().started);
         for (folder, order) in started {
             self.runners.extend(Runner::start(base, Process::new(&self.machine), folder, &order));
         }
+
         let mut runners = std::mem::take(&mut self.runners);
         runners.retain_mut(|runner| runner.work(base, &self.machine));
         self.runners = runners;
+
         self.machine.borrow_mut().site.work(base, self.agent.is_some());
     }
 
+    /// Starts and connects the agent if that is due, and then exchanges messages with the server.
     fn work_agent(&mut self, base: &mut Base, network: &mut Network, server: &mut Server) {
         let now = base.now.steady;
         if self.repair_at.is_some_and(|at| at <= now) {
@@ -136,6 +150,7 @@ impl Host {
         if self.agent.is_none() && now >= self.starts_at {
             self.start(base, server);
         }
+
         let Some(agent) = &mut self.agent else { return };
         if agent.link.is_none() && now >= agent.dial_at && now >= self.cut_until && server.is_up() {
             agent.host.connect("10.0.0.1:7400".to_owned());
@@ -143,17 +158,21 @@ impl Host {
             base.say(|| format!("{}: {hello:?}", self.name));
             agent.link = Some(network.dial(&self.name, &self.key, hello));
         }
+
         loop {
             agent.host.work(now);
             if agent.process.is_dead() {
                 return self.die(base, network);
             }
+
             while let Some(message) = agent.host.poll_message() {
                 if !matches!(message, FromHost::Facts(_)) {
                     base.say(|| format!("{}: {message:?}", self.name));
                 }
                 agent.link.iter().for_each(|&link| network.send_up(link, message.clone()));
             }
+
+            // Stopping at random leaves some messages in transit until a later step.
             let Some(link) = agent.link.filter(|_| base.draw.chance(70)) else { return };
             match network.receive_down(link) {
                 Some(Down::Message(message)) => {
@@ -162,6 +181,7 @@ impl Host {
                         agent.process.die_after(base.draw.between(1, 14));
                         self.is_power = base.draw.chance(50);
                     }
+
                     agent.has_session = true;
                     agent.host.handle(message);
                 }
@@ -183,7 +203,8 @@ impl Host {
         }
     }
 
-    /// Starts the agent, which first makes its machine a host if it is none.
+    /// Starts the agent. If the machine is not enrolled yet, this only requests the enrolment, and a later call starts
+    /// the agent.
     fn start(&mut self, base: &mut Base, server: &mut Server) {
         let (process, data) = (Process::new(&self.machine), Path::new(""));
         if !self.is_enrolled {
@@ -195,18 +216,19 @@ impl Host {
             }
             return;
         }
+
         if let Ok(host) = control::host::Host::open(process.clone(), data) {
             base.say(|| format!("{}: the agent starts", self.name));
             self.agent = Some(Agent { host, process, link: None, has_session: false, dial_at: Duration::ZERO });
         }
     }
 
-    /// The server has made the machine a host.
+    /// Records that the server has enrolled the machine.
     pub(super) fn enrolled(&mut self) {
         self.is_enrolled = true;
     }
 
-    /// An administrator starts the agent with a new join token.
+    /// Simulates an administrator who restarts the agent with a new join token.
     fn renew_key(&mut self, base: &mut Base, network: &mut Network) {
         base.count("hosts enrolled again", &self.name);
         self.kill_agent(base, network);
@@ -215,7 +237,8 @@ impl Host {
         self.key = format!("{} {}", self.name, base.now.steady.as_millis());
     }
 
-    /// The agent dies because of a use of the disk, alone or with its machine.
+    /// Handles the agent's death during a disk operation. Either the agent alone dies, or the whole machine loses
+    /// power.
     fn die(&mut self, base: &mut Base, network: &mut Network) {
         if self.is_power {
             base.count("machines lose power while they write", &self.name);
@@ -230,11 +253,11 @@ impl Host {
         if let Some(mut agent) = self.agent.take() {
             agent.end_session(base, network);
         }
-        // Runners that it has just started live on.
+        // Runners outlive the agent, even those that it has only just started.
         self.starts_at = base.now.steady + base.draw.time(Duration::ZERO, Duration::from_secs(20));
     }
 
-    /// Kills one of the runners. Its command lives on.
+    /// Kills a random runner, but not its command. Returns whether there was a runner.
     pub(super) fn kill_runner(&mut self, base: &mut Base) -> bool {
         let count = self.runners.len() as u64;
         if count > 0 {
@@ -243,7 +266,7 @@ impl Host {
         count > 0
     }
 
-    /// All processes end, and files that are not safe may be lost.
+    /// Simulates a power failure: all processes end, and changes that were not synced may be lost.
     pub(super) fn lose_power(&mut self, base: &mut Base, network: &mut Network) {
         self.end_processes(base, network);
         self.machine.borrow_mut().disk.lose_power(&mut base.draw);
@@ -254,20 +277,21 @@ impl Host {
         self.kill_agent(base, network);
         self.runners.clear();
         self.lose_logs(base);
+
         let mut machine = self.machine.borrow_mut();
         machine.started.clear();
         machine.commands.clear();
         machine.site.lose_power(&mut base.draw);
     }
 
-    /// Notes that output of the open orders may be lost. It is not safe until the server has it.
+    /// Tells the log checker that output of the open orders may be lost. Output is not durable until the server has it.
     fn lose_logs(&self, base: &mut Base) {
         for order in self.machine.borrow().orders().1 {
             base.checkers.logs.lose(&order.variables[TASK]);
         }
     }
 
-    /// Brings back an old state of the disk.
+    /// Stops all processes, and replaces the disk with `disk`.
     pub(super) fn restore(&mut self, base: &mut Base, network: &mut Network, disk: Disk) {
         self.end_processes(base, network);
         self.machine.borrow_mut().disk = disk;
@@ -275,7 +299,7 @@ impl Host {
         self.has_old_state = true;
     }
 
-    /// The machine gets a new disk, and with it a new identity.
+    /// Gives the machine an empty disk, and with it a new identity.
     pub(super) fn reinstall(&mut self, base: &mut Base, network: &mut Network) {
         self.restore(base, network, Disk::new());
         self.machine.borrow().site.lose_records();

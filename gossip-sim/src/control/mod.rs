@@ -1,10 +1,12 @@
-//! The control plane in virtual time: the real engine and the real decisions of hosts, among processes, machines, disks and links that fail.
+//! Simulates the control plane in virtual time. The real decision logic of the server and the hosts runs on simulated
+//! processes, machines, disks and links, all of which can fail. A runner is the process that runs one task on a host.
 //!
 //! ```text
 //!  people, membership ─▶ server (engine, store) ◀─ network ─▶ host (agent, disk) ─▶ runner ─▶ command
 //! ```
 //!
-//! `faults` breaks all of them. The `checkers` hold what users rely on, one promise a file. A run depends only on its seed.
+//! `faults` injects failures into all of these parts. Each file in `checkers` verifies one property that users rely on.
+//! A run depends only on its seed.
 
 mod base;
 mod batches;
@@ -26,23 +28,23 @@ use world::Work;
 /// Result of a run.
 #[derive(Debug)]
 pub struct Outcome {
-    /// The first broken promise.
+    /// A description of the first property that was violated, if any was.
     pub violation: Option<String>,
-    /// Counts.
+    /// The statistics of the run.
     pub tally: Tally,
 }
 
-/// Runs the world of a seed.
+/// Runs the simulation of `seed`, in which simulated users submit jobs.
 pub fn run(seed: u64, trace: Option<Trace>) -> Outcome {
     world::World::new(seed, trace, Work::Jobs).run()
 }
 
-/// Runs the world of a seed in which people start updates in place of jobs.
+/// Runs the simulation of `seed`, in which simulated users start updates instead of jobs.
 pub fn run_updates(seed: u64, trace: Option<Trace>) -> Outcome {
     world::World::new(seed, trace, Work::Updates).run()
 }
 
-/// Runs the world of a seed in which people start batches beside jobs.
+/// Runs the simulation of `seed`, in which simulated users start batches as well as jobs.
 pub fn run_batches(seed: u64, trace: Option<Trace>) -> Outcome {
     world::World::new(seed, trace, Work::Batches).run()
 }

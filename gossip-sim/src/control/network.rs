@@ -1,4 +1,6 @@
-//! Links between agents and the server. Each carries messages in their order, until it breaks.
+//! The connections (links) between agents and the server in the control plane's simulation. Like a TCP connection, a
+//! link delivers messages in order until it breaks. "Down" is the direction to the agent, and "up" the direction to the
+//! server.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -7,7 +9,7 @@ use control::session::{FromHost, ToHost};
 
 use crate::chaos::draw::Draw;
 
-/// Longest time after which an end notices that its link is broken: two pings.
+/// The longest time that either end needs to notice that its link is broken. It corresponds to two pings.
 const SILENCE: Duration = Duration::from_secs(10);
 
 /// Something that an agent reads from its link.
@@ -18,29 +20,32 @@ pub(super) enum Down {
     Refused(Refused),
 }
 
-/// The reason for which the server has no session for an agent.
+/// The reason why the server refuses or ends an agent's session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Refused {
-    /// It may have one later.
+    /// The refusal is temporary, and the agent may get a session later.
     Now,
-    /// Its key is unknown.
+    /// The server does not know the agent's key.
     Unknown,
     /// The host was removed.
     Removed,
-    /// Its agent has an old state.
+    /// The agent's state is outdated, as after the restore of a backup.
     Old,
 }
 
-/// One link.
+/// A connection between one agent and the server.
 #[derive(Debug)]
 struct Link {
     host: String,
+    /// The key with which the agent authenticates.
     key: String,
     down: VecDeque<Down>,
     up: VecDeque<FromHost>,
     is_broken: bool,
-    /// Times until which agent and server do not notice the break.
+    /// The time at which the agent notices the break. It is `Duration::MAX` while the link works, and `None` once the
+    /// agent has left the link.
     agent: Option<Duration>,
+    /// The time at which the server notices the break, with the same special values as `agent`.
     server: Option<Duration>,
 }
 
@@ -48,12 +53,14 @@ struct Link {
 #[derive(Debug, Default)]
 pub(super) struct Network {
     links: BTreeMap<u64, Link>,
+    /// The number of the newest link.
     last: u64,
+    /// The number of messages sent so far, for the run's statistics.
     pub(super) messages: u64,
 }
 
 impl Network {
-    /// Opens a link. Its first message is a Hello.
+    /// Opens a link with `hello` as its first message, and returns the link's number.
     pub(super) fn dial(&mut self, host: &str, key: &str, hello: FromHost) -> u64 {
         self.last += 1;
         let (host, key) = (host.to_owned(), key.to_owned());
@@ -63,7 +70,7 @@ impl Network {
         self.last
     }
 
-    /// Sends to an agent.
+    /// Sends a message to an agent. A broken link drops it.
     pub(super) fn send_down(&mut self, link: u64, message: Down) {
         if let Some(link) = self.links.get_mut(&link).filter(|link| !link.is_broken) {
             self.messages += 1;
@@ -71,7 +78,7 @@ impl Network {
         }
     }
 
-    /// Sends to the server.
+    /// Sends a message to the server. A broken link drops it.
     pub(super) fn send_up(&mut self, link: u64, message: FromHost) {
         if let Some(link) = self.links.get_mut(&link).filter(|link| !link.is_broken) {
             self.messages += 1;
@@ -96,7 +103,7 @@ impl Network {
         }
     }
 
-    /// The server is gone from all links.
+    /// Breaks all links because the server has died. The agents notice within a second.
     pub(super) fn end_server(&mut self, now: Duration, draw: &mut Draw) {
         for link in self.links.values_mut() {
             link.cut(now, draw);
@@ -105,7 +112,8 @@ impl Network {
         self.clean();
     }
 
-    /// The server leaves a link. All that it sent before arrives.
+    /// Closes the server's end of a link, and tells the agent the reason. Everything that the server sent before still
+    /// arrives.
     pub(super) fn leave_server(&mut self, link: u64, reason: Refused, now: Duration) {
         self.send_down(link, Down::Refused(reason));
         if let Some(link) = self.links.get_mut(&link) {
@@ -115,7 +123,7 @@ impl Network {
         self.clean();
     }
 
-    /// The agent is gone from a link. All that it sent before arrives.
+    /// Closes the agent's end of a link. Everything that the agent sent before still arrives.
     pub(super) fn leave_agent(&mut self, link: u64, now: Duration) {
         if let Some(link) = self.links.get_mut(&link) {
             (link.is_broken, link.agent) = (true, None);
@@ -124,6 +132,7 @@ impl Network {
         self.clean();
     }
 
+    /// Removes the links that both ends have left.
     fn clean(&mut self) {
         self.links.retain(|_, link| link.agent.is_some() || link.server.is_some());
     }
@@ -140,7 +149,7 @@ impl Network {
             .is_none_or(|link| link.server.is_none_or(|at| at <= now || (link.agent.is_none() && link.up.is_empty())))
     }
 
-    /// Returns the links that the server has, with their hosts and keys.
+    /// Returns the number, host and key of each link that the server has not left.
     pub(super) fn at_server(&self) -> Vec<(u64, String, String)> {
         let links = self.links.iter().filter(|(_, link)| link.server.is_some());
         links.map(|(&number, link)| (number, link.host.clone(), link.key.clone())).collect()
@@ -148,10 +157,12 @@ impl Network {
 }
 
 impl Link {
+    /// Breaks the link. A random tail of the messages in transit is lost, and each end notices after a random delay.
     fn cut(&mut self, now: Duration, draw: &mut Draw) {
         if self.is_broken {
             return;
         }
+
         self.is_broken = true;
         self.down.truncate(draw.below(self.down.len() as u64 + 1) as usize);
         self.up.truncate(draw.below(self.up.len() as u64 + 1) as usize);

@@ -1,4 +1,8 @@
-//! Processes of a simulated machine: [`System`] on a simulated disk.
+//! The machines and processes of the control plane's simulation. A process implements [`System`], through which the
+//! real host logic does its IO, on a simulated disk.
+//!
+//! An order is a task that the server has sent to the host. It has a folder on the disk, and a runner process that runs
+//! its command.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -16,11 +20,12 @@ use super::updates::Site;
 /// The disk of a machine, and the commands that run there.
 #[derive(Debug)]
 pub(super) struct Machine {
+    /// The installed software, and the steps of updates that are changing it.
     pub(super) site: Site,
     pub(super) disk: Disk,
-    /// By the folder of their order.
+    /// The running commands, by the folder of their order.
     pub(super) commands: BTreeMap<PathBuf, Command>,
-    /// Runners that the agent has just started, with the file of their order.
+    /// The runners that the agent has just started, each as the folder and the open file of its order.
     pub(super) started: Vec<(PathBuf, File)>,
 }
 
@@ -29,10 +34,11 @@ impl Machine {
         Self { site: Site::default(), disk: Disk::new(), commands: BTreeMap::new(), started: Vec::new() }
     }
 
-    /// Returns the number of the last order, and the orders that are not forgotten. Unlike an agent, this changes nothing.
+    /// Returns the number of the last order, and the orders that are still on the disk. Unlike an agent that loads its
+    /// orders, this changes nothing on the disk.
     pub(super) fn orders(&self) -> (u64, Vec<Order>) {
         let names = self.disk.list(Path::new("orders")).unwrap_or_default();
-        // There may be a folder `new`, too.
+        // Skip names that are not numbers, such as the folder `new`.
         let numbers: Vec<u64> = names.iter().filter_map(|name| name.parse().ok()).collect();
         let read = |number: &u64| self.disk.read(&Path::new("orders").join(number.to_string()).join("order"));
         let orders = numbers.iter().filter_map(|number| serde_json::from_slice(&read(number).ok()?).ok()).collect();
@@ -40,7 +46,7 @@ impl Machine {
     }
 }
 
-/// A command that runs.
+/// A running command.
 #[derive(Debug)]
 pub(super) struct Command {
     /// Name of its task.
@@ -48,11 +54,11 @@ pub(super) struct Command {
     pub(super) is_exclusive: bool,
 }
 
-/// A process of an agent or runner. It may die at any use of the disk.
+/// The process of an agent or a runner. It may die at any disk operation.
 #[derive(Debug, Clone)]
 pub(super) struct Process {
     machine: Rc<RefCell<Machine>>,
-    /// Number of uses until it dies.
+    /// The number of disk operations until the process dies, counting the fatal one. `None` if no death is scheduled.
     left: Rc<Cell<Option<u64>>>,
 }
 
@@ -61,12 +67,12 @@ impl Process {
         Self { machine: Rc::clone(machine), left: Rc::default() }
     }
 
-    /// Lets the process die at a later use of the disk.
+    /// Makes the process die at its `uses`-th disk operation from now.
     pub(super) fn die_after(&self, uses: u64) {
         self.left.set(Some(uses));
     }
 
-    /// Takes back [`die_after`](Self::die_after).
+    /// Cancels [`die_after`](Self::die_after).
     pub(super) fn live_on(&self) {
         self.left.set(None);
     }
@@ -75,7 +81,7 @@ impl Process {
         self.left.get() == Some(0)
     }
 
-    /// Uses the disk. What a dead process does has no effect.
+    /// Performs one disk operation. If the process is dead or dies now, the operation fails and has no effect.
     fn disk<T>(&self, using: impl FnOnce(&mut Disk) -> io::Result<T>) -> io::Result<T> {
         if let Some(left) = self.left.get() {
             self.left.set(Some(left.saturating_sub(1)));
@@ -86,13 +92,15 @@ impl Process {
         using(&mut self.machine.borrow_mut().disk)
     }
 
-    /// Appends to the log of an order. The log is a file as long as the output, and ends early if the disk is full.
+    /// Appends to the log of the order in `folder`. The log is one file with all the output, and ends early if the disk
+    /// is full.
     pub(super) fn write_log(&self, folder: &Path, bytes: &[u8]) -> io::Result<()> {
         let file = folder.join("log");
         self.disk(|disk| {
             if disk.is_full {
                 return Err(io::ErrorKind::StorageFull.into());
             }
+
             if !disk.exists(&file) {
                 disk.create(&file, &[])?;
             }
@@ -165,6 +173,7 @@ impl System for Process {
         if !self.exists(&file) {
             return Ok(None);
         }
+
         let log = self.read(&file)?;
         let rest = log.get(offset as usize..).filter(|rest| !rest.is_empty());
         Ok(rest.map(|rest| (offset, rest[..rest.len().min(max as usize)].to_vec())))
@@ -176,6 +185,7 @@ impl System for Process {
     }
 
     fn start_runner(&self, folder: &Path, order: File) -> io::Result<()> {
+        // The empty operation makes this call fail if the process is dead.
         self.disk(|_| Ok(()))?;
         self.machine.borrow_mut().started.push((folder.to_owned(), order));
         Ok(())
@@ -184,6 +194,7 @@ impl System for Process {
     fn reap(&self, (): &mut ()) {}
 
     fn kill_left(&self, folder: &Path) -> io::Result<bool> {
+        // The empty operation makes this call fail if the process is dead.
         self.disk(|_| Ok(()))?;
         let mut machine = self.machine.borrow_mut();
         Ok(machine.commands.remove(folder).is_some() | machine.site.kill(&folder.to_string_lossy()))
@@ -223,12 +234,13 @@ mod tests {
     #[test]
     fn an_order_that_an_agent_has_found_survives_a_power_failure() {
         let mut found = 0;
-        // The first agent dies at each use of the disk, or lives.
+        // Let the first agent die at each of its disk operations in turn. With the highest counts, it survives.
         for uses in 1..30 {
             for seed in 0..20 {
                 let machine = machine();
                 let process = Process::new(&machine);
                 let mut host = Host::open(process.clone(), Path::new("")).unwrap();
+
                 process.die_after(uses);
                 let (action, variables) = (String::new(), BTreeMap::new());
                 host.handle(ToHost::Order(Order {
@@ -239,13 +251,16 @@ mod tests {
                     exclusive: false,
                 }));
                 drop(host);
-                // The next agent tells the server about it.
+
+                // The next agent reports its last order to the server, so a power failure must not take that order
+                // back.
                 let last = last_order(&machine);
                 machine.borrow_mut().disk.lose_power(&mut Draw::new(seed, "test"));
                 assert!(last_order(&machine) >= last, "the first agent died after {uses} uses of the disk");
                 found += last;
             }
         }
+
         assert!(found > 0);
     }
 }

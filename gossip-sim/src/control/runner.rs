@@ -1,4 +1,5 @@
-//! The process that runs one order, as `hearsay runner` does.
+//! Simulates `hearsay runner`, the process that carries out one order on a host. An order is a task as the server sends
+//! it. Its action is either a command, whose output and duration are random here, or a step of an update.
 
 use std::cell::RefCell;
 use std::path::PathBuf;
@@ -17,35 +18,38 @@ use super::disk::File;
 use super::process::{Command, Machine, Process};
 use super::server::TASK;
 
-/// Longest time in which the processes of a cancelled command end.
+/// The longest time that the processes of a cancelled or timed-out command take to end.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// A runner.
+/// A simulated runner process.
 pub(super) struct Runner {
     process: Process,
+    /// The order's folder on the host's disk.
     folder: PathBuf,
-    /// Its open file has the lock.
+    /// The order's open file. Its lock shows the agent that the runner is alive.
     _file: File,
     order: Order,
     state: State,
-    /// Length of the output.
+    /// The number of bytes that the command has written.
     written: usize,
-    /// True until the disk has no room for output.
+    /// True until a write to the log fails because the disk is full.
     has_log: bool,
 }
 
 enum State {
-    /// It looks for a cancellation at this time, and then starts the command.
+    /// The runner is starting up. At this time it checks for a cancellation, and then starts the command.
     New(Duration),
-    /// The command runs since a time, and ends at one.
+    /// The command is running. The fields are its start time and its end time.
     Runs(Duration, Duration),
-    /// A step runs since a time. It may be interruptible.
+    /// A step of an update is running. The fields are its start time and whether a cancellation may interrupt it.
     Steps(Duration, bool),
-    /// It waits until then for the end of all processes.
+    /// The command is being stopped. The fields are the time at which its processes have ended, and the outcome and
+    /// reason to report.
     Ends(Duration, Outcome, &'static str),
 }
 
 impl Runner {
+    /// Creates the runner of the order in `file`. Returns `None` if the file does not contain a valid order.
     pub(super) fn start(base: &mut Base, process: Process, folder: PathBuf, file: &File) -> Option<Self> {
         let order = serde_json::from_slice(&file.content).ok()?;
         let state = State::New(base.now.steady + base.draw.time(Duration::ZERO, Duration::from_secs(2)));
@@ -53,24 +57,28 @@ impl Runner {
         Some(Self { process, folder, _file: file, order, state, written: 0, has_log: true })
     }
 
+    /// Returns the unique name by which the checkers know the order's task.
     pub(super) fn task(&self) -> &str {
         &self.order.variables[TASK]
     }
 
-    /// Works for a moment. Returns whether the runner still lives.
+    /// Advances the runner by one simulation step. Returns whether it is still alive.
     pub(super) fn work(&mut self, base: &mut Base, machine: &Rc<RefCell<Machine>>) -> bool {
         let now = base.now.steady;
         let is_cancelled = self.folder().is_cancelled();
         let number = self.order.number;
+
         match self.state {
             State::New(at) if at > now => true,
             State::New(_) if is_cancelled => {
                 self.report(base, &without_code(number, Outcome::Canceled, "cancelled before it started", 0))
             }
+
             State::New(_) => {
                 self.start_command(base, machine);
                 true
             }
+
             State::Runs(begin, end) => {
                 self.write(base);
                 if end <= now {
@@ -80,6 +88,7 @@ impl Runner {
                     let (reason, log_bytes) = (String::new(), self.written as u64);
                     return self.report(base, &TaskResult { order: number, outcome, exit_code, reason, log_bytes });
                 }
+
                 let end = now + base.draw.time(Duration::ZERO, GRACE);
                 if is_cancelled {
                     self.state = State::Ends(end, Outcome::Canceled, "cancelled");
@@ -88,11 +97,13 @@ impl Runner {
                 }
                 true
             }
+
             State::Steps(begin, is_interruptible) => {
                 let is_late = now >= begin + Duration::from_secs(self.order.timeout_seconds.into());
                 let end = self.watch_step(&mut machine.borrow_mut(), is_cancelled, is_interruptible, is_late);
                 end.is_none_or(|result| self.report(base, &result))
             }
+
             State::Ends(end, ..) if end > now => true,
             State::Ends(_, outcome, reason) => {
                 machine.borrow_mut().commands.remove(&self.folder);
@@ -101,7 +112,8 @@ impl Runner {
         }
     }
 
-    /// Returns the result of the step, if it has ended or is ended now.
+    /// Returns the result of the update's step if it has ended, or if the runner now kills it because of a timeout
+    /// (`is_late`) or a cancellation. Returns `None` while the step goes on.
     fn watch_step(
         &self,
         machine: &mut Machine,
@@ -113,6 +125,7 @@ impl Runner {
         if is_cancelled {
             machine.site.cancel(&mark);
         }
+
         let result = match machine.site.take_end(&mark) {
             Some(Ok(())) => without_code(number, Outcome::Successful, "", 0),
             Some(Err(Failure::Failed(reason))) => without_code(number, Outcome::Failed, &reason, 0),
@@ -128,6 +141,7 @@ impl Runner {
             }
             None => return None,
         };
+
         machine.commands.remove(&self.folder);
         Some(result)
     }
@@ -136,28 +150,32 @@ impl Runner {
         Folder::new(&self.process, self.folder.clone())
     }
 
+    /// Reports the start to the checkers, and starts the command or the update's step.
     fn start_command(&mut self, base: &mut Base, machine: &Rc<RefCell<Machine>>) {
         let now = base.now.steady;
         let task = self.task().to_owned();
         let command = Command { task: task.clone(), is_exclusive: self.order.exclusive };
         let mut machine = machine.borrow_mut();
+
         base.say(|| format!("task {task} starts as order {}", self.order.number));
         let verdict = base.checkers.once.start(&task);
         base.checkers.note("once", verdict);
         let verdict = base.checkers.ended.start(&task);
         base.checkers.note("ended", verdict);
         base.checkers.note("exclusive", Exclusive::start(&command, machine.commands.values()));
+
         machine.commands.insert(self.folder.clone(), command);
         if let Some(step) = Work::from_json(&self.order.action).ok().and_then(|work| work.action.view().into_step()) {
             self.state = State::Steps(now, !step.is_uninterruptible());
             return machine.site.start(&self.folder.to_string_lossy(), step);
         }
+
         let length = Duration::from_secs(base.draw.below(u64::from(self.order.timeout_seconds) + 1));
         let is_stuck = base.fault(50);
         self.state = State::Runs(now, if is_stuck { Duration::MAX } else { now + length });
     }
 
-    /// The command writes something.
+    /// Appends a few bytes of the command's output to the log.
     fn write(&mut self, base: &mut Base) {
         let length = base.draw.below(20) as usize;
         let bytes: Vec<u8> = (self.written..self.written + length).map(|at| content(self.task(), at)).collect();
@@ -168,13 +186,14 @@ impl Runner {
         }
     }
 
-    /// Writes the result, and ends.
+    /// Writes the result, during which the runner may die. Always returns false, because the runner then exits.
     fn report(&mut self, base: &mut Base, result: &TaskResult) -> bool {
         if base.fault(30) {
             base.count("runners die while they write the result", self.task());
             self.process.die_after(base.draw.between(1, 4));
         }
-        // Without a result, the agent notices that the lock is free.
+
+        // The error can be ignored: if there is no result, the agent notices that the order's lock is free.
         let _ = self.folder().write_result(result);
         false
     }

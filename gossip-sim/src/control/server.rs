@@ -1,4 +1,8 @@
-//! The server: the real engine, with a driver and a database that fail.
+//! The server of the control plane's simulation. It drives the real decision logic (`Fleet`, which wraps the job
+//! `Engine`), saves the decisions in a simulated database, and sends them over a simulated network. The server can
+//! crash, and its database can fail.
+//!
+//! An order is the numbered message that tells a host to run one task.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,34 +21,40 @@ use super::store::Store;
 /// Name of the variable that tells a command the name of its task.
 pub(super) const TASK: &str = "TASK";
 
-/// The server.
+/// The simulated server process and its database.
 #[derive(Default)]
 pub(super) struct Server {
     pub(super) store: Store,
-    /// Nothing while the server is down.
+    /// The decision logic, or `None` while the server is down.
     engine: Option<Fleet>,
-    /// Time at which it starts again.
+    /// The time at which the server starts again after a crash.
     starts_at: Duration,
-    /// The links of sessions, by host.
+    /// The number of the network link of each host that has a session.
     sessions: BTreeMap<String, u64>,
+    /// The senders of the unanswered requests, by request ID.
     waiting: BTreeMap<u64, Waiting>,
+    /// The number of requests so far, which is also the ID of the latest one.
     requests: u64,
+    /// The number of jobs that were ever created. It is kept outside the database, so that restoring a backup does not
+    /// reset it.
     births: u64,
     backup: Option<Store>,
-    /// Tasks whose end was reported since the last look.
+    /// The tasks whose end was reported. The simulation drains this list in each step.
     pub(super) reported: Vec<String>,
-    /// Changes of updates that were saved since the last look.
+    /// The saved changes of updates and batches. A simulation with updates drains this list in each step.
     pub(super) said: Vec<fleet::Change>,
-    /// Hosts that were enrolled since the last look.
+    /// The newly enrolled hosts. The simulation drains this list in each step.
     pub(super) enrolled: Vec<String>,
 }
 
-/// Somebody who waits for an answer of the engine.
+/// The sender of a request that the engine has not answered yet.
 enum Waiting {
     Person,
-    /// The answer is the number of a batch.
+    /// A user who made a request about a batch. The answer is the number of a batch, not of a job.
     Batch,
+    /// A machine that wants to be enrolled under this name.
     Enrolment(String),
+    /// An agent that wants a session. `logs` says how much of each open order's log the server has.
     Session {
         host: String,
         link: u64,
@@ -57,18 +67,21 @@ impl Server {
         self.engine.is_some()
     }
 
-    /// Takes what has arrived, saves what the engine decides, and carries it out.
+    /// Advances the server by one simulation step: restarts it if that is due, handles the messages that have arrived,
+    /// and saves and carries out the engine's decisions.
     pub(super) fn work(&mut self, base: &mut Base, network: &mut Network) {
         if self.engine.is_none() {
             if base.now.steady < self.starts_at {
                 return;
             }
+
             let engine = Engine::load_with(base.now, self.store.saved(), self.store.open_options());
             let mut saved = fleet::Saved::default();
             (saved.updates, saved.components) = self.store.updates.saved();
             (saved.batches, saved.last_batch) = self.store.batches.saved();
             self.engine = Some(Fleet::resume(base.now, engine, saved));
         }
+
         for (link, host, key) in network.at_server() {
             let mut is_new = false;
             while base.draw.chance(80)
@@ -81,7 +94,9 @@ impl Server {
                     self.hear(base, network, link, &host, message);
                 }
             }
-            // The end of a session is only seen after its beginning.
+
+            // Do not close a link whose Hello has only just arrived: the server must see a session begin before it sees
+            // it end.
             if !is_new && network.is_over_for_server(link, base.now.steady) {
                 network.leave_server(link, Refused::Now, base.now.steady);
                 if self.sessions.get(&host) == Some(&link) {
@@ -90,10 +105,12 @@ impl Server {
                 }
             }
         }
+
         self.input(base, Input::Timeout);
         self.flush(base, network);
     }
 
+    /// Passes an input to the engine. The input is lost if the server is down.
     pub(super) fn input(&mut self, base: &Base, input: Input) {
         if let Some(engine) = &mut self.engine {
             engine.handle_input(base.now, input);
@@ -106,22 +123,22 @@ impl Server {
         self.input(base, Input::Request { id: self.requests, request });
     }
 
-    /// A person asks for something.
+    /// Submits a user's request to the engine.
     pub(super) fn request(&mut self, base: &Base, request: Request) {
         self.ask(base, request, Waiting::Person);
     }
 
-    /// A person asks for something that has options.
+    /// Submits a user's request that carries job options.
     pub(super) fn call(&mut self, base: &Base, call: Call) {
         self.ask_fleet(base, Waiting::Person, |id| fleet::Input::Call(id, call));
     }
 
-    /// A person asks for something about an update.
+    /// Submits a user's request about an update.
     pub(super) fn request_update(&mut self, base: &Base, request: fleet::Request) {
         self.ask_fleet(base, Waiting::Person, |id| fleet::Input::Update(id, request));
     }
 
-    /// A person asks for something about a batch.
+    /// Submits a user's request about a batch.
     pub(super) fn request_batch(&mut self, base: &Base, request: fleet::batches::Request) {
         self.ask_fleet(base, Waiting::Batch, |id| fleet::Input::Batch(id, request));
     }
@@ -134,12 +151,13 @@ impl Server {
         }
     }
 
-    /// A machine asks to become a host.
+    /// Handles a machine's request to be enrolled as `host`.
     pub(super) fn enrol(&mut self, base: &Base, host: &str, machine: String, key: String, last_order: u64) {
         if self.store.host_of_key(&key) == Ok(host) {
-            // The answer to the first request was lost.
+            // The machine is already enrolled, but the answer to its earlier request was lost.
             return self.enrolled.push(host.to_owned());
         }
+
         let enrolment = Enrolment {
             host: host.to_owned(),
             cluster: "web".to_owned(),
@@ -152,6 +170,7 @@ impl Server {
         self.ask(base, Request::Enrol(enrolment), Waiting::Enrolment(host.to_owned()));
     }
 
+    /// Handles an agent's Hello: identifies the host by its key, and asks the engine to open a session.
     fn open(&mut self, base: &Base, network: &mut Network, link: u64, key: &str, hello: Hello) {
         let host = match self.store.host_of_key(key) {
             Ok(host) => host.to_owned(),
@@ -160,6 +179,7 @@ impl Server {
                 return network.leave_server(link, reason, base.now.steady);
             }
         };
+
         let (mut former, mut logs) = (Vec::new(), Vec::new());
         for &order in &hello.open_orders {
             let Some(row) = self.store.former(&host, order) else { continue };
@@ -167,11 +187,12 @@ impl Server {
             logs.push(LogSaved { order, offset: end as u64 });
             former.push(row);
         }
+
         let waiting = Waiting::Session { host: host.clone(), link, logs };
         self.ask(base, Request::Open { host, key_hash: key.to_owned(), hello, former }, waiting);
     }
 
-    /// Handles a message of a session.
+    /// Handles a message that a host has sent in its session.
     fn hear(&mut self, base: &Base, network: &mut Network, link: u64, host: &str, message: FromHost) {
         let host = host.to_owned();
         let input = match message {
@@ -191,7 +212,8 @@ impl Server {
         self.input(base, input);
     }
 
-    /// Appends to a log, and returns its length. That of an unknown order is thrown away.
+    /// Appends to the log of an order, and returns the log's new length. The data of an unknown order is discarded, but
+    /// counts as saved.
     fn append(&mut self, host: &str, order: u64, offset: u64, data: &[u8]) -> u64 {
         match self.store.log(host, order) {
             Some(log) => {
@@ -202,22 +224,26 @@ impl Server {
         }
     }
 
-    /// Saves all that the engine decided, and carries out the rest. The server may die at any moment of it.
+    /// Saves the engine's decisions, and then carries out their effects. The save may fail, and the server may die
+    /// before or after any effect.
     pub(super) fn flush(&mut self, base: &mut Base, network: &mut Network) {
         let Some(engine) = &mut self.engine else { return };
         let Decisions { saves, effects, .. } = loop {
             match engine.drain() {
                 Ok(decisions) => break decisions,
+                // The engine needs more items of a batch from the database before it can finish.
                 Err(wanted) => {
                     let items = self.store.batches.wanted(&wanted, base.draw.between(1, 5) as usize);
                     engine.handle_input(base.now, fleet::Input::Items(wanted, items));
                 }
             }
         };
+
         if base.fault(3) {
             base.count("the server's database cannot write", "");
             return self.crash(base, network, Duration::from_secs(1));
         }
+
         let (mut changes, mut said) = (Vec::new(), Vec::new());
         for save in saves {
             match save {
@@ -228,6 +254,7 @@ impl Server {
             }
         }
         self.save(base, changes, said);
+
         let end = if base.fault(4) { base.draw.below(effects.len() as u64 + 1) as usize } else { usize::MAX };
         for effect in effects.into_iter().take(end) {
             self.carry_out(base, network, effect);
@@ -238,7 +265,8 @@ impl Server {
         }
     }
 
-    /// Writes one transaction, and checks it.
+    /// Writes one transaction, and runs the checkers on it. `changes` concern hosts and jobs, and `said` has the
+    /// changes of updates and batches.
     fn save(&mut self, base: &mut Base, changes: Vec<Change>, said: Vec<fleet::Change>) {
         let (mut jobs, mut new_jobs, mut verdicts) = (Vec::new(), Vec::new(), Vec::new());
         for change in changes {
@@ -255,6 +283,7 @@ impl Server {
             }
             self.store.apply(change, &mut self.births, &mut base.checkers);
         }
+
         for change in said {
             base.say(|| format!("server: {change:?}"));
             match &change {
@@ -265,12 +294,15 @@ impl Server {
             self.store.updates.apply(change.clone());
             self.said.push(change);
         }
+
         verdicts.extend(new_jobs.into_iter().map(|job| batches::check_start(&mut self.store, job, base.now.steady)));
         verdicts.extend((!jobs.is_empty()).then(|| batches::check_counts(&self.store)));
         for (property, violation) in verdicts.into_iter().filter_map(Result::err) {
             base.checkers.note(property, Err(violation));
         }
-        // One may have ended and let another one start.
+
+        // Check the running jobs last, because an exclusive job may have ended and let another one start in the same
+        // transaction.
         jobs.sort_by_key(|job| self.store.jobs[job].state == State::Running);
         for job in jobs {
             let verdict = base.checkers.exclusive.saved(&self.store, job);
@@ -309,10 +341,12 @@ impl Server {
         }
     }
 
+    /// Checks a message, and sends it to the host if the host has a session.
     fn send(&mut self, base: &mut Base, network: &mut Network, host: &str, mut message: ToHost) {
         base.checkers.note("saved", message_is_saved(&self.store, host, &message));
         let Some(&link) = self.sessions.get(host) else { return };
         base.say(|| format!("server to {host}: {message:?}"));
+
         match &mut message {
             ToHost::Order(order) => {
                 base.checkers.note("options", has_options(host, order));
@@ -320,6 +354,7 @@ impl Server {
                 order.variables.insert(TASK.to_owned(), name.unwrap_or_default());
             }
             ToHost::Forget(order) => {
+                // The host is about to delete its copy of the log, so the server's copy must be durable.
                 self.store.sync(host, *order);
                 if let Some(task) = self.store.former(host, *order).map(|former| former.task)
                     && let name = self.store.name(&task)
@@ -331,10 +366,11 @@ impl Server {
             }
             _ => {}
         }
+
         network.send_down(link, Down::Message(message));
     }
 
-    /// The server dies, and starts again within some time.
+    /// Kills the server, which restarts after a random time of at most `pause`.
     pub(super) fn crash(&mut self, base: &mut Base, network: &mut Network, pause: Duration) {
         self.engine = None;
         self.starts_at = base.now.steady + base.draw.time(Duration::ZERO, pause);
@@ -348,12 +384,14 @@ impl Server {
         self.store.lose_power();
     }
 
-    /// Makes a backup of the database, or brings it back. Returns whether it came back.
+    /// Takes a backup of the database if there is none, and otherwise crashes the server and restores the backup.
+    /// Returns whether the backup was restored.
     pub(super) fn age(&mut self, base: &mut Base, network: &mut Network) -> bool {
         let Some(backup) = self.backup.take() else {
             self.backup = Some(self.store.clone());
             return false;
         };
+
         self.crash(base, network, Duration::from_secs(60));
         self.store = backup;
         base.checkers.exclusive.forget();

@@ -1,4 +1,5 @@
-//! The database of the simulated server, and the logs of tasks.
+//! The in-memory database of the simulated control server, and the logs of its tasks. Writes are also passed to the
+//! checkers. An order is the numbered message that tells a host to run one task.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,26 +11,26 @@ use control::model::options::JobOptions;
 use super::checkers::{Checkers, Verdict, job_stays, stage_stays, task_stays};
 use super::updates::Tables;
 
-/// Key of a task in its table.
+/// The key of a task: its job, the number of its stage, and its host.
 type Key = (JobId, u32, String);
 
-/// The tables. A copy is a backup.
+/// The tables of the database. A clone serves as a backup.
 #[derive(Debug, Default, Clone)]
 pub(super) struct Store {
     pub(super) hosts: BTreeMap<String, Host>,
     /// Keys of removed hosts.
     removed: BTreeSet<String>,
     pub(super) jobs: BTreeMap<JobId, Job>,
-    /// Only of the jobs that have any.
+    /// The options of the jobs that have any.
     pub(super) options: BTreeMap<JobId, JobOptions>,
     stages: BTreeMap<(JobId, u32), Stage>,
     pub(super) tasks: BTreeMap<Key, Task>,
-    /// Tasks by host and order.
+    /// The task of each order, by host and order number.
     orders: BTreeMap<(String, u64), Key>,
     pub(super) updates: Tables,
     pub(super) batches: super::batches::Tables,
     pub(super) last_event: u64,
-    /// A number for each job that no other has, also after an old database has come back.
+    /// A unique serial number for each job. Unlike a job's ID, it is not reused after a backup has been restored.
     births: BTreeMap<JobId, u64>,
     logs: BTreeMap<Key, Log>,
 }
@@ -37,14 +38,15 @@ pub(super) struct Store {
 /// The log of a task.
 #[derive(Debug, Default, Clone)]
 pub(super) struct Log {
-    /// The bytes. Those in a gap are missing.
+    /// The bytes of the output, with `None` for each byte in a gap.
     pub(super) bytes: Vec<Option<u8>>,
     /// Length that survives a power failure.
     safe: usize,
 }
 
 impl Log {
-    /// Appends what is new, as the server does.
+    /// Appends the part of `data` that the log does not have yet, as the real server does. An `offset` beyond the end
+    /// leaves a gap.
     pub(super) fn append(&mut self, offset: u64, data: &[u8]) {
         let offset = offset as usize;
         if offset > self.bytes.len() {
@@ -56,7 +58,7 @@ impl Log {
 }
 
 impl Store {
-    /// Writes a change. `births` counts all jobs that there ever were.
+    /// Writes a change, and checks it. `births` counts all jobs that were ever created.
     pub(super) fn apply(&mut self, change: Change, births: &mut u64, checkers: &mut Checkers) {
         match change {
             Change::Host(row) => {
@@ -96,19 +98,20 @@ impl Store {
         }
     }
 
-    /// Notes the task of an order. There is only one.
+    /// Records that an order number belongs to `task`. Fails if another task of the same host has that number.
     fn number(&mut self, order: u64, task: &Key) -> Verdict {
         let owner = self.orders.entry((task.2.clone(), order)).or_insert_with(|| task.clone());
         if owner == task { Ok(()) } else { Err(format!("the tasks {owner:?} and {task:?} have order {order}")) }
     }
 
-    /// Returns the task of an order, as the driver passes it to the engine.
+    /// Returns the task of an order in the form in which the server passes it to the engine, or `None` for an unknown
+    /// order.
     pub(super) fn former(&self, host: &str, order: u64) -> Option<Former> {
         let task = &self.tasks[self.orders.get(&(host.to_owned(), order))?];
         Some(Former { task: task.clone(), is_cancelled: self.jobs[&task.job].cancelled_at.is_some() })
     }
 
-    /// Returns a name for a task that no other one ever has.
+    /// Returns a name for a task that is unique in the whole run, even across restored backups.
     pub(super) fn name(&self, task: &Task) -> String {
         format!("{}/{}/{}", self.births[&task.job], task.stage, task.host)
     }
@@ -119,29 +122,32 @@ impl Store {
         Some(self.logs.entry(key.clone()).or_default())
     }
 
-    /// Makes a log safe.
+    /// Makes the log of an order survive a power failure.
     pub(super) fn sync(&mut self, host: &str, order: u64) {
         if let Some(log) = self.log(host, order) {
             log.safe = log.bytes.len();
         }
     }
 
-    /// Forgets what was not safe. The database itself always is.
+    /// Simulates a power failure, which loses the unsynced ends of the logs. The tables are always durable.
     pub(super) fn lose_power(&mut self) {
         self.logs.values_mut().for_each(|log| log.bytes.truncate(log.safe));
     }
 
-    /// Returns the name of the host with this key, or whether it was removed.
+    /// Returns the name of the host with this key. If there is none, the error says whether the key belonged to a
+    /// removed host.
     pub(super) fn host_of_key(&self, key: &str) -> Result<&str, bool> {
         let host = self.hosts.values().find(|host| host.key_hash == key);
         host.map(|host| host.name.as_str()).ok_or_else(|| self.removed.contains(key))
     }
 
+    /// Returns the highest order number that was ever used for this host name, or 0.
     pub(super) fn used_order(&self, host: &str) -> u64 {
         let orders = self.orders.range((host.to_owned(), 0)..=(host.to_owned(), u64::MAX));
         orders.last().map_or(0, |((_, order), _)| *order)
     }
 
+    /// Returns a job with its stages and tasks.
     pub(super) fn job(&self, id: JobId) -> SavedJob {
         let stages = self.stages.range((id, 0)..(id + 1, 0)).map(|(_, stage)| stage.clone()).collect();
         let (begin, end) = ((id, 0, String::new()), (id + 1, 0, String::new()));
@@ -155,7 +161,7 @@ impl Store {
         open.map(|(&id, options)| (id, options.clone())).collect()
     }
 
-    /// Returns what a restart loads.
+    /// Returns what the server loads when it restarts.
     pub(super) fn saved(&self) -> Saved {
         let open = self.jobs.values().filter(|job| job.state.is_open());
         Saved {

@@ -1,4 +1,5 @@
-//! The world of a run, step by step.
+//! The main loop of the control plane's simulation. A run has a fixed number of steps in which faults happen and
+//! simulated users submit work. Then the faults end, and the system must recover.
 
 use std::time::Duration;
 
@@ -17,13 +18,14 @@ use super::network::Network;
 use super::server::Server;
 use super::updates::Checker;
 
-/// Number of steps with faults.
+/// The number of simulation steps in which faults happen.
 const STEPS: u32 = 500;
 
-/// Time in which all jobs must end after the last one was submitted, and hosts work after the last fault.
+/// The timeout, in virtual time, for each condition that must hold after the faults, such as that all jobs have ended
+/// or all hosts work.
 const PATIENCE: Duration = Duration::from_secs(86_400);
 
-/// The work that people start.
+/// The kind of work that the simulated users start.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Work {
     Jobs,
@@ -31,16 +33,16 @@ pub(super) enum Work {
     Batches,
 }
 
-/// Everything that there is.
+/// The whole state of one simulation.
 pub(super) struct World {
     pub(super) base: Base,
     pub(super) network: Network,
     pub(super) server: Server,
     pub(super) hosts: Vec<Host>,
-    /// The opinion of membership about each host.
+    /// For each host, whether the gossip membership considers it alive. This may be wrong or out of date.
     pub(super) alive: Vec<bool>,
     pub(super) faults: Faults,
-    /// Only where people start updates.
+    /// The checker of updates, in runs in which users start updates.
     updates: Option<Checker>,
     work: Work,
 }
@@ -50,16 +52,18 @@ impl World {
         let has_updates = work == Work::Updates;
         let mut base = Base::new(seed, trace);
         let hosts: Vec<Host> = (1..=base.draw.between(2, 5)).map(|i| Host::new(format!("h{i}"))).collect();
+
         let mut faults = Faults::draw(&mut base.draw);
         if has_updates {
             faults.adapt_to_updates(&mut base.draw);
         }
+
         let updates = has_updates.then(Checker::default);
         let alive = vec![true; hosts.len()];
         Self { base, network: Network::default(), server: Server::default(), hosts, alive, faults, updates, work }
     }
 
-    /// Runs until a promise is broken, or all is calm after the faults.
+    /// Runs until a property is violated, or the system has recovered from the faults.
     pub(super) fn run(mut self) -> Outcome {
         for _ in 0..STEPS {
             if self.is_broken() {
@@ -70,13 +74,16 @@ impl World {
             let work = self.work;
             match work {
                 Work::Updates => self.live_with_updates(),
-                // Jobs are rarer here, or the exclusive ones would leave no slots.
+                // Submit fewer jobs alongside batches, because exclusive jobs would otherwise leave the items no free
+                // slots.
                 Work::Batches if self.live_with_batches() || self.base.draw.chance(75) => {}
                 Work::Jobs | Work::Batches => self.live(),
             }
         }
+
         self.calm_down();
         self.count_ends();
+
         let Self { mut base, network, .. } = self;
         base.tally.messages = network.messages;
         base.tally.virtual_time = base.now.steady;
@@ -87,25 +94,28 @@ impl World {
         self.base.checkers.violation.is_some()
     }
 
-    /// All processes work for a moment.
+    /// Advances the clock by a random time, lets the server and all hosts work, and runs the checkers.
     fn step(&mut self) {
         let Self { base, network, server, hosts, alive, updates, .. } = self;
         let longest = Duration::from_secs(if base.has_faults { 2 } else { 5 });
         let pause = base.draw.time(Duration::ZERO, longest);
         base.now.steady += pause;
         base.now.wall = base.now.wall.after(pause);
+
         for (host, opinion) in hosts.iter().zip(alive) {
-            // Nobody calls the host dead that stays away after the faults.
+            // The host that stays away after the faults is never declared dead.
             let is_alive = host.is_running(base.now.steady) || host.asleep_until == Duration::MAX;
             if *opinion != is_alive && base.draw.chance(10) {
                 *opinion = is_alive;
             }
             server.input(base, Input::Membership { host: host.name.clone(), is_alive: *opinion });
         }
+
         server.work(base, network);
         let heard = updates.as_mut().map(|checker| {
             server.said.drain(..).try_for_each(|change| checker.hear(&server.store.updates, hosts, &change))
         });
+
         for host in &mut *hosts {
             host.work(base, network, server);
         }
@@ -113,6 +123,7 @@ impl World {
         for (property, violation) in [heard, watched].into_iter().flatten().filter_map(Result::err) {
             base.checkers.note(property, Err(violation));
         }
+
         for name in server.enrolled.drain(..) {
             hosts.iter_mut().filter(|host| host.name == name).for_each(Host::enrolled);
         }
@@ -124,11 +135,12 @@ impl World {
         }
     }
 
-    /// People submit, cancel and repeat jobs.
+    /// Lets a user submit, cancel or retry a job at random. In most steps, nothing happens.
     fn live(&mut self) {
         let who = "olga".to_owned();
         let last = self.server.store.jobs.last_key_value().map_or(0, |(&id, _)| id);
         let job = (last + 1).saturating_sub(self.base.draw.below(5));
+
         match self.base.draw.below(100) {
             0..5 => {
                 let submission = self.submission();
@@ -158,6 +170,7 @@ impl World {
         if draw.chance(70) {
             (options.keep_going, job.name) = (true, KEEP_GOING.to_owned());
         }
+
         for stage in &mut job.stage {
             if let Action::Exec(exec) = &mut stage.action {
                 exec.command.extend(draw.chance(60).then(|| draw.below(1000).to_string()));
@@ -169,6 +182,7 @@ impl World {
         options
     }
 
+    /// Draws a random job of one to three stages.
     fn submission(&mut self) -> Submission {
         let draw = &mut self.base.draw;
         let stage = (0..draw.between(1, 3)).map(|_| {
@@ -183,34 +197,40 @@ impl World {
         submission(NewJob { name: String::new(), exclusive: Some(draw.chance(60)), stage })
     }
 
-    /// After the last fault, all jobs end, although one host stays away. Then that one returns, and all hosts work.
+    /// Ends the faults, and checks the recovery. First, all jobs must end although one host stays away. Then that host
+    /// returns, and all hosts must run a new job.
     fn calm_down(&mut self) {
         self.base.say(|| "no more faults".to_owned());
         self.base.has_faults = false;
         self.hosts.iter_mut().for_each(Host::calm_down);
+
         let away = self.base.draw.below(self.hosts.len() as u64) as usize;
         self.hosts[away].asleep_until = Duration::MAX;
         self.wait("items", |world, _| batches::all_ended(&world.server.store, Some(&world.hosts[away].name)));
         self.wait("jobs", |world, time| all_ended(&world.server.store, time));
+
         self.hosts[away].asleep_until = Duration::ZERO;
         self.alive.fill(true);
-        // All ends notice which links are broken.
+        // Give the server and the agents time to notice which links are broken.
         (0..20).for_each(|_| self.step());
         self.wait("items", |world, _| batches::all_ended(&world.server.store, None));
         self.wait("recovery", |world, time| all_work(&world.server.store, None, world.hosts.iter(), time));
         self.wait("debt", |world, _| Checker::all_ended(&world.server.store));
+
         let job = NewJob { name: String::new(), exclusive: Some(true), stage: vec![stage("all")] };
         self.server.request(&self.base, Request::Submit(submission(job)));
         self.step();
         self.wait("jobs", |world, time| all_ended(&world.server.store, time));
         let last = self.server.store.jobs.last_key_value().map(|(&id, _)| id);
         self.wait("recovery", |world, time| all_work(&world.server.store, last, world.hosts.iter(), time));
+
         if let Some(checker) = &self.updates {
             self.base.checkers.note("all_or_none", checker.all_keep_their_version(&self.hosts));
         }
     }
 
-    /// Waits until a promise holds, but not for ever.
+    /// Runs steps until `check` passes. If it still fails after `PATIENCE`, this records a violation under the name
+    /// `checker`.
     fn wait(&mut self, checker: &str, check: impl Fn(&Self, Duration) -> Result<(), String>) {
         let begin = self.base.now.steady;
         while !self.is_broken() {
@@ -226,6 +246,7 @@ impl World {
         }
     }
 
+    /// Adds the outcomes of all tasks, updates and batches to the statistics.
     fn count_ends(&mut self) {
         for task in self.server.store.tasks.values() {
             self.base.tally.tasks += 1;

@@ -1,15 +1,16 @@
-//! The quantities that the gate judges, and the test that tells a change from chance.
+//! The metrics of the propagation gate, which compares simulated gossip clusters with a stored baseline table, and the
+//! statistical test that distinguishes a regression from chance.
 
 use super::records::Run;
 
-/// A difference is no chance if it exceeds so many of its standard errors. With 40 clusters, chance does that in about
-/// one comparison of 1,700.
+/// A difference is significant if it exceeds this many of its standard errors. With 40 clusters, chance causes such a
+/// difference in about one comparison of 1,700.
 const ERRORS: f64 = 3.5;
-/// Lost events where the table has none are no chance if so many clusters have one. Whatever their rate, fewer than one
-/// pair of measurements in 100 differs so much.
+/// If the table has no lost events, losses are significant once this many clusters have one. Whatever the rate of
+/// losses, fewer than one pair of measurements in 100 differs so much by chance.
 const CLUSTERS_WITH_LOSSES: usize = 5;
 
-/// The way in which the values of all clusters become one.
+/// The way in which the values of all clusters are combined into one number.
 #[derive(Debug, Clone, Copy)]
 enum Summary {
     Mean,
@@ -23,23 +24,26 @@ enum Summary {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Metric {
     pub(super) column: &'static str,
+    /// The metric's name in messages.
     words: &'static str,
     summary: Summary,
-    /// Share by which a value may exceed the stored one.
+    /// The fraction by which a value may exceed the stored one.
     tolerance: f64,
-    /// A value is stored as a multiple of one over this.
+    /// Values are rounded to multiples of `1 / scale`.
     scale: f64,
 }
 
+/// Creates a metric that is rounded to three decimals.
 const fn time(column: &'static str, words: &'static str, summary: Summary, tolerance: f64) -> Metric {
     Metric { column, words, summary, tolerance, scale: 1e3 }
 }
 
+/// Creates a metric that is a whole number.
 const fn count(column: &'static str, words: &'static str, summary: Summary, tolerance: f64) -> Metric {
     Metric { column, words, summary, tolerance, scale: 1.0 }
 }
 
-/// The columns after size and setting.
+/// The table's columns after the size and the setting.
 pub(super) const METRICS: [Metric; 10] = [
     time("half_know_ms", "half know after ms", Summary::Quantile(0.5), 0.05),
     time("all_know_ms", "all know after ms", Summary::Mean, 0.3),
@@ -52,12 +56,12 @@ pub(super) const METRICS: [Metric; 10] = [
     time("crash_detection_ms", "crashes are detected after ms", Summary::Mean, 0.1),
     count("false_deaths", "false deaths", Summary::Sum, 0.1),
 ];
-/// Number of the metrics that every table has. They come first.
+/// The number of metrics that every table has. They come first in `METRICS`.
 pub(super) const REQUIRED: usize = 4;
-/// Place of the metric that a setting without crashes lacks.
+/// The index of the crash detection time in `METRICS`. A setting without crashes has no value for it.
 pub(super) const DETECTION: usize = 8;
 
-/// The values of each cluster.
+/// The values of one metric, grouped by simulated cluster.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Sample(Vec<Vec<f64>>);
 
@@ -68,6 +72,8 @@ pub(super) fn add(samples: &mut [Sample; METRICS.len()], run: &Run, planned: u32
     let awake_all: Vec<f64> = awake.iter().map(|(spread, _)| spread.all).collect();
     let finished = awake.iter().filter(|(_, is_finished)| *is_finished).count();
     let bytes = vec![run.bytes() / all.len() as f64; all.len()];
+
+    // These values are in the order of `METRICS`.
     let values = [
         half,
         all,
@@ -101,10 +107,12 @@ impl Metric {
         matches!(self.summary, Summary::Sum | Summary::Losses)
     }
 
-    /// Returns the value as it is stored, so that a table that was just stored is met exactly.
+    /// Returns the summary of a sample, or `None` if the sample is empty. The value is rounded as in the stored table,
+    /// so that a table that has just been stored is matched exactly.
     pub(super) fn value(&self, sample: &Sample) -> Option<f64> {
         let mut values = sample.0.concat();
         values.first()?;
+
         let value = match self.summary {
             Summary::Mean => sample.mean(|value| value).0,
             Summary::Sum | Summary::Losses => values.iter().sum(),
@@ -113,10 +121,11 @@ impl Metric {
                 values[(values.len() as f64 * share) as usize]
             }
         };
+
         Some((value * self.scale).round() / self.scale)
     }
 
-    /// Describes a value that exceeds the stored one by more than the tolerance.
+    /// Returns a description if the value `now` exceeds the stored value `was` by more than the tolerance.
     pub(super) fn excess(&self, was: f64, now: f64) -> Option<String> {
         let percent = if was > 0.0 { format!(" ({:+.0} %)", (now / was - 1.0) * 100.0) } else { String::new() };
         (now > was * (1.0 + self.tolerance)).then(|| format!("{} {now}, stored {was}{percent}", self.words))
@@ -124,7 +133,8 @@ impl Metric {
 
     /// Returns true if other seeds alone could explain why `sample` is worse than the stored value.
     ///
-    /// A quantile jumps where times fall into groups, so it is judged by the share of the values above the stored one.
+    /// A quantile jumps if the times fall into separate groups, so it is judged by the share of the values above the
+    /// stored one.
     pub(super) fn may_be_chance(&self, was: f64, sample: &Sample) -> bool {
         let (was, (now, variance)) = match self.summary {
             Summary::Mean => (was, sample.mean(|value| value)),
@@ -134,8 +144,9 @@ impl Metric {
             Summary::Sum | Summary::Losses => (was / sample.0.len() as f64, sample.mean(|value| value)),
             Summary::Quantile(share) => (1.0 - share, sample.mean(|value| f64::from(value > was + 0.5 / self.scale))),
         };
-        // The stored value has an error too. Its variance is taken to be in proportion to the value, as that of a
-        // count is.
+
+        // The stored value has a sampling error too. Its variance is assumed to be proportional to the value, as the
+        // variance of a count is.
         now - was <= ERRORS * (variance * (1.0 + was / now)).sqrt()
     }
 }
@@ -144,7 +155,7 @@ impl Metric {
 mod tests {
     use super::*;
 
-    /// Makes 40 clusters of 40 values.
+    /// Creates a sample of 40 clusters with 40 values each.
     fn sample(value: impl Fn(u32, u32) -> f64) -> Sample {
         Sample((0..40).map(|cluster| (0..40).map(|event| value(cluster, event)).collect()).collect())
     }

@@ -1,4 +1,7 @@
-//! The facts that the gate takes from the records of one cluster.
+//! Extracts the spread of events, the traffic and the failure detection from the records of one simulated cluster. The
+//! propagation gate compares these figures with a stored baseline.
+//!
+//! Times are in nanoseconds unless stated otherwise, and a node's life is referred to by its index in `Run::lives`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,25 +12,26 @@ use event_log::record::{EventKey, Line, MemberState, RecordBody};
 /// The time of something that has not happened.
 const NEVER: u64 = u64::MAX;
 
-/// A node from its start to its end. A restart begins another life.
+/// One life of a node, from its start to its exit or crash. A restart begins another life.
 #[derive(Debug)]
 struct Life {
     name: String,
     born: u64,
     gone: u64,
-    /// The fault, start and end of each time in which it slept or was cut off.
+    /// The periods in which the node slept or was cut off, each as the fault's index, the start and the end.
     outages: Vec<(u32, u64, u64)>,
-    /// Greatest incarnation that a node has recorded for it.
+    /// The greatest incarnation that any node has recorded for this node.
     incarnation: u32,
-    /// The same for the previous life at its address.
+    /// The greatest recorded incarnation of the previous life at the same address, if there was one.
     previous: Option<u32>,
-    /// Present if it was killed: when each observer declared it dead.
+    /// The time at which each observer declared the node dead. It is `None` unless the node was killed.
     declared: Option<BTreeMap<usize, u64>>,
-    /// Start of the next life at its address.
+    /// The time at which the next life at the same address started.
     replaced: u64,
 }
 
 impl Life {
+    /// Returns whether the node had no outage between `from` and `to`.
     fn is_awake(&self, from: u64, to: u64) -> bool {
         !self.outages.iter().any(|&(_, start, end)| start <= to && end > from)
     }
@@ -35,32 +39,32 @@ impl Life {
 
 #[derive(Debug, Default)]
 struct Event {
-    /// The lives that learnt it, with the times, in order. The origin is the first.
+    /// The lives that learnt the event, each with the time, in order. The origin is the first.
     receipts: Vec<(usize, u64)>,
-    /// The lives that lacked it when the wait for it ended.
+    /// The lives that lacked the event when the wait for it ended, in ascending order.
     missing: Vec<usize>,
 }
 
-/// Reads the records of one run.
+/// The facts of one run, collected from its records.
 #[derive(Debug)]
 pub(super) struct Run {
-    /// The faults that make their nodes sleep or cut them off. A partition of single links does neither.
+    /// The indices of the faults that make their nodes sleep or cut them off. A partition of single links does neither.
     outages: Vec<u32>,
     lives: Vec<Life>,
     by_name: BTreeMap<String, usize>,
     by_addr: BTreeMap<SocketAddr, usize>,
     events: BTreeMap<EventKey, Event>,
-    /// For each node the bytes that it had sent at the first and at the last count.
+    /// For each node, the total bytes that it had sent at its first and at its last traffic record.
     bytes: BTreeMap<String, (u64, u64)>,
     started: u64,
     ended: u64,
-    /// Events that some node lacked when the wait for them ended.
+    /// The number of events that some node lacked when the wait for them ended.
     pub(super) incomplete: u64,
-    /// Times that a node declared a running one dead.
+    /// The number of times that a node declared a running node dead.
     pub(super) false_deaths: u64,
 }
 
-/// Milliseconds until half and all of some nodes knew an event.
+/// The milliseconds until half, and until all, of a set of nodes knew an event.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Spread {
     pub(super) half: f64,
@@ -68,7 +72,8 @@ pub(super) struct Spread {
 }
 
 impl Spread {
-    /// Takes sorted nanoseconds. Of `nodes`, those without a time count with the last one.
+    /// Computes the spread among `nodes` nodes from their sorted times in nanoseconds. Nodes without a time count with
+    /// the last time.
     fn of(times: &[u64], nodes: usize) -> Self {
         let at = |place: usize| times[place.min(times.len() - 1)] as f64 / 1e6;
         Self { half: at(nodes.div_ceil(2) - 1), all: at(nodes - 1) }
@@ -81,6 +86,7 @@ impl Run {
             matches!(fault.action(), Ok(Action::Sleep(_) | Action::Partition(_)))
                 && plan.fault_options(setting, *index).peers.is_none()
         };
+
         let faults = plan.plan.setting(setting).into_iter().flat_map(|setting| &setting.faults);
         Self {
             outages: (0..).zip(faults).filter(is_outage).map(|(index, _)| index).collect(),
@@ -96,7 +102,7 @@ impl Run {
         }
     }
 
-    /// Takes the next line of the run.
+    /// Processes the next line of the run's records.
     pub(super) fn read(&mut self, line: Line) {
         let (at, node) = (line.record.at_ns, self.by_name.get(&line.node).copied());
         match (line.record.what, node) {
@@ -126,12 +132,14 @@ impl Run {
         }
     }
 
+    /// Adds a new life, which replaces any previous life at the same address.
     fn add(&mut self, name: String, addr: SocketAddr, born: u64) {
         self.by_name.insert(name.clone(), self.lives.len());
         let previous = self.by_addr.insert(addr, self.lives.len()).map(|previous| {
             self.lives[previous].replaced = born;
             self.lives[previous].incarnation
         });
+
         let outages = Vec::new();
         let incarnation = previous.unwrap_or(0);
         self.lives.push(Life {
@@ -146,10 +154,12 @@ impl Run {
         });
     }
 
-    /// `named` are the first of the `lacking` nodes.
+    /// Records that the wait for an event ended while `lacking` nodes did not have it. `named` lists the first of those
+    /// nodes, and may be incomplete.
     fn complete(&mut self, key: &EventKey, lacking: usize, named: &[String]) {
         let Some(event) = self.events.get_mut(key).filter(|_| lacking > 0) else { return };
         self.incomplete += 1;
+
         let mut knows = vec![false; self.lives.len()];
         event.receipts.iter().for_each(|&(life, _)| knows[life] = true);
         let start = event.receipts[0].1;
@@ -159,6 +169,7 @@ impl Run {
         event.missing = (0..knows.len()).filter(|&life| !knows[life] && is_awaited(&self.lives[life])).collect();
     }
 
+    /// Records the start (`active`) or the end of a fault at one node.
     fn apply(&mut self, life: usize, fault: u32, active: bool, at: u64) {
         let outages = &mut self.lives[life].outages;
         if !active {
@@ -168,12 +179,15 @@ impl Run {
         }
     }
 
+    /// Records that `observer` saw the state of `member` change, and notes a detected crash or a false death.
     fn change(&mut self, observer: usize, member: SocketAddr, state: MemberState, incarnation: u32, at: u64) {
         let Some(member) = self.by_addr.get(&member).map(|&life| &mut self.lives[life]) else { return };
         member.incarnation = member.incarnation.max(incarnation);
         if state != MemberState::Dead {
             return;
         }
+
+        // After a restart, a death counts as false only if its incarnation is above that of the previous life.
         if let Some(declared) = &mut member.declared {
             declared.entry(observer).or_insert(at);
         } else if member.gone == NEVER && member.previous.is_none_or(|previous| incarnation > previous) {
@@ -197,8 +211,8 @@ impl Run {
         })
     }
 
-    /// Returns the spread of each event among the nodes that were awake until they got it, and whether all of them did
-    /// so within `limit` nanoseconds. The others count with that limit.
+    /// Returns the spread of each event among the nodes that were awake until they received it, and whether all of
+    /// these nodes received it within `limit` nanoseconds. A node that did not is counted with the time `limit`.
     pub(super) fn awake_spreads(&self, limit: u64) -> impl Iterator<Item = (Spread, bool)> {
         self.events.values().map(move |Event { receipts, missing }| {
             let start = receipts[0].1;
@@ -206,9 +220,11 @@ impl Run {
             let gone = self.gone_without(receipts, start + limit).filter(|life| missing.binary_search(life).is_err());
             let lacking = missing.iter().copied().chain(gone);
             let all = in_time.chain(lacking.map(|life| (life, NEVER)));
+
             let awake = all.filter(|&(life, at)| {
                 self.lives[life].born <= start && self.lives[life].is_awake(start, at.min(start + limit))
             });
+
             let mut times: Vec<u64> = awake.map(|(_, at)| at - start).chain([0]).collect();
             let is_finished = times.iter().all(|&time| time <= limit);
             times.iter_mut().for_each(|time| *time = limit.min(*time));
@@ -217,16 +233,18 @@ impl Run {
         })
     }
 
-    /// Returns the nodes that crashed or left after an event's `deadline`, and never got it. In a stream of events the
-    /// wait ends later, and no longer misses them. A node that was added during the run may not have joined by then.
+    /// Returns the nodes that crashed or left after an event's `deadline` without ever receiving the event. In a stream
+    /// of events the wait ends after the deadline, so it may no longer list these nodes as missing. Nodes that were
+    /// added during the run are left out, because they may not have joined by then.
     fn gone_without(&self, receipts: &[(usize, u64)], deadline: u64) -> impl Iterator<Item = usize> {
         let is_candidate = move |life: &Life| life.born <= self.started && (deadline + 1..NEVER).contains(&life.gone);
         let candidates = (0..self.lives.len()).filter(move |&life| is_candidate(&self.lives[life]));
         candidates.filter(|life| receipts.iter().all(|(receiver, _)| receiver != life))
     }
 
-    /// Returns for each crash the milliseconds until the last awake survivor declared it. One that never did counts
-    /// until the node's restart or the end of the run, unless it joined during the run and may never have known it.
+    /// Returns, for each crash, the milliseconds until the last awake survivor declared the node dead. A survivor that
+    /// never did so counts until the crashed node's restart or the end of the run, unless that survivor joined during
+    /// the run and may never have known the node.
     pub(super) fn detections(&self) -> impl Iterator<Item = f64> {
         self.lives.iter().filter_map(|crashed| {
             let (declared, end) = (crashed.declared.as_ref()?, crashed.replaced.min(self.ended));
@@ -235,8 +253,9 @@ impl Run {
                 let at = declared.get(&observer).copied().or(waits.then_some(end))?;
                 (life.born <= crashed.gone && life.is_awake(crashed.gone, at)).then_some(at - crashed.gone)
             };
+
             let last = self.lives.iter().enumerate().filter_map(time).max();
-            // Without an awake survivor, those that woke up decide.
+            // If no survivor stayed awake, use the declarations of the survivors that woke up.
             let last = last.or(declared.values().max().map(|at| at - crashed.gone));
             Some(last.unwrap_or(end - crashed.gone) as f64 / 1e6)
         })

@@ -1,4 +1,5 @@
-//! The stored table of the gate, also after a spreadsheet has saved it.
+//! Reads and writes the CSV table of the propagation gate, the baseline with which simulated gossip clusters are
+//! compared. The reader also accepts a table that a spreadsheet program has saved again.
 
 use event_log::plan::RunKey;
 use event_log::sheet::{self, Notation, Row, Sheet};
@@ -17,7 +18,7 @@ pub(super) const HEADER: &str = "nodes,setting,half_know_ms,all_know_ms,bytes_pe
 pub struct TableError {
     /// Number of the line, from 1, if one line is at fault.
     pub line: Option<usize>,
-    /// The fault and its remedy.
+    /// A description of the problem and of its remedy.
     pub message: String,
 }
 
@@ -34,7 +35,7 @@ pub struct Table {
     pub cells: Vec<Cell>,
     /// For each row, the value of each metric.
     pub(super) values: Vec<[Option<f64>; METRICS.len()]>,
-    /// Places of the metrics that have a column, in order.
+    /// The indices in `METRICS` of the metrics that have a column, in order.
     pub(super) columns: Vec<usize>,
 }
 
@@ -75,13 +76,13 @@ impl Table {
         self.values.push(values);
     }
 
-    /// Returns the names of the columns that it lacks.
+    /// Returns the names of the metric columns that the table lacks.
     #[must_use]
     pub fn lacks(&self) -> Vec<&'static str> {
         (0..METRICS.len()).filter(|at| !self.columns.contains(at)).map(|at| METRICS[at].column).collect()
     }
 
-    /// Writes it as CSV.
+    /// Writes the table as CSV.
     #[must_use]
     pub fn to_csv(&self) -> String {
         let names = ["nodes", "setting"].into_iter().chain(self.columns.iter().map(|&at| METRICS[at].column));
@@ -93,18 +94,20 @@ impl Table {
         sheet::write(&rows)
     }
 
-    /// Reads it as [`read_table`] does.
+    /// Reads a table as [`read_table`] does, but keeps all metric columns.
     ///
     /// # Errors
     /// [`TableError`].
     pub fn read(bytes: &[u8]) -> Result<Self, TableError> {
         let sheet = Sheet::parse(&sheet::decode(bytes).map_err(|fault| TableError::new(None, &fault))?);
+
         // Titles may stand above the header.
         let is_header =
             |row: &Row| HEADER.split(',').filter(|name| columns_named(row, name).next().is_some()).count() > 1;
         let Some([header, rows @ ..]) = sheet.rows.iter().position(is_header).map(|at| &sheet.rows[at..]) else {
             return Err(TableError::new(None, &format!("there is no header `{HEADER}`")));
         };
+
         let column = |name| match columns_named(header, name).collect::<Vec<usize>>()[..] {
             [column] => Ok(column),
             [] => Err(TableError::new(Some(header.line), &format!("the column `{name}` is missing"))),
@@ -114,6 +117,7 @@ impl Table {
         let mut table = Self::with_columns((0..METRICS.len()).filter(is_there).collect());
         let names = ["nodes", "setting"].into_iter().chain(table.columns.iter().map(|&at| METRICS[at].column));
         let columns = names.map(column).collect::<Result<Vec<usize>, TableError>>()?;
+
         let notation =
             sheet.notation(rows.iter().flat_map(|row| columns[2..].iter().map(|&at| row.cells[at].as_str())));
         for row in rows {
@@ -122,7 +126,8 @@ impl Table {
         Ok(table)
     }
 
-    /// Adds a row. `columns` has the places of its size, its setting and its metrics.
+    /// Parses a row and adds it to the table. `columns` has the column indices of the size, the setting and the
+    /// metrics, in this order.
     fn read_row(&mut self, row: &Row, header: &Row, columns: &[usize], notation: Notation) -> Result<(), String> {
         // An unquoted decimal comma shifts every later value by one column.
         let mut beyond = row.cells.iter().zip(&header.cells).skip(columns.iter().max().map_or(0, |last| last + 1));
@@ -131,6 +136,7 @@ impl Table {
                 "the row has more cells than the header: a cell that contains the separator needs quotes".to_owned()
             );
         }
+
         let number = |column: usize, is_whole: bool| {
             let (name, text) = (&header.cells[column], &row.cells[column]);
             match notation.read(text).map_err(|fault| format!("{name}: {fault}"))? {
@@ -138,6 +144,7 @@ impl Table {
                 _ => Err(format!("{name}: {text:?} is not a whole number")),
             }
         };
+
         let (nodes, setting) = (number(columns[0], true)? as u32, &row.cells[columns[1]]);
         let mut values = [None; METRICS.len()];
         for (&at, &column) in self.columns.iter().zip(&columns[2..]) {
@@ -145,6 +152,7 @@ impl Table {
                 values[at] = Some(number(column, METRICS[at].is_count())?);
             }
         }
+
         if self.cells.iter().any(|other| (other.nodes, &other.setting) == (nodes, setting)) {
             return Err(format!("a second row for {nodes} nodes, setting {setting:?}"));
         }
@@ -153,11 +161,13 @@ impl Table {
     }
 }
 
+/// Returns the indices of the cells of `row` that equal `name`. Case is ignored, and spaces and hyphens count as
+/// underscores.
 fn columns_named<'a>(row: &'a Row, name: &'a str) -> impl Iterator<Item = usize> + 'a {
     (0..row.cells.len()).filter(move |&at| row.cells[at].replace([' ', '-'], "_").eq_ignore_ascii_case(name))
 }
 
-/// Returns the place of the row of a size and setting. Letter case counts only if it has to.
+/// Returns the index of the row for a size and setting. Letter case is ignored if no row matches exactly.
 pub(super) fn row_of(table: &[Cell], nodes: u32, setting: &str) -> Option<usize> {
     let find =
         |same: &dyn Fn(&str) -> bool| table.iter().position(|cell| cell.nodes == nodes && same(cell.setting.trim()));
@@ -167,7 +177,7 @@ pub(super) fn row_of(table: &[Cell], nodes: u32, setting: &str) -> Option<usize>
 /// Checks that a table has a row for each size and setting of a plan, and no other.
 ///
 /// # Errors
-/// [`TableError`] that names the rows.
+/// A [`TableError`] that names the missing and the surplus rows.
 pub fn check_rows(table: &[Cell], runs: &[RunKey]) -> Result<(), TableError> {
     let name = |nodes: u32, setting: &str| format!("{nodes} nodes, setting {setting:?}");
     let mut unused: Vec<&Cell> = table.iter().collect();
@@ -180,9 +190,11 @@ pub fn check_rows(table: &[Cell], runs: &[RunKey]) -> Result<(), TableError> {
         }
     }
     faults.extend(unused.iter().map(|cell| format!("the plan does not measure {}", name(cell.nodes, &cell.setting))));
+
     if faults.is_empty() {
         return Ok(());
     }
+
     let mut error = TableError::new(None, &faults.join("; "));
     error.message += ". To measure new rows, store the table of a copy of the plan, and take them from there";
     Err(error)

@@ -1,12 +1,12 @@
-//! Latencies of datagrams, measured with the recordings of their senders and receivers.
+//! Measures the latencies of datagrams between real nodes, from the recorded inputs of their senders and receivers.
 //!
 //! A one-way time lasts from the call that returned a datagram to the call that passed it to the other node. It
-//! contains encoding, two system calls, the queues of the kernel, the time until the receiver is scheduled and has
-//! read earlier datagrams, and the delays of fault models. Both nodes must read the same clock, so their recordings
-//! must come from one machine without a restart.
+//! includes encoding, two system calls, the queues of the kernel, the time until the receiver is scheduled and has read
+//! earlier datagrams, and the delays of fault models. Both nodes must read the same clock, so their recordings must
+//! come from one machine, with no reboot between them.
 //!
-//! A received datagram belongs to the latest equal one that was sent before on the same link. Equal datagrams are
-//! rounds apart, so this is wrong only for times as long as a round.
+//! A received datagram is matched with the latest identical datagram that was sent earlier on the same link. Identical
+//! datagrams are gossip rounds apart, so the match is wrong only for latencies as long as a round.
 
 mod compat;
 
@@ -22,14 +22,16 @@ use super::replay::{End, Watch, play};
 /// Sender, receiver, and hash of a datagram.
 type Way = (SocketAddr, SocketAddr, u64);
 
-/// Times from recordings.
+/// The times that have been collected from recordings, in nanoseconds.
 #[derive(Debug, Clone, Default)]
 pub struct Collected {
     sent: BTreeMap<Way, Vec<u64>>,
     received: BTreeMap<Way, Vec<u64>>,
+    /// The times at which a recorded node started an event.
     starts: Vec<u64>,
+    /// The delay of each timeout after the time at which it was due.
     lateness: Vec<u64>,
-    /// Identifies the clock. `None` before the first recording.
+    /// The boot ID of the machine, which identifies the clock. It is `None` before the first recording.
     boot_id: Option<Option<String>>,
     /// Number of recordings.
     pub recordings: usize,
@@ -42,11 +44,12 @@ pub struct Collected {
 pub struct Measured {
     /// One-way times.
     pub one_way: Vec<u64>,
-    /// Lateness of timers.
+    /// The delays of timeouts after the times at which they were due.
     pub timers: Vec<u64>,
     /// Number of datagrams between recorded nodes.
     pub sent: usize,
-    /// Number of these that were not received: lost, or on their way at the end of a recording.
+    /// Number of the sent datagrams that were not received, because they were lost or still in transit at the end of a
+    /// recording.
     pub unmatched: usize,
     /// Number of datagrams from unknown senders.
     pub unknown: usize,
@@ -56,13 +59,15 @@ impl Collected {
     /// Replays a recording and keeps the times of its datagrams.
     ///
     /// # Errors
-    /// The reason why the recording cannot be used: it cannot be replayed, its replay differs, or it was made with another clock.
+    /// Returns the reason why the recording cannot be used: it cannot be replayed, its replay differs, or it was made
+    /// with another clock.
     pub fn add(&mut self, path: &Path, keys: &[Key]) -> Result<(), String> {
         let wrong = |reason: String| format!("{}: {reason}", path.display());
         let bytes = event_log::file::read(path).map_err(|error| wrong(error.to_string()))?;
         if crate::compat::recording::is_version_1(&bytes) {
             return self.add_version_1(&bytes).map_err(wrong);
         }
+
         let (birth, recording) = Reader::new::<SocketAddr>(&bytes).map_err(|error| wrong(error.to_string()))?;
         self.check_clock(&birth.labels).map_err(wrong)?;
         let played = play(&birth, recording, keys, &mut Collector { local: birth.local, into: self })
@@ -70,6 +75,7 @@ impl Collected {
         if played.end == End::Different {
             return Err(wrong(format!("its replay differs after input {}: run gossip-sim inputs", played.inputs)));
         }
+
         self.nodes.push(birth.local);
         self.recordings += 1;
         Ok(())
@@ -84,7 +90,7 @@ impl Collected {
         Ok(())
     }
 
-    /// Matches received datagrams with sent ones. With `after_events`, uses only datagrams that were sent within so
+    /// Matches received datagrams with sent ones. With `after_events`, uses only datagrams that were sent within that
     /// many nanoseconds after the start of an event at a recorded node.
     #[must_use]
     pub fn measure(&self, after_events: Option<u64>) -> Measured {
@@ -96,23 +102,28 @@ impl Collected {
                 later > 0 && at - starts[later - 1] <= span
             })
         };
+
         let mut measured = Measured { timers: self.lateness.clone(), ..Measured::default() };
         measured.timers.sort_unstable();
+
         for (way, sent) in &self.sent {
             if !self.nodes.contains(&way.1) {
                 continue;
             }
+
             measured.sent += sent.iter().filter(|at| wanted(**at)).count();
             let mut sent = sent.clone();
             sent.sort_unstable();
             let mut received = self.received.get(way).cloned().unwrap_or_default();
             received.sort_unstable();
+
             let matched = received.iter().filter_map(|at| {
                 let place = sent.partition_point(|sent| sent <= at).checked_sub(1)?;
                 Some((sent.remove(place), *at))
             });
             measured.one_way.extend(matched.filter(|(from, _)| wanted(*from)).map(|(from, to)| to - from));
         }
+
         measured.unmatched = measured.sent - measured.one_way.len();
         measured.unknown =
             self.received.iter().filter(|(way, _)| !self.sent.contains_key(*way)).map(|(_, at)| at.len()).sum();
@@ -121,16 +132,17 @@ impl Collected {
     }
 }
 
-/// Returns `count` quantiles of `sorted` at equal distances, from the least to the greatest.
+/// Returns `count` evenly spaced quantiles of `sorted`, from the minimum to the maximum.
 ///
 /// # Panics
-/// For less than two quantiles, or without values.
+/// Panics if `count` is less than 2, or if `sorted` is empty.
 #[must_use]
 pub fn quantiles(sorted: &[u64], count: usize) -> Vec<u64> {
     assert!(count >= 2 && !sorted.is_empty(), "a table needs values and two quantiles");
     (0..count).map(|k| sorted[k * (sorted.len() - 1) / (count - 1)]).collect()
 }
 
+/// Observes the replay of the node with the address `local`, and collects its times.
 struct Collector<'c> {
     local: SocketAddr,
     into: &'c mut Collected,
@@ -170,6 +182,7 @@ mod tests {
         SocketAddr::from(([127, 0, 0, last], 1))
     }
 
+    /// Builds the times of one link. `sent` and `received` are pairs of a datagram's hash and a time.
     fn collected(sent: &[(u64, u64)], received: &[(u64, u64)], starts: &[u64]) -> Collected {
         let mut collected =
             Collected { nodes: vec![addr(1), addr(2)], starts: starts.to_vec(), ..Collected::default() };
@@ -184,7 +197,7 @@ mod tests {
 
     #[test]
     fn a_datagram_matches_the_latest_equal_one_before_it() {
-        // Three equal datagrams of which the second is lost, and another one that overtakes.
+        // There are three identical datagrams, of which the second is lost, and one different datagram in between.
         let measured =
             collected(&[(1, 100), (1, 200), (1, 300), (2, 110)], &[(1, 107), (1, 305), (2, 111)], &[]).measure(None);
         assert_eq!(measured.one_way, [1, 5, 7]);

@@ -1,4 +1,5 @@
-//! Replay of a recording: a new node gets the recorded inputs, and its outputs are compared with the recorded checksums.
+//! Replays the recording of a real node. A new node is given the recorded inputs, and its outputs are compared with the
+//! recorded checksums.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -8,25 +9,29 @@ use gossip_core::{Event, Input, Instant, Key, Node, Request};
 
 use crate::observe::Handled;
 
-/// Observer of a replay. Its methods are called in the order of what happens, and do nothing by default.
+/// An observer of a replay. Its methods are called in the order in which things happen, and do nothing by default.
 pub trait Watch {
-    /// The node is about to get an input. Numbers begin with 1.
+    /// Called before the node handles an input. Inputs are numbered from 1.
     fn on_input(&mut self, node: &Node<SocketAddr>, number: u64, at: Instant, input: &Input<'_, SocketAddr>) {
         let _ = (node, number, at, input);
     }
-    /// The node is about to get a request. Requests are numbered with the inputs.
+
+    /// Called before the node handles a request. Requests and inputs share one sequence of numbers.
     fn on_request(&mut self, number: u64, at: Instant, request: &Request<SocketAddr>) {
         let _ = (number, at, request);
     }
-    /// The node handled the last input.
+
+    /// Called with the result of the latest input.
     fn on_result(&mut self, at: Instant, result: &Handled<SocketAddr>) {
         let _ = (at, result);
     }
-    /// The node sends a datagram.
+
+    /// Called when the node sends a datagram.
     fn on_transmit(&mut self, node: &Node<SocketAddr>, at: Instant, to: SocketAddr, bytes: &[u8]) {
         let _ = (node, at, to, bytes);
     }
-    /// The node reports an event to its application.
+
+    /// Called when the node reports an event to its application.
     fn on_event(&mut self, at: Instant, event: &Event<SocketAddr>) {
         let _ = (at, event);
     }
@@ -34,12 +39,12 @@ pub trait Watch {
 
 impl Watch for () {}
 
-/// End of a replay.
+/// The way in which a replay ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
-    /// The agent ended regularly.
+    /// The recorded process (the agent) exited normally.
     Regular,
-    /// The recording reached its greatest length. The agent went on.
+    /// The recording reached its maximum length, and the agent continued without it.
     Full,
     /// The agent was killed, or still runs.
     CutOff {
@@ -69,7 +74,7 @@ impl fmt::Display for End {
 pub struct Played {
     /// Time of the last entry.
     pub to: Instant,
-    /// All inputs.
+    /// The number of all inputs, including requests.
     pub inputs: u64,
     /// Datagrams among the inputs.
     pub datagrams: u64,
@@ -77,12 +82,12 @@ pub struct Played {
     pub sent: u64,
     /// Events that the node reported.
     pub events: u64,
-    /// End of the replay.
+    /// The way in which the replay ended.
     pub end: End,
 }
 
-/// Replays a recording to its end or to the first difference. One of an earlier release is always played to its end.
-/// `keys` are all keys that were ever in the node's keyring.
+/// Replays a recording to its end or to the first difference. A recording from an earlier release is always replayed to
+/// its end. `keys` must have all keys that were ever in the node's keyring.
 ///
 /// # Errors
 /// [`ReplayError`] for a damaged recording, or if a key is missing.
@@ -100,16 +105,16 @@ pub fn play(
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Difference {
-    /// Number of the input before them, from 1.
+    /// The number of the last input before these outputs, counted from 1.
     pub input: u64,
-    /// Their time.
+    /// The time of these outputs.
     pub at: Instant,
 }
 
 /// Replays a recording to its end, whether or not the outputs differ, and returns the first difference too.
 ///
 /// # Errors
-/// As [`play`].
+/// Fails in the same cases as [`play`].
 pub fn play_whole(
     birth: &Birth<SocketAddr>,
     recording: Reader<'_>,
@@ -119,6 +124,7 @@ pub fn play_whole(
     replay(birth, recording, keys, watch, true)
 }
 
+/// Replays a recording. If `reads_on` is true, the replay continues after the first difference.
 fn replay(
     birth: &Birth<SocketAddr>,
     mut recording: Reader<'_>,
@@ -130,10 +136,12 @@ fn replay(
     if recording.is_older() {
         node.emulate_version_1();
     }
+
     let mut first = None;
     let mut buffer = vec![0; birth.config.datagram_max];
     let mut outputs = Outputs::default();
     let mut played = Played { to: birth.at, inputs: 0, datagrams: 0, sent: 0, events: 0, end: End::Regular };
+
     let end = loop {
         let Some(frame) = recording.next_frame()? else { break End::CutOff { rest: recording.rest() } };
         match frame {
@@ -143,6 +151,7 @@ fn replay(
                 watch.on_request(played.inputs, at, &request);
                 let _ = node.request(at, request);
             }
+
             Frame::Entry(Entry::Input(at, input)) => {
                 let input = input.with_secrets(keys).ok_or(ReplayError::Keys)?;
                 played.to = at;
@@ -153,6 +162,7 @@ fn replay(
                 watch.on_result(at, &result);
                 outputs.result(&result);
             }
+
             Frame::Entry(Entry::Output(at, checksum)) => {
                 played.to = at;
                 while let Some(event) = node.poll_event() {
@@ -165,6 +175,7 @@ fn replay(
                     watch.on_transmit(&node, at, transmit.to, &buffer[..transmit.len]);
                     outputs.transmit(&transmit.to, &buffer[..transmit.len]);
                 }
+
                 if outputs.take() != checksum {
                     first.get_or_insert(Difference { input: played.inputs, at });
                     if !reads_on {
@@ -172,9 +183,11 @@ fn replay(
                     }
                 }
             }
+
             Frame::Entry(Entry::End { is_full }) => break if is_full { End::Full } else { End::Regular },
             _ => {}
         }
     };
+
     Ok((Played { end: if first.is_some() { End::Different } else { end }, ..played }, first))
 }

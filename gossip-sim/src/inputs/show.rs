@@ -1,4 +1,4 @@
-//! A trace of a replay: one line for each input, result, event and datagram.
+//! Prints the replay of a node's recording as a trace, with one line for each input, result, event and datagram.
 
 use std::io::Write;
 use std::net::SocketAddr;
@@ -13,13 +13,13 @@ use crate::observe::Handled;
 /// Writes a replay as text.
 #[derive(Debug)]
 pub struct Trace<'k, O> {
-    /// Receiver of the lines.
+    /// The writer that receives the lines.
     pub out: O,
-    /// Birth of the node, from which times count.
+    /// The time at which the node started. The times in the trace are relative to it.
     pub born: Instant,
-    /// First and last time that are shown, from the birth on.
+    /// The first and the last time that are shown, relative to `born`.
     pub between: (Duration, Duration),
-    /// Keys that open sealed datagrams.
+    /// The keys that decrypt sealed datagrams.
     pub keys: &'k [Key],
 }
 
@@ -27,7 +27,7 @@ impl<O: Write> Trace<'_, O> {
     fn line(&mut self, at: Instant, text: impl FnOnce() -> String) {
         let since = at.since(self.born);
         if since >= self.between.0 && since <= self.between.1 {
-            // The reader of a pipe may have gone.
+            // Errors are ignored, because the reader of a pipe may have exited.
             let _ = writeln!(self.out, "{:>13.6}  {}", since.as_secs_f64(), text());
         }
     }

@@ -1,39 +1,40 @@
-//! What can be wrong with a request to the kernel: always the caller's fault, found before anything is simulated.
+//! The errors of the round kernel, which models the spread of a rumor in rounds. Each error means that the caller's
+//! request is invalid, and is found before anything is simulated.
 
 use super::strategy::Strategy;
 
-/// Why a [`Spec`](super::Spec) cannot be simulated in the way that was asked for.
+/// The reason why a [`Spec`](super::Spec) cannot be simulated with the requested method.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum KernelError {
     /// The loss is not a probability below 1.
     #[error("loss = {0} is not a probability from 0 to below 1; at 1 nothing ever arrives")]
     Loss(f64),
-    /// A cluster has at least two nodes.
+    /// The cluster has fewer than two nodes.
     #[error("{0} nodes: somebody must be there to be told, so at least 2")]
     TooFew(u64),
-    /// More nodes than the method can hold.
+    /// The cluster has more nodes than the method supports.
     #[error("{nodes} nodes are more than the {max} that {method} can take for {strategy}")]
     TooMany {
-        /// Asked for.
+        /// The requested number of nodes.
         nodes: u64,
-        /// Greatest number.
+        /// The maximum number of nodes.
         max: u64,
-        /// In words.
+        /// The name of the method, for the message.
         method: &'static str,
-        /// The strategy asked for.
+        /// The requested strategy.
         strategy: Strategy,
     },
-    /// The strategy's state is more than a few counts.
+    /// The strategy has no Markov chain, because its state cannot be reduced to a few counts.
     #[error("{0} has no exact chain, since its future does not depend on counts alone; use the method \"nodes\"")]
     NotACount(Strategy),
     /// A parameter of the strategy is out of its range.
     #[error("{what} = {value} is out of range: {range}")]
     Parameter {
-        /// Its name.
+        /// The name of the parameter.
         what: &'static str,
-        /// As given.
+        /// The value that was given.
         value: f64,
-        /// What would be right, in words.
+        /// A description of the valid range.
         range: &'static str,
     },
 }

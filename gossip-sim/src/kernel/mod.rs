@@ -1,12 +1,15 @@
-//! Rumor spreading by rounds on the complete graph, at sizes that no state machine reaches.
+//! The round kernel: a model of how a rumor spreads in synchronous rounds if every node can call every other node. It
+//! reaches cluster sizes at which the real protocol cannot be simulated.
 //!
-//! Two methods, one result. [`simulate_nodes`] plays every node (bits per node, threads, up to 10⁹ nodes); [`simulate_chain`]
-//! draws from the exact law of the *number* of informed nodes (up to 10¹⁸) where that number is all that a strategy's future
-//! depends on. A [`Spec`] says what to play, an [`Outcome`] what came of it; both are functions of the spec and the number of
-//! the run alone, on every machine and with any number of threads.
+//! Two methods give the same distribution of results. [`simulate_nodes`] simulates every node, with a few bits per node
+//! and several threads, for up to 10⁹ nodes. [`simulate_chain`] draws from the exact distribution of the *number* of
+//! informed nodes, for up to 10¹⁸ nodes, if a strategy's future depends only on that number. A [`Spec`] describes the
+//! experiment, and an [`Outcome`] is its result. With both methods, the outcome depends only on the spec and the number
+//! of the run, on every machine and with any number of threads.
 //!
-//! What it is not: the protocol. Here nodes have neither clocks nor latencies, all start their round together, and an answer
-//! carries what was known when the round began. `docs/kernel.md` has the equations, their accuracy and the table of results.
+//! The kernel is not the protocol. Its nodes have neither clocks nor latencies, all start their round together, and an
+//! answer carries what was known when the round began. `docs/kernel.md` has the equations, their accuracy and the table
+//! of results.
 
 pub mod chain;
 mod error;

@@ -1,24 +1,29 @@
-//! What one run came to: when how many knew, and what it cost.
+//! The result of one run of the round kernel, which models the spread of a rumor: how many nodes were informed at what
+//! time, and how many datagrams were sent.
 
-/// When shares of the nodes were informed, in rounds after the start. Whole numbers but for Poisson clocks, whose unit is
-/// the mean time between two calls of a node. `None`: not within [`ROUNDS_MAX`] rounds, or the strategy fell silent before.
+/// The times at which given shares of the nodes were informed, in rounds after the start.
+///
+/// The times are whole numbers, except with Poisson clocks, whose unit is the mean time between two calls of a node.
+/// `None` means that the share was not reached within [`ROUNDS_MAX`] rounds, or that the strategy stopped sending
+/// before it was.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Reached {
-    /// 50 %.
+    /// The time at which 50 % were informed.
     pub half: Option<f64>,
-    /// 90 %.
+    /// The time at which 90 % were informed.
     pub ninety: Option<f64>,
-    /// 99 %.
+    /// The time at which 99 % were informed.
     pub ninety_nine: Option<f64>,
-    /// Everybody.
+    /// The time at which all nodes were informed.
     pub all: Option<f64>,
 }
 
-/// Rounds after which a run gives up; far beyond any that ends.
+/// The number of rounds after which a run is abandoned. It is far more than any run needs that does end.
 pub const ROUNDS_MAX: u32 = 100_000;
 
 impl Reached {
-    /// Notes that `informed` of `nodes` know it at `time`, which never falls.
+    /// Records that `informed` of `nodes` nodes know the rumor at `time`. The times of successive calls must not
+    /// decrease.
     pub(crate) fn note(&mut self, time: f64, informed: u64, nodes: u64) {
         let share = |percent: u128| u128::from(informed) * 100 >= u128::from(nodes) * percent;
         for (slot, percent) in
@@ -31,26 +36,29 @@ impl Reached {
     }
 }
 
-/// Datagrams of a run up to the round in which everybody knew, that round included; of the median counter, up to its silence. Lost ones count: they were sent.
+/// The datagrams of a run, up to and including the round in which the last node was informed. For the median counter,
+/// the count continues until all nodes are silent. Lost datagrams count too, because they were sent.
 ///
-/// An informed caller's call carries the rumor; an uninformed caller's is a request, which is answered by whom it reaches if
-/// that one can tell something. So idle calls between two who know nothing cost one datagram, not two.
+/// An informed node's call carries the rumor. An uninformed node's call is a request, which the receiver answers only
+/// if it has something to tell. A call between two uninformed nodes therefore costs one datagram, not two.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Traffic {
     /// Datagrams that carry the rumor: pushes and answers.
     pub rumor: u128,
     /// All datagrams: pushes, requests, answers, acknowledgements.
     pub datagrams: u128,
-    /// The most that one node sent of its own accord in one round. Answers are counted at [`Traffic::answers_max`].
+    /// The most datagrams that one node sent of its own accord in one round. Answers are counted in
+    /// [`Traffic::answers_max`].
     pub out_max: u64,
-    /// The most that one node answered in one round; `None` where it was not counted.
+    /// The most answers that one node sent in one round, or `None` if they were not counted.
     pub answers_max: Option<u64>,
-    /// The most that arrived at one node in one round, answers included; `None` where it was not counted.
+    /// The most datagrams that arrived at one node in one round, including answers, or `None` if they were not counted.
     pub in_max: Option<u64>,
 }
 
 impl Traffic {
-    /// Adds what another part of the run sent: sums and maxima, so the order does not matter.
+    /// Adds the traffic of another part of the run. It takes only sums and maxima, so the order of the parts does not
+    /// matter.
     pub(crate) fn add(&mut self, other: Self) {
         self.rumor += other.rumor;
         self.datagrams += other.datagrams;
@@ -60,19 +68,20 @@ impl Traffic {
     }
 }
 
-/// One run.
+/// The result of one run.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Outcome {
-    /// When which share knew.
+    /// The times at which given shares of the nodes were informed.
     pub reached: Reached,
-    /// Informed nodes after each round; the first entry is the start. Empty for Poisson clocks, which have no rounds.
+    /// The number of informed nodes after each round. The first entry is the start. It is empty for Poisson clocks,
+    /// which have no rounds.
     pub curve: Vec<u64>,
-    /// What it cost.
+    /// The datagrams that were sent.
     pub traffic: Traffic,
 }
 
 impl Outcome {
-    /// Notes the state after a round.
+    /// Records the number of informed nodes after a round.
     pub(crate) fn note(&mut self, time: f64, informed: u64, nodes: u64) {
         self.curve.push(informed);
         self.reached.note(time, informed, nodes);

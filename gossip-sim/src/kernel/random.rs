@@ -1,7 +1,9 @@
-//! Streams of random numbers that are told apart by what they are for, and the draws that everything else is made of.
+//! The random numbers of the round kernel, which models the spread of a rumor: a separate stream for each purpose, and
+//! the basic draws from which all other distributions are built.
 //!
-//! A stream is named by numbers (run, round, purpose, chunk), so that a chunk of nodes draws the same whichever thread plays
-//! it. Logarithms are those of the `libm` crate: the platform's differ in the last bit between machines.
+//! A stream is identified by numbers (run, round, purpose, chunk), so that a chunk of nodes draws the same values
+//! whichever thread simulates it. Logarithms come from the `libm` crate, because the platform's logarithms differ in
+//! the last bit between machines.
 
 use rand_core::{Rng as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus;
@@ -10,33 +12,34 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 #[derive(Debug, Clone)]
 pub struct Stream(Xoshiro256PlusPlus);
 
-/// The name of a family of streams.
+/// A key that identifies a random stream, and from which the keys of further streams are derived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Key(u64);
 
 impl Key {
-    /// The family of one run of an experiment with this master seed.
+    /// Returns the root key of one run of an experiment with this master seed.
     pub(crate) fn of_run(seed: u64, run: u64) -> Self {
         Self(netem::seed::child(seed, &format!("kernel/run/{run}")))
     }
 
-    /// A part of this family.
+    /// Derives the key with the number `part` from this key.
     pub(crate) fn child(self, part: u64) -> Self {
         Self(mix(self.0.wrapping_add(mix(part))))
     }
 
-    /// The stream of this name.
+    /// Creates the stream of this key.
     pub(crate) fn stream(self) -> Stream {
         Stream::new(self.0)
     }
 
-    /// A number that depends on name and index alone: what a node is, rather than what it does.
+    /// Returns a pseudorandom number that depends only on the key and `index`. It serves for the fixed properties of a
+    /// node, such as its fan-out.
     pub(crate) fn hash(self, index: u64) -> u64 {
         mix(self.0 ^ mix(index))
     }
 }
 
-/// The finaliser of SplitMix64 (Steele, Lea, Flood, OOPSLA 2014, fig. 11), after its increment.
+/// Applies the increment and then the finaliser of SplitMix64 (Steele, Lea, Flood, OOPSLA 2014, fig. 11).
 fn mix(value: u64) -> u64 {
     let mut z = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -45,57 +48,58 @@ fn mix(value: u64) -> u64 {
 }
 
 impl Stream {
-    /// The stream of a seed.
+    /// Creates the stream of a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(Xoshiro256PlusPlus::seed_from_u64(seed))
     }
 
-    /// 64 random bits.
+    /// Draws 64 random bits.
     #[inline]
     pub fn bits(&mut self) -> u64 {
         self.0.next_u64()
     }
 
-    /// Uniform in 0..`bound`, without bias (Lemire, ACM TOMACS 29(1), 2019).
+    /// Draws uniformly from 0..`bound`, without bias (Lemire, ACM TOMACS 29(1), 2019).
     #[inline]
     pub fn below(&mut self, bound: u64) -> u64 {
         loop {
             let wide = u128::from(self.bits()) * u128::from(bound);
             let low = wide as u64;
-            // Most draws are decided here, without a division.
+            // The first comparison accepts most draws, which avoids the division.
             if low >= bound || low >= bound.wrapping_neg() % bound {
                 return (wide >> 64) as u64;
             }
         }
     }
 
-    /// Uniform among 0..`nodes` without `me`.
+    /// Draws uniformly from 0..`nodes`, excluding `me`.
     #[inline]
     pub(crate) fn other(&mut self, me: u64, nodes: u64) -> u64 {
         let draw = self.below(nodes - 1);
         draw + u64::from(draw >= me)
     }
 
-    /// Uniform in [0, 1), 53 bits.
+    /// Draws uniformly from [0, 1), with 53 random bits.
     #[inline]
     pub fn unit(&mut self) -> f64 {
         unit(self.bits())
     }
 
-    /// Uniform in (0, 1].
+    /// Draws uniformly from (0, 1].
     #[inline]
     pub(crate) fn positive(&mut self) -> f64 {
         ((self.bits() >> 11) + 1) as f64 * (1.0 / (1_u64 << 53) as f64)
     }
 
-    /// True with this probability.
+    /// Returns true with this probability.
     #[inline]
     pub(crate) fn happens(&mut self, probability: f64) -> bool {
         self.unit() < probability
     }
 
-    /// Standard normal: Marsaglia's polar method. The second variate is thrown away, which keeps the stream free of state.
+    /// Draws a standard normal variate by Marsaglia's polar method. The second variate is discarded, so that the stream
+    /// needs no further state.
     pub(crate) fn normal(&mut self) -> f64 {
         loop {
             let (x, y) = (2.0 * self.unit() - 1.0, 2.0 * self.unit() - 1.0);
@@ -106,18 +110,19 @@ impl Stream {
         }
     }
 
-    /// Exponential of mean 1.
+    /// Draws an exponential variate with a mean of 1.
     pub(crate) fn exponential(&mut self) -> f64 {
         -libm::log(self.positive())
     }
 }
 
-/// The number in [0, 1) of these bits.
+/// Converts random bits to a number in [0, 1).
 pub(crate) fn unit(bits: u64) -> f64 {
     (bits >> 11) as f64 * (1.0 / (1_u64 << 53) as f64)
 }
 
-/// Bernoulli trials of one probability, of which only the successes cost time: the gaps between them are geometric.
+/// A sequence of Bernoulli trials with the same probability p. It draws the geometric gaps between successes, so that
+/// failures cost no time.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Gaps {
     /// 1 / ln(1−p).
@@ -129,10 +134,10 @@ impl Gaps {
         Self { scale: 1.0 / libm::log1p(-probability) }
     }
 
-    /// Failures before the next success; `u64::MAX` if there is none in sight.
+    /// Draws the number of failures before the next success. Returns `u64::MAX` if the gap is infinite or does not fit.
     #[inline]
     pub(crate) fn next(self, stream: &mut Stream) -> u64 {
-        // The scale is −∞ for p = 0 and −0 for p = 1: the cast saturates at "never", and gives 0 for "at once".
+        // The scale is −∞ for p = 0, where the cast saturates at `u64::MAX`, and −0 for p = 1, where the gap is 0.
         let gap = libm::log(stream.positive()) * self.scale;
         if gap.is_nan() { u64::MAX } else { gap as u64 }
     }
@@ -169,6 +174,7 @@ mod tests {
                 }
                 (successes, at) = (successes + 1, at + 1);
             }
+
             let (mean, sd) = (trials as f64 * probability, (trials as f64 * probability * (1.0 - probability)).sqrt());
             assert!((successes as f64 - mean).abs() < 4.0 * sd, "{successes} successes, not {mean} ± {sd}");
         }

@@ -1,6 +1,7 @@
-//! Push-pull with one call per round to the node of rank ⌊N·U⁵⌋, U uniform. Rank 0 gets N^0.8 of the N calls.
+//! Models rumor spreading by push-pull with skewed partners. In each round, each of the N nodes makes one call, to the
+//! node of rank ⌊N·U⁵⌋, where U is uniform in [0, 1). Rank 0 therefore gets N^0.8 of the N calls.
 //!
-//! The origin is uniformly random. A node that draws itself wastes its call.
+//! The node that starts the rumor is uniformly random. A node that draws itself wastes its call.
 
 use super::chain::ranks::Ranks;
 use super::chain::{NODES_MAX, play};
@@ -9,7 +10,7 @@ use super::outcome::{Outcome, ROUNDS_MAX};
 use super::random::{Key, Stream};
 use super::strategy::{Spec, Strategy};
 
-/// Power of the uniform number.
+/// The exponent of the uniform number U in the choice of a rank.
 const SKEW: u32 = 5;
 
 /// A cluster with skewed partners.
@@ -33,10 +34,10 @@ pub(super) fn share_below(rank: u64, nodes: u64) -> f64 {
 }
 
 impl Skewed {
-    /// Takes the values of a [`Spec`].
+    /// Creates a cluster from values that have the same meaning as in a [`Spec`].
     ///
     /// # Errors
-    /// Values that a chain refuses.
+    /// Fails if the values are invalid, or if there are too many nodes for a Markov chain.
     pub fn new(nodes: u64, loss: f64, seed: u64) -> Result<Self, KernelError> {
         let strategy = Strategy::PushPull { fanout: 1 };
         Spec { strategy, nodes, loss, seed }.check()?;
@@ -46,7 +47,8 @@ impl Skewed {
         Ok(Self { nodes, loss, seed })
     }
 
-    /// Draws run number `run` from the chain of classes of ranks. It counts no traffic.
+    /// Draws run number `run` from an approximate Markov chain that groups the ranks into classes. The outcome has no
+    /// traffic.
     #[must_use]
     pub fn chain(&self, run: u64) -> Outcome {
         let mut stream = Key::of_run(self.seed, run).child(0).stream();
@@ -55,25 +57,30 @@ impl Skewed {
         play(self.nodes, chain, &mut stream)
     }
 
-    /// Plays every call of run number `run`, with six bytes per node. Of the traffic it counts only the greatest loads.
+    /// Simulates every call of run number `run`, with six bytes of memory per node. Of the traffic, it counts only the
+    /// maximum loads of a node.
     #[must_use]
     pub fn node_by_node(&self, run: u64) -> Outcome {
         let mut stream = Key::of_run(self.seed, run).child(1).stream();
         let mut knows = vec![false; self.nodes as usize];
         knows[stream.below(self.nodes) as usize] = true;
+
         let mut outcome = Outcome::default();
         outcome.traffic.out_max = 1;
+
         for round in 0..=ROUNDS_MAX {
             outcome.note(round.into(), knows.iter().filter(|&&knows| knows).count() as u64, self.nodes);
             if outcome.reached.all.is_some() {
                 break;
             }
+
             let (knew, mut received) = (knows.clone(), vec![0_u32; knows.len()]);
             for caller in 0..knows.len() {
                 let called = partner(self.nodes, &mut stream) as usize;
                 if called == caller || stream.happens(self.loss) {
                     continue;
                 }
+
                 received[called] += 1;
                 if knew[caller] {
                     knows[called] = true;
@@ -82,8 +89,10 @@ impl Skewed {
                     received[caller] += 1;
                 }
             }
+
             outcome.traffic.in_max = outcome.traffic.in_max.max(received.into_iter().max().map(u64::from));
         }
+
         outcome
     }
 }

@@ -1,4 +1,8 @@
-//! The properties of batches. Starts are counted from the engine's jobs, not from the fleet's rows.
+//! Checks the properties of batches in the control plane's simulation. The simulated server calls most of these checks
+//! when it saves a transaction.
+//!
+//! The starts of an item are counted from the jobs that were really created, not from the server's own rows about the
+//! batch.
 
 use std::time::Duration;
 
@@ -8,27 +12,33 @@ use control::model::job::{JobId, State, Task};
 use super::{item_of, listed};
 use crate::control::store::Store;
 
-/// The server gives up no task sooner.
+/// The shortest time after which the server may give up a task.
 const SHORTEST_DEADLINE: Duration = Duration::from_secs(60);
 
-/// A violation, with the name of its property.
+/// The result of a check. An error has the name of the violated property and a description.
 type Verdict = Result<(), (&'static str, String)>;
 
-/// Checks a job after the transaction that has added it.
+/// Checks a new job of an item, after the transaction that added it. The item must have an attempt left, the job must
+/// have the right command and host, and the host must have a free slot and no earlier exclusive job. Other jobs are
+/// ignored.
 pub(in super::super) fn check_start(store: &mut Store, id: JobId, now: Duration) -> Verdict {
     let Some((batch, number)) = item_of(&store.jobs[&id]) else { return Ok(()) };
+
     let (job, tables) = (store.job(id), &mut store.batches);
     tables.added.insert(id, now);
     let (row, name, host) = (&tables.batches[&batch].batch, &job.job.name, &job.tasks[0].host);
+
     let starts = *tables.starts.entry((batch, number)).and_modify(|starts| *starts += 1).or_insert(1);
     if starts > row.retries + 1 || tables.succeeded.contains(&(batch, number)) {
         return Err(("attempts", format!("{name} starts after its success, or {starts} times with {row:?}")));
     }
+
     let variable = format!("HEARSAY_ITEM={}", if row.list.is_some() { listed(number) } else { number.to_string() });
     let is_right = matches!(&job.stages[0].action, Action::Exec(exec) if exec.command == ["env", &variable, "true"]);
     if !is_right || !row.hosts.contains_key(host) {
         return Err(("items", format!("{name} has a wrong command or host: {job:?}")));
     }
+
     let (Some(row), State::Running) = (store.hosts.get(host), job.tasks[0].state) else { return Ok(()) };
     let slots = row.labels.get("slots").and_then(|slots| slots.parse().ok()).unwrap_or(1);
     let open = store.tasks.values().filter(|task| task.host == *host && store.jobs[&task.job].state.is_open());
@@ -37,16 +47,19 @@ pub(in super::super) fn check_start(store: &mut Store, id: JobId, now: Duration)
     if running > slots {
         return Err(("slots", format!("{name} is one of {running} items on {host}, which has {slots} slots")));
     }
+
     match open.iter().find(|other| other.exclusive && other.id < id) {
         Some(other) => Err(("slots", format!("{name} starts on {host} during the exclusive job {}", other.id))),
         None => Ok(()),
     }
 }
 
-/// Checks a task that is saved as successful: the server has all output of an item by then, unless its time ran out.
+/// Checks a task that is saved as successful. If it ran an item, the server must have all of its output by then, unless
+/// the task's deadline may have passed.
 pub(in super::super) fn check_success(store: &mut Store, task: &Task, now: Duration) -> Verdict {
     let Some(item) = item_of(&store.jobs[&task.job]) else { return Ok(()) };
     store.batches.succeeded.insert(item);
+
     let saved = task.order_number.and_then(|order| store.log(&task.host, order)).map_or(0, |log| log.bytes.len());
     let is_recent = store.batches.added.get(&task.job).is_some_and(|&added| now < added + SHORTEST_DEADLINE);
     if (saved as u64) < task.log_bytes && task.ended_at < task.deadline && is_recent {
@@ -55,7 +68,7 @@ pub(in super::super) fn check_success(store: &mut Store, task: &Task, now: Durat
     Ok(())
 }
 
-/// Checks after a transaction that the counts and the state of each batch are those of its items and their tasks.
+/// Checks, after a transaction, that the counts and the state of each batch agree with its items and their tasks.
 pub(in super::super) fn check_counts(store: &Store) -> Verdict {
     let tables = &store.batches;
     for (&id, saved) in &tables.batches {
@@ -65,6 +78,7 @@ pub(in super::super) fn check_counts(store: &Store) -> Verdict {
             .map(|wanted| (0..count).filter(|&number| state(number) == wanted).count() as u32);
         let said = [progress.pending, progress.running, progress.successful, progress.failed, progress.canceled];
         let succeeded = tables.succeeded.range((id, 0)..(id + 1, 0)).count() as u32;
+
         let is_right = counted == said
             && succeeded == progress.successful
             && progress.state.is_open() == (progress.pending + progress.running > 0)
@@ -73,10 +87,11 @@ pub(in super::super) fn check_counts(store: &Store) -> Verdict {
             return Err(("items", format!("{succeeded} items succeeded, and the rows say {counted:?}: {saved:?}")));
         }
     }
+
     Ok(())
 }
 
-/// Checks that all batches have ended, except those that have only the host that is away.
+/// Checks that all batches have ended, except for batches whose only host is the absent host `away`.
 pub(in super::super) fn all_ended(store: &Store, away: Option<&str>) -> Result<(), String> {
     let mut open = store.batches.batches.values().filter(|saved| saved.progress.state.is_open());
     match open.find(|saved| saved.batch.hosts.keys().any(|host| Some(host.as_str()) != away)) {

@@ -1,4 +1,5 @@
-//! Batches among the faults, beside jobs.
+//! Adds batches to the control plane's simulation, where they run alongside jobs and under the same faults. A batch
+//! runs one command for each of many items, and each attempt at an item is a job of its own.
 
 mod checker;
 mod people;
@@ -10,13 +11,14 @@ pub(super) use tables::Tables;
 use control::model::batch::BatchId;
 use control::model::job::Job;
 
-/// Returns the batch and the item for which a job runs. A retry of such a job only has its name.
+/// Returns the batch and the item number for which a job runs, parsed from the job's name. Returns `None` for any other
+/// job, including a user's retry of an item's job, which only inherits the name.
 fn item_of(job: &Job) -> Option<(BatchId, u32)> {
     let (batch, number) = job.name.strip_prefix("batch ").filter(|_| job.retry_of.is_none())?.split_once(" item ")?;
     Some((batch.parse().ok()?, number.parse().ok()?))
 }
 
-/// Returns an item of a list. All lists have the same ones.
+/// Returns the item with this number in a batch's list. All simulated lists have the same items.
 fn listed(number: u32) -> String {
     format!("line {number}")
 }

@@ -1,4 +1,5 @@
-//! People who start, cancel and retry batches, and change the slots of hosts.
+//! The simulated users of batches. At random, they start, cancel and retry batches, and change how many items a host
+//! may run at once (its slots).
 
 use std::time::Duration;
 
@@ -9,37 +10,42 @@ use control::model::batch::NewBatch;
 use crate::control::world::World;
 
 impl World {
-    /// Returns whether somebody did something.
+    /// Lets a user make at most one random request that concerns batches. Returns whether a request was made.
     pub(in super::super) fn live_with_batches(&mut self) -> bool {
         let (who, draw) = ("olga".to_owned(), &mut self.base.draw);
         let batch = self.server.store.batches.batches.keys().nth_back(draw.below(3) as usize).copied();
+
         let request = match (draw.below(1000), batch) {
             (0..15, _) => Request::Start(Box::new(self.new_batch(who))),
             (15..19, Some(batch)) => Request::Cancel { who, batch },
             (19..40, Some(id)) => {
-                // The driver saves before it reads the database.
+                // Like the real server, save the pending decisions before reading the database.
                 self.server.flush(&mut self.base, &mut self.network);
                 Request::Retry { who, batch: Box::new(self.server.store.batches.batches[&id].clone()) }
             }
             (40..70, _) => {
                 let host = self.hosts[draw.below(self.hosts.len() as u64) as usize].name.clone();
                 let labels = [("slots".to_owned(), draw.between(1, 3).to_string())].into();
-                // The checker compares each start with the label that is saved with it.
+                // Save the pending starts under the old label first, because the checker compares each start with the
+                // label that is saved with it.
                 self.server.flush(&mut self.base, &mut self.network);
                 self.server.request(&self.base, engine::Request::Label { who, host, labels });
                 return true;
             }
             _ => return false,
         };
+
         self.server.request_batch(&self.base, request);
         true
     }
 
+    /// Draws a random batch, whose items are either numbers or the lines of a list.
     fn new_batch(&mut self, who: String) -> Start {
         let draw = &mut self.base.draw;
         let on = draw.pick(&["all", "all", "h1,h2", "h2"]).to_owned().try_into().expect("a choice of hosts");
         let (mut batch, count) = (NewBatch::new(on, vec!["true".to_owned()]), draw.between(1, 20) as u32);
         (batch.retries, batch.timeout) = (draw.below(4) as u32, Some(Duration::from_secs(draw.between(5, 120))));
+
         let mut start = Start::new(who, batch);
         if draw.chance(50) {
             start.list = Some(("list".to_owned(), count));

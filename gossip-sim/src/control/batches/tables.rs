@@ -1,4 +1,4 @@
-//! The tables of batches in the simulated server's database.
+//! The tables of batches in the simulated server's database. A batch runs one command for each of many items.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,15 +9,18 @@ use control::model::job::{JobId, State};
 
 use super::listed;
 
+/// The rows of batches and items, and the checker's notes about them. The notes are kept here so that restoring a
+/// backup of the database also restores them.
 #[derive(Debug, Default, Clone)]
 pub(in super::super) struct Tables {
     pub(super) batches: BTreeMap<BatchId, SavedBatch>,
     pub(super) items: BTreeMap<(BatchId, u32), Item>,
-    /// For the checker, and part of a backup: the jobs of each item since its batch was started or retried.
+    /// For the checker: the number of jobs of each item since its batch was started or retried.
     pub(super) starts: BTreeMap<(BatchId, u32), u32>,
-    /// Likewise, the items of which a task has succeeded.
+    /// For the checker: the items of which a task has succeeded.
     pub(super) succeeded: BTreeSet<(BatchId, u32)>,
-    /// Likewise, the time at which the job of an item was added. The wall clock may have jumped since.
+    /// For the checker: the time at which each item's job was added. It is on the steady clock, because the wall clock
+    /// may jump.
     pub(super) added: BTreeMap<JobId, Duration>,
 }
 
@@ -27,6 +30,7 @@ impl Tables {
             Change::Add(saved, _) => drop(self.batches.insert(saved.batch.id, *saved)),
             Change::Progress(id, progress) => {
                 let old = &mut self.batches.get_mut(&id).expect("a batch is added first").progress;
+                // An ended batch that changes has been retried, so the starts of its items are counted afresh.
                 if !old.state.is_open() {
                     self.starts.retain(|(batch, _), _| *batch != id);
                 }
@@ -37,31 +41,37 @@ impl Tables {
         }
     }
 
+    /// Returns the saved items of a batch, from item number `from` on.
     pub(super) fn rows(&self, id: BatchId, from: u32) -> impl Iterator<Item = &Item> {
         self.items.range((id, from)..(id + 1, 0)).map(|(_, item)| item)
     }
 
-    /// Returns at most `limit` items that wait.
+    /// Returns the number and text of at most `limit` waiting items that the server asks for. They come from the
+    /// batch's list if `wanted` names one, and otherwise from the saved items that have not succeeded.
     pub(in super::super) fn wanted(&self, wanted: &Wanted, limit: usize) -> Vec<(u32, String)> {
         if wanted.list.is_some() {
             return (wanted.from..).take(limit).map(|number| (number, listed(number))).collect();
         }
+
         let unfinished = self.rows(wanted.batch, wanted.from).filter(|item| item.state != State::Successful);
         unfinished.take(limit).map(|item| (item.number, item.item.clone())).collect()
     }
 
-    /// Returns what a restart loads.
+    /// Returns what the server loads when it restarts: the open batches with their open items, and the highest batch
+    /// ID.
     pub(in super::super) fn saved(&self) -> (Vec<SavedBatch>, BatchId) {
         let load = |saved: &SavedBatch| {
             let mut saved = saved.clone();
             saved.open_items = self.rows(saved.batch.id, 0).filter(|item| item.state.is_open()).cloned().collect();
             saved
         };
+
         let open = self.batches.values().filter(|saved| saved.progress.state.is_open());
         (open.map(load).collect(), self.batches.keys().next_back().copied().unwrap_or(0))
     }
 
-    /// Describes the end of each batch, and each item that needed further attempts.
+    /// Returns labels for the run's statistics: one for the outcome of each batch, and one for each item that needed
+    /// further attempts.
     pub(in super::super) fn ends(&self) -> impl Iterator<Item = &'static str> {
         let batches = self.batches.values().map(|saved| match saved.progress.state {
             State::Successful => "batches that succeeded",

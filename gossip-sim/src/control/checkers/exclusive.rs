@@ -1,4 +1,5 @@
-//! A host runs at most one exclusive command at a time, and at most one exclusive job that has not ended.
+//! Checks the property `exclusive` of the control plane's simulation: a host runs at most one exclusive command at a
+//! time, and belongs to at most one running exclusive job.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ pub(in super::super) struct Exclusive {
 }
 
 impl Exclusive {
-    /// A command starts among others on its host.
+    /// Checks the command `new`, which is starting, against the `others` that run on its host.
     pub(in super::super) fn start<'a>(new: &Command, mut others: impl Iterator<Item = &'a Command>) -> Verdict {
         match others.find(|other| new.is_exclusive && other.is_exclusive) {
             Some(other) => Err(format!("tasks {} and {} run at once on one host", other.task, new.task)),
@@ -23,7 +24,8 @@ impl Exclusive {
         }
     }
 
-    /// A job was saved.
+    /// Checks a job that has just been saved. A running exclusive job takes over its hosts, and releases them when it
+    /// no longer runs.
     pub(in super::super) fn saved(&mut self, store: &Store, id: JobId) -> Verdict {
         let job = &store.jobs[&id];
         if !job.exclusive {
@@ -33,6 +35,7 @@ impl Exclusive {
             self.owners.retain(|_, owner| *owner != id);
             return Ok(());
         }
+
         for task in store.job(id).tasks {
             let owner = *self.owners.entry(task.host.clone()).or_insert(id);
             if owner != id {
@@ -42,7 +45,7 @@ impl Exclusive {
         Ok(())
     }
 
-    /// The database was replaced by an old one.
+    /// Forgets the running jobs. This is called when the database is restored from a backup.
     pub(in super::super) fn forget(&mut self) {
         self.owners.clear();
     }

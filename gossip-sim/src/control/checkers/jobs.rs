@@ -1,11 +1,13 @@
-//! Every job ends, whatever hosts and network do. No task of an ended job is open.
+//! Checks the property `jobs` of the control plane's simulation: every job ends, whatever the hosts and the network do,
+//! and an ended job has no open task.
 
 use std::time::Duration;
 
 use super::Verdict;
 use crate::control::store::Store;
 
-/// Checks the jobs some time after the last one was submitted.
+/// Checks that no job or task is open. `after` is the time for which the simulation has waited, and only appears in the
+/// message.
 pub(in super::super) fn all_ended(store: &Store, after: Duration) -> Verdict {
     if let Some(job) = store.jobs.values().find(|job| job.state.is_open()) {
         return Err(format!("job {} is open after {} s: {job:?}", job.id, after.as_secs()));

@@ -1,27 +1,30 @@
-//! The server's log of a task has each byte of the output once and in order. When the host may forget it, the log is complete, unless the host
-//! itself lost a part.
+//! Checks the property `logs` of the control plane's simulation: the server's log of a task has each byte of the output
+//! once and in order. By the time the server lets the host forget the task, the log is complete, unless the host itself
+//! lost a part.
 
 use std::collections::BTreeSet;
 
 use super::Verdict;
 use crate::control::store::Log;
 
-/// Tasks of whose output the host lost a part: its disk was full, or it lost power.
+/// The tasks whose output the host has partly lost, because its disk was full or it lost power.
 #[derive(Debug, Default)]
 pub(in super::super) struct Logs(BTreeSet<String>);
 
-/// Returns the byte that a task writes at an offset.
+/// Returns the byte that a task's simulated command writes at `offset`.
 pub(in super::super) fn content(task: &str, offset: usize) -> u8 {
     let name = task.bytes().fold(0_u8, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte));
     name.wrapping_add((offset as u8).wrapping_mul(7))
 }
 
 impl Logs {
+    /// Records that the host may have lost a part of this task's output.
     pub(in super::super) fn lose(&mut self, task: &str) {
         self.0.insert(task.to_owned());
     }
 
-    /// Checks a log that the host may forget.
+    /// Checks the server's log of a task at the moment when the host is allowed to forget the task. `length` is the
+    /// length of the output as the host reported it.
     pub(in super::super) fn complete(&self, task: &str, log: &Log, length: u64) -> Verdict {
         let lost = self.0.contains(task);
         for (offset, &byte) in log.bytes.iter().enumerate() {
@@ -32,6 +35,7 @@ impl Logs {
                 Some(_) => return Err(format!("the log of task {task} has a wrong byte at {offset}")),
             }
         }
+
         if !lost && (log.bytes.len() as u64) < length {
             return Err(format!("the log of task {task} has {} of {length} bytes", log.bytes.len()));
         }

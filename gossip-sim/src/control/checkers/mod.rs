@@ -1,4 +1,4 @@
-//! Checkers of what users rely on, one promise a file.
+//! The checkers of the control plane's simulation. Each file verifies one property that users rely on.
 
 mod ended;
 mod exclusive;
@@ -25,7 +25,7 @@ pub(super) use saved::{answer_is_saved, message_is_saved};
 /// Result of a check: an error describes the violation.
 pub(super) type Verdict = Result<(), String>;
 
-/// Checkers that remember something, and the first violation.
+/// The checkers that keep state between calls, and the first violation of the run.
 #[derive(Debug, Default)]
 pub(super) struct Checkers {
     pub(super) ended: Ended,
@@ -36,7 +36,7 @@ pub(super) struct Checkers {
 }
 
 impl Checkers {
-    /// Takes note of a verdict of the checker with this name.
+    /// Records the verdict of the checker with this name. Only the first violation is kept.
     pub(super) fn note(&mut self, checker: &str, verdict: Verdict) {
         if let Err(what) = verdict {
             self.violation.get_or_insert_with(|| format!("{checker}: {what}"));

@@ -1,4 +1,5 @@
-//! The command of a task starts at most once, on all hosts together.
+//! Checks the property `once` of the control plane's simulation: the command of a task starts at most once, counted
+//! over all hosts.
 
 use std::collections::BTreeSet;
 
@@ -9,6 +10,7 @@ use super::Verdict;
 pub(in super::super) struct Once(BTreeSet<String>);
 
 impl Once {
+    /// Records that the command of `task` starts. Fails if it has started before.
     pub(in super::super) fn start(&mut self, task: &str) -> Verdict {
         if self.0.insert(task.to_owned()) { Ok(()) } else { Err(format!("task {task} runs again")) }
     }

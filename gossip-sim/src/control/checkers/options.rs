@@ -1,4 +1,5 @@
-//! An order carries the options that its stage was submitted with, also after a restart of the server and in a retry.
+//! Checks the property `options` of the control plane's simulation. An order, the message that tells a host to run a
+//! task, must carry the options that its stage was submitted with, even after a restart of the server and in a retry.
 
 use control::model::action::Action;
 use control::model::options::{HostOptions, Work};
@@ -6,7 +7,8 @@ use control::session::Order;
 
 use super::Verdict;
 
-/// Returns the options that go with an action. They follow from its arguments, so no checker trusts the stored ones.
+/// Returns the options that belong to an action. They are derived from the command's first argument, so that the
+/// checker need not trust the options that the server has stored.
 pub(in super::super) fn host_options(action: &Action) -> HostOptions {
     let mut options = HostOptions::default();
     if let Action::Exec(exec) = action
@@ -19,7 +21,7 @@ pub(in super::super) fn host_options(action: &Action) -> HostOptions {
     options
 }
 
-/// Checks an order that leaves the server.
+/// Checks that an order that the server sends has the options that belong to its action.
 pub(in super::super) fn has_options(host: &str, order: &Order) -> Verdict {
     match Work::from_json(&order.action) {
         Ok(work) if work.options == host_options(&work.action) => Ok(()),

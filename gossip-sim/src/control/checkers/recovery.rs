@@ -1,5 +1,6 @@
-//! After all faults, every host has a session, no old orders and no old commands, and runs new jobs. None has to be enrolled again without a
-//! reason.
+//! Checks the property `recovery` of the control plane's simulation. After the faults have ended, every host has a
+//! session with the server, has no leftover orders (tasks that it was sent) or commands, and runs new jobs. No host has
+//! to be enrolled again without a reason.
 
 use std::time::Duration;
 
@@ -9,7 +10,8 @@ use super::Verdict;
 use crate::control::host::Host;
 use crate::control::store::Store;
 
-/// Checks the hosts some time after the last fault. All have run the job `last`.
+/// Checks that all hosts are connected and idle, and that they have all run the job `last`, if one is given. `after` is
+/// the time for which the simulation has waited, and only appears in the message.
 pub(in super::super) fn all_work<'a>(
     store: &Store,
     last: Option<JobId>,
@@ -19,7 +21,8 @@ pub(in super::super) fn all_work<'a>(
     if let Some(host) = hosts.find(|host| !host.is_idle()) {
         return Err(format!("{} does not work {} s after the last fault: {host:?}", host.name, after.as_secs()));
     }
-    // A command may fail by itself.
+
+    // Simulated commands fail at random, so a task with an exit code also counts as done.
     let tasks = last.map(|last| store.job(last).tasks).unwrap_or_default();
     match tasks.iter().find(|task| task.state != State::Successful && task.exit_code.is_none()) {
         Some(task) => Err(format!("a host did not do its task after the last fault: {task:?}")),
@@ -27,7 +30,8 @@ pub(in super::super) fn all_work<'a>(
     }
 }
 
-/// A host was refused because of its old state.
+/// Checks a host that the server has refused for having an outdated state. The refusal is only right if the host's disk
+/// really was restored from a backup (`has_old_state`).
 pub(in super::super) fn is_rightly_old(host: &str, has_old_state: bool) -> Verdict {
     if has_old_state { Ok(()) } else { Err(format!("{host} was refused for an old state, and has the newest one")) }
 }

@@ -1,4 +1,5 @@
-//! Nothing is sent or answered before the database has it.
+//! Checks the property `saved` of the control plane's simulation: the server sends and answers nothing before the
+//! database has it.
 
 use control::engine::Answer;
 use control::session::ToHost;
@@ -6,7 +7,8 @@ use control::session::ToHost;
 use super::Verdict;
 use crate::control::store::Store;
 
-/// Checks a message that leaves the server.
+/// Checks a message to a host. An order (the instruction to run a task) requires that the task is saved, and the
+/// permission to forget an order requires that the task's result is saved.
 pub(in super::super) fn message_is_saved(store: &Store, host: &str, message: &ToHost) -> Verdict {
     let task = |order| store.former(host, order).map(|former| former.task);
     match message {
@@ -20,7 +22,7 @@ pub(in super::super) fn message_is_saved(store: &Store, host: &str, message: &To
     }
 }
 
-/// Checks an answer to a person.
+/// Checks that a job whose ID is returned to a user has been saved.
 pub(in super::super) fn answer_is_saved(store: &Store, answer: &Answer) -> Verdict {
     match answer {
         Answer::Job(job) if !store.jobs.contains_key(job) => Err(format!("job {job} was answered and not saved")),

@@ -1,10 +1,11 @@
-//! The six properties of updates. They compare what the server reports with what the machines did.
+//! Checks the six properties of updates in the control plane's simulation, by comparing what the server reports with
+//! what the machines really did (their deeds).
 //!
 //! - `all_or_none`: hosts have the version that the server reports, durably and from then on.
-//! - `order`: nothing stops before all hosts have prepared, and only canaries install before all canaries succeeded.
+//! - `order`: no service stops before all hosts have prepared, and only canaries install before all canaries succeeded.
 //! - `parallel`: at most `parallel` healthy hosts are changing.
-//! - `install`: no install runs twice, beside a restore, or after its own restore.
-//! - `debt`: each update ends, and no host that began to install is forgotten.
+//! - `install`: no install runs twice, at the same time as a restore, or after its own restore.
+//! - `debt`: each update ends, and every host that began to install is restored or reported.
 //! - `fixed`: all hosts of an update or a patch install the same version.
 
 use std::collections::BTreeMap;
@@ -20,26 +21,29 @@ use crate::control::checkers::Verdict;
 use crate::control::host::Host;
 use crate::control::store::Store;
 
-/// The part of one host in one update.
+/// The progress of one host in one update.
 #[derive(Debug, Default)]
 struct Part {
+    /// The files that the host had when it prepared. `None` until it has prepared.
     old: Option<Files>,
+    /// True once the host has begun to install.
     has_begun: bool,
     is_installed: bool,
     is_restored: bool,
-    /// True if its restore has left the version of a later update.
+    /// True if the host's restore left the version of a later update in place.
     is_kept: bool,
-    /// Its state as the server last saved it.
+    /// The host's state as the server last saved it.
     saved: Option<HostState>,
-    /// The mark of the step that last stopped the service.
+    /// The mark (the identifier of the process) of the step that last stopped the service.
     mark: Option<String>,
 }
 
-/// The deeds of the machines, and the reports of the server about them.
+/// The record of what the machines have done, and of what the server has reported about them.
 #[derive(Debug, Default)]
 pub(in super::super) struct Checker {
+    /// The progress of each host, by the update's ticket (its unique random name) and the host's name.
     parts: BTreeMap<(Ticket, String), Part>,
-    /// The files that each host must have, as far as the server has said so.
+    /// The files that each host must have, according to the server's reports so far.
     promised: BTreeMap<String, Files>,
     /// The version that the first host of each update has installed.
     versions: BTreeMap<Ticket, String>,
@@ -52,6 +56,7 @@ fn require(property: &'static str, holds: bool, violation: impl FnOnce() -> Stri
     if holds { Ok(()) } else { Err((property, violation())) }
 }
 
+/// Calls `look` with the software and the running steps of the host with this name.
 fn site<T>(hosts: &[Host], name: &str, look: impl FnOnce(&Site) -> T) -> T {
     look(&hosts.iter().find(|host| host.name == name).expect("a host of this world").machine.borrow().site)
 }
@@ -72,8 +77,10 @@ impl Checker {
         Ok(())
     }
 
+    /// Records one deed of a host in an update, and checks it.
     fn on_deed(&mut self, store: &Store, hosts: &[Host], update: &Update, host: &str, deed: Deed) -> Named {
         let (id, part) = (update.id, self.part(&update.ticket, host));
+
         match deed {
             Deed::Prepared(files) => part.old = Some(files),
             Deed::Installed => part.is_installed = true,
@@ -104,6 +111,8 @@ impl Checker {
         Ok(())
     }
 
+    /// Checks that `host` may begin to install: all hosts have prepared, and all canaries have succeeded unless `host`
+    /// is a canary itself.
     fn check_order(&mut self, tables: &Tables, update: &Update, host: &str) -> Named {
         let is_canary = tables.hosts(update.id).any(|row| row.host == host && row.canary);
         for row in tables.hosts(update.id).filter(|row| row.state != HostState::Skipped) {
@@ -115,17 +124,20 @@ impl Checker {
         Ok(())
     }
 
-    /// A host is not healthy if it failed, or if the server gave up the task that changes it.
+    /// Checks that at most `parallel` healthy hosts are changing. A host is not healthy if it failed, or if the server
+    /// gave up the task that changes it.
     fn check_parallel(&mut self, store: &Store, hosts: &[Host], update: &Update) -> Named {
         let mut changing = Vec::new();
         for row in store.updates.hosts(update.id).filter(|row| !row.failed) {
             let Some(mark) = &self.part(&update.ticket, &row.host).mark else { continue };
+            // The mark of a step is the folder of its order, which ends in the order's number.
             let order = mark.rsplit_once('/').and_then(|(_, number)| number.parse().ok());
             let is_open = order.and_then(|it| store.former(&row.host, it)).is_some_and(|it| it.task.state.is_open());
             if is_open && site(hosts, &row.host, |site| site.is_running(mark)) {
                 changing.push(&row.host);
             }
         }
+
         let Update { id, parallel, .. } = update;
         require("parallel", changing.len() <= *parallel as usize, || {
             format!("update {id} changes {changing:?} at once")
@@ -141,8 +153,10 @@ impl Checker {
                 let (has_begun, is_kept) = (part.has_begun, part.is_kept);
                 let is_truthful = !(row.unchanged && has_begun);
                 require("all_or_none", is_truthful, || format!("update {id} has changed the unchanged {}", row.host))?;
+
                 match row.state {
-                    // Other updates decide the version of such a host.
+                    // This update has not changed the host's version, or a later update has replaced it, so there is
+                    // nothing to check.
                     HostState::Restored if !has_begun || is_kept => Ok(()),
                     // A reopened update saves its earlier restores again, although the hosts may have moved on.
                     HostState::Restored if before != Some(HostState::Restored) => {
@@ -155,7 +169,9 @@ impl Checker {
                     _ => Ok(()),
                 }
             }
-            // A rollback may have reopened it since, and the tables then have the hosts of that.
+
+            // Skip an update that has changed since this save: a rollback may have reopened it, and the tables then
+            // have the host states of that rollback.
             Change::Update(update) if !update.state.is_open() && tables.updates[&update.id] == **update => {
                 self.check_end(tables, hosts, update)
             }
@@ -163,6 +179,7 @@ impl Checker {
         }
     }
 
+    /// Checks that the states of the hosts fit the outcome of an update that has ended.
     fn check_end(&mut self, tables: &Tables, hosts: &[Host], update: &Update) -> Named {
         let Update { id, state, .. } = *update;
         for row in tables.hosts(id) {
@@ -176,8 +193,10 @@ impl Checker {
             };
             let fits = allowed.contains(&row.state) || matches!(row.state, HostState::Skipped | HostState::Removed);
             require("all_or_none", fits, || format!("update {id} is {state:?}, and {host} is {:?}", row.state))?;
+
             let is_forgotten = has_begun && matches!(row.state, HostState::Untouched | HostState::Skipped);
             require("debt", !is_forgotten, || format!("{host} began to install update {id}, and owes nothing"))?;
+
             let planned = row.packages.iter().flatten().map(|&index| &update.packages[index].upgrade.new).next();
             let version = if update.release.is_patch() { planned } else { Some(&update.release.version) };
             if let Some(version) = version.filter(|_| row.state == HostState::Updated) {
@@ -187,13 +206,14 @@ impl Checker {
         Ok(())
     }
 
+    /// Checks that a host has `files` now, and records that it must keep them.
     fn promise(&mut self, hosts: &[Host], id: JobId, host: &str, files: Files) -> Named {
         let verdict = has_files(hosts, host, &files);
         self.promised.insert(host.to_owned(), files);
         verdict.map_err(|what| ("all_or_none", format!("update {id}: {what}")))
     }
 
-    /// Checks the hosts after the last fault and the last update.
+    /// Checks, after the last fault and the last update, that each host still has the version that the server reported.
     pub(in super::super) fn all_keep_their_version(&self, hosts: &[Host]) -> Verdict {
         self.promised.iter().try_for_each(|(host, files)| has_files(hosts, host, files))
     }
@@ -206,6 +226,7 @@ impl Checker {
     }
 }
 
+/// Checks that a host has the `wanted` files, and that they are durable.
 fn has_files(hosts: &[Host], host: &str, wanted: &Files) -> Verdict {
     let (files, synced) = site(hosts, host, |site| (site.software().files.clone(), site.software().synced.clone()));
     if files == *wanted && synced == *wanted {

@@ -1,4 +1,5 @@
-//! Updates among the faults: the real fleet, and the real steps on simulated software.
+//! Adds software updates to the control plane's simulation. The server's real rollout logic and the hosts' real
+//! installer steps run on simulated software, while faults are injected.
 
 mod checker;
 mod people;
@@ -10,5 +11,5 @@ pub(super) use checker::Checker;
 pub(super) use site::Site;
 pub(super) use tables::Tables;
 
-/// Name of the one component.
+/// The name of the only software component in the simulation.
 const NAME: &str = "web";

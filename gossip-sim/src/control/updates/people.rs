@@ -1,4 +1,5 @@
-//! People who start, widen, cancel and roll back updates and patches.
+//! The simulated users of updates and patches (upgrades of installed packages). At random, they start them, extend them
+//! to more hosts, cancel them and roll them back.
 
 use std::time::Duration;
 
@@ -13,26 +14,31 @@ use super::NAME;
 use crate::control::world::World;
 
 impl World {
+    /// Lets a user make at most one random request that concerns updates.
     pub(in super::super) fn live_with_updates(&mut self) {
         let (who, tables) = ("olga".to_owned(), &self.server.store.updates);
         let age = self.base.draw.below(3).saturating_sub(1) as usize;
         let update = tables.updates.keys().nth_back(age).copied();
         let last_job = self.server.store.jobs.keys().next_back().copied();
+
         let request = match (self.base.draw.below(1000), update, last_job) {
             (0..40, ..) => Request::Start(Box::new(self.new_update(who))),
             (40..44, Some(update), _) => Request::Cancel { who, update },
             (44..46, _, Some(job)) => return self.server.request(&self.base, engine::Request::Cancel { who, job }),
             (46..80, Some(id), _) => {
-                // The driver saves before it reads the database.
+                // Like the real server, save the pending decisions before reading the database.
                 self.server.flush(&mut self.base, &mut self.network);
                 let tables = &self.server.store.updates;
                 Request::RollBackHosts { who, update: Box::new(tables.update(id)), later: tables.later(id) }
             }
             _ => return,
         };
+
         self.server.request_update(&self.base, request);
     }
 
+    /// Draws a random update or patch. Some updates repeat the previous version, and some versions are broken on one
+    /// host.
     fn new_update(&mut self, who: String) -> Start {
         let draw = &mut self.base.draw;
         let (ticket, last) = (draw.below(u64::MAX), self.server.store.updates.updates.values().next_back());
@@ -41,19 +47,24 @@ impl World {
             Some(last) => last.release.version.clone(),
             None => self.base.now.steady.as_millis().to_string(),
         };
+
         if draw.chance(25) && last.is_none_or(|last| last.release.version != version) {
             let host = &self.hosts[draw.below(self.hosts.len() as u64) as usize];
             host.machine.borrow().site.software_mut().broken.insert(version.clone());
         }
-        // The repositories move on during a rollout, and some lag behind.
+
+        // The hosts' package repositories offer a new version, possibly during an earlier rollout. Some repositories
+        // lag behind.
         for host in self.hosts.iter().filter(|_| is_patch && !draw.chance(10)) {
             host.machine.borrow().site.software_mut().offered.clone_from(&version);
         }
+
         let mut release =
             if is_patch { Release::of_patch(Choice::default()) } else { Release::new(NAME, &version, Kind::Apt) };
         let seconds = Duration::from_secs;
         (release.ready, release.soak, release.timeout) = (seconds(draw.below(5)), seconds(draw.below(4)), seconds(40));
         (release.no_rollback, release.force) = (draw.chance(5), draw.chance(30));
+
         let on = draw.pick(&["all", "all", "all", "h1,h2", "h2"]).to_owned().try_into().expect("a choice of hosts");
         let mut update = NewUpdate::new(release, on);
         (update.canary, update.skip_absent) = (draw.below(3) as u32, draw.chance(20));

@@ -1,4 +1,5 @@
-//! The steps that run on a simulated machine.
+//! Runs the steps of updates (prepare, install, verify and restore) on a machine of the control plane's simulation.
+//! Each step is a future of the real `control::installer`, which the simulation polls, stalls or drops.
 
 use std::cell::{Ref, RefCell, RefMut};
 use std::collections::BTreeMap;
@@ -19,19 +20,23 @@ use super::software::{Deed, Process, Software};
 use crate::chaos::draw::Draw;
 use crate::control::base::Base;
 
+/// The names under which the installer keeps records: the simulated component's name, and the name that all patches
+/// share.
 const NAMES: [&str; 2] = [NAME, patch::NAME];
 
+/// The result of a step.
 type End = Result<(), Failure>;
 
-/// A machine's software, and the steps that work on it. Each has a mark.
+/// A machine's software, and the steps that work on it. A step is identified by its mark, a string that the processes
+/// which it starts carry too.
 pub(in super::super) struct Site {
     software: Rc<RefCell<Software>>,
     running: BTreeMap<String, Pin<Box<dyn Future<Output = End>>>>,
-    /// Those that their runner has not looked at.
+    /// The results of ended steps that their runner, the process that supervises a step, has not collected yet.
     ended: BTreeMap<String, End>,
-    /// Those that make no progress until a time, as on a slow disk.
+    /// The steps that make no progress until the given time, as on a slow disk.
     stalled: BTreeMap<String, Duration>,
-    /// Earliest time at which the agent restores by itself.
+    /// The earliest time at which the agent may begin another restore on its own.
     recover_at: Duration,
 }
 
@@ -72,6 +77,7 @@ impl Site {
             Step::Install(target) | Step::Verify(target) | Step::Restore(target) => target.name.clone(),
             other => unreachable!("nobody submits {other}"),
         };
+
         let mut process = Process { software: Rc::clone(&self.software), mark: mark.to_owned(), name };
         let work = async move {
             let (target, deed) = match step {
@@ -88,25 +94,30 @@ impl Site {
             process.software.borrow_mut().deeds.push((target.ticket, deed));
             Ok(())
         };
+
         self.running.insert(mark.to_owned(), Box::pin(work));
     }
 
-    /// Lets the steps work for a moment. A running agent restores what an interrupted step has left.
+    /// Advances the steps by one simulation step. If the agent is running, it may begin to restore a component that an
+    /// interrupted step has left unfinished.
     pub(in super::super) fn work(&mut self, base: &mut Base, has_agent: bool) {
         if self.is_idle() && self.software().records.is_empty() {
             return;
         }
+
         let now = base.now.steady;
         let needs_recovery = {
             let mut software = self.software_mut();
             (software.now, software.draw) = (now, Draw::new(base.draw.below(u64::MAX), "software"));
             software.trouble = u64::from(base.fault(300));
             software.run_scripts();
+
             let is_due =
                 |name: &&str| unfinished(&software.records_of(name)).is_some_and(|it| it.recoveries < RECOVERIES_MAX);
             let has_unfinished = software.records.iter().any(Record::is_unfinished);
             NAMES.into_iter().filter(|_| software.lock.is_none() && has_unfinished).find(is_due)
         };
+
         if let Some(name) = needs_recovery
             && has_agent
             && now >= self.recover_at
@@ -119,6 +130,7 @@ impl Site {
                 Process { software: Rc::clone(&self.software), mark: mark.clone(), name: name.to_owned() };
             self.running.insert(mark, Box::pin(async move { installer::recover(&mut process).await }));
         }
+
         let mut context = Context::from_waker(Waker::noop());
         self.stalled.retain(|_, until| *until > now);
         self.running.retain(|mark, step| {
@@ -137,6 +149,7 @@ impl Site {
         self.software_mut().cancelled.insert(mark.to_owned());
     }
 
+    /// Removes and returns the result of the step with this mark, if the step has ended.
     pub(in super::super) fn take_end(&mut self, mark: &str) -> Option<End> {
         self.ended.remove(mark)
     }
@@ -145,12 +158,12 @@ impl Site {
         self.running.keys().nth(draw.below(self.running.len().max(1) as u64) as usize).cloned()
     }
 
-    /// Suspends one of the steps until a time. Returns whether there was any.
+    /// Suspends a random step until the given time. Returns whether a step was running.
     pub(in super::super) fn stall_step(&mut self, draw: &mut Draw, until: Duration) -> bool {
         self.pick_step(draw).map(|mark| self.stalled.insert(mark, until)).is_some()
     }
 
-    /// Kills one of the steps, but not what it has started.
+    /// Kills a random step, but not the processes that it has started. Returns whether a step was running.
     pub(in super::super) fn kill_step(&mut self, draw: &mut Draw) -> bool {
         let Some(mark) = self.pick_step(draw) else { return false };
         self.running.remove(&mark);
@@ -158,33 +171,38 @@ impl Site {
         true
     }
 
-    /// Kills all processes with a mark. Returns whether there was any.
+    /// Kills all processes with this mark. Returns whether there were any.
     pub(in super::super) fn kill(&mut self, mark: &str) -> bool {
         self.running.remove(mark).is_some() | self.software_mut().kill(mark)
     }
 
-    /// Each file that was not synced may be lost. The service starts with the machine.
+    /// Simulates a power failure and a reboot. Each file that was not synced may lose its change. The service starts
+    /// with the machine if the installation is complete.
     pub(in super::super) fn lose_power(&mut self, draw: &mut Draw) {
         self.running.clear();
         let software = &mut *self.software.borrow_mut();
         software.scripts.clear();
+
         for (file, synced) in software.files.iter_mut().zip(&mut software.synced) {
             if file != synced && draw.chance(50) {
                 file.clone_from(synced);
             }
             synced.clone_from(file);
         }
+
         software.service = software.version().map(|_| "boot".to_owned());
     }
 
-    /// The agent's folder is lost. The software stays.
+    /// Deletes the installer's records, as when the agent's data folder is lost. The software stays installed.
     pub(in super::super) fn lose_records(&self) {
         self.software_mut().records.clear();
     }
 
+    /// Returns what the agent reports to the server about the installed software.
     pub(in super::super) fn facts(&self) -> Facts {
         let software = self.software();
         let (mut facts, mut components) = (Facts::default(), Vec::new());
+
         for name in NAMES {
             let records = software.records_of(name);
             let stuck = unfinished(&records).filter(|_| software.lock.is_none());
@@ -192,11 +210,13 @@ impl Site {
             let record = stuck.or_else(|| current(&records).filter(|_| name == NAME));
             components
                 .extend(record.map(|it| Component::new(name.to_owned(), it.release.version.clone(), state, None)));
+
             if let Some(newest) = records.iter().max_by_key(|record| record.number) {
                 facts.previous.extend(newest.findings.previous.clone().map(|version| (newest.ticket.clone(), version)));
                 facts.unchanged.extend(newest.findings.is_identical.then(|| newest.ticket.clone()));
             }
         }
+
         (facts.steps, facts.updates, facts.components) = (step::LEVEL, release::LEVEL, Some(components));
         facts.report.clone_from(&software.report);
         facts

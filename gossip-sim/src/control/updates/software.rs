@@ -1,4 +1,7 @@
-//! The software of a simulated machine, and [`Surroundings`] for the steps that change it.
+//! The software of a machine in the control plane's simulation: one component with two files and a service. `Process`
+//! implements [`Surroundings`] on it, through which the real steps of an update do their IO.
+//!
+//! A mark is the string that identifies a step and the processes that it has started.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -16,10 +19,10 @@ use control::model::step::Ticket;
 use super::NAME;
 use crate::chaos::draw::Draw;
 
-/// The versions of the component's two files. They differ in half an installation.
+/// The versions of the component's two files. They differ while an installation is half done.
 pub(super) type Files = [Option<String>; 2];
 
-/// Something that really happened on a machine.
+/// Something that really happened on a machine. The checker compares deeds with the server's reports.
 #[derive(Debug)]
 pub(super) enum Deed {
     /// A step noted these files as the old version.
@@ -30,7 +33,7 @@ pub(super) enum Deed {
     Restores(String),
     /// A file of this version was written.
     Wrote(String),
-    /// The restore of a patch left a version that a later update has installed.
+    /// The restore of a patch left a version in place that a later update had installed.
     Kept,
     /// An install step ended with success.
     Installed,
@@ -46,17 +49,18 @@ pub(super) struct Script {
     ends_at: Duration,
 }
 
+/// The state of a machine's software, which all steps on the machine share.
 pub(super) struct Software {
     pub(super) now: Duration,
     pub(super) draw: Draw,
     /// Chance in percent that an operation fails.
     pub(super) trouble: u64,
-    /// They are durable.
+    /// The installer's records of updates. They survive a power failure.
     pub(super) records: Vec<Record>,
     pub(super) files: Files,
     /// The files as they were last synced.
     pub(super) synced: Files,
-    /// The mark of the running service, if it runs.
+    /// The mark of the step that started the service, or `None` if the service is not running.
     pub(super) service: Option<String>,
     pub(super) scripts: Vec<Script>,
     /// The version to which a patch would upgrade.
@@ -65,9 +69,11 @@ pub(super) struct Software {
     pub(super) report: Option<Report>,
     /// Versions that fail their health check here.
     pub(super) broken: BTreeSet<String>,
-    /// Marks of the step that has the lock, and of those that are cancelled.
+    /// The mark of the step that holds the installer's lock.
     pub(super) lock: Option<String>,
+    /// The marks of the steps that have been cancelled.
     pub(super) cancelled: BTreeSet<String>,
+    /// The deeds that the checker has not collected yet, each with the ticket (unique name) of its update.
     pub(super) deeds: Vec<(Ticket, Deed)>,
 }
 
@@ -100,7 +106,8 @@ impl Software {
         self.records.iter().filter(|record| record.release.name == name).cloned().collect()
     }
 
-    /// Lets the component follow a patch.
+    /// Changes the version in the component's records from `from` to `to`, because a patch has upgraded or restored the
+    /// component.
     fn retrack(&mut self, from: Option<&String>, to: Option<&String>) {
         let is_due = |it: &&mut Record| it.release.name == NAME && it.stands() && Some(&it.release.version) == from;
         self.records
@@ -109,6 +116,7 @@ impl Software {
             .for_each(|record| record.release.version = to.cloned().unwrap_or_default());
     }
 
+    /// Completes the scripts whose time has come.
     pub(super) fn run_scripts(&mut self) {
         let now = self.now;
         for script in self.scripts.extract_if(.., |script| script.ends_at <= now) {
@@ -117,7 +125,7 @@ impl Software {
         }
     }
 
-    /// Kills the script and the service with a mark. Returns whether there was any.
+    /// Kills the scripts and the service that have this mark. Returns whether there were any.
     pub(super) fn kill(&mut self, mark: &str) -> bool {
         let scripts = self.scripts.extract_if(.., |script| script.mark == mark).count();
         self.service.take_if(|service| service == mark).is_some() || scripts > 0
@@ -128,7 +136,7 @@ impl Software {
 pub(super) struct Process {
     pub(super) software: Rc<RefCell<Software>>,
     pub(super) mark: String,
-    /// The component, or the patches.
+    /// The name of the component that the step changes, or the name that all patches share.
     pub(super) name: String,
 }
 
@@ -139,14 +147,14 @@ impl Drop for Process {
 }
 
 impl Process {
-    /// Lets anything else happen, and then uses the software.
+    /// Yields once, so that other processes and faults can intervene, and then calls `using` on the software.
     async fn with<T>(&self, using: impl FnOnce(&mut Software) -> T) -> T {
         let mut has_paused = false;
         poll_fn(|_| if std::mem::replace(&mut has_paused, true) { Poll::Ready(()) } else { Poll::Pending }).await;
         using(&mut self.software.borrow_mut())
     }
 
-    /// Like [`with`](Self::with), but it may fail.
+    /// Works like [`with`](Self::with), but fails at random without calling `using`.
     async fn attempt<T>(&self, what: &str, using: impl FnOnce(&mut Software) -> T) -> Result<T, String> {
         let attempt = |it: &mut Software| (!it.draw.chance(it.trouble)).then(|| using(it));
         self.with(attempt).await.ok_or_else(|| format!("cannot {what}"))
@@ -157,10 +165,12 @@ impl Process {
     }
 }
 
+/// Returns the files that the machine had when the record's update was prepared.
 fn old_files(record: &Record) -> Files {
     serde_json::from_value(record.findings.details["old"].clone()).expect("prepare wrote them")
 }
 
+/// Returns the version that the record's update installs. It is `None` for a patch on a machine without the component.
 fn new_version(record: &Record) -> Option<String> {
     let planned = || record.findings.details["new"].as_str().map(str::to_owned);
     if record.release.is_patch() { planned() } else { Some(record.release.version.clone()) }
@@ -217,7 +227,8 @@ impl Surroundings for Process {
             findings.previous.clone_from(&it.files[0]);
             findings.is_identical = it.version() == Some(&new.version);
             it.synced = it.files.clone();
-            // A patch upgrades only what is installed, also by half.
+
+            // A patch upgrades the component only if it is installed, even if only half.
             let planned = it.files.iter().any(Option::is_some).then(|| it.offered.clone());
             if new.is_patch() {
                 findings.previous = Some("packages".to_owned());
@@ -229,6 +240,7 @@ impl Surroundings for Process {
                 report.plan = Some(plan);
                 it.report = Some(report);
             }
+
             findings.details = serde_json::json!({ "old": it.files, "new": planned });
             it.deeds.push((ticket.clone(), Deed::Prepared(it.files.clone())));
             findings
@@ -252,6 +264,7 @@ impl Surroundings for Process {
             it.deeds.push((ticket.clone(), Deed::Installs(mark.clone())));
         })
         .await;
+
         self.attempt("unpack", |it| {
             it.files[0] = Some(version.clone());
             it.deeds.push((ticket.clone(), Deed::Wrote(version.clone())));
@@ -260,6 +273,7 @@ impl Surroundings for Process {
         })
         .await?;
         while self.with(|it| it.scripts.iter().any(|script| script.mark == *mark)).await {}
+
         if record.release.is_patch() {
             self.attempt("retrack", |it| it.retrack(old_files(record)[0].as_ref(), Some(version))).await?;
         }
@@ -277,6 +291,7 @@ impl Surroundings for Process {
             it.deeds.push((record.ticket.clone(), Deed::Restores(self.mark.clone())));
         })
         .await;
+
         let (old, new) = (old_files(record), new_version(record));
         let is_other = |it: &mut Software| it.version().is_some() && it.files[0] != old[0] && it.files[0] != new;
         if record.release.is_patch() && self.with(is_other).await {
@@ -289,6 +304,7 @@ impl Surroundings for Process {
                 self.attempt("retrack", |it| it.retrack(new.as_ref(), old[0].as_ref())).await?;
             }
         }
+
         self.start_service().await;
         self.commit(record).await
     }
@@ -306,6 +322,7 @@ impl Surroundings for Process {
             }
             it.service.is_some() && it.version() == wanted && wanted.is_some_and(|it_is| !it.broken.contains(it_is))
         };
+
         if self.with(is_healthy).await { Ok(()) } else { Err("no response".to_owned()) }
     }
 }

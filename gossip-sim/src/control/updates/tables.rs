@@ -1,4 +1,4 @@
-//! The tables of updates in the simulated server's database.
+//! The tables of software updates in the database of the simulated control server.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +11,7 @@ use control::model::update::{SavedUpdate, State, Update, UpdateHost};
 pub(in super::super) struct Tables {
     pub(super) updates: BTreeMap<JobId, Update>,
     hosts: BTreeMap<JobId, BTreeMap<String, UpdateHost>>,
+    /// The installed components, by the host's name and the component's name.
     pub(super) components: BTreeMap<(String, String), HostComponent>,
 }
 
@@ -29,6 +30,7 @@ impl Tables {
         self.hosts[&id].values()
     }
 
+    /// Returns the update with this ticket, which is an update's unique random name.
     pub(super) fn with_ticket(&self, ticket: &Ticket) -> &Update {
         self.updates.values().find(|update| update.ticket == *ticket).expect("an update is saved before its orders")
     }
@@ -45,7 +47,8 @@ impl Tables {
         later.filter(|other| shares(other.id) && is_related(other)).map(|other| self.update(other.id)).collect()
     }
 
-    /// Describes the end of each update.
+    /// Returns a label for the outcome of each update, for the run's statistics. An update is "widened" if some of its
+    /// hosts had the release already.
     pub(in super::super) fn ends(&self) -> impl Iterator<Item = &'static str> {
         let is_widened = |update: &Update| !update.unchanged && self.hosts(update.id).any(|row| row.unchanged);
         self.updates.values().map(move |update| match update.state {
@@ -60,7 +63,7 @@ impl Tables {
         })
     }
 
-    /// Returns what a restart loads.
+    /// Returns what the server loads when it restarts: the open updates and all installed components.
     pub(in super::super) fn saved(&self) -> (Vec<SavedUpdate>, Vec<HostComponent>) {
         let open = self.updates.values().filter(|update| update.state.is_open());
         (open.map(|update| self.update(update.id)).collect(), self.components.values().cloned().collect())

@@ -1,4 +1,5 @@
-//! One-way times from recordings of format version 1. The lateness of timers would need a replay.
+//! Collects the times at which a real node sent and received datagrams from a recording of format version 1. Such a
+//! recording is not replayed, so it yields no lateness of timers.
 
 use super::{Collected, hash};
 use crate::compat::recording::{Entry, Input, Recording};
@@ -7,6 +8,7 @@ impl Collected {
     pub(super) fn add_version_1(&mut self, bytes: &[u8]) -> Result<(), String> {
         let Recording { labels, birth, mut entries } = Recording::open(bytes).map_err(|error| error.to_string())?;
         self.check_clock(&labels)?;
+
         let (local, mut drained) = (birth.local.0, birth.at_ns);
         while let Some(entry) = entries.next_entry().map_err(|error| error.to_string())? {
             match entry {
@@ -21,6 +23,7 @@ impl Collected {
                 _ => {}
             }
         }
+
         self.nodes.push(local);
         self.recordings += 1;
         Ok(())

@@ -1,15 +1,17 @@
-//! Binomial and hypergeometric counts of any size.
+//! Draws from binomial and hypergeometric distributions of any size, for the Markov chains that model the spread of a
+//! rumor.
 
 use super::law::{Peaked, ln_binomial, ln_hypergeometric, skewed_normal};
 use crate::kernel::random::Stream;
 
-/// Below this mean, values are tried one after the other from 0.
+/// Below this mean, a draw searches through the values from 0 upwards.
 const SEARCH_MEAN: f64 = 10.0;
 
-/// Above this mean, a normal with skewness stands for the law: its Kolmogorov error is of the order of 10⁻¹².
+/// Above this mean, a normal distribution with a correction for skewness is used. Its Kolmogorov error is of the order
+/// of 10⁻¹².
 const NORMAL_MEAN: f64 = 1e12;
 
-/// Successes among `trials`, each with this probability (which is clamped to 0..=1).
+/// Draws the number of successes among `trials`, each with this probability, which is clamped to 0..=1.
 pub(crate) fn binomial(trials: u128, probability: f64, stream: &mut Stream) -> u128 {
     if probability > 0.5 {
         return trials - rare(trials, (1.0 - probability).max(0.0), stream);
@@ -17,7 +19,7 @@ pub(crate) fn binomial(trials: u128, probability: f64, stream: &mut Stream) -> u
     rare(trials, probability.max(0.0), stream)
 }
 
-/// [`binomial`] for a probability of at most ½.
+/// Implements [`binomial`] for a probability of at most ½.
 fn rare(trials: u128, p: f64, stream: &mut Stream) -> u128 {
     let n = trials as f64;
     let mean = n * p;
@@ -27,6 +29,7 @@ fn rare(trials: u128, p: f64, stream: &mut Stream) -> u128 {
     if mean < SEARCH_MEAN {
         return search(trials, p, stream);
     }
+
     let variance = mean * (1.0 - p);
     let count = if mean <= NORMAL_MEAN {
         let law = Peaked { mean, variance, mode: ((n + 1.0) * p).floor(), most: n };
@@ -37,13 +40,13 @@ fn rare(trials: u128, p: f64, stream: &mut Stream) -> u128 {
     (count as u128).min(trials)
 }
 
-/// By the running sum of probabilities from 0 on.
+/// Draws a binomial by inversion: it sums the probabilities from 0 upwards until they exceed a uniform number.
 fn search(trials: u128, p: f64, stream: &mut Stream) -> u128 {
     let (n, odds) = (trials as f64, p / (1.0 - p));
     let mut probability = libm::exp(n * libm::log1p(-p));
     let mut left = stream.unit();
     let mut k = 0.0;
-    // Beyond the bound, what is left of the sum is rounding.
+    // Beyond the bound of 150, the rest of the sum is only rounding error.
     while left >= probability && k < n && k < 150.0 {
         left -= probability;
         probability *= (n - k) / (k + 1.0) * odds;
@@ -52,10 +55,12 @@ fn search(trials: u128, p: f64, stream: &mut Stream) -> u128 {
     k as u128
 }
 
-/// Good ones among `draws` without replacement from `total`, of which `good` are good.
+/// Draws the number of good items among `draws` items that are taken without replacement from `total` items, of which
+/// `good` are good.
 pub(crate) fn hypergeometric(total: u64, good: u64, draws: u64, stream: &mut Stream) -> u64 {
     assert!(good <= total && draws <= total);
-    // By symmetry to the case in which at most half are good and at most half are drawn.
+
+    // Use symmetry to reduce this to the case in which at most half are good and at most half are drawn.
     if draws > total / 2 {
         return good - hypergeometric(total, good, total - draws, stream);
     }
@@ -65,12 +70,13 @@ pub(crate) fn hypergeometric(total: u64, good: u64, draws: u64, stream: &mut Str
     if good == 0 || draws == 0 {
         return 0;
     }
+
     let (n, g, s) = (total as f64, good as f64, draws as f64);
     let (mean, most) = (s * (g / n), g.min(s));
     let count = if mean < SEARCH_MEAN {
         search_urn(n, g, s, stream)
     } else {
-        // For odd totals the halves can differ by one from what n − s and n − g give as floats: no matter.
+        // For odd totals, the halves can differ by one from n − s and n − g computed as floats. This is harmless.
         let variance = mean * ((n - g) / n) * ((n - s) / (n - 1.0));
         if mean <= NORMAL_MEAN {
             let mode = ((s + 1.0) * ((g + 1.0) / (n + 2.0))).floor();
@@ -83,7 +89,7 @@ pub(crate) fn hypergeometric(total: u64, good: u64, draws: u64, stream: &mut Str
     (count as u64).min(good).min(draws)
 }
 
-/// [`search`] for an urn.
+/// Works like [`search`], but for the hypergeometric distribution.
 fn search_urn(total: f64, good: f64, draws: f64, stream: &mut Stream) -> f64 {
     let mut probability = libm::exp(ln_hypergeometric(0.0, total, good, draws));
     let (mut left, mut k) = (stream.unit(), 0.0);
@@ -100,13 +106,15 @@ fn search_urn(total: f64, good: f64, draws: f64, stream: &mut Stream) -> f64 {
 mod tests {
     use super::*;
 
-    /// χ² of draws against a law, on bins of at least five expected; asserts a p-value above 1e-4 by Wilson and Hilferty's
-    /// cube root, which is good to a few per cent of the p-value there.
+    /// Runs a χ² test of `draws` against a distribution, on bins with an expected count of at least five. Asserts a
+    /// p-value above 1e-4 by Wilson and Hilferty's cube root approximation, which is accurate to a few per cent of the
+    /// p-value there.
     fn agrees(name: &str, draws: &[u64], probability: impl Fn(u64) -> f64) {
         let total = draws.len() as f64;
         let most = draws.iter().copied().max().unwrap_or(0);
         let mut seen = vec![0_u32; most as usize + 1];
         draws.iter().for_each(|&draw| seen[draw as usize] += 1);
+
         let (mut chi, mut bins, mut expected, mut got, mut rest) = (0.0, 0, 0.0, 0.0, 1.0);
         let mut close = |expected: f64, got: f64| {
             chi += (got - expected).powi(2) / expected;
@@ -121,6 +129,7 @@ mod tests {
             }
         }
         close((expected + rest * total).max(1e-9), got);
+
         let df = f64::from(bins - 1);
         let z = ((chi / df).cbrt() - (1.0 - 2.0 / (9.0 * df))) / (2.0 / (9.0 * df)).sqrt();
         println!("{name}: χ² = {chi:.1} on {df}, z = {z:.2}");
@@ -144,6 +153,7 @@ mod tests {
         {
             let mut stream = Stream::new(good);
             let counts: Vec<u64> = (0..200_000).map(|_| hypergeometric(total, good, draws, &mut stream)).collect();
+
             let ln = |k: u64| {
                 let feasible = k <= good && k <= draws && draws - k <= total - good;
                 if feasible { ln_hypergeometric(k as f64, total as f64, good as f64, draws as f64).exp() } else { 0.0 }
@@ -152,7 +162,8 @@ mod tests {
         }
     }
 
-    /// Rejection and the normal must be one law at the border between them: mean, spread and skewness of the standardised.
+    /// Rejection sampling and the normal approximation must give the same distribution at the border between them. This
+    /// checks the mean and the variance of the standardised draws on both sides.
     #[test]
     fn the_regimes_of_large_binomials_agree_at_their_border() {
         for trials in [3_999_999_999_999_u128, 4_000_000_000_100] {
@@ -164,6 +175,7 @@ mod tests {
                 let z = (binomial(trials, p, &mut stream) as f64 - mean) / sd;
                 (sum, squares) = (sum + z, squares + z * z);
             }
+
             let (m, v) = (sum / f64::from(draws), squares / f64::from(draws));
             assert!(m.abs() < 4.0 / f64::from(draws).sqrt(), "mean {m}");
             assert!((v - 1.0).abs() < 4.0 * (2.0 / f64::from(draws)).sqrt(), "variance {v}");

@@ -1,6 +1,10 @@
-//! Push-pull with a fan-out per node for life: the state is the number of uninformed nodes of each fan-out.
+//! The Markov chain of rumor spreading by push-pull, in which each node has a fixed fan-out (calls per round) from a
+//! heavy-tailed distribution. Nodes with the same fan-out form a class, and the state is the number of uninformed nodes
+//! in each class.
 //!
-//! How many nodes have which fan-out is drawn once (a multinomial). With U_c of N_c nodes of fan-out c uninformed, U in all:
+//! The sizes of the classes are drawn once, from a multinomial distribution. Of the N_c nodes with fan-out c, U_c are
+//! uninformed, and U of all n nodes are. A datagram is lost with probability p, and a pull fails with probability f.
+//! Occ(M, U) is the number of bins that M random balls hit among U bins. One round is:
 //!
 //! ```text
 //! M ~ Bin(Σ c·(N_c − U_c), (1−p)·U/(n−1))        pushes that arrive at uninformed nodes
@@ -9,7 +13,8 @@
 //! U_c ← S_c
 //! ```
 //!
-//! The fan-outs are powers of two: at most 62 classes; rescaled ones are rounded up or down, which makes two of each.
+//! The fan-outs are powers of two, so there are at most 62 classes. A rescaled fan-out is rounded up or down, which
+//! splits each class in two.
 
 use super::Chain;
 use super::binomial::{binomial, hypergeometric};
@@ -19,13 +24,14 @@ use crate::kernel::outcome::Traffic;
 use crate::kernel::random::Stream;
 use crate::kernel::strategy::{HeavyTail, Spec};
 
-/// The chain of several types.
+/// The state of the chain, with one count for each class.
 pub(super) struct Classes {
     nodes: u64,
     loss: f64,
     classes: Vec<Class>,
 }
 
+/// The nodes that have the same fan-out.
 #[derive(Debug, Clone, Copy)]
 struct Class {
     fanout: u64,
@@ -34,7 +40,7 @@ struct Class {
 }
 
 impl Classes {
-    /// Draws who has which fan-out, and the class of the node that starts.
+    /// Draws the size of each class, and the class of the node that starts the rumor.
     pub(super) fn new(spec: &Spec, tail: &HeavyTail, stream: &mut Stream) -> Self {
         let (mut left, mut share) = (spec.nodes, 1.0_f64);
         let mut classes = Vec::new();
@@ -44,10 +50,11 @@ impl Classes {
             let nodes = if last { left } else { binomial(left.into(), (probability / share).min(1.0), stream) as u64 };
             classes.push(Class { fanout, nodes, uninformed: nodes });
             left -= nodes;
-            // What is left of the law is summed from its end: a difference would lose the digits of the tail.
+            // Sum the remaining probabilities from the end, because a subtraction would lose the precision of the tail.
             share = law[index + 1..].iter().rev().map(|&(probability, _)| probability).sum();
         }
         classes.retain(|class| class.nodes > 0);
+
         let mut first = stream.below(spec.nodes);
         for class in &mut classes {
             if first < class.nodes {
@@ -56,10 +63,12 @@ impl Classes {
             }
             first -= class.nodes;
         }
+
         Self { nodes: spec.nodes, loss: spec.loss, classes }
     }
 
-    /// Spreads `hit` over the classes, as a uniform choice among all uninformed nodes does.
+    /// Distributes `hit` nodes over the classes, as a uniform choice among all uninformed nodes would. Returns the
+    /// number for each class.
     fn split(&self, mut hit: u64, stream: &mut Stream) -> Vec<u64> {
         let mut left = self.uninformed();
         let split = self.classes.iter().map(|class| {
@@ -71,7 +80,8 @@ impl Classes {
     }
 }
 
-/// Probabilities and whole fan-outs, after rescaling.
+/// Returns the probability and the fan-out of each class after rescaling. A fractional fan-out is split between the two
+/// nearest whole numbers.
 fn rescaled(tail: &HeavyTail, nodes: u64) -> Vec<(f64, u64)> {
     let scale = tail.scale(nodes);
     let classes = tail.classes(nodes).into_iter().flat_map(|(probability, fanout)| {
@@ -92,11 +102,13 @@ impl Chain for Classes {
         let odds = Odds::new(self.nodes, uninformed, self.loss);
         let mut traffic =
             Traffic { out_max: self.classes.last().map_or(0, |class| class.fanout), ..Traffic::default() };
+
         let calls = |nodes: u64, class: &Class| u128::from(nodes) * u128::from(class.fanout);
         let pushes = self.classes.iter().map(|class| calls(class.nodes - class.uninformed, class)).sum();
         (traffic.rumor, traffic.datagrams) = (pushes, pushes);
         let balls = binomial(pushes, odds.push, stream);
         let hit = self.split(Occupancy { balls, bins: uninformed }.sample(stream), stream);
+
         for (class, hit) in self.classes.iter_mut().zip(hit) {
             let pulls = odds.pulls(hit, class.uninformed - hit, class.fanout, stream);
             traffic.rumor += pulls.answers;

@@ -1,6 +1,8 @@
-//! Push, pull and push-pull with one fan-out for all: the state is the number of informed nodes.
+//! The Markov chain of rumor spreading by push, pull or push-pull, in which all nodes have the same fan-out k (calls
+//! per round). The state is the number of informed nodes.
 //!
-//! State I informed, U = n − I not; one round, with p the loss of a datagram:
+//! Of n nodes, I are informed and U = n − I are not. A datagram is lost with probability p. Occ(M, U) is the number of
+//! bins that M random balls hit among U bins. One round is:
 //!
 //! ```text
 //! M ~ Bin(I·k, (1−p)·U/(n−1))       (1) pushes that arrive at uninformed nodes
@@ -10,10 +12,10 @@
 //! U ← S                              (5)
 //! ```
 //!
-//! With a fan-out that grows with age, k in (1) is that of the round, and in (3) it is 1.
+//! If the fan-out grows with the rumor's age, k in (1) is the fan-out of the current round, and k in (3) is 1.
 //!
-//! Push leaves out (3), pull leaves out (1) and (2). Frieze and Grimmett 1985, Pittel 1987 (push); Karp, Schindelhauer, Shenker,
-//! Vöcking, FOCS 2000 (push-pull).
+//! Push leaves out (3), and pull leaves out (1) and (2). The sources are Frieze and Grimmett 1985 and Pittel 1987 for
+//! push, and Karp, Schindelhauer, Shenker and Vöcking, FOCS 2000, for push-pull.
 
 use super::Chain;
 use super::binomial::binomial;
@@ -30,7 +32,7 @@ pub(super) struct Count {
     loss: f64,
     push: bool,
     pull: bool,
-    /// Where informed nodes call more with the age of the rumor: its age.
+    /// The rumor's age in rounds, if the fan-out of informed nodes grows with it.
     age: Option<u64>,
 }
 
@@ -40,7 +42,8 @@ impl Count {
         Self { nodes, uninformed: nodes - 1, fanout, loss, push, pull, age: None }
     }
 
-    /// Push-pull in which only the informed call more than once.
+    /// Creates the chain of push-pull in which the fan-out of informed nodes grows with the rumor's age. Uninformed
+    /// nodes make one call.
     pub(super) fn aging(spec: &Spec) -> Self {
         Self { age: Some(0), ..Self::new(spec, 1, true, true) }
     }
@@ -57,12 +60,14 @@ impl Chain for Count {
         let calls = |nodes: u64, fanout: u64| u128::from(nodes) * u128::from(fanout);
         let told = self.age.map_or(self.fanout, |age| aged_fanout(self.nodes, age).into());
         let mut traffic = Traffic { out_max: told.max(self.fanout), ..Traffic::default() };
+
         let mut hit = 0;
         if self.push {
             let balls = binomial(calls(informed, told), odds.push, stream);
             hit = Occupancy { balls, bins: self.uninformed }.sample(stream);
             (traffic.rumor, traffic.datagrams) = (calls(informed, told), calls(informed, told));
         }
+
         let mut left = self.uninformed - hit;
         if self.pull {
             let pulls = odds.pulls(hit, left, self.fanout, stream);
@@ -70,6 +75,7 @@ impl Chain for Count {
             traffic.rumor += pulls.answers;
             traffic.datagrams += calls(self.uninformed, self.fanout) + pulls.answers;
         }
+
         self.uninformed = left;
         self.age = self.age.map(|age| age + 1);
         traffic
@@ -78,17 +84,18 @@ impl Chain for Count {
 
 /// Probabilities of one round.
 pub(super) struct Odds {
-    /// A push arrives at an uninformed node.
+    /// The probability that a push arrives at an uninformed node.
     pub(super) push: f64,
-    /// A pull fails: equation (4).
+    /// The probability that a pull fails, as in equation (4).
     pub(super) fail: f64,
-    /// A pull succeeds. Kept beside its complement, since near 0 and near 1 only one of the two has digits.
+    /// The probability that a pull succeeds. It is stored in addition to its complement, because near 0 and near 1 only
+    /// one of the two is precise.
     success: f64,
-    /// ln of [`Odds::fail`].
+    /// The natural logarithm of [`Odds::fail`].
     ln_fail: f64,
-    /// A request is answered.
+    /// The probability that a request is answered.
     answered: f64,
-    /// A request that fails was answered, and the answer was lost.
+    /// The probability that a failed pull was in fact answered, but the answer was lost.
     wasted: f64,
 }
 
@@ -103,8 +110,8 @@ impl Odds {
         Self { push: arrive * uninformed as f64 / others, fail, success, ln_fail, answered, wasted: wasted.min(1.0) }
     }
 
-    /// What the pulls of uninformed nodes with this fan-out come to: `hit` of them were pushed to in the same round, which they
-    /// cannot know when they ask; `left` were not.
+    /// Draws the result of the pulls of uninformed nodes with this fan-out. `hit` of these nodes receive a push in the
+    /// same round, which they cannot know when they ask. The other `left` nodes do not.
     pub(super) fn pulls(&self, hit: u64, left: u64, fanout: u64, stream: &mut Stream) -> Pulls {
         let calls = |nodes: u64| u128::from(nodes) * u128::from(fanout);
         let (all_fail, some) = self.fates(fanout);
@@ -113,23 +120,27 @@ impl Odds {
         } else {
             left - binomial(u128::from(left), all_fail, stream) as u64
         };
+
         let received = self.received(learnt, fanout, stream);
         let wasted = binomial(calls(left).saturating_sub(received), self.wasted, stream);
         let answers = received + wasted + binomial(calls(hit), self.answered, stream);
         Pulls { learnt, answers }
     }
 
-    /// The probabilities that all of so many pulls of a node fail, and that some succeed. Equation (3).
+    /// Returns the probability that all `fanout` pulls of a node fail, and the probability that at least one succeeds.
+    /// See equation (3).
     fn fates(&self, fanout: u64) -> (f64, f64) {
         let power = fanout as f64 * self.ln_fail;
         (libm::exp(power), -libm::expm1(power))
     }
 
-    /// Answers that arrive at `nodes` of which each receives at least one: a sum of binomials that are not 0.
+    /// Draws the total number of answers that arrive at `nodes` nodes, given that each receives at least one. This is a
+    /// sum of binomials that are conditioned on not being 0.
     fn received(&self, nodes: u64, fanout: u64, stream: &mut Stream) -> u128 {
         if fanout <= 1 {
             return u128::from(nodes) * u128::from(fanout);
         }
+
         let (k, success) = (fanout as f64, self.success);
         let (_, some) = self.fates(fanout);
         if nodes > SUM_EXACT {
@@ -139,7 +150,8 @@ impl Odds {
             let (least, most) = (u128::from(nodes), u128::from(nodes) * u128::from(fanout));
             return (sum.round().max(0.0) as u128).clamp(least, most);
         }
-        // The first success is geometric, cut off after k calls; the calls after it are free.
+
+        // A node's first success is geometric, truncated at k calls. The calls after it are independent trials.
         (0..nodes)
             .map(|_| {
                 let first = (libm::log1p(-stream.unit() * some) / self.ln_fail) as u64;
@@ -149,16 +161,16 @@ impl Odds {
     }
 }
 
-/// What one round of pulls comes to.
+/// The result of one round of pulls.
 pub(super) struct Pulls {
-    /// Nodes that learnt.
+    /// The number of nodes that learnt the rumor by a pull alone.
     pub(super) learnt: u64,
     /// Answers sent, lost ones included.
     pub(super) answers: u128,
 }
 
-/// Up to this many nodes, their answers are counted node by node; beyond, their sum is normal. It decides what a run costs,
-/// not when it ends.
+/// Up to this many nodes, the answers are drawn node by node. For more nodes, their sum is drawn from a normal
+/// distribution. This affects the traffic of a run, but not when it ends.
 const SUM_EXACT: u64 = 256;
 
 #[cfg(test)]
@@ -174,12 +186,13 @@ mod tests {
         assert!((some / 3e-18 - 1.0).abs() < 1e-12, "{some}");
     }
 
-    /// Answers received and wasted against calls drawn one by one.
+    /// Compares the number of answers, both received and lost, with calls that are drawn one by one.
     #[test]
     fn answers_are_as_many_as_calls_would_have_had() {
         let (nodes, uninformed, loss, fanout) = (1000, 600, 0.3, 5);
         let odds = Odds::new(nodes, uninformed, loss);
         let mut stream = Stream::new(5);
+
         let runs = 4000;
         let (mut ours, mut drawn) = ([0.0_f64; 2], [0.0_f64; 2]);
         for _ in 0..runs {
@@ -189,6 +202,7 @@ mod tests {
             let answers = (0..200 * fanout).filter(|_| stream.happens(odds.answered)).count() as f64;
             (drawn[0], drawn[1]) = (drawn[0] + answers, drawn[1] + answers * answers);
         }
+
         let runs = f64::from(runs);
         let moments = |sums: [f64; 2]| (sums[0] / runs, sums[1] / runs - (sums[0] / runs).powi(2));
         let ((mean, variance), (mean_drawn, variance_drawn)) = (moments(ours), moments(drawn));

@@ -1,13 +1,16 @@
-//! Probabilities of counts, accurate to the last digits at any size, and rejection from them.
+//! Computes binomial and hypergeometric probabilities that are accurate to the last digits at any size, and draws from
+//! them by rejection sampling. The Markov chains that model the spread of a rumor use them. "Law" means probability
+//! distribution.
 //!
-//! Factorials of 10¹⁸ are numbers of which a float keeps no unit, so the laws are written by deviations from the mean
-//! (Loader, *Fast and accurate computation of binomial probabilities*, 2000).
+//! A float cannot hold the factorial of a number such as 10¹⁸ precisely enough, even as a logarithm. The probabilities
+//! are therefore computed from deviations from the mean (Loader, *Fast and accurate computation of binomial
+//! probabilities*, 2000).
 
 use std::f64::consts::TAU;
 
 use crate::kernel::random::Stream;
 
-/// ln n! − ln(√(2πn)·(n/e)ⁿ) for n ≥ 1.
+/// Returns the error of Stirling's formula, ln n! − ln(√(2πn)·(n/e)ⁿ), for n ≥ 1.
 fn stirling_error(n: f64) -> f64 {
     if n < 16.0 {
         return STIRLING[n as usize];
@@ -16,7 +19,8 @@ fn stirling_error(n: f64) -> f64 {
     (1.0 / 12.0 - (1.0 / 360.0 - (1.0 / 1260.0 - (1.0 / 1680.0) * square) * square) * square) / n
 }
 
-/// The first values, for which the series is not accurate: ln n! − (n + ½)·ln n + n − ½·ln 2π. There is none for 0.
+/// The error of Stirling's formula for small n, where the series is not accurate: ln n! − (n + ½)·ln n + n − ½·ln 2π.
+/// The entry for 0 is a placeholder.
 #[allow(clippy::excessive_precision, reason = "as published")]
 const STIRLING: [f64; 16] = [
     0.0,
@@ -37,11 +41,14 @@ const STIRLING: [f64; 16] = [
     0.005_554_733_551_962_801,
 ];
 
-/// x·ln(x/m) + m − x, the deviance of x from its mean m, where x − m = `off` is known more accurately than by subtraction.
+/// Returns x·ln(x/m) + m − x, the deviance of x from its mean m. `off` is x − m, which the caller knows more accurately
+/// than a subtraction would give it.
 fn deviance(x: f64, mean: f64, off: f64) -> f64 {
     if off.abs() >= 0.1 * (x + mean) {
         return x * libm::log(x / mean) - off;
     }
+
+    // Near the mean, the two terms above almost cancel, so a series is summed instead.
     let v = off / (x + mean);
     let (mut sum, mut term, square) = (off * v, 2.0 * x * v, v * v);
     for odd in (3..).step_by(2) {
@@ -55,7 +62,7 @@ fn deviance(x: f64, mean: f64, off: f64) -> f64 {
     sum
 }
 
-/// ln P(X = k) for X ~ Bin(n, p). `n` and `k` are whole numbers, k ≤ n, 0 < p < 1.
+/// Returns ln P(X = k) for X ~ Bin(n, p). `n` and `k` are whole numbers, k ≤ n, and 0 < p < 1.
 pub(super) fn ln_binomial(k: f64, n: f64, p: f64) -> f64 {
     if k == 0.0 {
         return n * libm::log1p(-p);
@@ -64,6 +71,7 @@ pub(super) fn ln_binomial(k: f64, n: f64, p: f64) -> f64 {
     if rest == 0.0 {
         return n * libm::log(p);
     }
+
     let off = k - n * p;
     stirling_error(n)
         - stirling_error(k)
@@ -73,13 +81,14 @@ pub(super) fn ln_binomial(k: f64, n: f64, p: f64) -> f64 {
         + 0.5 * libm::log(n / (TAU * k) / rest)
 }
 
-/// ln P(X = k) where X of `draws` without replacement are good, `good` of `total` being so. Whole numbers.
+/// Returns ln P(X = k), where X is the number of good items among `draws` items that are taken without replacement from
+/// `total` items, of which `good` are good. All arguments are whole numbers.
 pub(super) fn ln_hypergeometric(k: f64, total: f64, good: f64, draws: f64) -> f64 {
     let p = draws / total;
     ln_binomial(k, good, p) + ln_binomial(draws - k, total - good, p) - ln_binomial(draws, total, p)
 }
 
-/// A law on whole numbers with one peak, as far as rejection needs to know it.
+/// The parameters that rejection sampling needs of a distribution on whole numbers that has one peak.
 pub(super) struct Peaked {
     pub(super) mean: f64,
     pub(super) variance: f64,
@@ -89,15 +98,18 @@ pub(super) struct Peaked {
 }
 
 impl Peaked {
-    /// One draw: ratio of uniforms with the universal hat of Stadlober (*The ratio of uniforms approach for generating
-    /// discrete random variates*, J. Comput. Appl. Math. 31, 1990), for binomials, hypergeometrics and Poissons of mean ≥ 10.
+    /// Draws one value by the ratio of uniforms, with the universal hat of Stadlober (*The ratio of uniforms approach
+    /// for generating discrete random variates*, J. Comput. Appl. Math. 31, 1990). This works for binomial,
+    /// hypergeometric and Poisson distributions with a mean of at least 10.
     pub(super) fn sample(&self, stream: &mut Stream, ln_probability: impl Fn(f64) -> f64) -> f64 {
         // 2·√(2/e) and 3 − 2·√(3/e).
         const D1: f64 = 1.715_527_769_921_413_5;
         const D2: f64 = 0.898_916_162_058_898_8;
+
         let center = self.mean + 0.5;
         let width = D1 * (self.variance + 0.5).sqrt() + D2;
         let peak = ln_probability(self.mode);
+
         loop {
             let (x, y) = (stream.positive(), stream.unit());
             let k = (center + width * (y - 0.5) / x).floor();
@@ -108,8 +120,9 @@ impl Peaked {
     }
 }
 
-/// A normal with the first term for skewness (Cornish and Fisher), rounded, within 0..=`most`. For laws whose standard deviation is
-/// in the hundreds of thousands: what is left out is of the order of 1/variance.
+/// Draws from a normal distribution with the first correction term for skewness (Cornish and Fisher), rounded and
+/// clamped to 0..=`most`. This is meant for distributions whose standard deviation is in the hundreds of thousands,
+/// since the omitted terms are of the order of 1/variance.
 pub(super) fn skewed_normal(mean: f64, variance: f64, skewness: f64, most: f64, stream: &mut Stream) -> f64 {
     let z = stream.normal();
     (mean + variance.sqrt() * (z + (z * z - 1.0) * skewness / 6.0)).round().clamp(0.0, most)
@@ -119,7 +132,7 @@ pub(super) fn skewed_normal(mean: f64, variance: f64, skewness: f64, most: f64, 
 mod tests {
     use super::*;
 
-    /// Pascal's triangle in floats: exact to 1e-15 or so at these sizes.
+    /// Returns the binomial coefficient as a float, which is exact to about 1e-15 at these sizes.
     fn choose(n: u32, k: u32) -> f64 {
         (0..k).fold(1.0, |product, i| product * f64::from(n - i) / f64::from(i + 1))
     }
@@ -149,7 +162,8 @@ mod tests {
         }
     }
 
-    /// Where n! has no meaning as a float, the law must still fall off from its peak as a normal does.
+    /// Even where a float cannot represent n!, the distribution must fall off from its peak as a normal distribution
+    /// does.
     #[test]
     fn the_law_is_smooth_at_sizes_that_floats_cannot_count() {
         let (n, p) = (1e18_f64, 1e-6);
@@ -158,7 +172,7 @@ mod tests {
         for sigmas in [-3.0_f64, -1.0, 0.5, 2.0] {
             let fall = ln_binomial((mean + sigmas * sd).round(), n, p) - peak;
             let normal = -sigmas * sigmas / 2.0;
-            // The skewness, 1e-6, moves it by (σ³ − 3σ)/6 times that.
+            // The skewness of 1e-6 changes the fall by (σ³ − 3σ)/6 times that skewness.
             assert!((fall - normal).abs() < 1e-5, "{sigmas}: {fall}, {normal}");
         }
     }

@@ -1,8 +1,9 @@
-//! Exact Markov chains: one draw per round of how many nodes learn, in place of one per node.
+//! Markov chains for the spread of a rumor in rounds. A chain draws how many nodes learn the rumor in each round,
+//! instead of simulating each node.
 //!
-//! One file per kind of state: `count` (how many are informed), `classes` (how many of each fan-out), `one_answer`,
-//! `poisson` (in continuous time), and `ranks` (skewed partners, the only one that is not exact); below them the laws:
-//! `occupancy`, `binomial`, `law`.
+//! There is one file for each kind of state: `count` (the number of informed nodes), `classes` (that number for each
+//! fan-out), `one_answer`, `poisson` (in continuous time), and `ranks` (skewed partners, the only chain that is not
+//! exact). They draw from the probability distributions in `occupancy`, `binomial` and `law`.
 
 mod binomial;
 mod classes;
@@ -20,27 +21,28 @@ use super::strategy::{Spec, Strategy, grown_fanout};
 
 pub use occupancy::{Method, Occupancy};
 
-/// The most nodes of an exact chain.
+/// The maximum number of nodes of a chain.
 pub(crate) const NODES_MAX: u64 = 1_000_000_000_000_000_000;
 
 /// A strategy whose state is one or a few counts.
 pub(super) trait Chain {
-    /// Plays one round; what it cost.
+    /// Simulates one round, and returns its traffic.
     fn round(&mut self, stream: &mut Stream) -> Traffic;
-    /// Nodes that do not know the rumor.
+    /// Returns the number of nodes that do not know the rumor.
     fn uninformed(&self) -> u64;
 }
 
-/// Draws one run from the exact law: run number `run` of the experiment that `spec` describes.
+/// Draws run number `run` of the experiment that `spec` describes, from the exact distribution.
 ///
 /// # Errors
-/// A spec that makes no sense, or one whose strategy's state is no count.
+/// Fails if the spec is invalid or has too many nodes, or if its strategy's state cannot be reduced to counts.
 pub fn simulate_chain(spec: &Spec, run: u64) -> Result<Outcome, KernelError> {
     spec.check()?;
     if spec.nodes > NODES_MAX {
         let (nodes, strategy) = (spec.nodes, spec.strategy);
         return Err(KernelError::TooMany { nodes, max: NODES_MAX, method: "the exact chain", strategy });
     }
+
     let mut stream = Key::of_run(spec.seed, run).child(0).stream();
     match spec.strategy {
         Strategy::Push { fanout } => Ok(play(spec.nodes, count::Count::new(spec, fanout, true, false), &mut stream)),
@@ -62,6 +64,7 @@ pub fn simulate_chain(spec: &Spec, run: u64) -> Result<Outcome, KernelError> {
     }
 }
 
+/// Runs a chain until all nodes are informed, or until `ROUNDS_MAX` is reached.
 pub(super) fn play(nodes: u64, mut chain: impl Chain, stream: &mut Stream) -> Outcome {
     let mut outcome = Outcome::default();
     for round in 0..=ROUNDS_MAX {
@@ -72,5 +75,6 @@ pub(super) fn play(nodes: u64, mut chain: impl Chain, stream: &mut Stream) -> Ou
         }
         outcome.traffic.add(chain.round(stream));
     }
+
     outcome
 }

@@ -1,7 +1,9 @@
-//! How many of `bins` are hit when `balls` fall on them uniformly: the distinct nodes that a round of pushes reaches.
+//! Draws from the occupancy distribution: the number of `bins` that are hit when `balls` fall into them uniformly. In
+//! the Markov chains of rumor spreading, this is the number of distinct nodes that a round of pushes reaches.
 //!
-//! The number of empty bins is a sum of independent Bernoulli variables (Vatutin and Mikhailov, *Theory Probab. Appl.* 27,
-//! 1982), so a binomial of the same mean and variance is close to it where it cannot be drawn exactly.
+//! The number of empty bins is a sum of independent Bernoulli variables (Vatutin and Mikhailov, *Theory Probab. Appl.*
+//! 27, 1982). Where an exact draw is too expensive, a binomial of the same mean and variance is therefore a close
+//! approximation.
 
 use super::binomial::binomial;
 use crate::kernel::random::{Gaps, Stream};
@@ -9,20 +11,20 @@ use crate::kernel::random::{Gaps, Stream};
 /// Balls that fall into bins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Occupancy {
-    /// Balls.
+    /// The number of balls.
     pub balls: u128,
-    /// Bins, each equally likely for each ball.
+    /// The number of bins. Each ball is equally likely to fall into each bin.
     pub bins: u64,
 }
 
-/// How a draw is made.
+/// A method of drawing from the distribution.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Method {
-    /// Ball by ball: exact.
+    /// Throws the balls one by one. This is exact.
     Thrown,
-    /// Bin by bin, the balls between two new bins being geometric: exact.
+    /// Fills the bins one by one, and draws the geometric number of balls between two newly hit bins. This is exact.
     Collected,
-    /// A binomial of the same mean and variance on the collisions, or on the empty bins.
+    /// Approximates the number of collisions, or of empty bins, by a binomial of the same mean and variance.
     Matched,
 }
 
@@ -33,12 +35,12 @@ const BALLS_THROWN: u128 = 1 << 17;
 const BINS_COLLECTED: u64 = 1 << 14;
 
 impl Occupancy {
-    /// The number of bins hit.
+    /// Draws the number of bins that are hit.
     pub fn sample(self, stream: &mut Stream) -> u64 {
         self.sample_by(self.method(), stream)
     }
 
-    /// The cheapest method that is exact, if one is affordable.
+    /// Returns the cheapest exact method if one is affordable, and otherwise the approximation.
     #[must_use]
     pub fn method(self) -> Method {
         if self.balls <= BALLS_THROWN {
@@ -50,7 +52,8 @@ impl Occupancy {
         }
     }
 
-    /// [`sample`](Self::sample) by this method. [`Method::Matched`] is meant for thousands of balls and bins.
+    /// Works like [`sample`](Self::sample), but uses the given method. [`Method::Matched`] is meant for thousands of
+    /// balls and bins.
     pub fn sample_by(self, method: Method, stream: &mut Stream) -> u64 {
         if self.bins <= 1 || self.balls <= 1 {
             return u64::try_from(self.balls).map_or(self.bins, |balls| balls.min(self.bins));
@@ -63,7 +66,7 @@ impl Occupancy {
     }
 
     fn thrown(self, stream: &mut Stream) -> u64 {
-        // A ball that falls into one of the bins hit before changes nothing: which one does not matter.
+        // Only the number of hit bins matters, so they can be taken to be the bins `0..hit`.
         let mut hit = 0;
         for _ in 0..self.balls {
             hit += u64::from(stream.below(self.bins) >= hit);
@@ -83,22 +86,26 @@ impl Occupancy {
         hit
     }
 
-    /// Mean number of collisions (balls less bins hit) or of empty bins, whichever is asked for.
+    /// Returns the mean number of collisions (balls minus bins hit) if `collisions` is true, and otherwise the mean
+    /// number of empty bins.
     fn mean(self, collisions: bool) -> f64 {
         let (m, u) = (self.balls as f64, self.bins as f64);
         let load = -m * libm::log1p(-1.0 / u);
         if !collisions {
             return u * libm::exp(-load);
         }
+
         if m / u < SERIES_LOAD {
-            // M·(M−1)/2U − M·(M−1)·(M−2)/6U² + …: what the difference below would lose to rounding.
+            // The series M·(M−1)/2U − M·(M−1)·(M−2)/6U² + … for M balls and U bins avoids the rounding error of the
+            // difference below.
             let (pairs, next) = (m * (m - 1.0) / (2.0 * u), (m - 2.0) / (3.0 * u));
             return pairs * (1.0 - next * (1.0 - (m - 3.0) / (4.0 * u) * (1.0 - (m - 4.0) / (5.0 * u))));
         }
         m + u * libm::expm1(-load)
     }
 
-    /// U·e^−c·(1 − (1+c)·e^−c) for c = M/U, correct but for terms of relative order 1/U.
+    /// Returns the variance U·e^−c·(1 − (1+c)·e^−c) for M balls, U bins and c = M/U. It is correct up to terms of
+    /// relative order 1/U.
     fn variance(self) -> f64 {
         let u = self.bins as f64;
         let c = self.balls as f64 / u;
@@ -112,17 +119,19 @@ impl Occupancy {
     fn matched(self, stream: &mut Stream) -> u64 {
         let collisions = self.balls < u128::from(self.bins / 2);
         let (mean, variance) = (self.mean(collisions), self.variance());
-        // Trials and probability of the binomial. Where the variance is not below the mean it is a Poisson: the same with a
-        // tiny probability.
+
+        // Choose the trials and the probability of the binomial. If the variance is not below the mean, use a Poisson
+        // distribution, which is a binomial with a tiny probability.
         let probability = (1.0 - variance / mean).max(1e-9);
         let trials = (mean / probability).round().max(1.0);
         let count = binomial(trials as u128, (mean / trials).min(1.0), stream);
+
         let whole = if collisions { self.balls } else { u128::from(self.bins) };
         whole.saturating_sub(count).clamp(1, self.balls.min(u128::from(self.bins))) as u64
     }
 }
 
-/// Below this load the series are used.
+/// Below this number of balls per bin, the mean and the variance are computed from series.
 const SERIES_LOAD: f64 = 1e-2;
 
 #[cfg(test)]
@@ -138,7 +147,7 @@ mod tests {
 
     #[test]
     fn the_mean_is_exact_for_few_balls() {
-        // Two balls collide with probability 1/U; three: 3/U − 1/U².
+        // Two balls have 1/U collisions on average, and three balls have 3/U − 1/U².
         let mean = |balls, bins| Occupancy { balls, bins }.mean(true);
         assert!((mean(2, 1000) - 1e-3).abs() < 1e-15);
         assert!((mean(3, 1000) - (3e-3 - 1e-6)).abs() < 1e-15);

@@ -1,6 +1,10 @@
-//! Push-pull(1) in which a node takes one of the calls that reach it: the state is the number of informed nodes.
+//! The Markov chain of rumor spreading by push-pull with one call per round, in which a node takes only one of the
+//! calls that reach it. The state is the number of informed nodes.
 //!
-//! Every node calls one of all n, so informed and uninformed callers each throw balls of their colour:
+//! Of n nodes, I are informed and U are not, and a datagram is lost with probability p. Every node calls one of all n
+//! nodes, so the calls are like balls of two colours, informed and uninformed, that fall into bins. Occ(M, U) is the
+//! number of bins that M balls hit among U bins, and Hyp(total, good; draws) is the hypergeometric distribution. One
+//! round is:
 //!
 //! ```text
 //! A ~ Bin(I, 1−p), a ~ Bin(A, U/n)           calls of informed nodes that arrive; those of them at uninformed nodes
@@ -11,8 +15,9 @@
 //! I ← I + D + P − Hyp(U, D; P)               less those who learnt twice
 //! ```
 //!
-//! Which calls are taken is a uniform choice of as many balls as bins are hit, so their colours are those of an urn. That both sets
-//! are uniform and independent needs calls that may go to the caller itself.
+//! The calls that are taken are a uniform choice of as many balls as there are bins hit, so their colours are
+//! hypergeometric. The nodes that learn by a push and the nodes that learn by an answer are uniform and independent
+//! sets only if a node may call itself.
 
 use super::Chain;
 use super::binomial::{binomial, hypergeometric};
@@ -34,8 +39,8 @@ impl OneAnswer {
     }
 }
 
-/// How many of the calls that arrive at `called` nodes are taken and of the kind of which there are `kind`, `others` being of the
-/// other kind.
+/// Draws how many calls of one kind are taken, when `kind` calls of this kind and `others` calls of the other kind
+/// arrive at `called` nodes.
 fn taken(kind: u64, others: u64, called: u64, stream: &mut Stream) -> u64 {
     let taken = Occupancy { balls: u128::from(kind + others), bins: called }.sample(stream);
     hypergeometric(kind + others, kind, taken, stream)
@@ -51,11 +56,14 @@ impl Chain for OneAnswer {
         let arrive = 1.0 - self.loss;
         let share = |nodes: u64| nodes as f64 / self.nodes as f64;
         let mut draw = |trials: u64, probability| binomial(trials.into(), probability, stream) as u64;
+
         let (tell, ask) = (draw(informed, arrive), draw(uninformed, arrive));
         let (tell_uninformed, ask_informed) = (draw(tell, share(uninformed)), draw(ask, share(informed)));
+
         let told = taken(tell_uninformed, ask - ask_informed, uninformed, stream);
         let answers = taken(ask_informed, tell - tell_uninformed, informed, stream);
         let answered = binomial(answers.into(), arrive, stream) as u64;
+
         self.uninformed -= told + answered - hypergeometric(uninformed, told, answered, stream);
         Traffic {
             rumor: u128::from(informed) + u128::from(answers),

@@ -1,29 +1,37 @@
-//! Push-pull with Poisson clocks: a pure birth chain in continuous time.
+//! The Markov chain of rumor spreading by push-pull without rounds, in which each node calls at the ticks of its own
+//! Poisson clock. It is a pure birth chain in continuous time.
 //!
-//! With I of n informed the next node learns at rate g·I·(n−I)/(n−1), g = (1−p) + (1−p)²: informed clocks that push, uninformed ones
-//! that pull. So the time to all is Σ (n−1)/(g·I·(n−I))·E_I with independent exponentials, of mean ((n−1)/n)·H(n−1) at p = 0.
+//! With I of n nodes informed and a loss probability of p, the next node learns at the rate g·I·(n−I)/(n−1). In g =
+//! (1−p) + (1−p)², the first term is for informed nodes that push, and the second for uninformed nodes that pull. The
+//! time until all are informed is therefore Σ (n−1)/(g·I·(n−I))·E_I, with independent exponentials E_I. At p = 0, its
+//! mean is ((n−1)/n)·H(n−1), where H is the harmonic number.
 //!
-//! The first and the last [`DRAWN`] of them are drawn one by one. What is between is the sum of very many small ones: a normal
-//! of its mean and variance, whose standard deviation (below 0.01 of a round) is under a hundredth of that of the whole.
+//! The first and the last [`DRAWN`] waiting times are drawn one by one. The time in between is a sum of very many small
+//! terms, and is drawn from a normal distribution of the same mean and variance. Its standard deviation (below 0.01 of
+//! a round) is under a hundredth of the standard deviation of the whole time.
 //!
-//! Datagrams are the expected ones given the times: they fluctuate by 1/√n.
+//! The numbers of datagrams are their expected values given the times. The true numbers fluctuate by a fraction of
+//! 1/√n.
 
 use crate::kernel::outcome::Outcome;
 use crate::kernel::random::Stream;
 use crate::kernel::strategy::Spec;
 
-/// Exponentials drawn at each end.
+/// The number of waiting times that are drawn one by one, at the start and again at the end of a run.
 const DRAWN: u64 = 10_000;
 
-/// One run. Time is in mean intervals of a clock.
+/// Simulates one run. The unit of time is the mean interval between two calls of a node.
 pub(super) fn simulate(spec: &Spec, stream: &mut Stream) -> Outcome {
     let (mut outcome, nodes) = (Outcome::default(), spec.nodes);
     let n = nodes as f64;
     let arrive = 1.0 - spec.loss;
     let pace = (n - 1.0) / (arrive + arrive * arrive);
+
     let (mut time, mut pushes, mut informed) = (0.0, 0.0, 1_u64);
     outcome.reached.note(time, informed, nodes);
-    // Shares are noted where they are reached: the middle is cut there.
+
+    // Split the middle part at 50, 90 and 99 % of the nodes, because the outcome records the times at which these
+    // shares are reached.
     let shares = [50_u128, 90, 99].map(|percent| (u128::from(nodes) * percent).div_ceil(100) as u64);
     while informed < nodes {
         let to = if informed < DRAWN || nodes - informed <= DRAWN {
@@ -42,6 +50,7 @@ pub(super) fn simulate(spec: &Spec, stream: &mut Stream) -> Outcome {
         informed = to;
         outcome.reached.note(time, informed, nodes);
     }
+
     let answers = (n - 1.0) / (1.0 + arrive);
     outcome.traffic.rumor = (pushes + answers).round() as u128;
     outcome.traffic.datagrams = (n * time + answers).round() as u128;
@@ -49,7 +58,7 @@ pub(super) fn simulate(spec: &Spec, stream: &mut Stream) -> Outcome {
     outcome
 }
 
-/// Sums over I from `from` to before `to` of 1/(I·(n−I)), of its square, and of 1/(n−I).
+/// Returns the sums of 1/(I·(n−I)), of its square, and of 1/(n−I), over I in `from..to`.
 fn stretch(n: f64, from: f64, to: f64) -> (f64, f64, f64) {
     let early = harmonic(to - 1.0) - harmonic(from - 1.0);
     let late = harmonic(n - from) - harmonic(n - to);
@@ -58,12 +67,12 @@ fn stretch(n: f64, from: f64, to: f64) -> (f64, f64, f64) {
     (sum, (squares + 2.0 * sum) / (n * n), late)
 }
 
-/// H(m) less Euler's constant, for m in the thousands.
+/// Approximates the harmonic number H(m) minus Euler's constant, for m in the thousands or more.
 fn harmonic(m: f64) -> f64 {
     libm::log(m) + 0.5 / m - 1.0 / (12.0 * m * m)
 }
 
-/// Σ 1/j² over j > m, for m in the thousands.
+/// Approximates Σ 1/j² over j > m, for m in the thousands or more.
 fn square_tail(m: f64) -> f64 {
     1.0 / m - 0.5 / (m * m) + 1.0 / (6.0 * m * m * m)
 }

@@ -1,7 +1,9 @@
-//! Push-pull with one call to skewed partners: the state is the number of uninformed nodes in each class of ranks.
+//! The Markov chain of rumor spreading by push-pull with one call per round to skewed partners: the lower a node's
+//! rank, the more often it is called. Neighbouring ranks form a class, and the state is the number of uninformed nodes
+//! in each class.
 //!
-//! A node of class c is called with probability w_c. With I informed nodes, which together are called with
-//! probability W, each uninformed node of that class stays so with probability
+//! A node of class c is called with probability w_c, and a datagram is lost with probability p. With I informed nodes,
+//! which together are called with probability W, each uninformed node of that class stays uninformed with probability
 //!
 //! ```text
 //! (1 − (1−p)·w_c)^I · (1 − (1−p)²·W)      no push arrives, and its pull fails
@@ -16,15 +18,16 @@ use crate::kernel::outcome::Traffic;
 use crate::kernel::random::Stream;
 use crate::kernel::skewed::{Skewed, partner, share_below};
 
-/// Up to this many informed nodes, each push is drawn.
+/// Up to this many informed nodes, each push is drawn individually.
 const PUSHES_DRAWN: u64 = 64;
-/// Ranks below this have a class each. Above, a class is half as wide as its first rank.
+/// Each rank below this limit has a class of its own. Above the limit, a class is at most half as wide as its first
+/// rank.
 const SINGLES: u64 = 16;
-/// No class has more than one in so many nodes. Under loss the last nodes to learn are the least called ones, so the
-/// end depends on small differences between them.
+/// No class has more than `1 / PARTS` of the nodes. With loss, the last nodes to learn are the least called ones, so
+/// the end of a run depends on small differences between them.
 const PARTS: u64 = 32;
 
-/// The chain of several classes.
+/// The state of the chain, with one count for each class.
 #[derive(Debug, Clone)]
 pub(in crate::kernel) struct Ranks {
     nodes: u64,
@@ -32,6 +35,7 @@ pub(in crate::kernel) struct Ranks {
     classes: Vec<Class>,
 }
 
+/// The nodes of consecutive ranks, from the rank `first` on.
 #[derive(Debug, Clone, Copy)]
 struct Class {
     first: u64,
@@ -44,7 +48,7 @@ struct Class {
 }
 
 impl Ranks {
-    /// Makes the classes. No node is informed yet.
+    /// Creates the classes. No node is informed yet.
     pub(in crate::kernel) fn new(&Skewed { nodes, loss, .. }: &Skewed) -> Self {
         let (mut classes, mut first) = (Vec::new(), 0);
         while first < nodes {
@@ -57,7 +61,8 @@ impl Ranks {
         Self { nodes, loss, classes }
     }
 
-    /// Informs the node of a rank, unless it knows already. Within a class the informed nodes are a uniform choice.
+    /// Informs the node of a rank, unless it is informed already. The chain has only counts, so it assumes that the
+    /// informed nodes of a class are a uniform choice.
     pub(in crate::kernel) fn inform(&mut self, rank: u64, stream: &mut Stream) {
         let place = self.classes.partition_point(|class| class.first <= rank) - 1;
         let class = &mut self.classes[place];
@@ -77,9 +82,11 @@ impl Chain for Ranks {
 
     fn round(&mut self, stream: &mut Stream) -> Traffic {
         let both_arrive = (1.0 - self.loss) * (1.0 - self.loss);
-        // Each probability is summed beside its complement, which would lose all digits near 1.
+        // The probability and its complement are summed separately, because a subtraction would lose all precision
+        // near 1.
         let answered = both_arrive * self.called(|class| class.nodes - class.uninformed);
         let unanswered = (1.0 - both_arrive) + both_arrive * self.called(|class| class.uninformed);
+
         let mut pushes = self.nodes - self.uninformed();
         if pushes <= PUSHES_DRAWN {
             for _ in 0..std::mem::take(&mut pushes) {
@@ -88,6 +95,7 @@ impl Chain for Ranks {
                 }
             }
         }
+
         for class in self.classes.iter_mut().filter(|class| class.uninformed > 0) {
             let log_missed = class.log_missed * pushes as f64;
             let (missed, trials) = (libm::exp(log_missed), u128::from(class.uninformed));
@@ -97,6 +105,7 @@ impl Chain for Ranks {
                 trials - binomial(trials, missed * answered - libm::expm1(log_missed), stream)
             } as u64;
         }
+
         Traffic::default()
     }
 }

@@ -1,4 +1,5 @@
-//! Push-pull whose informed nodes call more the older the rumor is; whoever does not know it makes one call.
+//! Simulates rumor spreading by push-pull node by node, with a fan-out that grows with the rumor's age. Informed nodes
+//! make more calls in each round, and uninformed nodes always make one.
 
 use super::Protocol;
 use super::fanout::Fanout;

@@ -1,10 +1,12 @@
-//! One bit per node, set by many threads at once.
+//! A bit set with one bit per node, in which many threads can set bits at once. The node-by-node simulation of rumor
+//! spreading uses it for the informed nodes.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// A set of nodes.
 ///
-/// Relaxed order is enough: a phase only sets bits, which commutes, and what it set is read after its threads were joined.
+/// Relaxed ordering is enough, because a phase of a round only sets bits, which commutes, and these bits are read after
+/// the phase's threads have been joined.
 #[derive(Debug)]
 pub(super) struct Bits {
     words: Vec<AtomicU64>,
@@ -12,7 +14,7 @@ pub(super) struct Bits {
 }
 
 impl Bits {
-    /// The empty set of up to so many.
+    /// Creates an empty set for the nodes `0..nodes`.
     pub(super) fn new(nodes: u64) -> Self {
         Self { words: (0..nodes.div_ceil(64)).map(|_| AtomicU64::new(0)).collect(), nodes }
     }
@@ -22,32 +24,34 @@ impl Bits {
         self.words[(node >> 6) as usize].load(Relaxed) >> (node & 63) & 1 == 1
     }
 
-    /// Adds a node; true if it was not there.
+    /// Adds a node. Returns true if it was not in the set.
     #[inline]
     pub(super) fn set(&self, node: u64) -> bool {
         let (word, bit) = (&self.words[(node >> 6) as usize], 1 << (node & 63));
-        // A look is cheap where a locked write is not, and most nodes are there already.
+        // Read first, because a load is much cheaper than an atomic write, and most nodes are already in the set.
         word.load(Relaxed) & bit == 0 && word.fetch_or(bit, Relaxed) & bit == 0
     }
 
-    /// The members (or, with `absent`, the others) among 64 nodes from 64·`word` on, as a mask.
+    /// Returns a mask of the members among the 64 nodes from 64·`word` on. With `absent`, returns a mask of the
+    /// existing nodes that are not members.
     #[inline]
     pub(super) fn mask(&self, word: u64, absent: bool) -> u64 {
         let mask = self.words[word as usize].load(Relaxed);
         if !absent {
             return mask;
         }
+
         let there = self.nodes - word * 64;
         !mask & if there >= 64 { u64::MAX } else { (1 << there) - 1 }
     }
 
-    /// Touches a node's word, so that it is near when it is wanted.
+    /// Loads the word that contains a node's bit, so that it is in the cache when it is needed.
     #[inline]
     pub(super) fn touch(&self, node: u64) -> u64 {
         self.words[(node >> 6) as usize].load(Relaxed)
     }
 
-    /// Takes over the members of `other` in these words.
+    /// Overwrites these words with the same words of `other`.
     pub(super) fn copy(&self, other: &Self, words: std::ops::Range<u64>) {
         let range = words.start as usize..words.end as usize;
         for (to, from) in self.words[range.clone()].iter().zip(&other.words[range]) {
@@ -56,7 +60,7 @@ impl Bits {
     }
 }
 
-/// The positions of the ones of a mask, lowest first.
+/// Returns the positions of the set bits of a mask, lowest first.
 pub(super) fn ones(mut mask: u64) -> impl Iterator<Item = u64> {
     std::iter::from_fn(move || {
         let lowest = u64::from(mask.trailing_zeros());

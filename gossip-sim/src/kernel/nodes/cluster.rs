@@ -1,26 +1,30 @@
-//! Clusters that merge and square their size, started cold for one rumor: after Haeupler and Malkhi, *Optimal gossip with direct
-//! addressing*, PODC 2014 (arXiv 1402.2701).
+//! Simulates rumor spreading through clusters that merge and square their size, after Haeupler and Malkhi, *Optimal
+//! gossip with direct addressing*, PODC 2014 (arXiv 1402.2701). The clusters are formed from scratch for one rumor.
 //!
-//! A node follows a leader, is one, or is alone. Addresses that were heard can be called. The phases are the paper's, the constants
-//! ours, with L = ⌈log₂ n⌉:
+//! A node is a leader, follows a leader, or is alone. It can call any address that it has heard of. The phases are the
+//! paper's, but the constants are ours. With n nodes and L = ⌈log₂ n⌉, the phases are:
 //!
-//! 1. Grow: every node is a leader with probability 1/L; for ⌈log₂ L⌉ + 3 rounds whoever has a leader pushes its address, and who is
-//!    alone joins.
-//! 2. Square, with a wanted size s of L/2 at first: followers report; leaders dissolve clusters below s/2, split those of 2s and
-//!    more, and make theirs active with probability 1/s; members of active ones push their leader's address in two rounds; whoever
-//!    of another cluster hears one tells its own leader; that one moves its cluster there. s becomes s²/2, until s² ≥ n·ln n.
-//! 3. Merge, twice: the same with all active, and only to smaller leaders.
-//! 4. Who is alone pulls a leader's address, for ⌈log₂ log₂ n⌉ + 1 rounds.
-//! 5. The rumor goes to the leader, from there to its followers. Who still lacks it asks its leader, or a random node.
+//! 1. Grow. Every node becomes a leader with probability 1/L. For ⌈log₂ L⌉ + 3 rounds, each member of a cluster pushes
+//!    its leader's address, and a lone node that receives an address joins that cluster.
+//! 2. Square. The wanted size s is L/2 at first. Followers report to their leaders. Leaders dissolve clusters below
+//!    s/2, split clusters of 2s or more, and make each cluster active with probability 1/s. Members of active clusters
+//!    push their leader's address in two rounds. A member of an inactive cluster that hears an address tells its own
+//!    leader, which moves the cluster to that address. Then s becomes s²/2, and the phase repeats until s² ≥ n·ln n.
+//! 3. Merge, twice. Clusters push and move in the same way, but all are active, and they move only to leaders with
+//!    smaller numbers.
+//! 4. Each lone node pulls a leader's address, for ⌈log₂ log₂ n⌉ + 1 rounds.
+//! 5. The rumor goes to the leader, and from there to its followers. A node that still lacks it asks its leader, or a
+//!    random node.
 //!
-//! A lost datagram leaves its addressee behind with a stale leader or none; phase 5 catches it. Serial.
+//! A lost datagram leaves its addressee with a stale leader or with none, and phase 5 reaches such nodes. The
+//! simulation runs on one thread.
 
 use super::Protocol;
 use super::uniform::sent;
 use super::world::{Done, World};
 use crate::kernel::random::Stream;
 
-/// What is done in one round.
+/// The action of one round. The methods of `Cluster` that perform the actions describe them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
     Grow,
@@ -35,18 +39,21 @@ enum Step {
     Ask,
 }
 
+/// The node number that stands for no node.
 const NONE: u32 = u32::MAX;
 
-/// The clusters.
+/// The state of all clusters.
 pub(super) struct Cluster {
-    /// Whom each node follows; itself if it leads.
+    /// The leader of each node. A leader has its own number, and a lone node has `NONE`.
     leader: Vec<u32>,
-    /// Followers whose report arrived, by leader: `members[starts[l]..starts[l + 1]]`.
+    /// The followers whose report arrived, grouped by leader. Leader `l` has `members[starts[l]..starts[l + 1]]`.
     members: Vec<u32>,
     starts: Vec<u32>,
+    /// For each node, whether it considers its cluster active, and therefore pushes its leader's address.
     active: Vec<bool>,
-    /// The leader of another cluster that a node, and then its leader, heard of.
+    /// For each node, the leader of another cluster that it has heard of. After a relay, only leaders have an entry.
     heard: Vec<u32>,
+    /// The actions of the remaining rounds.
     steps: std::vec::IntoIter<Step>,
 }
 
@@ -63,6 +70,7 @@ impl Cluster {
         }
     }
 
+    /// Founds the first clusters by choosing their leaders at random. There is always at least one leader.
     fn found(&mut self, world: &World) {
         let mut stream = world.stream(8, 0);
         let share = 1.0 / logarithm(world.nodes) as f64;
@@ -75,7 +83,8 @@ impl Cluster {
         if !founded {
             self.leader[0] = 0;
         }
-        // All are active while they grow: there is no other cluster to be moved.
+
+        // All nodes are active in the grow phase, in which no cluster moves to another.
         self.active.fill(true);
     }
 
@@ -83,7 +92,8 @@ impl Cluster {
         self.leader[node as usize] == node
     }
 
-    /// Members of active clusters push their leader's address to random nodes.
+    /// Lets the members of active clusters push their leader's address to random nodes. A lone receiver joins the
+    /// cluster. A member of another cluster remembers the address, unless `joining_only` is set.
     fn push(&mut self, world: &World, joining_only: bool, stream: &mut Stream) -> Done {
         let mut datagrams = 0;
         let before = self.leader.clone();
@@ -91,24 +101,26 @@ impl Cluster {
             if leader == NONE || !self.active[node] {
                 continue;
             }
+
             datagrams += 1;
             let called = stream.other(node as u64, world.nodes);
             if !world.arrives(stream) {
                 continue;
             }
+
             world.arrived(called);
             let called = called as usize;
             if self.leader[called] == NONE {
                 (self.leader[called], self.active[called]) = (leader, true);
             } else if !joining_only && self.leader[called] != leader {
-                // Of several the smallest is kept: what a merge is after, and any other rule is as good when squaring.
+                // Keep the smallest of several leaders. A merge needs the smallest, and for squaring any rule will do.
                 self.heard[called] = self.heard[called].min(leader);
             }
         }
         control(datagrams, 1)
     }
 
-    /// Followers tell their leader that they are there.
+    /// Lets the followers report to their leaders, and rebuilds the lists of members from the reports that arrive.
     fn report(&mut self, world: &World, stream: &mut Stream) -> Done {
         let (mut datagrams, n) = (0, self.leader.len());
         let mut counted = vec![0_u32; n + 1];
@@ -117,6 +129,7 @@ impl Cluster {
             if leader == NONE || leader == node {
                 continue;
             }
+
             datagrams += 1;
             let arrived = world.arrives(stream);
             if arrived {
@@ -125,10 +138,12 @@ impl Cluster {
             if arrived && self.leads(leader) {
                 counted[leader as usize + 1] += 1;
             } else {
-                // Not acknowledged, or whom it follows leads no more.
+                // The report was lost, or the node that received it is no longer a leader.
                 self.leader[node as usize] = NONE;
             }
         }
+
+        // Group the followers by leader with a counting sort.
         (1..=n).for_each(|at| counted[at] += counted[at - 1]);
         let (starts, mut next) = (counted.clone(), counted);
         self.members = vec![0; starts[n] as usize];
@@ -141,23 +156,27 @@ impl Cluster {
             }
         }
         self.starts = starts;
+
         control(datagrams, 1)
     }
 
+    /// Returns the range of `members` that has the followers of `leader`.
     fn followers(&self, leader: u32) -> std::ops::Range<usize> {
         self.starts[leader as usize] as usize..self.starts[leader as usize + 1] as usize
     }
 
-    /// Leaders dissolve, split and activate their clusters, and tell.
+    /// Lets the leaders dissolve, split and activate their clusters for the wanted `size`, and notify their followers.
     fn resize(&mut self, world: &World, size: u64, stream: &mut Stream) -> Done {
         let (mut datagrams, mut most) = (0, 0);
         for leader in 0..self.leader.len() as u32 {
             if !self.leads(leader) {
                 continue;
             }
+
             let followers = self.followers(leader);
             let count = followers.len() as u64 + 1;
             (datagrams, most) = (datagrams + count - 1, most.max(count - 1));
+
             let dissolved = count < size / 2;
             let parts = if dissolved { 1 } else { (count / size).max(1) };
             let mut heads = vec![leader];
@@ -166,6 +185,7 @@ impl Cluster {
                 self.leader[leader as usize] = NONE;
             }
             self.active[leader as usize] = active[0];
+
             for (index, at) in followers.enumerate() {
                 let (node, part) = (self.members[at], (index as u64 + 1) % parts);
                 let head = part as usize == heads.len();
@@ -173,6 +193,7 @@ impl Cluster {
                     heads.push(node);
                     active.push(stream.happens(1.0 / size as f64));
                 }
+
                 if !world.arrives(stream) {
                     continue;
                 }
@@ -181,10 +202,12 @@ impl Cluster {
                 self.active[node as usize] = active[part as usize];
             }
         }
+
         control(datagrams, most)
     }
 
-    /// Who heard of another cluster tells its leader.
+    /// Lets each node that has heard of another cluster tell its own leader. Each leader then picks one of these
+    /// clusters: the one with the smallest leader if `smaller` is set (a merge), and otherwise a random one.
     fn relay(&mut self, world: &World, smaller: bool, stream: &mut Stream) -> Done {
         let (mut datagrams, n) = (0, self.leader.len());
         let mut chosen = vec![(0_u32, NONE); n];
@@ -197,6 +220,7 @@ impl Cluster {
             if !smaller && self.active[leader as usize] {
                 continue;
             }
+
             let own = leader as usize == node;
             datagrams += u64::from(!own);
             if own || world.arrives(stream) {
@@ -212,6 +236,7 @@ impl Cluster {
                 }
             }
         }
+
         for (leader, (_, choice)) in chosen.into_iter().enumerate() {
             if self.leads(leader as u32) {
                 self.heard[leader] = choice;
@@ -220,12 +245,13 @@ impl Cluster {
         control(datagrams, 1)
     }
 
-    /// Leaders move their clusters to where they heard of.
+    /// Lets each leader move its cluster to the other leader that it has heard of, by notifying its followers.
     fn tell(&mut self, world: &World, stream: &mut Stream) -> Done {
         let (mut datagrams, mut most) = (0, 0);
         let moving: Vec<u32> = (0..self.leader.len() as u32)
             .filter(|&node| self.leads(node) && self.heard[node as usize] != NONE)
             .collect();
+
         let mut followers = vec![0_u64; self.leader.len()];
         for node in 0..self.leader.len() {
             let leader = self.leader[node];
@@ -240,6 +266,7 @@ impl Cluster {
                 self.leader[node] = self.heard[leader as usize];
             }
         }
+
         for leader in moving {
             most = most.max(followers[leader as usize]);
             (self.leader[leader as usize], self.active[leader as usize]) = (self.heard[leader as usize], true);
@@ -248,7 +275,7 @@ impl Cluster {
         control(datagrams, most)
     }
 
-    /// Who is alone asks a random node for its leader.
+    /// Lets each lone node ask a random node for that node's leader.
     fn pull_leader(&mut self, world: &World, stream: &mut Stream) -> Done {
         let before = self.leader.clone();
         let mut datagrams = 0;
@@ -256,11 +283,13 @@ impl Cluster {
             if before[node] != NONE {
                 continue;
             }
+
             datagrams += 1;
             let called = stream.other(node as u64, world.nodes);
             if !world.arrives(stream) {
                 continue;
             }
+
             world.arrived(called);
             if before[called as usize] != NONE {
                 datagrams += 1;
@@ -274,7 +303,7 @@ impl Cluster {
         control(datagrams, 1)
     }
 
-    /// Those who know tell their leader.
+    /// Lets each informed follower send the rumor to its leader.
     fn to_leader(&self, world: &World, stream: &mut Stream) -> Done {
         let mut done = Done::default();
         for node in 0..world.nodes {
@@ -286,7 +315,7 @@ impl Cluster {
         done
     }
 
-    /// Leaders who know tell all who follow them.
+    /// Lets each informed leader send the rumor to all its followers.
     fn share(&self, world: &World, stream: &mut Stream) -> Done {
         let mut done = Done::default();
         let mut followers = vec![0_u64; self.leader.len()];
@@ -297,20 +326,23 @@ impl Cluster {
                 done = Done::sum([done, tell(world, node, stream)]);
             }
         }
+
         done.traffic.out_max = followers.into_iter().max().unwrap_or(0);
         done
     }
 
-    /// Who does not know asks its leader once more, and from then on random nodes.
+    /// Lets each uninformed node ask for the rumor. It asks its leader the first time, and random nodes from then on.
     fn ask(&mut self, world: &World, stream: &mut Stream) -> Done {
         let mut done = Done::default();
         for node in 0..world.nodes {
             if world.now.get(node) {
                 continue;
             }
+
             let leader = std::mem::replace(&mut self.leader[node as usize], NONE);
             let random = leader == NONE || u64::from(leader) == node;
             let called = if random { stream.other(node, world.nodes) } else { leader.into() };
+
             done.traffic.add(sent(0, 1, 1));
             if world.arrives(stream) {
                 world.arrived(called);
@@ -324,7 +356,7 @@ impl Cluster {
     }
 }
 
-/// One copy of the rumor for `to`.
+/// Sends one copy of the rumor to `to`.
 fn tell(world: &World, to: u64, stream: &mut Stream) -> Done {
     let mut learnt = false;
     if world.arrives(stream) {
@@ -334,21 +366,22 @@ fn tell(world: &World, to: u64, stream: &mut Stream) -> Done {
     Done { traffic: sent(1, 1, 1), learnt: learnt.into() }
 }
 
-/// Datagrams without the rumor.
+/// Returns the result of a round whose datagrams do not carry the rumor. `most` is the maximum that one node sent.
 fn control(datagrams: u64, most: u64) -> Done {
     Done { traffic: sent(0, datagrams, most), learnt: 0 }
 }
 
-/// L.
+/// Returns L = ⌈log₂ n⌉, but at least 2.
 fn logarithm(nodes: u64) -> u64 {
     (libm::ceil(libm::log2(nodes as f64)) as u64).max(2)
 }
 
-/// The rounds, one after the other.
+/// Returns the actions of the rounds in order. All later rounds are `Step::Ask`.
 fn steps(nodes: u64) -> Vec<Step> {
     let (log, n) = (logarithm(nodes), nodes as f64);
     let loglog = libm::ceil(libm::log2(log as f64)) as usize;
     let mut steps = vec![Step::Grow; loglog + 3];
+
     let mut size = (log / 2).max(4);
     while ((size * size) as f64) < n * libm::log(n) {
         steps.extend([
@@ -361,9 +394,11 @@ fn steps(nodes: u64) -> Vec<Step> {
         ]);
         size = size * size / 2;
     }
+
     for _ in 0..2 {
         steps.extend([Step::Push, Step::Relay { smaller: true }, Step::Tell]);
     }
+
     steps.extend(vec![Step::PullLeader; loglog + 1]);
     steps.extend([Step::ToLeader, Step::Share]);
     steps
@@ -374,12 +409,14 @@ impl Protocol for Cluster {
         if world.round == 0 {
             self.found(world);
         }
+
         let mut stream = world.stream(9, 0);
         let step = self.steps.next().unwrap_or(Step::Ask);
         // In a merge all clusters push.
         if step == Step::Push && self.steps.as_slice().first() == Some(&Step::Relay { smaller: true }) {
             self.active.fill(true);
         }
+
         match step {
             Step::Grow => self.push(world, true, &mut stream),
             Step::Push => self.push(world, false, &mut stream),

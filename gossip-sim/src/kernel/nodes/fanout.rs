@@ -1,20 +1,22 @@
-//! How many calls a node makes in a round.
+//! The fan-out of each node, which is the number of calls that it makes in a round, in the node-by-node simulation of
+//! rumor spreading.
 
 use crate::kernel::random::{Key, unit};
 use crate::kernel::strategy::HeavyTail;
 
 /// The fan-outs of all nodes.
 pub(super) enum Fanout {
-    /// One for all.
+    /// All nodes have the same fan-out.
     Same(u64),
-    /// One per node for life, from a hash of its number: no memory.
+    /// Each node has a fixed fan-out of its own. It is derived from a hash of the node's number, so it needs no memory.
     Tail(Tail),
 }
 
-/// A heavy tail, ready to be asked.
+/// A heavy-tailed distribution of fan-outs, prepared for looking up single nodes. Nodes with the same fan-out form a
+/// class.
 pub(super) struct Tail {
     key: Key,
-    /// A hash below the j-th of these has a fan-out of class j + 1 at least.
+    /// A node whose hash is below `thresholds[j]` is in class j + 1 or higher.
     thresholds: Vec<u64>,
     /// The fan-outs of the classes, rescaled.
     fanouts: Vec<f64>,
@@ -28,20 +30,23 @@ impl Tail {
             above -= probability;
             above
         });
-        // The tail of a tail loses its digits by subtraction: P(class > j) is r^(j+1) exactly.
+
+        // Subtraction loses the precision of the far tail, so use the exact formula P(class > j) = r^(j+1), where r is
+        // `tail.ratio()`.
         let last = classes.len() - 1;
         let exact = thresholds.enumerate().map(|(class, _)| libm::pow(tail.ratio(), class as f64 + 1.0));
         let thresholds = exact.take(last).map(|share| (share * TWO_64) as u64).collect();
         Self { key, thresholds, fanouts: classes.iter().map(|&(_, fanout)| fanout as f64 * scale).collect() }
     }
 
+    /// Returns the fan-out of a node.
     #[inline]
     fn of(&self, node: u64) -> u64 {
         let hash = self.key.hash(node);
         let class = self.thresholds.iter().take_while(|&&threshold| hash < threshold).count();
         let fanout = self.fanouts[class];
         let whole = fanout.floor();
-        // Rounded at random, but always the same way for one node.
+        // A fractional fan-out is rounded at random, but always the same way for the same node.
         let up = whole < fanout && unit(self.key.child(1).hash(node)) < fanout - whole;
         whole as u64 + u64::from(up)
     }
@@ -71,6 +76,7 @@ mod tests {
         let tail = Tail::new(&law, nodes, Key::of_run(1, 1));
         let mut counts = std::collections::BTreeMap::new();
         (0..nodes).for_each(|node| *counts.entry(tail.of(node)).or_insert(0_u32) += 1);
+
         let classes = law.classes(nodes);
         let chi: f64 = classes
             .iter()
@@ -79,6 +85,7 @@ mod tests {
                 (f64::from(counts[&fanout]) - expected).powi(2) / expected
             })
             .sum();
+
         assert_eq!(counts.len(), classes.len());
         assert!(chi < 29.9, "χ² = {chi} on {} degrees of freedom has p < 1e-4", classes.len() - 1);
     }

@@ -1,12 +1,17 @@
-//! Push-pull that falls silent by counters: the median-counter algorithm (Karp, Schindelhauer, Shenker, Vöcking, FOCS 2000, §3).
+//! Simulates the median-counter algorithm node by node (Karp, Schindelhauer, Shenker, Vöcking, FOCS 2000, §3). It
+//! spreads a rumor by push-pull, and uses counters to decide when to stop.
 //!
-//! A node is uninformed (A), counts (B-1 to B-ctr_max), spreads for a few more rounds (C), or is silent (D). Whoever is not
-//! silent calls one other a round, and is told that one's state in return. An A that hears of a B becomes B-1. An A or B that
-//! hears of a C becomes C. A B-m goes to B-(m+1) when, of those it heard of in a round, more had a counter of m or above than
-//! had a smaller one or were uninformed; beyond ctr_max it is a C. A C falls silent after c_rounds, and everybody does at an
-//! age of 4·⌈ln n⌉. ctr_max = c_rounds = ⌈ln ln n⌉.
+//! A node is uninformed (A), counts (B-1 to B-ctr_max), spreads for a few more rounds (C), or is silent (D). In each
+//! round, every node that is not silent calls one other node, and the two exchange their states. With ctr_max =
+//! c_rounds = ⌈ln ln n⌉, the rules are:
 //!
-//! Twelve bits per node: four of state, eight for what is heard in a round.
+//! - An A that hears from a B becomes B-1.
+//! - An A or B that hears from a C becomes C.
+//! - A B-m becomes B-(m+1) if, among the nodes that it heard from in a round, more had a counter of m or above than had
+//!   a smaller counter or were uninformed. Beyond ctr_max it becomes C.
+//! - A C falls silent after c_rounds rounds, and all informed nodes do when the rumor's age is 4·⌈ln n⌉.
+//!
+//! Each node needs twelve bits: four for its state, and eight for what it hears in a round.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
@@ -22,9 +27,11 @@ pub(super) struct MedianCounter {
     states: Vec<AtomicU64>,
     /// What each node heard in this round.
     heard: Vec<AtomicU8>,
+    /// The value of both ctr_max and c_rounds.
     rounds_max: u8,
+    /// The rumor's age, in rounds, at which all informed nodes fall silent.
     age_max: u64,
-    /// Nodes in B or C.
+    /// The number of nodes in state B or C.
     active: u64,
     age: u64,
 }
@@ -35,8 +42,9 @@ const A: State = 0;
 const C: State = 8;
 const D: State = 15;
 
-/// What was heard: two flags, and the votes for going on less those against, from 32 up. A node would have to be called by 31
-/// others in one round to overflow it: at 10⁹ nodes once in 10²⁴ rounds.
+/// The byte of what a node has heard has two flags and a count of votes. The count starts at 32, and is the votes for
+/// raising the node's counter minus the votes against. A node would have to be called by 31 others in one round to
+/// overflow it, which at 10⁹ nodes happens once in 10²⁴ rounds.
 const HEARD_C: u8 = 0x80;
 const HEARD_B: u8 = 0x40;
 const VOTES: u8 = 0x3f;
@@ -53,6 +61,8 @@ impl MedianCounter {
             active: 1,
             age: 0,
         };
+
+        // Node 0 starts the rumor, in state B-1.
         this.states[0].store(1, Relaxed);
         this
     }
@@ -62,7 +72,7 @@ impl MedianCounter {
         (self.states[(node >> 4) as usize].load(Relaxed) >> ((node & 15) * 4) & 15) as State
     }
 
-    /// `node`, in this state, is told that another is in state `other`.
+    /// Records that `node`, which is in `state`, has heard from a node in the state `other`.
     #[inline]
     fn hears(&self, node: u64, state: State, other: State) {
         let heard = &self.heard[node as usize];
@@ -83,6 +93,7 @@ impl MedianCounter {
         }
     }
 
+    /// Simulates the calls of one chunk of nodes, which is given as a range of words of 64 nodes.
     fn calls(&self, world: &World, words: Range<u64>, mut stream: Stream) -> Done {
         let (mut rumor, mut datagrams) = (0, 0);
         for node in words.start * 64..(words.end * 64).min(world.nodes) {
@@ -90,18 +101,21 @@ impl MedianCounter {
             if mine == D {
                 continue;
             }
+
             let called = stream.other(node, world.nodes);
             datagrams += 1;
             rumor += u64::from(mine != A);
             if !world.arrives(&mut stream) {
                 continue;
             }
+
             world.arrived(called);
             let theirs = self.state(called);
-            // Two who know nothing have nothing to tell, and the silent are silent.
+            // Silent nodes do not answer, and two uninformed nodes have nothing to exchange.
             if theirs == D || (mine == A && theirs == A) {
                 continue;
             }
+
             self.hears(called, theirs, mine);
             world.answered(called);
             datagrams += 1;
@@ -114,7 +128,7 @@ impl MedianCounter {
         Done { traffic: sent(rumor, datagrams, 1), learnt: 0 }
     }
 
-    /// The state after a round.
+    /// Returns the state that follows `state`, given what the node has heard in the round.
     fn after(&self, state: State, heard: u8) -> State {
         let votes = heard & VOTES;
         match state {
@@ -129,6 +143,8 @@ impl MedianCounter {
         }
     }
 
+    /// Moves one chunk of nodes to their next states. Returns the number of nodes that have learnt the rumor, and the
+    /// number of nodes in state B or C.
     fn advance(&self, world: &World, words: Range<u64>) -> (u64, u64) {
         let (mut learnt, mut active) = (0, 0);
         for word in words.start * 4..(words.end * 4).min(world.nodes.div_ceil(16)) {
@@ -138,6 +154,7 @@ impl MedianCounter {
                 let before = (old >> (slot * 4) & 15) as State;
                 let after = self.after(before, self.heard[node as usize].swap(VOTES_NONE, Relaxed));
                 let after = if self.age >= self.age_max && after != A { D } else { after };
+
                 learnt += u64::from(before == A && after != A && world.next.set(node));
                 active += u64::from(after != A && after != D);
                 new |= u64::from(after) << (slot * 4);
@@ -171,7 +188,7 @@ impl Protocol for MedianCounter {
 mod tests {
     use super::*;
 
-    /// The rules, by hand, with ctr_max = c_rounds = 3.
+    /// Checks a table of transitions against the rules, with ctr_max = c_rounds = 3.
     #[test]
     fn states_follow_the_rules_of_the_paper() {
         let counter = MedianCounter { rounds_max: 3, ..MedianCounter::new(2) };
@@ -189,6 +206,7 @@ mod tests {
             (C + 2, VOTES_NONE, D),
             (D, VOTES_NONE | HEARD_C, D),
         ];
+
         for (state, heard, after) in table {
             assert_eq!(counter.after(state, heard), after, "{state} having heard {heard:#x}");
         }

@@ -1,8 +1,9 @@
-//! Every node played: Monte Carlo of synchronous rounds, one bit per node where the state allows.
+//! Simulates the spread of a rumor node by node: a Monte Carlo simulation of synchronous rounds, which stores a node's
+//! state in single bits where the strategy allows it.
 //!
-//! A strategy is one small file behind the trait [`Protocol`]. Work is cut into chunks of 65,536 nodes, each with a stream of its
-//! own in each round and phase; what chunks do to others is setting bits and adding numbers, which commutes. So a run is the
-//! same on any number of threads.
+//! Each strategy is one small file that implements [`Protocol`]. The work is divided into chunks of 65,536 nodes, each
+//! with a random stream of its own in each round and phase. Chunks affect each other only by setting bits and adding
+//! numbers, and these operations commute. A run is therefore the same on any number of threads.
 
 mod aging;
 mod bits;
@@ -24,24 +25,26 @@ use fanout::{Fanout, Tail};
 use uniform::Uniform;
 use world::{Done, World};
 
-/// How much is drawn and counted.
+/// The level of detail at which calls are drawn and counted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Detail {
-    /// Calls that can change nothing are not drawn, only counted: the same in distribution, and quickest.
+    /// Calls that can have no effect are only counted, not drawn. This is the fastest level, and gives the same
+    /// distribution.
     #[default]
     Fast,
     /// Every call is drawn.
     EveryCall,
-    /// Every call is drawn, and what arrives at each node is counted: eight more bytes per node.
+    /// Every call is drawn, and the datagrams that arrive at each node are counted. This needs eight more bytes per
+    /// node.
     Loads,
 }
 
-/// How to simulate; nothing in here but [`Detail`] changes what comes out.
+/// The options of a simulation. Only [`Detail`] affects the outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Options {
     /// Threads to use, at least 1.
     pub threads: usize,
-    /// How much is drawn.
+    /// The level of detail.
     pub detail: Detail,
 }
 
@@ -51,17 +54,19 @@ impl Default for Options {
     }
 }
 
-/// A strategy, node by node.
+/// A strategy for spreading the rumor, simulated node by node.
 trait Protocol {
-    /// Plays one round: reads who knew when it began, adds who learns.
+    /// Simulates one round. It reads from `world.now` which nodes were informed when the round began, and adds the
+    /// nodes that learn to `world.next`.
     fn round(&mut self, world: &World) -> Done;
 
-    /// Whether the round after everybody knows is still played, since the nodes do not know that they all know.
+    /// Returns whether the simulation continues after all nodes are informed, because the nodes cannot know that they
+    /// all are.
     fn goes_on(&self) -> bool {
         false
     }
 
-    /// Whether nobody will ever send again.
+    /// Returns true if no node will ever send again.
     fn silent(&self) -> bool {
         false
     }
@@ -73,11 +78,11 @@ impl Protocol for Uniform {
     }
 }
 
-/// Plays one run with all its nodes: run number `run` of the experiment that `spec` describes. `watch` is called after every
-/// round with its number and the nodes informed.
+/// Simulates every node of run number `run` of the experiment that `spec` describes. `watch` is called after every
+/// round with the round's number and the number of informed nodes.
 ///
 /// # Errors
-/// A spec that makes no sense, or more nodes than memory is meant for.
+/// Fails if the spec is invalid, or has more nodes than `nodes_max` allows.
 pub fn simulate_nodes(
     spec: &Spec,
     run: u64,
@@ -90,6 +95,7 @@ pub fn simulate_nodes(
         let (nodes, strategy) = (spec.nodes, spec.strategy);
         return Err(KernelError::TooMany { nodes, max, method: "the simulation of every node", strategy });
     }
+
     let key = Key::of_run(spec.seed, run).child(1);
     let uniform = |fanout, push, pull| Uniform { fanout, asks: None, push, pull };
     let same = |fanout: u32| Fanout::Same(u64::from(fanout));
@@ -110,10 +116,12 @@ pub fn simulate_nodes(
         Strategy::Cluster => Box::new(cluster::Cluster::new(spec.nodes)),
         Strategy::Poisson => return Ok(poisson::simulate(spec, &mut key.stream())),
     };
+
     Ok(play(&mut World::new(spec, options, key), &mut *protocol, watch))
 }
 
-/// The most nodes: numbers of nodes are kept in 32 bits, and memory is to stay within 2 GiB.
+/// Returns the maximum number of nodes for a strategy. Node numbers are stored in 32 bits, and the memory must stay
+/// within 2 GiB.
 #[must_use]
 pub fn nodes_max(strategy: Strategy, detail: Detail) -> u64 {
     let own = match strategy {
@@ -126,18 +134,22 @@ pub fn nodes_max(strategy: Strategy, detail: Detail) -> u64 {
     if detail == Detail::Loads { own.min(200_000_000) } else { own }
 }
 
+/// Simulates rounds until the strategy has finished, or until `ROUNDS_MAX` is reached.
 fn play(world: &mut World, protocol: &mut dyn Protocol, watch: &mut dyn FnMut(u64, u64)) -> Outcome {
     let mut outcome = Outcome::default();
     outcome.note(0.0, 1, world.nodes);
+
     for round in 1..=u64::from(ROUNDS_MAX) {
         if world.uninformed == 0 && !protocol.goes_on() || protocol.silent() {
             break;
         }
+
         let mut done = protocol.round(world);
         world.commit(&mut done);
         outcome.traffic.add(done.traffic);
         outcome.note(round as f64, world.informed(), world.nodes);
         watch(round, world.informed());
     }
+
     outcome
 }

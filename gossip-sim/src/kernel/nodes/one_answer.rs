@@ -1,5 +1,6 @@
-//! Push-pull(1) in which a node takes only one of the calls that reach it in a round, chosen uniformly: the others are lost on it.
-//! Calls go to all nodes, the caller included; see [`Strategy::OneAnswer`](crate::kernel::Strategy::OneAnswer).
+//! Simulates rumor spreading node by node, by push-pull with one call per round. A node takes only one of the calls
+//! that reach it in a round, chosen uniformly, and ignores the others. A call may go to any node, including the caller;
+//! see [`Strategy::OneAnswer`](crate::kernel::Strategy::OneAnswer).
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -9,8 +10,9 @@ use super::world::{Done, World};
 
 /// The call that each node takes.
 pub(super) struct OneAnswer {
-    /// A random rank in the upper half, the caller in the lower: the greatest is taken, which is a uniform choice but for ties of
-    /// ranks (2⁻³²). 0: nobody called.
+    /// For each node, the best call so far, or 0 if there is none. The upper 32 bits are a random rank, and the lower
+    /// 32 bits are the caller. The greatest value wins, which is a uniform choice except for ties of ranks (probability
+    /// 2⁻³²).
     taken: Vec<AtomicU64>,
 }
 
@@ -27,11 +29,13 @@ impl Protocol for OneAnswer {
                 let called = stream.below(world.nodes);
                 if world.arrives(&mut stream) {
                     world.arrived(called);
+                    // The rank is never 0, so that a call from node 0 differs from no call.
                     let rank = stream.bits() >> 32 | 1;
                     self.taken[called as usize].fetch_max(rank << 32 | node, Relaxed);
                 }
             }
         });
+
         let mut done = Done::sum(world.chunks(2, |words, mut stream| {
             let (mut answers, mut learnt) = (0, 0);
             for node in words.start * 64..(words.end * 64).min(world.nodes) {
@@ -39,6 +43,7 @@ impl Protocol for OneAnswer {
                 if call == 0 {
                     continue;
                 }
+
                 let caller = call & u64::from(u32::MAX);
                 match (world.now.get(caller), world.now.get(node)) {
                     (true, false) => learnt += u64::from(world.next.set(node)),
@@ -55,6 +60,7 @@ impl Protocol for OneAnswer {
             }
             Done { traffic: sent(answers, answers, 1), learnt }
         }));
+
         done.traffic.add(sent(world.informed(), world.nodes, 1));
         done
     }

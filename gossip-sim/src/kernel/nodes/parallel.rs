@@ -1,13 +1,16 @@
-//! Pieces of work for several threads, whose number changes nothing but the time.
+//! Distributes pieces of work over threads, for the node-by-node simulation of rumor spreading. The number of threads
+//! affects only the running time, not the results.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Does `pieces` pieces of work on up to `threads` threads; the results in the order of the pieces.
+/// Calls `work` for each number in `0..pieces`, on up to `threads` threads. Returns the results in the order of the
+/// pieces.
 pub(super) fn pieces<T: Send>(threads: usize, pieces: u64, work: impl Fn(u64) -> T + Sync) -> Vec<T> {
     if threads <= 1 || pieces <= 1 {
         return (0..pieces).map(work).collect();
     }
+
     let next = AtomicU64::new(0);
     let done = Mutex::new(Vec::with_capacity(pieces as usize));
     std::thread::scope(|scope| {
@@ -25,6 +28,7 @@ pub(super) fn pieces<T: Send>(threads: usize, pieces: u64, work: impl Fn(u64) ->
             });
         }
     });
+
     let mut done = done.into_inner().expect("all workers have ended");
     done.sort_unstable_by_key(|&(piece, _)| piece);
     done.into_iter().map(|(_, result)| result).collect()

@@ -1,9 +1,13 @@
-//! A tree by direct addressing: the rumor carries a range of hashed identities, and whoever receives it is the head of that range.
+//! Simulates the √-tree node by node. This strategy spreads a rumor by direct addressing: the rumor carries a range of
+//! hashed node identities, and its receiver becomes the head of that range.
 //!
-//! A head of a range of m ≤ 8 nodes sends to all of them; of a longer one it makes ⌈√m⌉ ranges (at most smax) and sends each to a
-//! random node in it. What is sent is acknowledged in the same round; for a range whose head did not, another is tried in the
-//! next round, once. Since identities are hashed, a range of them is a random set of nodes: here it is a range of numbers.
-//! Beside it runs push-pull(1), if it is to repair what is lost.
+//! The head of a range of m ≤ 8 nodes sends the rumor to all of them. The head of a longer range splits it into ⌈√m⌉
+//! ranges (at most `split_max`), and sends each range to a random node in it. Each datagram is acknowledged in the same
+//! round. If the new head of a range does not acknowledge, the sender draws a head again in the next round, but only
+//! once.
+//!
+//! Since identities are hashed, a range of them is a random set of nodes, so the simulation uses ranges of node
+//! numbers. Optionally, push-pull with one call per round runs alongside the tree to repair losses.
 
 use super::Protocol;
 use super::parallel::pieces;
@@ -11,28 +15,29 @@ use super::uniform::{Uniform, sent};
 use super::world::{Done, World};
 use crate::kernel::random::Stream;
 
-/// The tree on its way.
+/// The state of the tree while the rumor spreads.
 pub(super) struct SqrtTree {
     split_max: u64,
+    /// The push-pull that runs alongside the tree, if it is enabled.
     repair: Option<Uniform>,
-    /// What is to be done in the next round.
+    /// The tasks of the next round.
     tasks: Vec<Task>,
 }
 
-/// A part of the tree that one node is to do.
+/// A range of nodes to which `node` has to pass the rumor.
 #[derive(Debug, Clone, Copy)]
 struct Task {
     node: u32,
     start: u32,
     length: u32,
-    /// The node is not the head of this range, but did not hear from the one it chose.
+    /// True if the node is not the head of this range, but has had no acknowledgement from the head that it chose.
     retry: bool,
 }
 
 /// Ranges up to this length are not split.
 const LEAF: u32 = 8;
 
-/// Tasks in one piece of work.
+/// The number of tasks in one piece of parallel work.
 const TASKS: usize = 1 << 10;
 
 impl SqrtTree {
@@ -42,6 +47,7 @@ impl SqrtTree {
         Self { split_max, repair: repair.then_some(uniform), tasks: vec![root] }
     }
 
+    /// Performs one task. Its traffic is added to `done`, and the tasks that it creates for the next round to `later`.
     fn perform(&self, task: Task, world: &World, stream: &mut Stream, done: &mut Done, later: &mut Vec<Task>) {
         let mut send = Send { from: task.node, retry: task.retry, world, done, later, sent: 0 };
         if task.retry {
@@ -54,12 +60,13 @@ impl SqrtTree {
             let cut = |part: u64| task.start + (u64::from(task.length) * part / parts) as u32;
             (0..parts).for_each(|part| send.range(cut(part), cut(part + 1) - cut(part), stream));
         }
+
         let sends = send.sent;
         done.traffic.add(sent(sends, sends, sends));
     }
 }
 
-/// What one node sends in one round.
+/// The context in which one node sends the datagrams of one task.
 struct Send<'a> {
     from: u32,
     retry: bool,
@@ -76,10 +83,12 @@ impl Send<'_> {
         if length == 0 || (inside && length == 1) {
             return;
         }
-        // Not to oneself.
+
+        // Draw the head from the range, but skip the sender itself.
         let draw = stream.below(u64::from(length) - u64::from(inside)) as u32;
         let head = start + draw + u32::from(inside && start + draw >= self.from);
         self.sent += 1;
+
         let mut heard = false;
         if self.world.arrives(stream) {
             self.world.arrived(head.into());
@@ -87,6 +96,7 @@ impl Send<'_> {
             if length > 1 {
                 self.later.push(Task { node: head, start, length, retry: false });
             }
+
             self.done.traffic.add(sent(0, 1, 0));
             self.world.answered(head.into());
             heard = self.world.arrives(stream);
@@ -94,6 +104,7 @@ impl Send<'_> {
                 self.world.arrived(self.from.into());
             }
         }
+
         if !heard && !self.retry && length > 1 {
             self.later.push(Task { node: self.from, start, length, retry: true });
         }
@@ -111,11 +122,13 @@ impl Protocol for SqrtTree {
             }
             (done, later)
         });
+
         let mut done = Done::default();
         for (part, mut later) in parts {
             done = Done::sum([done, part]);
             self.tasks.append(&mut later);
         }
+
         match &self.repair {
             Some(uniform) => Done::sum([done, uniform.round(world)]),
             None => done,

@@ -1,13 +1,17 @@
-//! A round of uniform calls: what push, pull and push-pull with any fan-outs are made of.
+//! Simulates one round of calls to uniformly random nodes. The node-by-node simulations of rumor spreading by push,
+//! pull and push-pull are built from it, with any fan-outs. Of n nodes, I are informed, and a datagram is lost with
+//! probability p.
 //!
-//! Without [`Detail::EveryCall`] only calls that can matter are drawn, which changes nothing in distribution:
+//! Without [`Detail::EveryCall`], only the calls that can have an effect are drawn, which does not change the
+//! distribution:
 //!
-//! - A pull of an uninformed node is answered with probability (1−p)·I/(n−1), whomever else calls. So the pulls of all
-//!   uninformed nodes are Bernoulli trials in a row, of which the geometric gaps between answers are drawn.
-//! - Whether a push hits an uninformed node is a Bernoulli trial too, and which one it hits is uniform. So when few are left, the
-//!   gaps between hits are drawn, and each hit picks from the list of those who are left.
+//! - A pull of an uninformed node is answered with probability (1−p)·I/(n−1), independently of all other calls. The
+//!   pulls of all uninformed nodes are therefore a sequence of Bernoulli trials, and only the geometric gaps between
+//!   answers are drawn.
+//! - Whether a push hits an uninformed node is a Bernoulli trial too, and the node that it hits is uniform. When few
+//!   uninformed nodes are left, only the gaps between hits are drawn, and each hit picks from a list of those nodes.
 //!
-//! What is left are the pushes of the rounds in the middle: each one a random bit in memory.
+//! The remaining cost is in the pushes of the middle rounds, each of which accesses a random bit in memory.
 
 use super::Detail;
 use super::bits::ones;
@@ -17,32 +21,33 @@ use super::world::{Done, World};
 use crate::kernel::outcome::Traffic;
 use crate::kernel::random::{Gaps, Stream};
 
-/// Uniform calls by these rules.
+/// The rules of a round of uniform calls.
 pub(super) struct Uniform {
     pub(super) fanout: Fanout,
-    /// The calls of uninformed nodes, if they are others.
+    /// The fan-out of uninformed nodes, if it differs from `fanout`.
     pub(super) asks: Option<Fanout>,
-    /// Informed nodes call and tell.
+    /// True if informed nodes call to send the rumor.
     pub(super) push: bool,
-    /// Uninformed nodes call and ask.
+    /// True if uninformed nodes call to ask for the rumor.
     pub(super) pull: bool,
 }
 
-/// Pushes that are on their way to memory at once.
+/// The number of pushes that are delivered together, so that their memory accesses overlap.
 const BATCH: usize = 64;
 
-/// Uninformed nodes are listed when they are fewer than one in so many.
+/// Pushes pick from a list of the uninformed nodes once fewer than one node in `LISTED` is uninformed.
 const LISTED: u64 = 64;
 
-/// Calls in one piece of work when pushes are drawn by their gaps.
+/// The number of calls in one piece of parallel work, when pushes are drawn by their gaps.
 const SLOTS: u64 = 1 << 22;
 
 impl Uniform {
-    /// One round; `world` is to be committed after it.
+    /// Simulates one round. The caller must commit `world` afterwards.
     pub(super) fn round(&self, world: &World) -> Done {
         if world.detail != Detail::Fast {
             return Done::sum(world.chunks(1, |words, stream| self.every_call(world, words, stream)));
         }
+
         let mut done = Done::default();
         if self.push {
             done = if world.uninformed < world.nodes / LISTED {
@@ -51,6 +56,7 @@ impl Uniform {
                 Done::sum(world.chunks(2, |words, stream| self.push(world, words, stream)))
             };
         }
+
         if self.pull {
             let answered = (1.0 - world.loss) * world.informed() as f64 / (world.nodes - 1) as f64;
             let gaps = Gaps::new(answered);
@@ -60,7 +66,7 @@ impl Uniform {
         done
     }
 
-    /// The pushes of one chunk of callers.
+    /// Simulates the pushes of one chunk of callers, which is given as a range of words of 64 nodes.
     fn push(&self, world: &World, words: std::ops::Range<u64>, mut stream: Stream) -> Done {
         let (mut calls, mut learnt, mut most) = (0, 0, 0);
         let (mut batch, mut filled) = ([0; BATCH], 0);
@@ -69,6 +75,7 @@ impl Uniform {
                 let node = word * 64 + bit;
                 let fanout = self.fanout.of(node);
                 (calls, most) = (calls + fanout, most.max(fanout));
+
                 for _ in 0..fanout {
                     let called = stream.other(node, world.nodes);
                     if !world.arrives(&mut stream) {
@@ -83,21 +90,24 @@ impl Uniform {
                 }
             }
         }
+
         learnt += deliver(world, &batch[..filled]);
         Done { traffic: sent(calls, calls, most), learnt }
     }
 
-    /// All pushes of a round in which few are uninformed.
+    /// Simulates all pushes of a round in which few nodes are uninformed, by drawing only the gaps between hits.
     fn push_late(&self, world: &World) -> Done {
         let lists = world.chunks(4, |words, _| {
             let absent = |word| ones(world.now.mask(word, true)).map(move |bit| word * 64 + bit);
             words.flat_map(absent).map(|node| node as u32).collect::<Vec<_>>()
         });
         let list = lists.concat();
+
         let (calls, most) = match &self.fanout {
             Fanout::Same(fanout) => (world.informed() * fanout, *fanout),
             Fanout::Tail(_) => self.calls_of_informed(world),
         };
+
         let gaps = Gaps::new((1.0 - world.loss) * world.uninformed as f64 / (world.nodes - 1) as f64);
         let learnt = pieces(world.threads, calls.div_ceil(SLOTS), |piece| {
             let (mut stream, slots) = (world.stream(5, piece), SLOTS.min(calls - piece * SLOTS));
@@ -109,13 +119,16 @@ impl Uniform {
             }
             learnt
         });
+
         Done { traffic: sent(calls, calls, most), learnt: learnt.into_iter().sum() }
     }
 
+    /// Returns the fan-outs of uninformed nodes.
     fn asks(&self) -> &Fanout {
         self.asks.as_ref().unwrap_or(&self.fanout)
     }
 
+    /// Returns the sum and the maximum of the fan-outs of all informed nodes.
     fn calls_of_informed(&self, world: &World) -> (u64, u64) {
         let sums = world.chunks(6, |words, _| {
             let informed = |word| ones(world.now.mask(word, false)).map(move |bit| word * 64 + bit);
@@ -124,12 +137,13 @@ impl Uniform {
         sums.into_iter().fold((0, 0), |(sum, most), (more, greatest)| (sum + more, most.max(greatest)))
     }
 
-    /// The pulls of one chunk of callers.
+    /// Simulates the pulls of one chunk of callers.
     fn pull(&self, world: &World, gaps: Gaps, words: std::ops::Range<u64>, mut stream: Stream) -> Done {
         let (mut requests, mut answers, mut learnt, mut most) = (0, 0, 0, 0);
         let mut gap = gaps.next(&mut stream);
         for word in words {
             let callers = world.now.mask(word, true);
+            // Skip the whole word if the next answered pull lies beyond its callers.
             if let Fanout::Same(fanout) = self.asks() {
                 let calls = u64::from(callers.count_ones()) * fanout;
                 if gap >= calls {
@@ -137,10 +151,12 @@ impl Uniform {
                     continue;
                 }
             }
+
             for bit in ones(callers) {
                 let node = word * 64 + bit;
                 let mut calls = self.asks().of(node);
                 (requests, most) = (requests + calls, most.max(calls));
+
                 let mut told = false;
                 while gap < calls {
                     calls -= gap + 1;
@@ -152,13 +168,14 @@ impl Uniform {
                 learnt += u64::from(told && world.next.set(node));
             }
         }
+
         if let Fanout::Same(fanout) = self.asks() {
             most = *fanout;
         }
         Done { traffic: sent(answers, requests + answers, most), learnt }
     }
 
-    /// All calls of one chunk of callers, whatever they come to.
+    /// Simulates every call of one chunk of callers, including the calls that have no effect.
     fn every_call(&self, world: &World, words: std::ops::Range<u64>, mut stream: Stream) -> Done {
         let mut done = Done::default();
         for word in words {
@@ -173,14 +190,17 @@ impl Uniform {
         done
     }
 
+    /// Simulates the calls of one node: pushes if the node is informed (`tells`), and pulls otherwise.
     fn calls(&self, world: &World, node: u64, tells: bool, stream: &mut Stream, done: &mut Done) {
         let fanout = if tells { &self.fanout } else { self.asks() }.of(node);
         done.traffic.add(sent(if tells { fanout } else { 0 }, fanout, fanout));
+
         for _ in 0..fanout {
             let called = stream.other(node, world.nodes);
             if !world.arrives(stream) {
                 continue;
             }
+
             world.arrived(called);
             if tells {
                 done.learnt += u64::from(world.next.set(called));
@@ -196,18 +216,20 @@ impl Uniform {
     }
 }
 
+/// Adds one fan-out to a running sum and maximum.
 fn join((sum, most): (u64, u64), fanout: u64) -> (u64, u64) {
     (sum + fanout, most.max(fanout))
 }
 
-/// Tells the called; how many of them it was new to.
+/// Informs the called nodes. Returns how many of them did not know the rumor yet.
 fn deliver(world: &World, batch: &[u64]) -> u64 {
-    // First all are touched, so that their waits for memory overlap: a locked write would wait for each in turn.
+    // Load all words first, so that the cache misses overlap. Atomic writes would wait for each miss in turn.
     std::hint::black_box(batch.iter().fold(0, |sum, &node| sum ^ world.next.touch(node)));
     batch.iter().map(|&node| u64::from(world.next.set(node))).sum()
 }
 
-/// So many datagrams, of which some carry the rumor; nobody sent more than `most` on its own.
+/// Returns the traffic of `datagrams` datagrams, of which `rumor` carry the rumor. `most` is the maximum that one node
+/// sent of its own accord.
 pub(super) fn sent(rumor: u64, datagrams: u64, most: u64) -> Traffic {
     Traffic { rumor: rumor.into(), datagrams: datagrams.into(), out_max: most, ..Traffic::default() }
 }

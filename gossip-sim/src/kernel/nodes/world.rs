@@ -1,4 +1,5 @@
-//! The nodes and what they know, as all strategies see it.
+//! The state that all strategies share in the node-by-node simulation of rumor spreading: which nodes are informed, and
+//! the random streams of each round.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -10,37 +11,39 @@ use crate::kernel::outcome::Traffic;
 use crate::kernel::random::{Key, Stream};
 use crate::kernel::strategy::Spec;
 
-/// Words of 64 nodes in a chunk, the piece of work that has a stream of its own: 65,536 nodes.
+/// The number of words of 64 nodes in a chunk, which therefore has 65,536 nodes. A chunk is a piece of parallel work
+/// with a random stream of its own.
 const CHUNK_WORDS: u64 = 1 << 10;
 
-/// The nodes between two rounds, and during one.
+/// The state of all nodes, both between rounds and during a round.
 pub(super) struct World {
     pub(super) nodes: u64,
     pub(super) loss: f64,
     pub(super) threads: usize,
     pub(super) detail: Detail,
     pub(super) round: u64,
-    /// Nodes that did not know the rumor when the round began.
+    /// The number of nodes that did not know the rumor when the round began.
     pub(super) uninformed: u64,
-    /// Who knew when the round began.
+    /// The nodes that knew the rumor when the round began.
     pub(super) now: Bits,
-    /// Who knows by now.
+    /// The nodes that know the rumor, including the nodes that have learnt it in this round.
     pub(super) next: Bits,
     pub(super) loads: Option<Loads>,
     key: Key,
 }
 
-/// What arrived at and was answered by each node in this round.
+/// For each node, the number of datagrams that it has received and the number of answers that it has sent in this
+/// round.
 pub(super) struct Loads {
     arrived: Vec<AtomicU32>,
     answered: Vec<AtomicU32>,
 }
 
-/// What a phase of a round did.
+/// The result of a round, or of a part of it.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Done {
     pub(super) traffic: Traffic,
-    /// Nodes that learnt.
+    /// The number of nodes that learnt the rumor.
     pub(super) learnt: u64,
 }
 
@@ -55,7 +58,8 @@ impl Done {
 }
 
 impl World {
-    /// Nodes 0..n, of which number 0 knows. Numbers mean nothing: calls are uniform.
+    /// Creates the nodes 0..n, of which node 0 is informed. The choice of node does not matter, because calls are
+    /// uniform.
     pub(super) fn new(spec: &Spec, options: &Options, key: Key) -> Self {
         let world = Self {
             nodes: spec.nodes,
@@ -69,6 +73,7 @@ impl World {
             loads: (options.detail == Detail::Loads).then(|| Loads::new(spec.nodes)),
             key,
         };
+
         world.now.set(0);
         world.next.set(0);
         world
@@ -78,12 +83,13 @@ impl World {
         self.nodes - self.uninformed
     }
 
-    /// The stream of a piece of work of this round; `purpose` tells phases apart.
+    /// Returns the random stream of one piece of work in this round. `purpose` distinguishes the phases of the round.
     pub(super) fn stream(&self, purpose: u64, piece: u64) -> Stream {
         self.key.child(self.round).child(purpose).child(piece).stream()
     }
 
-    /// Does something for each chunk of nodes, given as its words and its stream.
+    /// Calls `work` in parallel for each chunk of nodes, with the chunk's range of words and its random stream. Returns
+    /// the results in the order of the chunks.
     pub(super) fn chunks<T: Send>(&self, purpose: u64, work: impl Fn(Range<u64>, Stream) -> T + Sync) -> Vec<T> {
         let words = self.nodes.div_ceil(64);
         pieces(self.threads, words.div_ceil(CHUNK_WORDS), |chunk| {
@@ -92,13 +98,13 @@ impl World {
         })
     }
 
-    /// Whether a datagram arrives.
+    /// Draws whether a datagram arrives.
     #[inline]
     pub(super) fn arrives(&self, stream: &mut Stream) -> bool {
         self.loss == 0.0 || !stream.happens(self.loss)
     }
 
-    /// A datagram has arrived at this node.
+    /// Counts a datagram that has arrived at `node`, if loads are counted.
     #[inline]
     pub(super) fn arrived(&self, node: u64) {
         if let Some(loads) = &self.loads {
@@ -106,7 +112,7 @@ impl World {
         }
     }
 
-    /// This node has answered.
+    /// Counts an answer that `node` has sent, if loads are counted.
     #[inline]
     pub(super) fn answered(&self, node: u64) {
         if let Some(loads) = &self.loads {
@@ -114,13 +120,15 @@ impl World {
         }
     }
 
-    /// Ends the round: what was learnt in it is known in the next.
+    /// Ends the round, so that the nodes that learnt in it count as informed in the next. Also writes the round's
+    /// maximum loads to `done`.
     pub(super) fn commit(&mut self, done: &mut Done) {
         self.uninformed -= done.learnt;
         self.round += 1;
         if done.learnt > 0 {
             self.chunks(0, |words, _| self.now.copy(&self.next, words));
         }
+
         if let Some(loads) = &self.loads {
             let most = |counts: &[AtomicU32]| counts.iter().map(|count| count.swap(0, Relaxed)).max().map(u64::from);
             done.traffic.in_max = most(&loads.arrived);
