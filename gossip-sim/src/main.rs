@@ -1,5 +1,7 @@
-//! `gossip-sim`: runs plans in virtual time, searches for seeds that break the protocol, and computes rounds for
-//! sizes that no machine can run.
+//! The entry point of `gossip-sim`, the simulator's command line.
+//!
+//! The program runs experiment plans in virtual time, searches for random seeds that break the protocol, and computes
+//! the rounds of gossip for clusters that are too large for any machine to run.
 
 mod commands;
 
@@ -29,6 +31,7 @@ enum Task {
     Latency(commands::latency::Arguments),
     Rerun(commands::rerun::Again),
     Verify(commands::verify::Args),
+    // This hidden command accepts any arguments, and only reports that `scale` no longer exists.
     #[command(hide = true, disable_help_flag = true)]
     Scale {
         #[arg(allow_hyphen_values = true)]
@@ -78,8 +81,9 @@ fn main() -> ExitCode {
         #[cfg(feature = "control")]
         Task::Batches(task) => commands::control::run(&task, "batches replay", gossip_sim::control::run_batches),
     };
+
     result.unwrap_or_else(|message| {
-        // `eprintln` would panic if the terminal has gone.
+        // `eprintln!` would panic if the terminal has been closed.
         let _ = writeln!(std::io::stderr(), "gossip-sim: {message}");
         ExitCode::FAILURE
     })

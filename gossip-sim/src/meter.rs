@@ -1,4 +1,5 @@
-//! Progress of a long computation on standard error: a bar on a terminal, otherwise a line now and then.
+//! Shows the progress of a long computation of the simulator on standard error. A terminal gets a progress bar, and any
+//! other output gets an occasional line.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
@@ -7,19 +8,23 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::run::Show;
 
-/// Time before the first line of progress without a terminal. Shorter computations print none.
+/// The delay before the first progress line if there is no terminal. Shorter computations print no such line.
 const FIRST_LINE: Duration = Duration::from_secs(3);
-/// Least time between two such lines. It grows with the elapsed time, so that the log of a long job stays short.
+/// The minimum time between two progress lines. The actual gap grows with the elapsed time, so that the log of a long
+/// job stays short.
 const LINE_GAP: Duration = Duration::from_secs(10);
 
 /// Interval at which a caller should update the meter.
 pub(crate) const REFRESH: Duration = Duration::from_millis(200);
 
+/// The progress display of one computation.
 #[derive(Debug)]
 pub(crate) struct Meter {
     show: Show,
+    /// The progress bar. `None` if progress is hidden or standard error is not a terminal.
     bar: Option<ProgressBar>,
     started: Instant,
+    /// The elapsed time at which the next progress line is due, if there is no bar.
     next_line: Duration,
 }
 
@@ -37,10 +42,11 @@ impl Meter {
         self.started.elapsed()
     }
 
-    /// Shows the share that is `done`, the time left, and a detail.
+    /// Shows the fraction that is `done` (from 0 to 1), the estimated time left, and the text `detail`.
     pub(crate) fn update(&mut self, done: f64, detail: &str) {
         let elapsed = self.elapsed();
         let text = message(done, elapsed, detail);
+
         if let Some(bar) = &self.bar {
             bar.set_position((done * 1e3) as u64);
             bar.set_message(text);
@@ -50,11 +56,11 @@ impl Meter {
         }
     }
 
-    /// Prints a line that stays.
+    /// Prints a line that later updates do not overwrite.
     pub(crate) fn note(&self, text: &str) {
         match &self.bar {
             Some(bar) => bar.println(text),
-            // The computation goes on if nobody reads.
+            // A write error is ignored, so that the computation continues when nobody reads its output.
             None if self.show == Show::Yes => drop(writeln!(std::io::stderr(), "{text}")),
             None => {}
         }
@@ -69,6 +75,7 @@ impl Drop for Meter {
     }
 }
 
+/// Formats the progress text. The time left is extrapolated from the time that the fraction `done` has taken.
 fn message(done: f64, elapsed: Duration, detail: &str) -> String {
     let left = if done > 0.001 {
         format!("about {} left", span(elapsed.as_secs_f64() * (1.0 - done) / done))
@@ -78,6 +85,7 @@ fn message(done: f64, elapsed: Duration, detail: &str) -> String {
     format!("{:.0} %, {left}: {detail}", (done * 100.0).floor())
 }
 
+/// Formats a duration for people, as in `6 s`, `1 min 01 s` or `2 h 01 min`.
 fn span(seconds: f64) -> String {
     match seconds.ceil() as u64 {
         s @ 0..60 => format!("{s} s"),

@@ -1,23 +1,28 @@
-//! A queue of scheduled events, in the order of time.
+//! The simulator's priority queue of scheduled events, ordered by virtual time.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::binary_heap::PeekMut;
 use std::collections::{BTreeMap, BinaryHeap};
 
-/// Events that happen at given times, in nanoseconds. Events of the same time happen in the order in which they were pushed.
+/// A queue of events that happen at given times, in nanoseconds. Events with the same time happen in the order in which
+/// they were pushed.
 ///
-/// Most events are far away. So the heap has only those of the next millisecond and stays in the cache.
+/// Most events lie far in the future. Time is therefore divided into *units* of about a millisecond, and the heap holds
+/// only the events up to the current unit. This keeps the heap small enough to stay in the processor's cache.
 pub(crate) struct Queue<E> {
+    /// The events up to the end of the current unit.
     near: BinaryHeap<Reverse<Scheduled<E>>>,
-    /// The others, by their time in units of 2^[`UNIT_BITS`] ns.
+    /// The later events, unsorted, grouped by their time in units of 2^[`UNIT_BITS`] ns.
     far: BTreeMap<u64, Vec<Reverse<Scheduled<E>>>>,
-    /// Last unit of time whose events are near.
+    /// The current unit: the last one whose events belong in `near`.
     unit: u64,
+    /// The number of events pushed so far, which orders events with the same time.
     pushed: u64,
-    /// Memory of the last heap, for the next list.
+    /// The allocation of the previous heap, which is reused for the next list in `far`.
     spare: Vec<Reverse<Scheduled<E>>>,
 }
 
+/// The binary logarithm of the length of a unit in nanoseconds. 2²⁰ ns are about a millisecond.
 const UNIT_BITS: u32 = 20;
 
 struct Scheduled<E> {
@@ -34,6 +39,7 @@ impl<E> Queue<E> {
     pub(crate) fn push(&mut self, at: u64, event: E) {
         self.pushed += 1;
         let scheduled = Reverse(Scheduled { at, number: self.pushed, event });
+
         let unit = at >> UNIT_BITS;
         if unit <= self.unit {
             self.near.push(scheduled);
@@ -42,13 +48,15 @@ impl<E> Queue<E> {
         }
     }
 
-    /// Removes the first event that happens up to `until`, and returns its time with it.
+    /// Removes the earliest event, and returns its time and the event. Returns `None` if no event is due at or before
+    /// `until`.
     pub(crate) fn pop(&mut self, until: u64) -> Option<(u64, E)> {
         if self.near.is_empty() {
             let unit = self.far.first_entry().filter(|unit| *unit.key() <= until >> UNIT_BITS)?;
             self.unit = *unit.key();
             self.spare = std::mem::replace(&mut self.near, unit.remove().into()).into_vec();
         }
+
         let first = self.near.peek_mut().filter(|first| first.0.at <= until)?;
         let Reverse(Scheduled { at, event, .. }) = PeekMut::pop(first);
         Some((at, event))
@@ -85,9 +93,11 @@ mod tests {
         for (at, event) in [(5, 'a'), (3, 'b'), (5, 'c'), (3, 'd'), (1 << 40, 'e'), (0, 'f')] {
             queue.push(at, event);
         }
+
         let popped: String = std::iter::from_fn(|| queue.pop(10)).map(|(_, event)| event).collect();
         assert_eq!(popped, "fbdac");
         assert_eq!(queue.pop((1 << 40) - 1), None);
+
         queue.push(1 << 30, 'g');
         queue.push(1 << 40, 'h');
         let rest: Vec<_> = std::iter::from_fn(|| queue.pop(u64::MAX)).collect();

@@ -1,4 +1,6 @@
-//! The table of beliefs: the true state of each node, and the state that each other node last reported of it.
+//! Builds the table of beliefs for `gossip-page`, the live view of an experiment. The table compares the true state of
+//! each node with what the other nodes believe about it. A *belief* is the state that one node, the *observer*, last
+//! reported for a member.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -6,10 +8,10 @@ use std::net::SocketAddr;
 use event_log::record::MemberState;
 use serde::Serialize;
 
-/// Largest cluster that is shown cell by cell.
+/// The largest cluster that is shown as a full matrix. Larger clusters are shown as counts per member.
 const MATRIX_MAX: usize = 64;
 
-/// Most members whose counts are shown.
+/// The maximum number of members whose counts are shown.
 const COUNTED_MAX: usize = 256;
 
 /// The true state of a node.
@@ -20,11 +22,11 @@ pub(crate) enum Truth {
     Asleep,
     Dead,
     Left,
-    /// Its process ended without a fault, as at the end of a cluster.
+    /// The node's process ended without a fault, as when its cluster is shut down.
     Stopped,
 }
 
-/// An observer's belief about a member. `None` if it has not heard of it.
+/// An observer's belief about a member. `None` if the observer has not heard of the member.
 type Belief = Option<MemberState>;
 
 /// The beliefs in the order of [`Counted::counts`], each with its letter in [`Row::cells`].
@@ -37,6 +39,7 @@ const BELIEFS: [(Belief, char); 6] = [
     (None, 'u'),
 ];
 
+/// Returns the index of a belief in `BELIEFS`.
 fn place_of(belief: Belief) -> usize {
     BELIEFS.iter().position(|(known, _)| *known == belief).expect("all beliefs are listed")
 }
@@ -47,7 +50,8 @@ impl Truth {
         matches!(self, Self::Alive | Self::Asleep)
     }
 
-    /// Returns true if `belief` is wrong. Not to have heard of a node is not wrong.
+    /// Returns true if `belief` is wrong for a node in this state. Never having heard of a node does not count as
+    /// wrong.
     fn contradicts(self, belief: Belief) -> bool {
         belief.is_some_and(|belief| match self {
             Self::Alive | Self::Asleep => belief != MemberState::Alive,
@@ -58,22 +62,24 @@ impl Truth {
     }
 }
 
-/// One life of a node.
+/// A node from one start until its next restart, with its true state and its beliefs about the others.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub truth: Truth,
-    /// The run in which it was added.
+    /// The index of the experiment's run in which the node was added.
     pub since: u32,
-    /// Time of its latest record.
+    /// The timestamp of the node's latest record, in nanoseconds.
     pub heard: i64,
     addr: SocketAddr,
-    /// True if it was there when the cluster last converged. Such nodes believe each other alive until they report
-    /// something else, so only the exceptions are stored.
+    /// True if the node was present when the cluster last converged. Such nodes believe each other to be alive until
+    /// they report something else, so only the exceptions need to be stored.
     converged: bool,
+    /// The states that the node has reported since it started or the cluster last converged.
     beliefs: BTreeMap<SocketAddr, MemberState>,
 }
 
 impl Node {
+    /// Returns the belief about `member` that this node has by default, if it has reported nothing about it.
     fn assumes(&self, member: &Self) -> Belief {
         (self.addr == member.addr || (self.converged && member.converged)).then_some(MemberState::Alive)
     }
@@ -93,9 +99,10 @@ pub(crate) struct Cluster {
 #[derive(Debug, Serialize)]
 #[serde(tag = "form", rename_all = "lowercase")]
 pub(crate) enum Table {
-    /// A cell for each running observer and each member.
+    /// A cell for each running observer and each member. `wrong` is the number of wrong beliefs.
     Matrix { members: Vec<(String, Truth)>, rows: Vec<Row>, wrong: usize },
-    /// Counts for each member, the most misjudged first. `hidden` members are left out.
+    /// The counts for each member, beginning with the members that most observers are wrong about. `hidden` is the
+    /// number of members that are left out, and `oldest_s` is the greatest age of any observer's latest record.
     Counts { members: Vec<Counted>, hidden: usize, oldest_s: f64, wrong: usize },
 }
 
@@ -103,9 +110,9 @@ pub(crate) enum Table {
 #[derive(Debug, Serialize)]
 pub(crate) struct Row {
     pub observer: String,
-    /// Time from its latest record to the latest of the log.
+    /// The seconds from the observer's latest record to the latest record of the whole log.
     pub age_s: f64,
-    /// A letter of [`BELIEFS`] for each member, a capital if the belief is wrong.
+    /// One letter from [`BELIEFS`] for each member. The letter is a capital if the belief is wrong.
     pub cells: String,
 }
 
@@ -114,24 +121,28 @@ pub(crate) struct Row {
 pub(crate) struct Counted {
     pub name: String,
     pub truth: Truth,
+    /// The number of observers that hold each belief, in the order of `BELIEFS`.
     pub counts: [usize; 6],
+    /// The number of observers whose belief is wrong.
     pub wrong: usize,
 }
 
 impl Cluster {
-    /// Begins a life of a node. The others go on believing what they did of an earlier one at its address.
+    /// Adds a node that has started or restarted. After a restart, the other nodes keep what they believed about its
+    /// previous process.
     pub(crate) fn add(&mut self, name: String, addr: SocketAddr, run: u32, at: i64) {
         if let Some(earlier) = self.nodes.remove(&name) {
             for observer in self.nodes.values_mut() {
                 observer.beliefs.extend(observer.believes(&earlier).map(|belief| (earlier.addr, belief)));
             }
         }
+
         let node =
             Node { truth: Truth::Alive, since: run, heard: at, addr, converged: false, beliefs: BTreeMap::new() };
         self.nodes.insert(name, node);
     }
 
-    /// Forgets the nodes of an earlier cluster: those added before `run`.
+    /// Begins a new cluster, by forgetting the nodes that were added before `run`.
     pub(crate) fn restart(&mut self, run: u32) {
         self.nodes.retain(|_, node| node.since == run);
     }
@@ -145,7 +156,7 @@ impl Cluster {
         }
     }
 
-    /// Notes a change in the table of `observer`.
+    /// Notes that `observer` now reports `member` to be in `state`.
     pub(crate) fn changed(&mut self, observer: &str, member: SocketAddr, state: MemberState) {
         if let Some(observer) = self.nodes.get_mut(observer) {
             observer.beliefs.insert(member, state);
@@ -160,10 +171,12 @@ impl Cluster {
     /// Returns the table at the time `now`.
     pub(crate) fn table(&self, now: i64) -> Table {
         let mut members: Vec<(&String, &Node)> = self.nodes.iter().collect();
-        // n1000 follows n999.
+        // The names are already in alphabetical order. A stable sort by length puts n1000 after n999.
         members.sort_by_key(|(name, _)| name.len());
+
         let age = |node: &Node| now.saturating_sub(node.heard).max(0) as f64 / 1e9;
         let observers = || members.iter().filter(|(_, node)| node.truth.runs());
+
         if members.len() > MATRIX_MAX {
             let oldest_s = observers().map(|(_, node)| age(node)).fold(0.0, f64::max);
             let mut counted = count(&members);
@@ -172,6 +185,7 @@ impl Cluster {
             counted.truncate(COUNTED_MAX);
             return Table::Counts { members: counted, hidden, oldest_s, wrong };
         }
+
         let row = |(name, observer): &(&String, &Node)| {
             let cell = |(_, member): &(&String, &Node)| {
                 let belief = observer.believes(member);
@@ -180,6 +194,7 @@ impl Cluster {
             };
             Row { observer: (*name).clone(), age_s: age(observer), cells: members.iter().map(cell).collect() }
         };
+
         let rows: Vec<Row> = observers().map(row).collect();
         let wrong = rows.iter().flat_map(|row| row.cells.chars()).filter(char::is_ascii_uppercase).count();
         Table::Matrix {
@@ -190,7 +205,8 @@ impl Cluster {
     }
 }
 
-/// Counts the beliefs about each member, in time proportional to the members and the stored exceptions.
+/// Counts the beliefs about each member. It starts from the default beliefs and then corrects for the stored
+/// exceptions, so its time is proportional to the number of members plus the number of exceptions.
 fn count(members: &[(&String, &Node)]) -> Vec<Counted> {
     let observers = || members.iter().map(|(_, node)| *node).filter(|node| node.truth.runs());
     let (all, converged) = (observers().count(), observers().filter(|node| node.converged).count());
@@ -205,6 +221,7 @@ fn count(members: &[(&String, &Node)]) -> Vec<Counted> {
         }
     };
     let mut counted: Vec<Counted> = members.iter().map(assumed).collect();
+
     let places: BTreeMap<SocketAddr, usize> =
         members.iter().enumerate().map(|(place, (_, node))| (node.addr, place)).collect();
     for observer in observers() {
@@ -214,9 +231,11 @@ fn count(members: &[(&String, &Node)]) -> Vec<Counted> {
             counted[place].counts[place_of(Some(*state))] += 1;
         }
     }
+
     for member in &mut counted {
         let wrong = BELIEFS.iter().zip(member.counts).filter(|((belief, _), _)| member.truth.contradicts(*belief));
         member.wrong = wrong.map(|(_, count)| count).sum();
     }
+
     counted
 }

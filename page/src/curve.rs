@@ -1,42 +1,47 @@
-//! The spread of a run's last event.
+//! Builds the curve that `gossip-page` shows for the latest event of an experiment's run: the number of nodes that know
+//! the event, against the time since its start.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use event_log::record::EventKey;
 use serde::Serialize;
 
-/// Most points of a curve in a view, beside the last.
+/// The maximum number of points in a curve, not counting its final point.
 const POINTS_MAX: usize = 256;
 
-/// The receipts of the last event. The records of different nodes have no order, so receipts may precede their start.
+/// Collects the receipts of the latest event. The log does not order the records of different nodes, so a receipt may
+/// appear before the start of its event.
 #[derive(Debug, Default)]
 pub(crate) struct Curves {
     last: Option<Started>,
-    /// Events that started before the last one. Their receipts are not kept.
+    /// The events that started before the latest one. Their receipts are not kept.
     earlier: BTreeSet<EventKey>,
-    /// Time of the first receipt by event and node.
+    /// The time at which each node first received each event, by event and node name.
     receipts: BTreeMap<EventKey, BTreeMap<String, i64>>,
 }
 
+/// The start of an event.
 #[derive(Debug)]
 struct Started {
     key: EventKey,
     index: u32,
     origin: String,
+    /// The time of the start, in nanoseconds.
     at: i64,
+    /// The number of nodes that were running at the start.
     nodes: usize,
 }
 
 /// An event as the page shows it.
 #[derive(Debug, Serialize)]
 pub(crate) struct Curve {
-    /// Index within its run, from 0.
+    /// The index of the event within its run, from 0.
     pub index: u32,
-    /// The node that started it.
+    /// The node that started the event.
     pub origin: String,
-    /// Number of nodes that ran at its start.
+    /// The number of nodes that were running when the event started.
     pub nodes: usize,
-    /// Milliseconds since the start, each with the number of informed nodes from then on.
+    /// The points of the curve, as (milliseconds since the start, number of nodes that know the event from then on).
     pub points: Vec<(f64, usize)>,
 }
 
@@ -44,7 +49,9 @@ impl Curves {
     /// Notes that `origin` started an event among `nodes` nodes.
     pub(crate) fn started(&mut self, key: EventKey, index: u32, origin: &str, at: i64, nodes: usize) {
         self.received(key.clone(), origin, at);
+
         let started = Started { key, index, origin: origin.to_owned(), at, nodes };
+        // Starts may appear out of order too. Only the later event is kept.
         let is_older = self.last.as_ref().is_some_and(|last| last.at > at);
         if let Some(older) = if is_older { Some(started) } else { self.last.replace(started) } {
             self.receipts.remove(&older.key);
@@ -65,6 +72,7 @@ impl Curves {
         let mut times: Vec<i64> =
             self.receipts.get(key)?.values().map(|time| time.saturating_sub(*at).max(0)).collect();
         times.sort_unstable();
+
         let counts = (1..times.len()).step_by(times.len().div_ceil(POINTS_MAX)).chain([times.len()]);
         let points = counts.map(|count| (times[count - 1] as f64 / 1e6, count)).collect();
         Some(Curve { index: *index, origin: origin.clone(), nodes: *nodes, points })

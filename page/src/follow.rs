@@ -1,4 +1,6 @@
-//! Finds the result to show, and reads each line of its growing log once.
+//! Follows the log of an experiment for `gossip-page`, its live view in the browser. It finds the result folder to
+//! show, and reads each line of the growing log once. The first line is the *manifest*, which describes the experiment,
+//! and the other lines are records.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
@@ -11,13 +13,16 @@ use serde::Serialize;
 
 use crate::state::{State, View};
 
-/// Bytes after which one request stops reading, so that a long log shows progress and signals are heard.
+/// The number of bytes after which one request stops reading. The limit lets the page show progress in a long log, and
+/// lets the process react to signals.
 const BYTES_PER_POLL: u64 = 4 << 20;
 
 /// Follows the result in a folder.
 #[derive(Debug)]
 pub(crate) struct Follower {
+    /// A result folder, or a folder of results with a symbolic link `latest`.
     folder: PathBuf,
+    /// The name of an earlier result, which is not shown while `latest` still points to it.
     after: Option<String>,
     log: Log,
 }
@@ -27,14 +32,15 @@ pub(crate) struct Follower {
 struct Log {
     /// Device and inode of the file.
     identity: (u64, u64),
-    /// Number of bytes and of lines, all of them complete.
+    /// The number of bytes that have been read. Only complete lines count.
     bytes: u64,
+    /// The number of complete lines that have been read.
     lines: u64,
-    /// The last of these lines. A file that has another one there was rewritten.
+    /// The last line that was read. If the file has different bytes at that position, it has been rewritten.
     last: Vec<u8>,
-    /// `None` until the manifest has been read.
+    /// The state of the experiment. `None` until the manifest has been read.
     state: Option<State>,
-    /// The first line that was not understood.
+    /// The error message for the first line that could not be parsed.
     skipped: Option<String>,
 }
 
@@ -43,9 +49,9 @@ struct Log {
 pub(crate) struct Answer {
     /// The experiment, once its log has a manifest.
     pub result: Option<View>,
-    /// The problem with the log.
+    /// An error message, if the log cannot be read or lines were skipped.
     pub problem: Option<String>,
-    /// The share of the log that has been read, while more is waiting.
+    /// The fraction of the log that has been read. `None` once the reader has caught up.
     pub reading: Option<f64>,
     /// Seconds since the log was last written.
     pub unchanged_s: f64,
@@ -54,11 +60,13 @@ pub(crate) struct Answer {
 }
 
 impl Follower {
-    /// Follows `folder`, or its link `latest` unless that names `after`.
+    /// Creates a follower for the result in `folder`. If `folder` holds several results, it follows the link `latest`,
+    /// except while that link points to the result named `after`.
     pub(crate) fn new(folder: PathBuf, after: Option<String>) -> Self {
         Self { folder, after, log: Log::default() }
     }
 
+    /// Returns the result folder to show, or `None` if there is none yet.
     fn result(&self) -> Option<PathBuf> {
         if self.folder.join(RECORDS).exists() {
             return Some(self.folder.clone());
@@ -78,6 +86,7 @@ impl Follower {
             self.log = Log::default();
             return Answer::default();
         };
+
         let mut answer = Answer { report: self.report().is_some(), ..Answer::default() };
         let failure = self.log.read(&path, &mut answer).err();
         answer.problem = failure.or_else(|| self.log.skipped.clone());
@@ -87,17 +96,23 @@ impl Follower {
 }
 
 impl Log {
+    /// Applies the complete lines that were added to the log, up to about `BYTES_PER_POLL` bytes, and fills in the
+    /// log's age and the reading progress in `answer`. Starts again from the beginning if the file was replaced or
+    /// rewritten.
     fn read(&mut self, path: &Path, answer: &mut Answer) -> Result<(), String> {
         let name = path.display().to_string();
         let fail = |error: io::Error| format!("{name}: {error}");
         let mut file = event_log::file::open(path).map_err(fail)?;
         let metadata = file.metadata().map_err(fail)?;
+
         answer.unchanged_s =
             metadata.modified().ok().and_then(|at| at.elapsed().ok()).unwrap_or_default().as_secs_f64();
+
         let identity = (metadata.dev(), metadata.ino());
         if identity != self.identity || !self.is_beginning_of(&file) {
             *self = Self { identity, ..Self::default() };
         }
+
         file.seek(SeekFrom::Start(self.bytes)).map_err(fail)?;
         let (mut input, mut line, limit) = (BufReader::new(file), Vec::new(), self.bytes + BYTES_PER_POLL);
         while self.bytes < limit {
@@ -109,27 +124,34 @@ impl Log {
                     self.lines + 1
                 ));
             }
+            // This is the end of the file. An incomplete line is read again by the next poll.
             if line.last() != Some(&b'\n') {
                 return Ok(());
             }
+
             self.take(&name, &line)?;
             (self.bytes, self.lines) = (self.bytes + line.len() as u64, self.lines + 1);
             std::mem::swap(&mut self.last, &mut line);
         }
+
         answer.reading = (self.bytes < metadata.len()).then(|| self.bytes as f64 / metadata.len() as f64);
         Ok(())
     }
 
+    /// Returns true if the last line that was read is still at its position in `file`.
     fn is_beginning_of(&self, file: &File) -> bool {
         let mut there = vec![0; self.last.len()];
         file.read_exact_at(&mut there, self.bytes - self.last.len() as u64).is_ok() && there == self.last
     }
 
+    /// Applies one line of the log called `name`. An invalid manifest is an error, whereas an invalid record is
+    /// skipped.
     fn take(&mut self, name: &str, line: &[u8]) -> Result<(), String> {
         let Some(state) = &mut self.state else {
             self.state = Some(State::new(extended_manifest_from(name, line).map_err(|error| error.to_string())?));
             return Ok(());
         };
+
         match serde_json::from_slice(line) {
             Ok(line) => state.apply(line),
             Err(error) => {

@@ -1,92 +1,106 @@
-//! The strategies by name and parameter, and what a run needs to know beside.
+//! Defines the gossip strategies of the simulator's kernel, their parameters, and the specification of a run.
+//!
+//! The kernel is a model that counts the synchronous rounds in which a rumor spreads among N nodes. In a round, a
+//! node *calls* (contacts) other nodes. The number of its calls per round is its *fan-out*, and a node that knows the
+//! rumor is *informed*.
 
 use std::fmt;
 
 use super::error::KernelError;
 
-/// Who calls whom, how often, and what is told. Calls go to other nodes chosen uniformly, afresh each time, with
-/// replacement.
+/// A rule that says which nodes call which others, how often, and what a call carries. Each call goes to a uniformly
+/// random other node, drawn anew each time and with replacement.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Strategy {
-    /// Informed nodes call `fanout` others a round and tell them (Frieze and Grimmett 1985; Pittel 1987).
+    /// In each round, every informed node sends the rumor to `fanout` others (Frieze and Grimmett 1985; Pittel 1987).
     Push {
         /// Calls per informed node and round.
         fanout: u32,
     },
-    /// Uninformed nodes ask `fanout` others a round.
+    /// In each round, every uninformed node asks `fanout` others for the rumor.
     Pull {
         /// Calls per uninformed node and round.
         fanout: u32,
     },
-    /// Everybody calls; informed callers tell, informed called answer (Karp, Schindelhauer, Shenker, Vöcking, FOCS 2000).
+    /// Every node calls. An informed caller sends the rumor, and an informed callee responds with it (Karp,
+    /// Schindelhauer, Shenker, Vöcking, FOCS 2000).
     PushPull {
         /// Calls per node and round.
         fanout: u32,
     },
     /// Push-pull whose fan-out grows with the cluster: k(N) = ⌈(N^(1/log₂ log₂ N) − 1)/2⌉, see [`grown_fanout`].
     PushPullGrow,
-    /// Push-pull whose informed nodes call more the older the rumor is, see [`aged_fanout`]; the uninformed make one call.
+    /// Push-pull in which informed nodes make more calls as the rumor gets older; see [`aged_fanout`]. Uninformed nodes
+    /// make one call.
     PushPullAging,
-    /// Push-pull with one fan-out per node for life, drawn from a power law (Panagiotou, Pourmiri, Sauerwald, EJC 22(1), 2015).
+    /// Push-pull in which each node draws its fan-out once, from a power law (Panagiotou, Pourmiri, Sauerwald, EJC
+    /// 22(1), 2015).
     HeavyTail(HeavyTail),
-    /// Push-pull(1) that falls silent by counters (Karp et al. 2000, §3).
+    /// Push-pull with fan-out 1, in which each node keeps a counter that tells it when to stop sending the rumor (Karp
+    /// et al. 2000, §3).
     MedianCounter,
-    /// Push-pull(1) in which a node takes only one of the calls that reach it, chosen uniformly. Alone of all, a call may go to
-    /// the caller itself, and is wasted then: so the state is a count exactly. The difference to others is 1/N.
+    /// Push-pull with fan-out 1, in which a node accepts only one of its incoming calls, chosen uniformly.
+    ///
+    /// Only in this strategy may a node call itself, which wastes the call. This makes the number of informed nodes an
+    /// exact description of the state. It differs from the other strategies by the probability 1/N of such a call.
     OneAnswer,
     /// Push-pull with one Poisson clock of rate 1 per node in place of rounds.
     Poisson,
-    /// A √N-split tree over hashed identities by direct addressing, with push-pull(1) beside it against loss.
+    /// A tree over the hashed identities of the nodes: the head of a range of m nodes splits it into ⌈√m⌉ parts, and
+    /// sends each part directly to a new head. Push-pull with fan-out 1 can run beside the tree to make up for loss.
     SqrtTree {
-        /// The most sub-ranges that a node splits its range into; without a bound ⌈√m⌉.
+        /// The maximum number of parts into which a node splits its range of m nodes. With `None` there are ⌈√m⌉.
         split_max: Option<u32>,
-        /// Whether everybody does push-pull(1) beside the tree.
+        /// True if every node also runs push-pull with fan-out 1.
         repair: bool,
     },
-    /// Clusters that merge and square their size, started cold (after Haeupler and Malkhi, PODC 2014, arXiv 1402.2701).
+    /// The nodes form clusters that merge, and thereby square their size. Each run starts without any clusters (after
+    /// Haeupler and Malkhi, PODC 2014, arXiv 1402.2701).
     Cluster,
 }
 
-/// The fan-outs of [`Strategy::HeavyTail`]: 2^j with probability (1−r)·r^j, r = 2^−(β−1), so that P(C ≥ x) ≈ x^−(β−1).
+/// The distribution of the fan-outs of [`Strategy::HeavyTail`]. A node's fan-out C is 2^j with probability (1−r)·r^j,
+/// where r = 2^−(β−1), so that P(C ≥ x) ≈ x^−(β−1). The nodes with the same j form a *class*.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct HeavyTail {
-    /// β, greater than 1; the law is Θ(log log N) for 2 < β < 3.
+    /// The exponent β, which is greater than 1. For 2 < β < 3 the rumor needs Θ(log log N) rounds.
     pub beta: f64,
-    /// The greatest fan-out.
+    /// The upper limit on the fan-out.
     pub cap: Cap,
-    /// Mean calls per node and round to rescale to, rounding at random but once for life; `None` leaves powers of two.
+    /// The mean number of calls per node and round to which the fan-outs are rescaled. Each node rounds its rescaled
+    /// fan-out at random, once for the whole run. With `None` the fan-outs remain powers of two.
     pub budget: Option<f64>,
 }
 
-/// The greatest fan-out of a heavy tail.
+/// The upper limit on the fan-outs of a heavy-tailed distribution.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cap {
-    /// As it is drawn (below 2⁶²).
+    /// Fan-outs are used as they are drawn, which is always below 2⁶².
     None,
-    /// N^(1/(β−1)), about the greatest of N draws.
+    /// The limit is N^(1/(β−1)), which is about the greatest of N draws.
     Natural,
-    /// This many.
+    /// The limit is this number of calls.
     At(u64),
 }
 
-/// What to simulate.
+/// The specification of a simulation: its strategy, cluster size, loss and seed.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Spec {
-    /// How nodes spread the rumor.
+    /// The strategy by which nodes spread the rumor.
     pub strategy: Strategy,
-    /// N, at least 2. One of them knows the rumor at the start.
+    /// The number of nodes N, at least 2. One node knows the rumor at the start.
     pub nodes: u64,
-    /// Probability that one datagram is lost, independently of all others; below 1.
+    /// The probability that a datagram is lost, independently of all others. It must be below 1.
     pub loss: f64,
-    /// The master seed.
+    /// The seed from which all random numbers are derived.
     pub seed: u64,
 }
 
 impl Spec {
-    /// Whether the values make sense.
+    /// Checks that all values are within their ranges.
     ///
     /// # Errors
-    /// What is wrong.
+    /// Returns an error that names the first invalid value.
     pub fn check(&self) -> Result<(), KernelError> {
         if !(0.0..1.0).contains(&self.loss) {
             return Err(KernelError::Loss(self.loss));
@@ -94,6 +108,7 @@ impl Spec {
         if self.nodes < 2 {
             return Err(KernelError::TooFew(self.nodes));
         }
+
         let parameter = |what, value, range| Err(KernelError::Parameter { what, value, range });
         match self.strategy {
             Strategy::Push { fanout } | Strategy::Pull { fanout } | Strategy::PushPull { fanout } => match fanout {
@@ -116,11 +131,12 @@ impl Spec {
     }
 }
 
-/// More calls a round would overflow counts of calls at 10¹⁸ nodes after 2⁶⁴ rounds only; it is a bound on nonsense.
+/// The largest accepted fan-out. It only serves to reject absurd input: even with 10¹⁸ nodes, the 128-bit counts of
+/// calls would overflow only after about 2⁵² rounds.
 const FANOUT_MAX: u32 = 1 << 16;
 
 impl HeavyTail {
-    /// Powers of two as they are drawn.
+    /// Creates a distribution with the exponent `beta`, and with neither a cap nor rescaling.
     #[must_use]
     pub const fn new(beta: f64) -> Self {
         Self { beta, cap: Cap::None, budget: None }
@@ -128,10 +144,12 @@ impl HeavyTail {
 
     fn check(&self) -> Result<(), KernelError> {
         let parameter = |what, value, range| Err(KernelError::Parameter { what, value, range });
-        // NaN is out of range as well.
+
+        // This test also rejects NaN.
         if !(1.1..=10.0).contains(&self.beta) {
             return parameter("beta", self.beta, "an exponent from 1.1 to 10");
         }
+
         match self.budget {
             Some(budget) if !(1.0..=1e6).contains(&budget) => {
                 return parameter("budget", budget, "from 1 to 1000000 calls per node and round");
@@ -141,16 +159,17 @@ impl HeavyTail {
             }
             _ => {}
         }
+
         if self.cap == Cap::At(0) { parameter("cap", 0.0, "at least one call a round") } else { Ok(()) }
     }
 
-    /// r: how much rarer a fan-out twice as large is.
+    /// Returns r = 2^−(β−1), the factor by which a fan-out's probability shrinks when the fan-out doubles.
     #[must_use]
     pub fn ratio(&self) -> f64 {
         libm::exp2(1.0 - self.beta)
     }
 
-    /// The greatest fan-out in a cluster of `nodes`, before rescaling.
+    /// Returns the greatest fan-out in a cluster of `nodes` nodes, before rescaling.
     #[must_use]
     pub fn cap(&self, nodes: u64) -> u64 {
         match self.cap {
@@ -160,12 +179,14 @@ impl HeavyTail {
         }
     }
 
-    /// The probability of each class j and its fan-out before rescaling. The last class takes what is left.
+    /// Returns the probability and the fan-out (before rescaling) of each class j. The last class gets all the
+    /// remaining probability.
     #[must_use]
     pub fn classes(&self, nodes: u64) -> Vec<(f64, u64)> {
         let (ratio, cap) = (self.ratio(), self.cap(nodes));
         let mut classes = Vec::with_capacity(CLASS_LAST as usize + 1);
         let mut tail = 1.0;
+
         for class in 0..=CLASS_LAST {
             if 1 << class >= cap || class == CLASS_LAST {
                 classes.push((tail, cap.min(1 << class)));
@@ -174,10 +195,11 @@ impl HeavyTail {
             classes.push((tail * (1.0 - ratio), 1 << class));
             tail *= ratio;
         }
+
         classes
     }
 
-    /// What fan-outs are multiplied by to meet the budget.
+    /// Returns the factor by which fan-outs are multiplied so that their mean equals the budget, or 1 without a budget.
     #[must_use]
     pub fn scale(&self, nodes: u64) -> f64 {
         let Some(budget) = self.budget else { return 1.0 };
@@ -186,32 +208,40 @@ impl HeavyTail {
     }
 }
 
-/// The last of the 62 classes: 2⁶¹ calls are more than 10¹⁸ nodes.
+/// The index of the last of the 62 classes. Its fan-out of 2⁶¹ calls already exceeds 10¹⁸ nodes.
 const CLASS_LAST: u32 = 61;
 
-/// k(N) = ⌈(N^(1/log₂ log₂ N) − 1)/2⌉, the fan-out with which push-pull could inform all in log₂ log₂ N rounds: growth 1 + 2k
-/// must be N^(1/log₂ log₂ N). For N ≤ 4 the formula has no meaning, and 1 is taken.
+/// Returns k(N) = ⌈(N^(1/log₂ log₂ N) − 1)/2⌉, the fan-out with which push-pull could inform all nodes in log₂ log₂ N
+/// rounds.
+///
+/// The number of informed nodes grows by the factor 1 + 2k per round, and this factor must be N^(1/log₂ log₂ N). For N
+/// ≤ 4 the formula has no meaning, and the result is 1.
 #[must_use]
 pub fn grown_fanout(nodes: u64) -> u32 {
     if nodes <= 4 {
         return 1;
     }
+
     let log = libm::log2(nodes as f64);
     let growth = libm::exp2(log / libm::log2(log));
     (libm::ceil((growth - 1.0) / 2.0) as u32).max(1)
 }
 
-/// The calls of an informed node in round `age`, the first of which is 0: 2^age, at most √N and 64, and 1 again after twice the rounds in
-/// which growth by 1 + 2k informs all.
+/// Returns the number of calls that an informed node makes in round `age`, counted from 0.
+///
+/// The fan-out k is 2^age, but at most √N and at most 64. It returns to 1 after twice the number of rounds in which
+/// growth by the factor 1 + 2k per round would inform all nodes.
 #[must_use]
 pub fn aged_fanout(nodes: u64, age: u64) -> u32 {
     let most = u32::try_from(nodes.isqrt().min(64)).expect("at most 64").max(1);
     let at = |age: u64| if age < 6 { (1 << age).min(most) } else { most };
+
     let (mut informed, mut rounds) = (1_u128, 0);
     while informed < nodes.into() {
         informed *= u128::from(1 + 2 * at(rounds));
         rounds += 1;
     }
+
     if age < 2 * rounds { at(age) } else { 1 }
 }
 
@@ -249,7 +279,8 @@ impl fmt::Display for Strategy {
 mod tests {
     use super::*;
 
-    /// By hand from the formula, at the sizes that the literature's orders are read at.
+    /// The expected values were worked out from the formula, not taken from the code. The sizes are those at which the
+    /// growth of the rounds is compared with the literature.
     #[test]
     fn the_growing_fanout_is_that_of_the_formula() {
         for (nodes, fanout) in [(2, 1), (64, 2), (256, 3), (512, 4), (1024, 4), (10_000, 6), (1_000_000, 12)] {
@@ -264,7 +295,9 @@ mod tests {
         assert_eq!(of(2), [1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1]);
         assert_eq!(of(1_000), [1, 2, 4, 8, 16, 31, 31, 31, 1, 1, 1]);
         assert_eq!(of(10_000), [1, 2, 4, 8, 16, 32, 64, 64, 64, 64, 1]);
-        // 3·5·9·17·33·65 is 4.9·10⁶, and 129⁶ times that 2.3·10¹⁹.
+
+        // 3·5·9·17·33·65 is 4.9·10⁶, and 129⁶ times that is 2.3·10¹⁹. Informing 10¹⁸ nodes thus takes 12 rounds, and
+        // the fan-out returns to 1 after 24.
         assert_eq!([23, 24].map(|age| aged_fanout(1_000_000_000_000_000_000, age)), [64, 1]);
     }
 
@@ -278,6 +311,7 @@ mod tests {
             assert!(classes.iter().all(|&(_, fanout)| fanout <= tail.cap(1_000_000)));
             assert!(classes.windows(2).all(|pair| pair[0].1 < pair[1].1));
         }
+
         assert_eq!(HeavyTail { beta: 2.5, cap: Cap::Natural, budget: None }.cap(1_000_000), 9_999);
         assert_eq!(HeavyTail::new(2.5).classes(10).len(), 62);
     }
@@ -293,13 +327,16 @@ mod tests {
     fn nonsense_is_refused_in_words() {
         let spec = Spec { strategy: Strategy::Push { fanout: 1 }, nodes: 10, loss: 0.0, seed: 1 };
         let refused = |spec: Spec| spec.check().expect_err("nonsense").to_string();
+
         assert!(refused(Spec { loss: 1.0, ..spec }).contains("loss = 1 is not"));
         assert!(refused(Spec { loss: f64::NAN, ..spec }).contains("loss"));
         assert!(refused(Spec { nodes: 1, ..spec }).contains("at least 2"));
         assert!(refused(Spec { strategy: Strategy::Pull { fanout: 0 }, ..spec }).contains("at least one call"));
+
         let tail = |beta, budget| Strategy::HeavyTail(HeavyTail { beta, cap: Cap::None, budget });
         assert!(refused(Spec { strategy: tail(1.0, None), ..spec }).contains("beta"));
         assert!(refused(Spec { strategy: tail(2.0, Some(3.0)), ..spec }).contains("no mean"));
+
         assert_eq!(spec.check(), Ok(()));
     }
 }

@@ -1,14 +1,20 @@
-//! The rounds of the √-tree without loss, which do not depend on chance.
+//! Computes the number of rounds in which the √-tree strategy informs all nodes if no datagram is lost.
+//!
+//! In this strategy, the head of a range of m nodes splits it into ⌈√m⌉ parts and sends each part to a new head.
+//! Without loss, the number of rounds does not depend on chance.
 
-/// Ranges up to this length are not split, as in `nodes/sqrt_tree.rs`.
+/// The largest range that is not split: its head informs all its nodes in one round. `nodes/sqrt_tree.rs` uses the same
+/// value.
 const LEAF: u64 = 8;
 
-/// Returns the rounds of [`Strategy::SqrtTree`](super::Strategy::SqrtTree) without loss, bound or repair.
+/// Returns the number of rounds that [`Strategy::SqrtTree`](super::Strategy::SqrtTree) needs without loss, without a
+/// limit on the number of parts, and without push-pull for repair.
 #[must_use]
 pub fn tree_rounds(nodes: u64) -> u32 {
     if nodes <= LEAF {
         return u32::from(nodes > 1);
     }
+
     let parts = (nodes - 1).isqrt() + 1;
     1 + tree_rounds(nodes / parts).max(tree_rounds(nodes.div_ceil(parts)))
 }

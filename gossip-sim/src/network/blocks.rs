@@ -1,4 +1,5 @@
-//! Cut links, stored as pairs of groups. A partition of 10^5 hosts cuts 10^9 links.
+//! Stores the links of the simulated network that are cut. They are kept as pairs of groups of hosts rather than link
+//! by link, because a partition of 10^5 hosts cuts 10^9 links.
 
 use crate::addresses::NodeId;
 
@@ -6,6 +7,7 @@ use crate::addresses::NodeId;
 #[derive(Debug, Default)]
 pub(crate) struct Blocks(Vec<Block>);
 
+/// Cuts every link from a host in `from` to a host in `to`, and with `both_ways` also the reverse links.
 #[derive(Debug)]
 struct Block {
     from: Set,
@@ -31,6 +33,7 @@ impl Blocks {
     }
 }
 
+/// A set of hosts, with one bit for each node id.
 #[derive(Debug)]
 struct Set(Vec<u64>);
 
@@ -57,6 +60,7 @@ mod tests {
         let mut blocks = Blocks::default();
         blocks.add(&[1, 70], &[2, 200], true);
         blocks.add(&[5], &[6], false);
+
         let cut = [(1, 2), (2, 1), (70, 200), (200, 70), (5, 6)];
         for from in 0..210 {
             for to in 0..210 {
@@ -65,6 +69,7 @@ mod tests {
                 assert_eq!(blocks.is_cut(from, to), expected, "{from} to {to}");
             }
         }
+
         blocks.clear();
         assert!(!blocks.is_cut(1, 2));
     }

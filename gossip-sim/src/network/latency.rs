@@ -1,56 +1,62 @@
-//! Distributions of latencies.
+//! Defines the distributions from which the simulated network draws the latency of each datagram.
 //!
-//! The same draw gives the same time on every machine: arithmetic and square roots are exact, and logarithm and
-//! exponential come from the `libm` crate.
+//! The same random number gives the same latency on every machine, because arithmetic and square roots are rounded
+//! identically everywhere, and the logarithm and the exponential function come from the `libm` crate.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::addresses::NodeId;
 
-/// Distribution of one-way times. Each datagram has its own draw, so it may overtake others.
+/// Distribution of one-way latencies. Each datagram has its own draw, so datagrams may overtake each other.
 #[derive(Debug, Clone)]
 pub enum Latency {
     /// The same time for all datagrams.
     Constant(Duration),
     /// A uniform distribution.
     Uniform {
-        /// Least time.
+        /// Minimum latency.
         min: Duration,
-        /// Greatest time.
+        /// Maximum latency.
         max: Duration,
     },
-    /// `floor` + `median`·exp(`sigma`·z) with a standard normal z: most times are short, and some are very long.
+    /// A log-normal distribution: `floor` + `median`·exp(`sigma`·z) with a standard normal z. Most latencies are short,
+    /// and a few are very long.
     Lognormal {
-        /// Least time.
+        /// Minimum latency.
         floor: Duration,
         /// Median of the part above `floor`.
         median: Duration,
-        /// Spread: with 0.5 the 99th percentile is 3.2 medians.
+        /// The spread of the part above `floor`. With 0.5, its 99th percentile is 3.2 times its median.
         sigma: f64,
     },
-    /// Measured quantiles at equal distances, from the least to the greatest, with linear interpolation.
+    /// A table of evenly spaced quantiles of measured latencies, from the minimum to the maximum. Draws interpolate
+    /// linearly between them.
     Table(Arc<[Duration]>),
-    /// Different distributions between regions.
+    /// A separate distribution for each pair of regions.
     Regions(Arc<Regions>),
-    /// A function of both hosts, for tests.
+    /// A latency that a function computes from the sender and the receiver. This is meant for tests.
     Between(fn(NodeId, NodeId) -> Duration),
 }
 
 /// Regions of the hosts, and the latencies between them.
 #[derive(Debug, Clone)]
 pub struct Regions {
+    /// The number of regions.
     count: usize,
+    /// The region of each host, indexed by node id.
     of: Vec<u16>,
+    /// The matrix of latencies, row by row: the index is `from * count + to`.
     between: Vec<Latency>,
 }
 
 impl Regions {
-    /// Makes regions with the latencies `between[from][to]`. Host `id` is in the region `of[id]`. Hosts beyond that
-    /// list are in the regions in turn.
+    /// Creates regions with the latencies `between[from][to]`. Host `id` is in the region `of[id]`. Hosts beyond the
+    /// end of that list are assigned to the regions round-robin.
     ///
     /// # Errors
-    /// The problem: no region, a matrix that is not square, a host in a missing region, or regions within regions.
+    /// Returns a description of the problem if there is no region, the matrix is not square, a host is in a region that
+    /// the matrix lacks, or regions are nested.
     pub fn new(of: Vec<u16>, between: Vec<Vec<Latency>>) -> Result<Self, &'static str> {
         let count = between.len();
         if count == 0 || between.iter().any(|row| row.len() != count) {
@@ -59,10 +65,12 @@ impl Regions {
         if of.iter().any(|&region| usize::from(region) >= count) {
             return Err("a host is in a region that the matrix does not have");
         }
+
         let between: Vec<Latency> = between.into_iter().flatten().collect();
         if between.iter().any(|latency| matches!(latency, Latency::Regions(_))) {
             return Err("a region has no regions within");
         }
+
         Ok(Self { count, of, between })
     }
 
@@ -74,10 +82,10 @@ impl Regions {
 }
 
 impl Latency {
-    /// Makes a table of `quantiles` quantiles from measured times in any order.
+    /// Creates a table of `quantiles` quantiles from measured latencies, which may be in any order.
     ///
     /// # Panics
-    /// Without measurements, or for less than two quantiles.
+    /// Panics if `times` is empty or `quantiles` is less than two.
     #[must_use]
     pub fn measured(mut times: Vec<Duration>, quantiles: usize) -> Self {
         assert!(!times.is_empty() && quantiles >= 2, "a distribution needs times and two quantiles");
@@ -108,30 +116,35 @@ impl Latency {
     }
 }
 
-/// Returns the time at a part of the way from `low` to `high`.
+/// Interpolates linearly between `low` and `high`. `part` is a fraction from 0 to 1.
 fn between(low: Duration, high: Duration, part: f64) -> Duration {
     low + high.saturating_sub(low).mul_f64(part)
 }
 
-/// Returns the quantile of the standard normal distribution for probability `p`: Wichura's PPND16 (AS 241, Applied
-/// Statistics 37, 1988), relative error below 10⁻¹⁵. 0 counts as 2⁻⁵⁴.
+/// Returns the quantile of the standard normal distribution for the probability `p`. A probability of 0 is treated as
+/// 2⁻⁵⁴.
+///
+/// The algorithm is Wichura's PPND16 (AS 241, Applied Statistics 37, 1988), whose relative error is below 10⁻¹⁵.
 fn normal_quantile(p: f64) -> f64 {
     let q = p - 0.5;
     if q.abs() <= 0.425 {
         let r = 0.180_625 - q * q;
         return q * ratio(r, &CENTRE);
     }
+
     let tail = if q < 0.0 { p } else { 1.0 - p };
     let r = libm::sqrt(-libm::log(tail.max(f64::EPSILON / 4.0)));
     let value = if r <= 5.0 { ratio(r - 1.6, &MIDDLE) } else { ratio(r - 5.0, &FAR) };
     if q < 0.0 { -value } else { value }
 }
 
+/// Evaluates the quotient of two polynomials at `x`. Their coefficients are in ascending order of degree.
 fn ratio(x: f64, [above, below]: &[[f64; 8]; 2]) -> f64 {
     let at = |coefficients: &[f64; 8]| coefficients.iter().rev().fold(0.0, |sum, c| sum * x + c);
     at(above) / at(below)
 }
 
+/// The coefficients of PPND16 (numerator, denominator) for the centre of the distribution, where |p − 0.5| ≤ 0.425.
 #[allow(clippy::unreadable_literal, clippy::excessive_precision, reason = "as published")]
 const CENTRE: [[f64; 8]; 2] = [
     [
@@ -156,6 +169,7 @@ const CENTRE: [[f64; 8]; 2] = [
     ],
 ];
 
+/// The coefficients of PPND16 for the near tails, down to a tail probability of exp(−25).
 #[allow(clippy::unreadable_literal, clippy::excessive_precision, reason = "as published")]
 const MIDDLE: [[f64; 8]; 2] = [
     [
@@ -180,6 +194,7 @@ const MIDDLE: [[f64; 8]; 2] = [
     ],
 ];
 
+/// The coefficients of PPND16 for the far tails, below a tail probability of exp(−25).
 #[allow(clippy::unreadable_literal, clippy::excessive_precision, reason = "as published")]
 const FAR: [[f64; 8]; 2] = [
     [
@@ -211,6 +226,7 @@ mod tests {
 
     const MS: fn(u64) -> Duration = Duration::from_millis;
 
+    /// Returns 40,000 draws from the distribution, sorted.
     fn draws(latency: &Latency) -> Vec<Duration> {
         let draw = |n| latency.draw(1, 2, unit(mix(n)));
         let mut all: Vec<Duration> = (0..40_000).map(draw).collect();
@@ -220,7 +236,7 @@ mod tests {
 
     #[test]
     fn the_normal_quantile_has_the_published_values() {
-        // Check values of AS 241, and well-known ones of the tails.
+        // These are the check values of AS 241, and well-known quantiles of the tails.
         for (p, z) in [
             (0.25, -0.674_489_750_196_081_7),
             (0.001, -3.090_232_306_167_814),
@@ -230,6 +246,7 @@ mod tests {
             assert!((normal_quantile(p) - z).abs() < 1e-13, "{p}: {}", normal_quantile(p));
             assert!((normal_quantile(1.0 - p) + z).abs() < 1e-13, "{p}");
         }
+
         assert!((normal_quantile(1e-13) + 7.348_796_102_800).abs() < 1e-9, "{}", normal_quantile(1e-13));
         assert!(normal_quantile(0.0).is_finite());
     }
@@ -239,7 +256,7 @@ mod tests {
         let all = draws(&Latency::Uniform { min: MS(10), max: MS(30) });
         assert!(all[0] >= MS(10) && all[all.len() - 1] <= MS(30));
         for (share, expected) in [(4, 15), (2, 20)] {
-            // Four standard errors of a quantile: 4·20·√(0.25/40,000) = 0.2 ms.
+            // The tolerance is four standard errors of a quantile: 4·20·√(0.25/40,000) = 0.2 ms.
             assert!(all[all.len() / share].abs_diff(MS(expected)) < Duration::from_micros(200));
         }
     }
@@ -249,7 +266,8 @@ mod tests {
         let all = draws(&Latency::Lognormal { floor: MS(5), median: MS(20), sigma: 0.5 });
         assert!(all[0] > MS(5));
         assert!(all[20_000].abs_diff(MS(25)) < Duration::from_micros(300), "{:?}", all[20_000]);
-        // exp(0.5·2.3263) = 3.2; four standard errors of the 99th percentile are about 1.9 ms.
+        // The 99th percentile lies exp(0.5·2.3263) = 3.2 medians above the floor. The tolerance is four standard
+        // errors, about 1.9 ms.
         assert!(all[39_600].abs_diff(MS(5 + 64)) < Duration::from_micros(1_900), "{:?}", all[39_600]);
     }
 
@@ -260,6 +278,7 @@ mod tests {
         for (place, expected) in [(10_000, MS(1) + MS(1) / 2), (20_000, MS(2)), (30_000, MS(6))] {
             assert!(all[place].abs_diff(expected) < Duration::from_micros(90), "{:?}", all[place]);
         }
+
         let again = Latency::measured(all, 3);
         let Latency::Table(quantiles) = &again else { panic!("{again:?}") };
         assert!(quantiles[1].abs_diff(MS(2)) < Duration::from_micros(90), "{quantiles:?}");
@@ -275,7 +294,9 @@ mod tests {
         .unwrap();
         let latency = Latency::Regions(Arc::new(regions));
         let time = |from, to| latency.draw(from, to, 0.0);
+
         assert_eq!([time(0, 1), time(1, 0), time(0, 3), time(1, 2)], [MS(60), MS(40), MS(1), MS(1)]);
+
         assert!(Regions::new(vec![2], vec![vec![near(), near()], vec![near(), near()]]).is_err());
         assert!(Regions::new(vec![], vec![vec![near(), near()]]).is_err());
         assert!(Regions::new(vec![], vec![]).is_err());

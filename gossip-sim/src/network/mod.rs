@@ -1,11 +1,14 @@
-//! The network between the hosts: latency, loss, duplicates, disorder, damage, and cut links.
+//! Simulates the network between the hosts of a cluster: latency, loss, duplication, reordering, corruption and cut
+//! links.
 //!
-//! It is the same for all hosts. The faults that an experiment orders for single nodes are those of [`netem`].
+//! These properties apply to all hosts alike. The faults that an experiment applies to single nodes come from
+//! the *fault models* of the crate [`netem`] instead.
 //!
 //! # Randomness
-//! A draw is a hash of the master seed, the purpose, the directed link, the time, and the number of datagrams that
-//! the sender sent at that time. So each link and purpose has its own stream without any state (10^5 hosts have 10^10
-//! links), and one more datagram on a link changes no other link.
+//! Each random draw is a hash of the simulation's master seed, the purpose of the draw (such as loss or latency), the
+//! directed link, the time, and the number of datagrams that the sender has already sent at that time. Each link and
+//! purpose thus has its own random stream without any stored state, which matters because 10^5 hosts have 10^10 links.
+//! An additional datagram on one link does not change the draws of other links.
 
 mod blocks;
 pub mod latency;
@@ -26,9 +29,10 @@ pub struct Network {
     pub loss: f64,
     /// Probability that a datagram is duplicated. Each copy has its own latency.
     pub duplicate: f64,
-    /// Greatest additional latency of a datagram. It is uniform, so later datagrams may overtake it.
+    /// Maximum additional delay of a datagram. The delay is drawn uniformly, so later datagrams may overtake earlier
+    /// ones.
     pub reorder: Duration,
-    /// Greatest length of a datagram in bytes. Longer ones are lost.
+    /// Maximum length of a datagram in bytes. Longer datagrams are lost.
     pub mtu: usize,
     /// Probability that some bits of a datagram are flipped.
     pub corrupt: f64,
@@ -60,20 +64,20 @@ impl Network {
     }
 }
 
-/// Fate of a datagram at its sender.
+/// The outcome of sending a datagram, as decided at the moment of sending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fate {
-    /// It is on its way.
+    /// The datagram is on its way.
     Sent {
-        /// Time until it arrives.
+        /// Time until the datagram arrives.
         delay: Duration,
     },
-    /// It is on its way twice.
+    /// The datagram was duplicated, and both copies are on their way.
     Twice {
         /// Time until each copy arrives.
         delays: [Duration; 2],
     },
-    /// It was lost.
+    /// The datagram was lost.
     Dropped(Cause),
 }
 
@@ -81,25 +85,25 @@ pub enum Fate {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Cause {
-    /// Fault models of the sender or the receiver: sleep.
+    /// A fault model has put the sender or the receiver to sleep.
     Asleep,
-    /// Fault models: partition.
+    /// A fault model has placed the sender and the receiver on different sides of a partition.
     Partitioned,
-    /// Fault models: drop the next datagrams.
+    /// A fault model drops a given number of the next datagrams of the sender or the receiver.
     DropNext,
-    /// Fault models: loss.
+    /// A fault model of the sender or the receiver has dropped the datagram at random.
     Loss,
-    /// Loss in the network: [`Network::loss`].
+    /// The network has dropped the datagram at random; see [`Network::loss`].
     Lost,
-    /// Cut link: [`block`](crate::Cluster::block).
+    /// The link was cut with [`block`](crate::Cluster::block).
     Blocked,
-    /// Disconnected sender or receiver: [`disconnect`](crate::Cluster::disconnect).
+    /// The sender or the receiver was disconnected with [`disconnect`](crate::Cluster::disconnect).
     Disconnected,
-    /// Longer than [`Network::mtu`].
+    /// The datagram is longer than [`Network::mtu`].
     TooLong,
-    /// No process at that address.
+    /// No process runs at the destination address.
     Nobody,
-    /// Too many datagrams wait at the receiver.
+    /// Too many datagrams are already queued at the receiver.
     InboxFull,
 }
 
@@ -119,18 +123,20 @@ impl From<netem::Cause> for Cause {
     }
 }
 
-/// A directed link at a time, for which random bits are drawn.
+/// The occasion of a random draw: a directed link and a time, which usually identify one datagram. The draw is a hash
+/// of these values.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Occasion {
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
+    /// The virtual time of sending, in nanoseconds.
     pub(crate) at: u64,
-    /// Number of datagrams that the sender sent before at this time.
+    /// Number of datagrams that the sender has already sent at the same virtual time.
     pub(crate) number: u32,
 }
 
 impl Occasion {
-    /// Draws 64 random bits. Each purpose has its own `seed`.
+    /// Draws 64 random bits for this occasion. Each purpose, such as loss or latency, has its own `seed`.
     #[inline]
     pub(crate) fn word(&self, seed: u64) -> u64 {
         let link = u64::from(self.from) << 32 | u64::from(self.to);
@@ -138,7 +144,7 @@ impl Occasion {
     }
 }
 
-/// Mixes the bits of a number: the finaliser of SplitMix64 (Steele, Lea, Flood, OOPSLA 2014, fig. 11).
+/// Mixes the bits of a number with the finaliser of SplitMix64 (Steele, Lea, Flood, OOPSLA 2014, fig. 11).
 #[inline]
 pub(crate) fn mix(value: u64) -> u64 {
     let mut z = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -147,14 +153,15 @@ pub(crate) fn mix(value: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// Converts random bits to a number u, 0 ≤ u < 1: a multiple of 2⁻⁵³, exact on every machine.
+/// Converts random bits to a number u with 0 ≤ u < 1. The result is a multiple of 2⁻⁵³, so it is exact on every
+/// machine.
 #[inline]
 pub(crate) fn unit(word: u64) -> f64 {
     const STEP: f64 = 1.0 / (1_u64 << 53) as f64;
     (word >> 11) as f64 * STEP
 }
 
-/// Seeds of the purposes.
+/// One seed for each purpose of a random draw. In a pair of seeds, the second is for the copy of a duplicated datagram.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Seeds {
     pub(crate) loss: u64,
@@ -180,7 +187,7 @@ impl Seeds {
 }
 
 impl Network {
-    /// Decides the fate of a datagram, cut links apart.
+    /// Decides whether a datagram is lost or duplicated, and draws its delay. Cut links are not checked here.
     pub(crate) fn judge(&self, seeds: &Seeds, occasion: Occasion, len: usize) -> Fate {
         if len > self.mtu {
             return Fate::Dropped(Cause::TooLong);
@@ -188,6 +195,7 @@ impl Network {
         if self.loss > 0.0 && unit(occasion.word(seeds.loss)) < self.loss {
             return Fate::Dropped(Cause::Lost);
         }
+
         let delay = self.delay(seeds, occasion, 0);
         if self.duplicate > 0.0 && unit(occasion.word(seeds.duplicate)) < self.duplicate {
             return Fate::Twice { delays: [delay, self.delay(seeds, occasion, 1)] };
@@ -195,7 +203,7 @@ impl Network {
         Fate::Sent { delay }
     }
 
-    /// Draws how long a copy is on its way.
+    /// Draws the delay of a datagram. `copy` is 0 for the original and 1 for its duplicate.
     fn delay(&self, seeds: &Seeds, occasion: Occasion, copy: usize) -> Duration {
         let latency = self.latency.draw(occasion.from, occasion.to, unit(occasion.word(seeds.latency[copy])));
         if self.reorder.is_zero() {
@@ -204,28 +212,31 @@ impl Network {
         latency + self.reorder.mul_f64(unit(occasion.word(seeds.reorder[copy])))
     }
 
-    /// Damages a datagram, if the network does that. Returns its new length.
+    /// Corrupts or truncates a datagram, each with the network's probability. Returns the datagram's new length.
     pub(crate) fn damage(&self, seeds: &Seeds, occasion: Occasion, bytes: &mut [u8]) -> usize {
         let len = bytes.len();
         if len == 0 {
             return len;
         }
+
         if self.corrupt > 0.0 {
             let word = occasion.word(seeds.corrupt);
             if unit(word) < self.corrupt {
-                // One to four bits anywhere.
+                // Flips one to four bits at random positions.
                 for flip in 0..=word % 4 {
                     let word = mix(word.wrapping_add(flip + 1));
                     bytes[(word >> 3) as usize % len] ^= 1 << (word % 8);
                 }
             }
         }
+
         if self.truncate > 0.0 {
             let word = occasion.word(seeds.truncate);
             if unit(word) < self.truncate {
                 return mix(word) as usize % len;
             }
         }
+
         len
     }
 }
@@ -250,6 +261,7 @@ mod tests {
             occasion(1, 2, 5, 0).word(seeds.latency[0]),
             occasion(1, 2, 5, 0).word(Seeds::new(8).loss),
         ];
+
         for (i, a) in words.iter().enumerate() {
             for b in &words[i + 1..] {
                 assert!((a ^ b).count_ones() > 10, "{a:x} and {b:x} are too alike");
@@ -262,12 +274,16 @@ mod tests {
         let network = Network { loss: 0.2, duplicate: 0.1, ..Network::default() };
         let seeds = Seeds::new(3);
         let fates = (0..100_000).map(|n| network.judge(&seeds, occasion(n % 7, n % 11, u64::from(n) / 3, n % 3), 100));
+
         let (mut lost, mut twice) = (0, 0);
         for fate in fates {
             lost += u32::from(fate == Fate::Dropped(Cause::Lost));
             twice += u32::from(matches!(fate, Fate::Twice { .. }));
         }
-        // Four standard deviations: 4·√(10⁵·0.2·0.8) = 506; of the 80,000 others 4·√(80,000·0.1·0.9) = 340.
+
+        // The tolerances are four standard deviations: 4·√(10⁵·0.2·0.8) = 506 for the lost datagrams, and
+        // 4·√(80,000·0.1·0.9) = 340 for the duplicates among the other 80,000. The further 51 are a tenth of the
+        // tolerance for losses.
         assert!(lost.abs_diff(20_000) < 506, "{lost}");
         assert!(twice.abs_diff(8_000) < 340 + 51, "{twice}");
     }
@@ -292,11 +308,15 @@ mod tests {
             };
             (0..10_000).map(damage).collect()
         };
+
         assert!(damaged(&Network::default()).iter().all(|&what| what == (64, 0)));
+
         let flipped = damaged(&Network { corrupt: 0.3, ..Network::default() });
         let count = flipped.iter().filter(|(_, bits)| *bits > 0).count();
-        // Four standard deviations are 183; two flips of one bit undo each other about once in 1,000.
+        // Four standard deviations are 183. The tolerance is a little wider, because two flips of the same bit cancel
+        // out about once in 1,000 datagrams.
         assert!(count.abs_diff(3_000) < 200 && flipped.iter().all(|&(len, bits)| len == 64 && bits <= 4), "{count}");
+
         let cut = damaged(&Network { truncate: 0.3, ..Network::default() });
         let count = cut.iter().filter(|(len, _)| *len < 64).count();
         assert!(count.abs_diff(3_000) < 200 && cut.iter().all(|&(_, bits)| bits == 0), "{count}");
@@ -312,9 +332,12 @@ mod tests {
                 other => panic!("{other:?}"),
             })
             .collect();
+
         assert!(delays.iter().all(|delay| (1..=11).contains(&delay.as_millis())));
+
         let overtaken = delays.windows(2).filter(|pair| pair[1] + Duration::from_millis(1) < pair[0]).count();
-        // Two uniform times up to 10 ms differ by more than 1 ms in this order with probability 0.9²/2 = 0.405.
+        // Of two uniform delays of up to 10 ms, the first exceeds the second by more than 1 ms with probability
+        // 0.9²/2 = 0.405.
         assert!(overtaken.abs_diff(405) < 80, "{overtaken}");
     }
 }

@@ -1,4 +1,5 @@
-//! An observer for stories that records everything, by host. It needs more memory the longer a run lasts.
+//! An observer that records everything that happens in a simulated cluster, host by host. The scenario tests in
+//! `tests/stories` use it. Its memory grows for as long as the run lasts.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,22 +13,22 @@ use crate::network::{Cause, Fate};
 /// Delivery of an event to an application.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Delivery<A> {
-    /// Virtual time.
+    /// The virtual time of the delivery.
     pub at: Duration,
     /// The event.
     pub id: EventId<A>,
-    /// Hops from the origin.
+    /// The number of hops from the member that started the event.
     pub hops: u8,
-    /// Member that sent it.
+    /// The member from which the event arrived.
     pub from: A,
-    /// Way in which it arrived.
+    /// The mechanism by which the event arrived.
     pub via: Via,
 }
 
 /// A datagram that was sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Captured<A> {
-    /// Virtual time.
+    /// The virtual time of sending.
     pub at: Duration,
     /// The sender.
     pub from: NodeId,
@@ -37,26 +38,26 @@ pub struct Captured<A> {
     pub bytes: Vec<u8>,
 }
 
-/// Record of one host.
+/// Everything that was recorded about one host.
 #[derive(Debug, Clone)]
 pub struct HostJournal<A> {
-    /// Events that its application received.
+    /// The events that the host's application received.
     pub delivered: Vec<Delivery<A>>,
-    /// Changes of members' states.
+    /// The changes of members' states that the host's node reported, as (time, member, new state).
     pub changes: Vec<(Duration, A, MemberState)>,
-    /// Messages to its application.
+    /// The direct messages that the host's application received, as (sender, payload).
     pub messages: Vec<(A, Vec<u8>)>,
-    /// Answers to its queries: time, query, member and answer.
+    /// The answers to the host's queries, as (time, query, answering member, payload).
     pub answers: Vec<(Duration, EventId<A>, A, Vec<u8>)>,
-    /// Queries that its application received.
+    /// The queries that the host's application received.
     pub asked: Vec<EventId<A>>,
-    /// All events that its node reported.
+    /// All events that the host's node reported.
     pub events: Vec<Event<A>>,
-    /// Events in the life of its process.
+    /// The changes in the state of the host's process, each with its time.
     pub lifecycle: Vec<(Duration, Lifecycle)>,
-    /// Number of bytes that it sent.
+    /// The number of bytes that the host sent.
     pub bytes: u64,
-    /// Number of datagrams that it refused.
+    /// The number of datagrams that the host's node rejected.
     pub refused: u64,
 }
 
@@ -80,8 +81,9 @@ impl<A> Default for HostJournal<A> {
 #[derive(Debug, Clone)]
 pub struct Journal<A> {
     hosts: Vec<HostJournal<A>>,
+    /// An empty record, which `of` returns for a host that has none.
     nothing: HostJournal<A>,
-    /// All datagrams that are sent while this is `Some`.
+    /// The captured datagrams. Set this to `Some` to capture every datagram that is sent from then on.
     pub capture: Option<Vec<Captured<A>>>,
     /// Number of lost datagrams, by cause.
     pub lost: [u64; Cause::COUNT],
@@ -100,7 +102,7 @@ impl<A: Addresses> Journal<A> {
         self.hosts.get(id as usize).unwrap_or(&self.nothing)
     }
 
-    /// Returns the record of a host, to be changed.
+    /// Returns the record of a host for modification, and creates it if necessary.
     pub fn of_mut(&mut self, id: NodeId) -> &mut HostJournal<A> {
         let index = id as usize;
         if index >= self.hosts.len() {
@@ -120,7 +122,7 @@ impl<A: Addresses> Journal<A> {
         self.of(to).delivered.iter().filter(|delivery| delivery.id == id).count()
     }
 
-    /// Returns all deaths that nodes reported: the observer and the dead member.
+    /// Returns all deaths that nodes reported, as (reporting node, dead member).
     #[must_use]
     pub fn deaths(&self) -> BTreeSet<(NodeId, A)> {
         let of = |(by, host): (NodeId, &HostJournal<A>)| -> Vec<(NodeId, A)> {
@@ -130,7 +132,7 @@ impl<A: Addresses> Journal<A> {
         self.hosts().flat_map(of).collect()
     }
 
-    /// Sets the counts of bytes to zero.
+    /// Resets every host's count of sent bytes to zero.
     pub fn clear_bytes(&mut self) {
         self.hosts.iter_mut().for_each(|host| host.bytes = 0);
     }
@@ -139,6 +141,7 @@ impl<A: Addresses> Journal<A> {
 impl<A: Addresses> Observer<A> for Journal<A> {
     fn on_event(&mut self, now: Duration, node: NodeId, event: &Event<A>) {
         let host = self.of_mut(node);
+
         match event {
             Event::UserEvent { id, hops, from, via, .. } => {
                 host.delivered.push(Delivery { at: now, id: *id, hops: *hops, from: *from, via: *via });
@@ -149,6 +152,7 @@ impl<A: Addresses> Observer<A> for Journal<A> {
             Event::Message { from, payload } => host.messages.push((*from, payload.to_vec())),
             _ => {}
         }
+
         host.events.push(event.clone());
     }
 

@@ -1,4 +1,7 @@
-//! Observers of a cluster.
+//! Defines the `Observer` trait, through which tests and experiments watch a simulated cluster.
+//!
+//! Each simulated host runs one process, and that process runs a `gossip-core` node. The *fault models* are those of
+//! the crate `netem`, which lose or delay the datagrams of a single host.
 
 mod journal;
 
@@ -11,10 +14,10 @@ use crate::network::{Cause, Fate};
 
 pub use journal::{Captured, Delivery, HostJournal, Journal};
 
-/// Result of an input.
+/// The result with which a node has handled an input.
 pub type Handled<A> = Result<Outcome<A>, InputError>;
 
-/// Event in the life of a process. Its node reports [`Event`]s of its own.
+/// A change in the state of a simulated process. The node inside the process reports its own [`Event`]s separately.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lifecycle {
     /// The process started for the first time.
@@ -23,66 +26,67 @@ pub enum Lifecycle {
     Restarted,
     /// The node gets the command to join.
     Joining,
-    /// The node gets the command to leave. [`Event::Left`] reports the end.
+    /// The node gets the command to leave. It reports [`Event::Left`] once it has left.
     Leaving,
     /// The process crashed.
     Crashed,
     /// The process is paused.
     Paused,
-    /// The pause is over.
+    /// The process continues after a pause.
     Resumed,
     /// Datagrams from and to the host are lost for a time.
     Disconnected,
     /// The process lacks processor time from now on.
     Starved,
-    /// The process needs time for each datagram from now on.
+    /// From now on, the process takes some time to handle each datagram.
     Slowed,
     /// The process is neither starved nor slow any more.
     StarvingEnded,
-    /// A fault of the fault models began.
+    /// The fault models began to apply a fault to the host.
     Impaired {
-        /// Its number.
+        /// The number that identifies the fault.
         fault: u32,
     },
-    /// A fault of the fault models ended by itself.
+    /// A fault that the fault models applied has ended by itself.
     FaultEnded {
-        /// Its number.
+        /// The number that identifies the fault.
         fault: u32,
     },
-    /// All faults of the fault models were ended.
+    /// All faults that the fault models applied to the host were removed.
     Healed,
 }
 
-/// Observer of a cluster. Calls are static, so methods that do nothing cost nothing.
+/// Observes a simulated cluster. Calls are dispatched statically, so methods that do nothing cost nothing.
 ///
 /// `now` is the virtual time since the beginning of the run.
 pub trait Observer<A: Address> {
-    /// A node reports an event to its application.
+    /// Called when a node reports an event to its application.
     fn on_event(&mut self, now: Duration, node: NodeId, event: &Event<A>) {
         let _ = (now, node, event);
     }
 
-    /// A node gets an input at the time `local` of its own clock. All inputs of a node determine its behaviour.
+    /// Called when a node gets an input. `local` is the time on the node's own clock. A node's behaviour is determined
+    /// by the sequence of its inputs.
     fn on_input(&mut self, now: Duration, local: Instant, node: NodeId, input: &Input<'_, A>) {
         let _ = (now, local, node, input);
     }
 
-    /// A node sent a datagram.
+    /// Called when a node has sent a datagram. `fate` says whether the datagram is on its way or was dropped at once.
     fn on_sent(&mut self, now: Duration, from: NodeId, to: A, bytes: &[u8], fate: Fate) {
         let _ = (now, from, to, bytes, fate);
     }
 
-    /// A node got a datagram, with this result.
+    /// Called when a node has received a datagram and handled it with `result`.
     fn on_delivered(&mut self, now: Duration, from: A, to: NodeId, bytes: &[u8], result: &Handled<A>) {
         let _ = (now, from, to, bytes, result);
     }
 
-    /// A datagram that was on its way was lost.
+    /// Called when a datagram that was already on its way is lost.
     fn on_lost(&mut self, now: Duration, from: A, to: NodeId, bytes: &[u8], cause: Cause) {
         let _ = (now, from, to, bytes, cause);
     }
 
-    /// The state of a process changed.
+    /// Called when the state of a process changes.
     fn on_lifecycle(&mut self, now: Duration, node: NodeId, lifecycle: Lifecycle) {
         let _ = (now, node, lifecycle);
     }

@@ -1,4 +1,5 @@
-//! Runs a plan for its times and its traffic alone, without records.
+//! Simulates an experiment's plan only to measure how fast its events spread and how much traffic the nodes send. No
+//! records are written. A *run* is one setting of the plan at one cluster size, and has its own cluster.
 
 use std::time::Duration;
 
@@ -13,10 +14,10 @@ use super::{Gauge, RunError, Show, pool};
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Measured {
-    /// For each event, the sorted times in milliseconds after which its origin and the awake nodes knew it.
-    /// The time of a node that did not know it within the plan's `limit` is infinite.
+    /// For each event, the sorted times in milliseconds until each awake node knew it, including 0 for its origin. The
+    /// time is infinite for a node that did not know the event within the plan's `limit`.
     pub events: Vec<Vec<f64>>,
-    /// The traffic before the first event. `None` without idle time.
+    /// The traffic of the idle cluster before the first event. `None` if the plan has no idle time.
     pub idle: Option<Rates>,
     /// The traffic from the start of the run until its last event is complete.
     pub busy: Rates,
@@ -28,7 +29,7 @@ pub struct Measured {
 pub struct Rates {
     /// Datagrams that a node sends on average.
     pub datagrams: f64,
-    /// Their bytes.
+    /// Bytes that a node sends on average.
     pub bytes: f64,
     /// Datagrams that the busiest node sends and receives.
     pub busiest_datagrams: f64,
@@ -46,17 +47,18 @@ pub struct MeasureError {
 }
 
 impl Measured {
-    /// Returns the time until all know of each event.
+    /// Returns, for each event, the time in milliseconds until all awake nodes knew it.
     #[must_use]
     pub fn all_know_ms(&self) -> Vec<f64> {
         self.events.iter().filter_map(|times| times.last().copied()).collect()
     }
 }
 
-/// Runs all runs of a plan, and returns what `reduce` keeps of each, in the order of the plan.
+/// Executes all runs of a plan, and returns each run with the result of `reduce` for its measurements, in the order of
+/// the plan.
 ///
 /// # Errors
-/// The first run that fails.
+/// Returns the error of the first run that fails.
 pub fn measure<R: Send>(
     plan: &ExtendedPlan,
     threads: usize,
@@ -67,11 +69,13 @@ pub fn measure<R: Send>(
     let work = |run: &Run, gauge: &Gauge| {
         Conductor::new(plan, run, prelude, Recorder::measuring(), gauge)?.measure().map(&reduce)
     };
+
     let mut results = Vec::new();
     pool::conduct_all(&plan.runs(), threads, show, work, |run, outcome| {
         results.push((run.clone(), outcome.map_err(|error| MeasureError { run: pool::name(run), error })?));
         Ok(None)
     })?;
+
     results.sort_by_key(|(run, _)| run.index);
     Ok(results)
 }
@@ -90,18 +94,21 @@ pub(super) struct Wire {
     pub(super) bytes_sent: u64,
     pub(super) datagrams_received: u64,
     pub(super) bytes_received: u64,
+    /// Datagrams that were lost because the node's receive queue was full.
     pub(super) overflows: u64,
 }
 
 impl Reading {
-    /// Returns the rates since an earlier reading, per node that the cluster had then.
+    /// Returns the rates since an earlier reading. The means are divided by the number of nodes at the earlier reading.
     pub(super) fn since(&self, earlier: &Self) -> Rates {
         let seconds = (self.at - earlier.at).as_secs_f64().max(f64::MIN_POSITIVE);
         let each = |count: fn(&Wire) -> u64| {
             let before = earlier.nodes.iter().map(count).chain(std::iter::repeat(0));
-            // A run with records counts from zero after a restart. It makes no use of these rates.
+            // The subtraction saturates because a run that writes records resets a node's counters at its restart. Such
+            // a run does not use these rates.
             self.nodes.iter().map(count).zip(before).map(|(now, before)| now.saturating_sub(before))
         };
+
         let mean = |count| each(count).sum::<u64>() as f64 / earlier.nodes.len() as f64 / seconds;
         let busiest = each(|wire| wire.datagrams_sent + wire.datagrams_received).max().unwrap_or(0);
         Rates {

@@ -1,4 +1,5 @@
-//! Estimates the memory of a simulation before it begins, and compares it with what this process may use.
+//! Estimates how much memory the runs of a simulated experiment need, before they begin, and compares that with what
+//! this process may use. The caller then uses fewer threads, or refuses a plan whose largest run does not fit.
 
 mod room;
 
@@ -7,37 +8,40 @@ use thiserror::Error;
 
 use self::room::Room;
 
-/// Environment variable that switches the check off if it is `0`.
+/// The environment variable that disables the memory check if it is set to `0`.
 const CHECK_VARIABLE: &str = "HEARSAY_MEMORY_CHECK";
 
-/// Bytes of a node without members and events. This and the following values are fitted to measured peaks.
+/// Bytes for a node without any members or events. This value and the following ones are fitted to measured peaks of
+/// memory use.
 const NODE: f64 = 13_000.0;
-/// Further bytes of a node while many join.
+/// Additional bytes for a node while many nodes are joining.
 const JOINING: f64 = 45_000.0;
-/// Bytes of each member at a node that learnt it by joining, with its update.
+/// Bytes that a node needs for each member that it learnt of by joining, including the update that announces the
+/// member.
 const JOINED_MEMBER: f64 = 150.0;
-/// Bytes of each member at a preloaded node, once a change has made it copy the shared table.
+/// Bytes that a preloaded node needs for each member, once a change has made it copy the member table that all
+/// preloaded nodes share at first.
 const COPIED_MEMBER: f64 = 55.0;
-/// Bytes of the round trip to each member, if the protocol measures it.
+/// Bytes that a node needs for the round-trip time to each member, if the protocol measures it.
 const ROUND_TRIP: f64 = 4.0;
-/// Bytes of a kept event at a node, without the payload.
+/// Bytes that a node needs for each event that it keeps, without the payload.
 const EVENT: f64 = 900.0;
-/// Bytes for each byte of the payload, with the copies on their way.
+/// Bytes for each byte of an event's payload, including the copies in transit.
 const PAYLOAD: f64 = 1.3;
-/// Loss from which suspicions, and so changes of the members, are likely in a large cluster.
+/// The probability of loss from which a large cluster is likely to raise suspicions, which change the member tables.
 const SUSPICIOUS_LOSS: f64 = 0.15;
 
 /// The number of threads whose runs fit into memory together.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Fit {
-    /// The number.
+    /// The number of threads to use.
     pub threads: usize,
-    /// Says why it is lower than wanted, if it is.
+    /// An explanation for the user, if there are fewer threads than requested.
     pub note: Option<String>,
 }
 
-/// A single run does not fit.
+/// The error that a single run does not fit into memory.
 #[derive(Debug, Error)]
 #[error(
     "{size} nodes need about {} of memory, and {} are available ({limit}). {remedy}. {CHECK_VARIABLE}=0 skips \
@@ -47,36 +51,42 @@ pub struct Fit {
 )]
 #[non_exhaustive]
 pub struct MemoryError {
-    /// Size of the run.
+    /// The number of nodes in the run.
     pub size: u32,
-    /// Its estimate, bytes.
+    /// The estimated memory of the run, in bytes.
     pub needed: u64,
-    /// Bytes that it could have.
+    /// The memory that is available to the run, in bytes.
     pub available: u64,
+    /// The name of the limit that is exceeded.
     limit: &'static str,
     remedy: &'static str,
 }
 
-/// Estimates the greatest memory of one run, in bytes. `docs/lab/simulation.md` compares it with measurements.
+/// Estimates the peak memory of one run, in bytes. `docs/lab/simulation.md` compares the estimate with measurements.
 #[must_use]
 pub fn estimate(plan: &ExtendedPlan, run: &Run) -> u64 {
     let events = &plan.plan.events;
     let joins = |action| if let Action::Churn(it) = action { it.joins * it.duration.get().as_secs_f64() } else { 0.0 };
     let nodes = f64::from(run.key.size) + actions(plan, run).map(joins).sum::<f64>();
+
+    // A node keeps an event for `event_lifetime`, and at most `events_max` events at a time.
     let kept = plan.protocol(&run.key.setting).config().map_or(0.0, |config| {
         let gap = events.every.unwrap_or(events.quiet).get().as_secs_f64();
         (config.event_lifetime.as_secs_f64() / gap).ceil().min(config.events_max as f64)
     });
     let events = kept.min(f64::from(events.count)) * (EVENT + PAYLOAD * f64::from(events.payload_bytes));
+
     let members = match Members::of(plan, run) {
         Members::Joined => JOINING + nodes * JOINED_MEMBER,
         Members::Copied => nodes * (COPIED_MEMBER + ROUND_TRIP),
         Members::SharedWithRoundTrips => nodes * ROUND_TRIP,
         Members::Shared => 0.0,
     };
+
     (nodes * (NODE + events + members)) as u64
 }
 
+/// Returns the actions of the faults in the run's setting.
 fn actions<'a>(plan: &'a ExtendedPlan, run: &Run) -> impl Iterator<Item = Action> + use<'a> {
     plan.plan
         .setting(&run.key.setting)
@@ -85,12 +95,16 @@ fn actions<'a>(plan: &'a ExtendedPlan, run: &Run) -> impl Iterator<Item = Action
         .filter_map(|it| it.action().ok())
 }
 
-/// The memory that each node needs for every member. This is the part that grows with N².
+/// The way in which nodes store their members. It determines the part of the memory that grows with N².
 #[derive(Debug, Clone, Copy)]
 enum Members {
+    /// Each node builds its own member table by joining.
     Joined,
+    /// The nodes start with a shared member table, but faults or loss are likely to make each node copy it.
     Copied,
+    /// The nodes share one member table, but each keeps a round-trip time for every member.
     SharedWithRoundTrips,
+    /// The nodes share one member table, and store nothing else per member.
     Shared,
 }
 
@@ -103,6 +117,7 @@ impl Members {
             Action::Sleep(_) | Action::Partition(_) | Action::Leave | Action::Crash(_) | Action::Churn(_) => true,
         };
         let is_lossy = |setting| plan.network_of(setting).loss.value() >= SUSPICIOUS_LOSS;
+
         if plan.cluster.start != Start::Preloaded {
             Self::Joined
         } else if actions(extended, run).any(changes) || plan.setting(&run.key.setting).is_some_and(is_lossy) {
@@ -118,6 +133,7 @@ impl Members {
         }
     }
 
+    /// Returns advice on how to make a run of this kind need less memory.
     fn remedy(self) -> &'static str {
         match self {
             Self::Joined => {
@@ -133,18 +149,21 @@ impl Members {
     }
 }
 
-/// Returns how many of `threads` can work on `runs` at once.
+/// Returns how many of the requested `threads` can execute `runs` at the same time without running out of memory.
 ///
 /// # Errors
-/// If the largest run does not fit alone.
+/// Returns an error if the largest run does not fit even alone.
 pub fn fit(plan: &ExtendedPlan, runs: &[Run], threads: usize) -> Result<Fit, MemoryError> {
     let is_off = std::env::var_os(CHECK_VARIABLE).is_some_and(|value| value == "0");
     fit_into(plan, runs, threads, &if is_off { Vec::new() } else { room::all() })
 }
 
+/// Does the work of `fit` for the given memory limits. It assumes the worst case, in which the largest runs execute at
+/// the same time.
 fn fit_into(plan: &ExtendedPlan, runs: &[Run], threads: usize, rooms: &[Room]) -> Result<Fit, MemoryError> {
     let mut needs: Vec<(u64, &Run)> = runs.iter().map(|run| (estimate(plan, run), run)).collect();
     needs.sort_by_key(|&(needed, _)| std::cmp::Reverse(needed));
+
     let mut together = 0_u64;
     for (before, &(needed, run)) in needs.iter().take(threads.max(1)).enumerate() {
         together = together.saturating_add(needed);
@@ -152,11 +171,13 @@ fn fit_into(plan: &ExtendedPlan, runs: &[Run], threads: usize, rooms: &[Room]) -
         let Some(room) = rooms.iter().min_by_key(|room| left(room)).filter(|room| left(room) < together) else {
             continue;
         };
+
         let (available, limit) = (left(room), room.name);
         if before == 0 {
             let (size, remedy) = (run.key.size, Members::of(plan, run).remedy());
             return Err(MemoryError { size, needed, available, limit, remedy });
         }
+
         let note = format!(
             "{before} of {threads} threads: {} runs at once need about {} of memory, and {} are available ({limit})",
             before + 1,
@@ -165,9 +186,11 @@ fn fit_into(plan: &ExtendedPlan, runs: &[Run], threads: usize, rooms: &[Room]) -
         );
         return Ok(Fit { threads: before, note: Some(note) });
     }
+
     Ok(Fit { threads, note: None })
 }
 
+/// Formats a number of bytes in MB, GB or TB.
 fn words(bytes: u64) -> String {
     match bytes as f64 {
         bytes @ ..1e9 => format!("{:.0} MB", bytes / 1e6),
@@ -189,6 +212,7 @@ mod tests {
                 [Room { name: "much", bytes: u64::MAX, per_thread: 0 }, Room { name: "little", bytes, per_thread }];
             fit_into(&plan, &runs, 8, &rooms).map(|fit| (fit.threads, fit.note.is_some())).map_err(|it| it.to_string())
         };
+
         assert_eq!(fit(4 * one, 0), Ok((8, false)));
         assert_eq!(fit(4 * one, 1), Ok((3, true)));
         assert_eq!(fit(one, 0), Ok((1, true)));

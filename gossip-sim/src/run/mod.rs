@@ -1,11 +1,14 @@
-//! The simulator as a backend of experiments: runs a plan and writes a result folder like a master's.
+//! The simulator's backend for experiments. It runs a plan in virtual time, and writes the same kind of result folder
+//! as `gossip-master` does with real nodes.
 //!
-//! The runs of a plan share nothing, so they go in parallel. A finished log has them in the order of the plan, so it
-//! depends neither on the number of threads nor on interruptions.
+//! A *plan* describes an experiment, and a *run* measures one of its settings at one cluster size. Runs share nothing,
+//! so they execute in parallel. The finished log lists them in the order of the plan, so it depends neither on the
+//! number of threads nor on interruptions.
 //!
 //! # Time in the log
-//! Each run begins at virtual time zero. In the log each run has its own interval, as long as the longest possible
-//! run, so that runs do not overlap. Differences of stamps have a meaning only within one run.
+//! Each run begins at virtual time zero. In the log, each run gets its own interval of time, as long as the longest
+//! possible run, so that runs do not overlap. Differences between timestamps are therefore meaningful only within one
+//! run.
 
 mod conductor;
 pub mod measure;
@@ -42,24 +45,24 @@ pub use crate::compat::aliases::FORMATION_TOLD_MAX;
 pub struct Request<'a> {
     /// The plan.
     pub plan: &'a Plan,
-    /// Text of the plan, which the result keeps.
+    /// The text of the plan's file, which is stored in the result folder.
     pub plan_text: &'a str,
-    /// Folder for results.
+    /// The folder in which the result folder is created.
     pub out: &'a Path,
-    /// Origin of the program.
+    /// The commit from which this program was built, for the manifest.
     pub build: Build,
     /// Number of parallel runs.
     pub threads: usize,
-    /// Says if progress is shown.
+    /// Selects whether progress is shown.
     pub show: Show,
 }
 
-/// A result.
+/// A finished result of an experiment.
 #[derive(Debug, Clone)]
 pub struct Finished {
-    /// Its folder.
+    /// The result folder.
     pub folder: PathBuf,
-    /// Its manifest.
+    /// The manifest: the first line of the log, which describes the experiment.
     pub manifest: Manifest,
 }
 
@@ -69,7 +72,7 @@ pub enum SimError {
     /// The result cannot be written.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// A run failed. The folder has all records up to then.
+    /// A run failed. The folder contains all records up to the failure.
     #[error("N = {} · {}: {error} (its records are in {})", key.size, key.setting, folder.display())]
     Run {
         /// The run.
@@ -79,15 +82,17 @@ pub enum SimError {
         /// Folder of the result.
         folder: PathBuf,
     },
-    /// The stamps would be too large.
+    /// The runs could last so long that the log's timestamps would be too large. The value is the longest possible
+    /// duration of one run.
     #[error("a run may take {0:?} of virtual time, more than a log can stamp: lower count or limit")]
     TooLong(Duration),
 }
 
-/// Runs a plan. [`Sweep`] runs extended plans, and parts of them.
+/// Runs a whole plan and writes its result. Use [`Sweep`] for a plan with extensions (keys that `Plan` has no field
+/// for), or to execute only some of the runs.
 ///
 /// # Errors
-/// [`SimError`].
+/// Returns a [`SimError`] if a run fails, the runs could last too long, or the result cannot be written.
 pub fn run(request: &Request<'_>) -> Result<Finished, SimError> {
     let plan = ExtendedPlan::from(request.plan.clone());
     let sweep = Sweep { threads: request.threads, show: request.show, ..Sweep::new(&plan, request.build.clone()) };

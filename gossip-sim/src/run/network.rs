@@ -1,4 +1,4 @@
-//! Conversion of a plan's network.
+//! Converts the description of the network in an experiment's plan to the simulator's network model.
 
 use std::sync::Arc;
 
@@ -7,10 +7,11 @@ use event_log::plan::network as plan;
 use crate::network::latency::Regions;
 use crate::{Latency, Network};
 
-/// Converts the network of a plan, except the drift of clocks, which belongs to the nodes.
+/// Converts the network of a plan. The drift of clocks is left out, because it is applied to each node when it starts.
 ///
 /// # Errors
-/// A file that was not read, or a matrix that is not square. A checked plan has neither.
+/// Returns an error if a file of latencies has not been read yet, or if the matrix of regions is not square. Neither
+/// occurs in a plan that has been checked.
 pub fn network(words: &plan::Network) -> Result<Network, String> {
     Ok(Network {
         latency: latency(&words.latency)?,

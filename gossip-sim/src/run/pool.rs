@@ -1,4 +1,5 @@
-//! Shares runs among threads, and shows their progress.
+//! Distributes the runs of a simulated experiment among threads, and shows their progress. A *run* is one setting of
+//! the experiment's plan at one cluster size.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
@@ -15,8 +16,10 @@ pub(super) fn name(run: &Run) -> String {
     format!("N = {} · {}{repetition}", run.key.size, run.key.setting)
 }
 
-/// Calls `work` for each run on some thread, and `finished` on this thread as soon as a run ends. That may return a
-/// line for the terminal. After its first error no run begins.
+/// Calls `work` for each run on a worker thread, and passes each result to `finished` on the calling thread as soon as
+/// the run ends.
+///
+/// `finished` may return a line to print. Once it has returned an error, no further run begins.
 pub(super) fn conduct_all<R: Send, E>(
     runs: &[Run],
     threads: usize,
@@ -27,9 +30,10 @@ pub(super) fn conduct_all<R: Send, E>(
     // The largest runs of a repetition begin first, so that the last one to end is short.
     let mut runs: Vec<(&Run, Gauge)> = runs.iter().map(|run| (run, Gauge::default())).collect();
     runs.sort_by_key(|(run, _)| (run.repetition, std::cmp::Reverse(run.key.size), run.index));
+
     let next = AtomicUsize::new(0);
     std::thread::scope(|scope| {
-        // Without a queue, a thread holds at most one result that is not saved.
+        // The channel has no buffer, so each thread holds at most one result that has not been saved yet.
         let (send, receive) = mpsc::sync_channel(0);
         for _ in 0..threads.clamp(1, runs.len().max(1)) {
             let (send, next, runs, work) = (send.clone(), &next, &runs, &work);
@@ -44,7 +48,10 @@ pub(super) fn conduct_all<R: Send, E>(
                 }
             });
         }
+
+        // With this sender dropped, the channel disconnects when the last worker ends.
         drop(send);
+
         let (mut meter, mut drawn, mut count) = (Meter::new(show), Duration::ZERO, 0);
         loop {
             match receive.recv_timeout(REFRESH) {
@@ -55,6 +62,7 @@ pub(super) fn conduct_all<R: Send, E>(
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
                 Err(mpsc::RecvTimeoutError::Disconnected) => return Ok(()),
             }
+
             if meter.elapsed() >= drawn + REFRESH {
                 drawn = meter.elapsed();
                 draw(&mut meter, &runs, count);
@@ -63,6 +71,8 @@ pub(super) fn conduct_all<R: Send, E>(
     })
 }
 
+/// Updates the progress display. Each run is weighted by its number of nodes, and the first active run is described in
+/// detail.
 fn draw(meter: &mut Meter, runs: &[(&Run, Gauge)], finished: usize) {
     let total: f64 = runs.iter().map(|(run, _)| f64::from(run.key.size)).sum();
     let done: f64 = runs.iter().map(|(run, gauge)| f64::from(run.key.size) * gauge.done()).sum();

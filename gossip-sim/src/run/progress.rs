@@ -1,15 +1,15 @@
-//! Progress of a run.
+//! Passes the progress of a simulated run from the thread that executes it to the thread that displays it.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Progress of a run. Its thread writes it, and the display reads it.
+/// The progress of one run. The run's thread writes it, and the display reads it.
 #[derive(Debug, Default)]
 pub struct Gauge {
     virtual_ns: AtomicU64,
     steps: AtomicU64,
-    /// Share of the run's work, in millionths.
+    /// The fraction of the run's work that is done, in millionths.
     share: AtomicU64,
     phase: Mutex<String>,
 }
@@ -26,16 +26,17 @@ impl Gauge {
         self.steps.store(steps, Ordering::Relaxed);
     }
 
-    /// Sets the share of the run that is done.
+    /// Sets the fraction of the run that is done, from 0 to 1.
     pub fn share(&self, share: f64) {
         self.share.store((share * 1e6) as u64, Ordering::Relaxed);
     }
 
+    /// Returns the fraction of the run that is done, from 0 to 1.
     pub(super) fn done(&self) -> f64 {
         self.share.load(Ordering::Relaxed) as f64 / 1e6
     }
 
-    /// Describes the phase. Returns `None` before the run has begun.
+    /// Describes the current phase. Returns `None` before the run has begun and after it has ended.
     pub(super) fn describe(&self) -> Option<String> {
         let seconds = self.virtual_ns.load(Ordering::Relaxed) as f64 / 1e9;
         let steps = self.steps.load(Ordering::Relaxed) as f64 / 1e6;
@@ -44,11 +45,11 @@ impl Gauge {
     }
 }
 
-/// Says if progress is shown.
+/// Selects whether progress is shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Show {
-    /// On standard error.
+    /// Progress is shown on standard error.
     Yes,
-    /// Nowhere, for tests.
+    /// Progress is not shown, as in tests.
     No,
 }

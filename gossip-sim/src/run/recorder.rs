@@ -1,7 +1,10 @@
-//! The observer of a run. It writes the records that agents and a master would write, and keeps the facts that the
-//! conductor needs.
+//! Observes one simulated run of an experiment. It writes the records that real nodes and their master
+//! (`gossip-master`) would write. It also keeps the facts that the *conductor*, which directs the run, waits for: which
+//! nodes have joined or left, have an event, or know of a death.
 //!
-//! Each record is written when it happens, so a log is in the order of virtual time.
+//! Each record is written when it happens, so a log is in the order of virtual time. In *measuring* mode the recorder
+//! writes nothing, and keeps the times at which nodes received events instead. An event's *place* is its position in
+//! the order in which the events were started.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -17,14 +20,16 @@ use gossip_core::{Event, EventId};
 use super::measure::{Reading, Wire};
 use crate::{Addresses as _, Cause, Fate, Handled, Lifecycle, NodeId, Observer};
 
-/// Largest cluster whose formation is recorded. There each node reports each other one: N² records that no report
-/// uses.
+/// The largest cluster whose formation is recorded. During the formation every node reports every other node, which
+/// gives N² records that no report uses.
 pub const FORMATION_RECORDED_MAX: u32 = 256;
 
+/// The recorder's knowledge of one node.
 #[derive(Debug, Clone, Default)]
 struct Seen {
-    /// Number of its next record.
+    /// The sequence number of the node's next record.
     next: u64,
+    /// The node's cumulative traffic.
     wire: Wire,
     /// Numbers of the active faults.
     faults: Vec<u32>,
@@ -35,8 +40,10 @@ struct Seen {
 #[derive(Debug)]
 struct Known {
     key: EventKey,
+    /// One bit per node id, which is set if the node has the event.
     informed: Vec<u64>,
-    /// Time at which each node learnt it. Kept only while measuring, until the event is complete.
+    /// The time at which each node received the event. It is kept only in measuring mode, and only until the event is
+    /// complete.
     times: Vec<Duration>,
     origin: NodeId,
 }
@@ -44,28 +51,34 @@ struct Known {
 /// Writes the records of one run.
 #[derive(Debug)]
 pub(crate) struct Recorder {
-    /// `None` while measuring.
+    /// The destination of the records. `None` in measuring mode.
     out: Option<BufWriter<File>>,
+    /// The first write error that `check` has not returned yet.
     failed: Option<io::Error>,
+    /// The index of the run within the plan.
     run: u32,
-    /// Time of the log at virtual time zero of the run, in nanoseconds.
+    /// The timestamp in the log that corresponds to virtual time zero of this run, in nanoseconds.
     base_ns: u64,
+    /// The sequence number of the master's next record.
     told: u64,
     nodes: Vec<Seen>,
+    /// The place of each event in `events`.
     by_id: BTreeMap<EventId<SocketAddr>, usize>,
+    /// The events in the order of their starts, each with its index in the plan.
     events: Vec<(u32, Known)>,
-    /// Members that are dead for an observer, or were forgotten after that: member, observer.
+    /// The pairs (member, observer) in which the observer has declared the member dead. A pair remains when the
+    /// observer later forgets the member.
     dead: BTreeSet<(NodeId, NodeId)>,
     /// Nodes that left since the last call of [`take_left`](Self::take_left).
     left: Vec<NodeId>,
-    /// True while new members are not recorded.
+    /// True while reports that a member is alive are not recorded, as during the formation of a large cluster.
     silent: bool,
     /// The version number that nodes state at their start.
     node_version: String,
 }
 
 impl Recorder {
-    /// Writes the records of `run` to `out`. They begin at `base_ns` of the log's time.
+    /// Creates a recorder that writes the records of `run` to `out`. Their timestamps begin at `base_ns`.
     pub(super) fn writing(out: File, run: &Run, base_ns: u64) -> Self {
         Self::new(
             Some(BufWriter::with_capacity(1 << 18, out)),
@@ -75,7 +88,7 @@ impl Recorder {
         )
     }
 
-    /// Writes no records, but keeps the times of events.
+    /// Creates a recorder in measuring mode, which writes no records but keeps the times of events.
     pub(super) fn measuring() -> Self {
         Self::new(None, 0, 0, true)
     }
@@ -86,7 +99,8 @@ impl Recorder {
             failed: None,
             run,
             base_ns,
-            // Unique within the log, as a master's numbers are.
+            // The run's index in the upper half makes these numbers unique within the log, as those of a real master
+            // are.
             told: u64::from(run) << 32,
             nodes: Vec::new(),
             by_id: BTreeMap::new(),
@@ -103,19 +117,19 @@ impl Recorder {
         Self { node_version: node_version.to_owned(), ..self }
     }
 
-    /// Records everything from now on.
+    /// Notes that the cluster has formed. From now on, every change of a member is recorded.
     pub(super) fn formed(&mut self) {
         self.silent = false;
     }
 
-    /// Writes a record of the master.
+    /// Writes a record on behalf of the master.
     pub(super) fn tell(&mut self, now: Duration, what: RecordBody) {
         let number = self.told;
         self.told += 1;
         self.write(None, number, now, what);
     }
 
-    /// Writes a record of a node.
+    /// Writes a record on behalf of node `id`.
     pub(super) fn node(&mut self, now: Duration, id: NodeId, what: RecordBody) {
         let seen = self.seen(id);
         let number = seen.next;
@@ -123,27 +137,31 @@ impl Recorder {
         self.write(Some(id), number, now, what);
     }
 
+    /// Writes a record of a node, or of the master if `node` is `None`. A write error is kept for `check`.
     fn write(&mut self, node: Option<NodeId>, number: u64, now: Duration, what: RecordBody) {
         let Some(out) = &mut self.out else { return };
+
         let node = node.map_or_else(|| MASTER.to_owned(), node_name);
         let at_ns = self.base_ns + now.as_nanos() as u64;
         let line = Line { run: self.run, node, record: Record { number, at_ns, what } };
+
         if let Err(error) = write_line(out, &line) {
             self.failed.get_or_insert(error);
         }
     }
 
-    /// Returns the first error of writing.
+    /// Returns the first write error since the last call, if there was one.
     pub(super) fn check(&mut self) -> io::Result<()> {
         self.failed.take().map_or(Ok(()), Err)
     }
 
-    /// Writes everything that waits.
+    /// Flushes the buffered records, unless an earlier write has failed.
     pub(super) fn flush(&mut self) -> io::Result<()> {
         self.check()?;
         self.out.as_mut().map_or(Ok(()), Write::flush)
     }
 
+    /// Returns the entry of a node, and creates it if necessary.
     fn seen(&mut self, id: NodeId) -> &mut Seen {
         let index = id as usize;
         if index >= self.nodes.len() {
@@ -152,13 +170,14 @@ impl Recorder {
         &mut self.nodes[index]
     }
 
-    /// Records the start of a process.
+    /// Records the start or restart of a node's process, and resets what the recorder knows about the node.
     pub(super) fn born(&mut self, now: Duration, id: NodeId) {
         let addr = SocketAddr::of(id);
-        // Records count from the start of a life, and measurements over all lives.
+        // The traffic in records counts from the node's latest start, whereas measurements continue across restarts.
         let wire = if self.out.is_none() { self.seen(id).wire } else { Wire::default() };
         *self.seen(id) = Seen { wire, ..Seen::default() };
         self.dead.retain(|(member, observer)| *member != id && *observer != id);
+
         self.tell(now, RecordBody::NodeAdded { name: node_name(id), addr });
         let version = self.node_version.clone();
         self.node(now, id, RecordBody::NodeStarted { addr, version, receive_buffer_bytes: 0 });
@@ -230,6 +249,7 @@ impl Recorder {
         let mut known = Known { key: key.clone(), informed: Vec::new(), times, origin };
         known.set(origin, true);
         self.events.push((index, known));
+
         self.node(now, origin, RecordBody::EventStarted { event: key, index, payload_bytes });
     }
 
@@ -248,14 +268,16 @@ impl Recorder {
         self.events[place].1.get(id)
     }
 
-    /// Returns whether a node had an event at a time. Only known while measuring.
+    /// Returns whether a node already had an event at the time `at`. The result is always false outside measuring mode,
+    /// which alone keeps the times.
     pub(super) fn knew_at(&self, place: usize, id: NodeId, at: Duration) -> bool {
         let known = &self.events[place].1;
         known.get(id) && known.times.get(id as usize).is_some_and(|time| *time <= at)
     }
 
-    /// Returns the times of an event that began at `start`, as [`Measured::events`](super::measure::Measured::events)
-    /// has them, and forgets them. Returns `None` unless measuring.
+    /// Returns the times that an event which began at `start` took to reach the `awaited` nodes, in the form of
+    /// [`Measured::events`](super::measure::Measured::events), and frees the stored times. Returns `None` outside
+    /// measuring mode.
     pub(super) fn take_times(
         &mut self,
         place: usize,
@@ -265,6 +287,7 @@ impl Recorder {
     ) -> Option<Vec<f64>> {
         let known = &mut self.events[place].1;
         let times = Some(std::mem::take(&mut known.times)).filter(|times| !times.is_empty())?;
+
         let after = |&id: &NodeId| match times[id as usize] - start {
             after if known.get(id) && after <= limit => after.as_secs_f64() * 1e3,
             _ => f64::INFINITY,
@@ -274,17 +297,19 @@ impl Recorder {
         Some(all)
     }
 
-    /// Returns whether `member` is dead for `observer`, or was forgotten after that.
+    /// Returns whether `observer` has declared `member` dead, even if it has forgotten the member since.
     pub(super) fn knows_death(&self, observer: NodeId, member: NodeId) -> bool {
         self.dead.contains(&(member, observer))
     }
 }
 
 impl Known {
+    /// Returns true if node `id` has the event.
     fn get(&self, id: NodeId) -> bool {
         self.informed.get(id as usize / 64).is_some_and(|word| word >> (id % 64) & 1 == 1)
     }
 
+    /// Sets whether node `id` has the event.
     fn set(&mut self, id: NodeId, on: bool) {
         let (index, bit) = (id as usize / 64, 1 << (id % 64));
         if index >= self.informed.len() {
@@ -306,6 +331,7 @@ impl Observer<SocketAddr> for Recorder {
                     }
                 }
             }
+
             Event::MemberChanged { addr, state, .. } => {
                 if let Some(member) = addr.id() {
                     match MemberState::from(*state) {
@@ -317,6 +343,7 @@ impl Observer<SocketAddr> for Recorder {
                     return;
                 }
             }
+
             Event::Joined { .. } => self.seen(node).joined = true,
             Event::Left => {
                 self.node(now, node, RecordBody::NodeStopped);
@@ -324,6 +351,7 @@ impl Observer<SocketAddr> for Recorder {
             }
             _ => {}
         }
+
         if self.out.is_some()
             && let Some(what) = of_event(event)
         {
@@ -332,10 +360,12 @@ impl Observer<SocketAddr> for Recorder {
     }
 
     fn on_sent(&mut self, _: Duration, from: NodeId, _: SocketAddr, bytes: &[u8], fate: Fate) {
-        // These datagrams never reached the network.
+        // A datagram that the sender's own fault models dropped never reached the network, so it does not count as
+        // sent.
         if matches!(fate, Fate::Dropped(cause) if is_own(cause)) {
             return;
         }
+
         let wire = &mut self.seen(from).wire;
         wire.datagrams_sent += 1;
         wire.bytes_sent += bytes.len() as u64;
@@ -346,6 +376,7 @@ impl Observer<SocketAddr> for Recorder {
     }
 
     fn on_lost(&mut self, _: Duration, _: SocketAddr, to: NodeId, bytes: &[u8], cause: Cause) {
+        // A datagram that the receiver's own fault models dropped has crossed the network, so it counts as received.
         if is_own(cause) {
             self.received(to, bytes);
         } else if cause == Cause::InboxFull {
@@ -376,6 +407,7 @@ impl Observer<SocketAddr> for Recorder {
 }
 
 impl Recorder {
+    /// Counts a datagram in the traffic that a node has received.
     fn received(&mut self, to: NodeId, bytes: &[u8]) {
         let wire = &mut self.seen(to).wire;
         wire.datagrams_received += 1;
@@ -383,7 +415,7 @@ impl Recorder {
     }
 }
 
-/// Returns whether the fault models of a node dropped the datagram.
+/// Returns true if a node's own fault models dropped the datagram, rather than the network.
 fn is_own(cause: Cause) -> bool {
     matches!(cause, Cause::Asleep | Cause::Partitioned | Cause::DropNext | Cause::Loss)
 }

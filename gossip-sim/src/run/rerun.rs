@@ -1,4 +1,5 @@
-//! Runs a simulated result again, from its folder alone, and compares the records.
+//! Repeats a simulated experiment from its result folder alone, and compares the new records with the stored ones. This
+//! is the work of `gossip-sim rerun`. The plan comes from the *manifest*, the first line of the result's log.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
@@ -26,10 +27,10 @@ pub enum RerunError {
         /// The reason.
         source: std::io::Error,
     },
-    /// It is a result of real nodes.
+    /// The result comes from real nodes. The fields are its name and its backend.
     #[error("{0} is a result of real nodes ({1}): only a simulated one can be run again")]
     Real(String, Backend),
-    /// The result is not complete.
+    /// The result with this name is not complete.
     #[error("{0} was not finished: there is nothing to compare with")]
     Unfinished(String),
     /// The run failed.
@@ -37,21 +38,21 @@ pub enum RerunError {
     Run(#[from] SimError),
 }
 
-/// Returns the log of a result folder, or the path itself.
+/// Returns the path of the log if `result` is a result folder, and otherwise `result` itself.
 pub(super) fn log_of(result: &Path) -> PathBuf {
     if result.is_dir() { result.join(RECORDS) } else { result.to_path_buf() }
 }
 
-/// A repeated result.
+/// The outcome of repeating an experiment.
 #[derive(Debug)]
 pub struct Rerun {
-    /// Circumstances that may make a difference.
+    /// Circumstances that may explain a difference, such as another version of the program.
     pub warnings: Vec<String>,
     /// The new result.
     pub finished: Finished,
-    /// Hash of the old records, as they are in the file.
+    /// The hash of the old records, computed from the file rather than taken from its manifest.
     pub expected: String,
-    /// First line that differs: its number in the file, the old and the new text.
+    /// The first line that differs, as (line number, old text, new text).
     pub difference: Option<(usize, String, String)>,
 }
 
@@ -63,14 +64,15 @@ impl Rerun {
     }
 }
 
-/// Runs a result again, from its manifest.
+/// Repeats the experiment that the manifest of `result` describes, and writes a new result folder in `out`.
 ///
 /// # Errors
-/// [`RerunError`].
+/// Returns a [`RerunError`] if the result is unreadable, unfinished or not from the simulator, or if the new run fails.
 pub fn rerun(result: &Path, out: &Path, build: Build, threads: usize, show: Show) -> Result<Rerun, RerunError> {
     let path = log_of(result);
     let whole = event_log::read::extended_manifest_of(&path)?;
     let (plan, part, manifest) = (whole.plan(), whole.part, whole.manifest);
+
     if manifest.backend != Backend::Sim {
         return Err(RerunError::Real(manifest.name, manifest.backend));
     }
@@ -79,6 +81,7 @@ pub fn rerun(result: &Path, out: &Path, build: Build, threads: usize, show: Show
     if let Some(setting) = retired.iter().find(|setting| setting.is_removed) {
         return Err(ReadError::Line { file: path.display().to_string(), line: 1, message: setting.message() }.into());
     }
+
     let mut warnings = warnings(&manifest, &build);
     let io = |source| RerunError::Io { path: path.clone(), source };
     let text = event_log::file::read_text(&path.with_file_name(PLAN)).unwrap_or_default();
@@ -86,11 +89,14 @@ pub fn rerun(result: &Path, out: &Path, build: Build, threads: usize, show: Show
     if expected != stated {
         warnings.push(format!("its records were altered: their hash is {expected}, and the manifest states {stated}"));
     }
+
+    // The new records must have the schema and the node version of the old ones to get the same hash.
     let schema = event_log::Version { minor: manifest.schema.minor.min(event_log::SCHEMA.minor), ..manifest.schema };
     let recorded_version = first_node_version(&path).map_err(io)?;
     let node_version = recorded_version.as_deref().unwrap_or(&manifest.version);
 
     let finished = Sweep { threads, show, part, schema, node_version, ..Sweep::new(&plan, build) }.start(out, &text)?;
+
     let same = finished.manifest.trace_hash.as_deref() == Some(expected.as_str());
     let difference = if same { None } else { first_difference(&path, &finished.folder.join(RECORDS)).map_err(io)? };
     Ok(Rerun { warnings, finished, expected, difference })
@@ -108,6 +114,7 @@ fn first_node_version(log: &Path) -> std::io::Result<Option<String>> {
     Ok(None)
 }
 
+/// Returns a warning for each way in which this build may differ from the build that made the result.
 fn warnings(manifest: &Manifest, build: &Build) -> Vec<String> {
     let mut warnings = Vec::new();
     if manifest.version != env!("CARGO_PKG_VERSION") {
@@ -122,10 +129,11 @@ fn warnings(manifest: &Manifest, build: &Build) -> Vec<String> {
     warnings
 }
 
-/// Returns the first line after the manifest in which two logs differ.
+/// Returns the first line after the manifest in which two logs differ, as (line number, text in `one`, text in `two`).
 fn first_difference(one: &Path, two: &Path) -> std::io::Result<Option<(usize, String, String)>> {
     let lines = |path: &Path| Ok::<_, std::io::Error>(BufReader::new(event_log::file::open(path)?).lines().skip(1));
     let (mut one, mut two) = (lines(one)?, lines(two)?);
+
     for number in 2.. {
         let (was, is) = (one.next().transpose()?, two.next().transpose()?);
         if was.is_none() && is.is_none() {

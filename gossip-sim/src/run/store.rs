@@ -1,8 +1,10 @@
-//! The log of a sweep while it runs.
+//! Stores the log of a simulated experiment while its runs execute, so that an interrupted experiment can be resumed.
+//! A *run* is one setting of the plan at one cluster size.
 //!
-//! Each finished run is appended to the log at once, so the log is readable at any time. Then a line in the journal
-//! says where the run is. Whatever the journal does not confirm is dropped when the sweep is resumed. At the end a
-//! log in the order of the plan replaces the first one, and the journal is removed.
+//! The records of each finished run are appended to the log at once, so the log is readable at any time. A line in a
+//! second file, the *journal*, then says where in the log those records are. When the experiment is resumed, everything
+//! that the journal does not confirm is dropped. At the end the log is replaced by a copy in the order of the plan, and
+//! the journal is removed.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
@@ -18,37 +20,41 @@ use super::RunDone;
 
 /// Name of the journal in the folder of an unfinished result.
 const JOURNAL: &str = "finished-runs.jsonl";
-/// Name of the final log while it is written.
+/// The temporary name of the final, sorted log while it is being written.
 const SORTED: &str = "records.jsonl.sorted";
 
-/// A line of the journal.
+/// A line of the journal, which confirms that the records of one run are in the log.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 struct Saved {
+    /// The index of the run within the plan.
     run: u32,
-    /// Place of its records in the log, bytes.
+    /// The offset of the run's records in the log, in bytes.
     start: u64,
     len: u64,
-    /// Detects records that did not reach the disk before a power failure.
+    /// The checksum of the records. It detects records that did not reach the disk before a power failure.
     crc32: u32,
     virtual_ns: u64,
     steps: u64,
-    /// Wall time of the sweep up to the end of this run, earlier sittings included.
+    /// The wall-clock time that the experiment had taken at the end of this run, including the time before any
+    /// interruptions.
     wall_ns: u64,
 }
 
+/// The log and the journal of an unfinished result.
 #[derive(Debug)]
 pub(super) struct Store {
     folder: PathBuf,
     log: File,
-    /// Locked for as long as this process works on the result.
+    /// The journal, which is locked for as long as this process works on the result.
     journal: File,
+    /// The confirmed runs, by their index.
     saved: BTreeMap<u32, Saved>,
-    /// Wall time of earlier sittings.
+    /// The wall-clock time that earlier processes spent on this result.
     earlier_ns: u64,
 }
 
 impl Store {
-    /// Begins the log of a new result.
+    /// Creates the log and the journal of a new result.
     pub(super) fn create(folder: &Path, manifest: &ExtendedManifest) -> io::Result<Self> {
         let journal = lock(folder)?;
         Assembly::create_extended(&folder.join(RECORDS), manifest)?;
@@ -64,11 +70,15 @@ impl Store {
         Self::with_journal(folder, lock(folder)?)
     }
 
+    /// Opens the log, verifies it against the journal, and truncates both files after the last intact run.
     fn with_journal(folder: &Path, journal: File) -> io::Result<Self> {
         let log = File::options().read(true).append(true).open(folder.join(RECORDS))?;
+        // The first line of the log is the manifest, and the records of the runs follow it.
         let mut end = BufReader::new(&log).skip_until(b'\n')? as u64;
+
         let (mut text, mut confirmed) = (Vec::new(), 0);
         (&journal).read_to_end(&mut text)?;
+
         let (mut saved, mut earlier_ns) = (BTreeMap::new(), 0);
         for line in text.split_inclusive(|&byte| byte == b'\n').filter(|line| line.ends_with(b"\n")) {
             let Ok(run) = serde_json::from_slice::<Saved>(line) else { break };
@@ -78,19 +88,23 @@ impl Store {
             (end, confirmed, earlier_ns) = (end + run.len, confirmed + line.len() as u64, run.wall_ns);
             saved.insert(run.run, run);
         }
+
         journal.set_len(confirmed)?;
         log.set_len(end)?;
         Ok(Self { folder: folder.to_owned(), log, journal, saved, earlier_ns })
     }
 
+    /// Returns true if the run with this index has been saved.
     pub(super) fn has(&self, run: u32) -> bool {
         self.saved.contains_key(&run)
     }
 
-    /// Saves a finished run. `wall_ns` is the time of this sitting so far.
+    /// Appends the records of a finished run to the log, and confirms them in the journal. `wall_ns` is the wall-clock
+    /// time that this process has spent on the result so far.
     pub(super) fn save(&mut self, run: u32, records: &mut File, done: RunDone, wall_ns: u64) -> io::Result<()> {
         let start = self.log.metadata()?.len();
         let (len, crc32) = self.append(records)?;
+
         let (virtual_ns, wall_ns) = (done.virtual_time.as_nanos() as u64, self.earlier_ns + wall_ns);
         let saved = Saved { run, start, len, crc32, virtual_ns, steps: done.steps, wall_ns };
         self.journal.write_all(format!("{}\n", serde_json::to_string(&saved)?).as_bytes())?;
@@ -98,13 +112,14 @@ impl Store {
         Ok(())
     }
 
-    /// Appends records without confirming them. Returns their length and checksum.
+    /// Appends records to the log without confirming them in the journal. Returns their length and checksum.
     pub(super) fn append(&mut self, records: &mut File) -> io::Result<(u64, u32)> {
         records.rewind()?;
         copy(records, &mut self.log)
     }
 
-    /// Puts the runs in order, and completes the manifest.
+    /// Rewrites the log with the runs in the order of the plan, adds the hash and the totals to the manifest, and
+    /// removes the journal.
     pub(super) fn finish(self, manifest: &mut ExtendedManifest, threads: u32, wall_ns: u64) -> io::Result<()> {
         let sorted = self.folder.join(SORTED);
         remove(&sorted)?;
@@ -112,6 +127,7 @@ impl Store {
         for run in self.saved.values() {
             log.append(records(&self.log, run)?)?;
         }
+
         manifest.manifest.trace_hash = Some(log.hash());
         manifest.manifest.simulation = Some(Simulation {
             records: log.records(),
@@ -121,6 +137,7 @@ impl Store {
             threads,
         });
         log.finish_extended(manifest)?;
+
         base::atomic::rename(&sorted, &self.folder.join(RECORDS))?;
         tidy(&self.folder)
     }
@@ -131,27 +148,30 @@ pub(super) fn tidy(folder: &Path) -> io::Result<()> {
     remove(&folder.join(JOURNAL))
 }
 
+/// Removes a file if it exists.
 fn remove(path: &Path) -> io::Result<()> {
     if path.exists() { fs::remove_file(path) } else { Ok(()) }
 }
 
+/// Opens or creates the journal, and locks it. Fails if another process holds the lock.
 fn lock(folder: &Path) -> io::Result<File> {
     let journal = File::options().read(true).append(true).create(true).open(folder.join(JOURNAL))?;
     match journal.try_lock() {
         Err(TryLockError::WouldBlock) => {
             Err(io::Error::other("another process works on this result: wait for it, or end it"))
         }
-        // Some shared file systems have no locks.
+        // Other errors are ignored, because some shared file systems do not support locks.
         Ok(()) | Err(TryLockError::Error(_)) => Ok(journal),
     }
 }
 
+/// Returns a reader for the records of one run in the log.
 fn records<'a>(mut log: &'a File, run: &Saved) -> io::Result<io::Take<&'a File>> {
     log.seek(SeekFrom::Start(run.start))?;
     Ok(log.take(run.len))
 }
 
-/// Returns the length and the checksum of what it copied.
+/// Copies all bytes of `from` to `to`, and returns their length and CRC-32.
 fn copy(from: impl Read, to: &mut impl io::Write) -> io::Result<(u64, u32)> {
     let (mut from, mut len, mut crc32) = (BufReader::with_capacity(1 << 18, from), 0, crc32fast::Hasher::new());
     loop {
@@ -159,8 +179,10 @@ fn copy(from: impl Read, to: &mut impl io::Write) -> io::Result<(u64, u32)> {
         if bytes.is_empty() {
             return Ok((len, crc32.finalize()));
         }
+
         to.write_all(bytes)?;
         crc32.update(bytes);
+
         let count = bytes.len();
         len += count as u64;
         from.consume(count);

@@ -1,4 +1,6 @@
-//! Runs an extended plan, or a part of it, in one sitting or in several.
+//! Executes a *sweep* in the simulator: all runs of an experiment's plan, or a selected part of them. A *run* is one
+//! setting of the plan at one cluster size. Each run is saved as soon as it ends, so that an interrupted sweep can be
+//! resumed.
 
 use std::fs::File;
 use std::io::{self, Seek as _};
@@ -19,7 +21,8 @@ use super::recorder::Recorder;
 use super::store::{self, Store};
 use super::{Finished, Gauge, RunDone, RunError, Show, SimError, pool};
 
-/// The first schema whose runs wait for the end of join news and measure idle traffic.
+/// The first minor version of the log's schema whose runs have a prelude: they wait until the gossip about the joins
+/// has died down, and then measure the idle traffic.
 const PRELUDE_SINCE: u32 = 4;
 
 /// A plan to run, and its options.
@@ -28,17 +31,18 @@ const PRELUDE_SINCE: u32 = 4;
 pub struct Sweep<'a> {
     /// The plan.
     pub plan: &'a ExtendedPlan,
-    /// Origin of the program.
+    /// The commit from which this program was built, for the manifest.
     pub build: Build,
     /// Number of parallel runs.
     pub threads: usize,
-    /// Says if progress is shown.
+    /// Selects whether progress is shown.
     pub show: Show,
-    /// Set to make only some of the runs.
+    /// The part of the runs to execute. `None` selects all runs.
     pub part: Option<Part>,
-    /// Older if an old result is repeated.
+    /// The schema of the log. It is older than the current schema when an old result is repeated.
     pub(super) schema: Version,
-    /// The version number in the records of nodes. A repeated result keeps its own, since it is part of the hash.
+    /// The version number in the records of nodes. A repetition uses the version of the original result, because the
+    /// number is part of the records' hash.
     pub(super) node_version: &'a str,
 }
 
@@ -49,7 +53,7 @@ pub enum ResumeError {
     /// The result cannot be read.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// The result was begun with something else.
+    /// The result was begun with another plan, seed, commit or part.
     #[error(
         "{} cannot be resumed: it was begun with {}. Resume it with the same, or begin a new result without --resume",
         folder.display(),
@@ -58,13 +62,13 @@ pub enum ResumeError {
     Foreign {
         /// Folder of the result.
         folder: PathBuf,
-        /// The plan, seed, commit or part that differs.
+        /// A description of each difference.
         differences: Vec<String>,
     },
     /// The runs failed.
     #[error(transparent)]
     Run(#[from] SimError),
-    /// The records of a finished result do not have its hash.
+    /// The records of the finished result in this folder do not match the hash in its manifest.
     #[error("{}: its records were cut or changed after it was finished: run the plan again", .0.display())]
     Damaged(PathBuf),
 }
@@ -92,10 +96,12 @@ impl<'a> Sweep<'a> {
         runs
     }
 
-    /// Makes a new result folder in `out`, which keeps `plan_text`. Each run is saved as soon as it ends.
+    /// Creates a result folder in `out`, stores `plan_text` in it, and executes the runs. Each run is saved as soon as
+    /// it ends.
     ///
     /// # Errors
-    /// [`SimError`]. A failed run does not stop the others.
+    /// Returns a [`SimError`] if a run fails, the runs could last too long, or the result cannot be written. A failed
+    /// run does not stop the others.
     #[expect(clippy::disallowed_methods, reason = "the result has the date")]
     pub fn start(&self, out: &Path, plan_text: &str) -> Result<Finished, SimError> {
         let (stretch, started) = (self.stretch()?, SystemTime::now());
@@ -105,14 +111,15 @@ impl<'a> Sweep<'a> {
         self.complete(folder, manifest, store, stretch)
     }
 
-    /// Makes the runs that the result in `folder` lacks, failed ones included. The records are those of an undisturbed
-    /// sweep. A finished result stays as it is.
+    /// Executes the runs that the result in `folder` lacks, including those that failed. The records come out the same
+    /// as in an uninterrupted sweep. A finished result stays as it is.
     ///
     /// # Errors
-    /// [`ResumeError`].
+    /// Returns a [`ResumeError`] if the result is unreadable, damaged or from another experiment, or if a run fails.
     pub fn resume(&self, folder: &Path) -> Result<Finished, ResumeError> {
         let mut manifest = extended_manifest_of(&folder.join(RECORDS))?;
         let folder = folder.to_owned();
+
         let mut differences = differences(&manifest, &self.manifest(SystemTime::UNIX_EPOCH));
         if manifest.part != self.part {
             let name = |part: Option<Part>| part.map_or("all runs".to_owned(), |part| format!("part {part}"));
@@ -121,6 +128,8 @@ impl<'a> Sweep<'a> {
         if !differences.is_empty() {
             return Err(ResumeError::Foreign { folder, differences });
         }
+
+        // Only a finished result has a hash.
         if let Some(hash) = &manifest.manifest.trace_hash {
             if event_log::trace::hash_of(&folder.join(RECORDS)).map_err(unwritable(&folder))?.0 != *hash {
                 return Err(ResumeError::Damaged(folder));
@@ -128,6 +137,7 @@ impl<'a> Sweep<'a> {
             store::tidy(&folder).map_err(unwritable(&folder))?;
             return Ok(Finished { folder, manifest: manifest.manifest });
         }
+
         manifest.manifest.dirty |= self.build.dirty;
         let store = Store::open(&folder).map_err(unwritable(&folder))?;
         Ok(self.complete(folder, manifest, store, self.stretch()?)?)
@@ -135,11 +145,13 @@ impl<'a> Sweep<'a> {
 
     fn manifest(&self, started: SystemTime) -> ExtendedManifest {
         let mut manifest = describe(String::new(), &self.plan.plan, Backend::Sim, self.build.clone(), started);
-        // Stamps are virtual times.
+        // The timestamps of records are virtual times, which begin at zero.
         (manifest.started_ns, manifest.schema) = (0, self.schema);
         ExtendedManifest::new(manifest, self.plan.extensions.clone(), self.part)
     }
 
+    /// Executes the runs that `store` does not have yet, and finishes the result. `stretch` is the time that the log
+    /// reserves for each run, in nanoseconds.
     #[expect(clippy::disallowed_methods, reason = "the result has the duration")]
     fn complete(
         &self,
@@ -154,13 +166,17 @@ impl<'a> Sweep<'a> {
             let text = format!("{} runs are saved already, {} are left", skipped.len(), runs.len());
             crate::meter::Meter::new(self.show).note(&text);
         }
+
         let threads = self.threads.clamp(1, runs.len().max(1));
-        // The records of failed runs go behind all others, where a later sitting drops them.
+        // The records of failed runs are collected here and appended after all others, where resuming the sweep drops
+        // them.
         let mut failed = tempfile::tempfile_in(&folder).map_err(unwritable(&folder))?;
         let mut failures = Vec::new();
+
         let work = |run: &Run, gauge: &Gauge| self.conduct(run, stretch, &folder, gauge);
         let keep = |run: &Run, conducted: io::Result<(File, Result<RunDone, RunError>)>| {
             let (mut records, outcome) = conducted?;
+
             let said = match outcome {
                 Ok(done) => {
                     store.save(run.index, &mut records, done, wall.elapsed().as_nanos() as u64)?;
@@ -177,16 +193,20 @@ impl<'a> Sweep<'a> {
             };
             Ok(Some(format!("{}: {said}", pool::name(run))))
         };
+
         pool::conduct_all(&runs, threads, self.show, work, keep).map_err(unwritable(&folder))?;
+
         if let Some((run, error)) = failures.into_iter().min_by_key(|(run, _)| run.index) {
             store.append(&mut failed).map_err(unwritable(&folder))?;
             return Err(SimError::Run { key: run.key, error, folder });
         }
+
         store.finish(&mut manifest, threads as u32, wall.elapsed().as_nanos() as u64).map_err(unwritable(&folder))?;
         Ok(Finished { folder, manifest: manifest.manifest })
     }
 
-    /// Conducts a run. Its records go to a file without a name, which the system removes.
+    /// Executes one run, and returns the file with its records together with its outcome. The file is an unnamed
+    /// temporary file, which the system removes.
     fn conduct(
         &self,
         run: &Run,
@@ -204,10 +224,13 @@ impl<'a> Sweep<'a> {
         if self.schema.minor < PRELUDE_SINCE { Prelude::None } else { Prelude::Idle(self.plan.extensions.idle.get()) }
     }
 
-    /// Returns the longest possible duration of a run in nanoseconds.
+    /// Returns an upper bound on the duration of a run, in nanoseconds. The log reserves this much time for each run,
+    /// so that the timestamps of runs do not overlap.
     fn stretch(&self) -> Result<u64, SimError> {
         let plan = &self.plan.plan;
         let limit = plan.events.limit.get();
+
+        // This computes the time at which the last occurrence of a fault is over.
         let fault = |(fault, options): (&Fault, &FaultOptions)| {
             options.beginnings(fault.at.get()).next_back().unwrap_or_default()
                 + match fault.action() {
@@ -222,18 +245,23 @@ impl<'a> Sweep<'a> {
             (0..).zip(&setting.faults).map(|(index, fault)| (fault, self.plan.fault_options(&setting.name, index)))
         });
         let faults = faults.map(fault).max().unwrap_or_default();
-        // Each event may need the pause, the wait for a node that is awake, and the wait for the last node.
+
+        // Each event may need a random pause of up to one gossip interval, the wait for an awake origin, and the wait
+        // for the last node to receive it.
         let configs = plan.settings.iter().filter_map(|setting| self.plan.protocol(&setting.name).config().ok());
         let pause = configs.map(|config| config.gossip_interval).max().unwrap_or_default();
         let events =
             (pause + 2 * limit).max(plan.events.every.unwrap_or_default().get()).saturating_mul(plan.events.count);
+
+        // After the last fault, a run may wait for nodes to catch up, and then for crashes to be detected.
         let ends = faults + limit + limit.max(Duration::from_secs(60));
         let convergence = plan.cluster.convergence_limit.get();
         let prelude = if let Prelude::Idle(idle) = self.prelude() { convergence + idle } else { Duration::ZERO };
         let forming = convergence + prelude + Duration::from_secs(20);
         let all = forming.saturating_add(events).saturating_add(ends) + Duration::from_secs(60);
+
         let seconds = all.as_secs() + 1;
-        // The analysis refuses greater stamps.
+        // `gossip-analysis` refuses larger timestamps.
         let most = (i64::MAX / 4) as u64 / 1_000_000_000;
         match seconds.checked_mul(self.plan.runs().len() as u64).filter(|whole| *whole < most) {
             Some(_) => Ok(seconds * 1_000_000_000),
@@ -242,6 +270,7 @@ impl<'a> Sweep<'a> {
     }
 }
 
+/// Returns a function that turns an IO error into the error that the log in `folder` cannot be written.
 fn unwritable(folder: &Path) -> impl Fn(io::Error) -> SimError + use<> {
     let path = folder.join(RECORDS);
     move |source| StoreError { path: path.clone(), source }.into()

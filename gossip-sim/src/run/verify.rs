@@ -1,4 +1,5 @@
-//! Checks that a result is complete and unmodified, without running it.
+//! Checks that the result of an experiment is complete and unmodified, without running it again. This is the work of
+//! `gossip-sim verify`. The log and the stored plan file are compared with the *manifest*, the first line of the log.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -34,19 +35,21 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Checks a result folder or a log against its manifest.
+/// Checks a result folder or a log against its manifest, and returns one finding for each check.
 ///
 /// # Errors
-/// If the log cannot be read.
+/// Returns an error if the log cannot be read.
 pub fn verify(result: &Path) -> Result<Vec<Finding>, RerunError> {
     let path = log_of(result);
     let io = |source| RerunError::Io { path: path.clone(), source };
+
     let mut tally = Tally::default();
     let Summary { manifest, truncated, unknown } = visit(&path, &mut tally)?;
     let records = tally.records + unknown;
     let whole = extended_manifest_of(&path)?;
     let runs = whole.runs();
     let (complete, runs) = (runs.iter().filter(|run| tally.complete.contains(&run.index)).count(), runs.len());
+
     let mut findings = vec![
         Finding { good: true, text: format!("schema {}, {records} records, {unknown} unknown", manifest.schema) },
         Finding { good: !truncated, text: format!("the last line is {}", if truncated { "cut off" } else { "whole" }) },
@@ -55,6 +58,7 @@ pub fn verify(result: &Path) -> Result<Vec<Finding>, RerunError> {
         Finding { good: complete == runs, text: format!("{complete} of {runs} runs are complete") },
     ];
     findings.push(compare_plan_file(&path.with_file_name(PLAN), &whole));
+
     if manifest.backend == Backend::Sim {
         findings.push(compare("the records' hash", &hash_of(&path).map_err(io)?.0, manifest.trace_hash.as_ref()));
         findings.push(compare("the record count", &records, manifest.simulation.as_ref().map(|it| &it.records)));
@@ -62,9 +66,11 @@ pub fn verify(result: &Path) -> Result<Vec<Finding>, RerunError> {
         let text = format!("backend {} stores no hash, so edited records cannot be detected", manifest.backend);
         findings.push(Finding { good: true, text });
     }
+
     Ok(findings)
 }
 
+/// Compares a value that was `found` in the result with the value `stated` in the manifest.
 fn compare<T: PartialEq + fmt::Display>(what: &str, found: &T, stated: Option<&T>) -> Finding {
     let text = match stated {
         Some(stated) if stated == found => format!("{what} is {found}"),
@@ -74,6 +80,7 @@ fn compare<T: PartialEq + fmt::Display>(what: &str, found: &T, stated: Option<&T
     Finding { good: stated == Some(found), text }
 }
 
+/// Compares the plan file of a result with the plan in its manifest. A missing or empty file is not a failure.
 fn compare_plan_file(path: &Path, manifest: &ExtendedManifest) -> Finding {
     let (good, verdict) = if path.metadata().is_ok_and(|file| file.len() > 0) {
         match is_same_plan(path, manifest) {
@@ -87,6 +94,7 @@ fn compare_plan_file(path: &Path, manifest: &ExtendedManifest) -> Finding {
     Finding { good, text: format!("{PLAN} {verdict}") }
 }
 
+/// Returns true if the plan file at `path` describes the same experiment as the manifest.
 fn is_same_plan(path: &Path, whole: &ExtendedManifest) -> Result<bool, String> {
     let text = event_log::file::read_to_string(path).map_err(|error| error.to_string())?;
     let ExtendedPlan { mut plan, mut extensions, .. } =
@@ -94,11 +102,14 @@ fn is_same_plan(path: &Path, whole: &ExtendedManifest) -> Result<bool, String> {
     let manifest = &whole.manifest;
     let (question, retired) = split_question(&manifest.plan);
     let stated = Plan { question: question.to_owned(), ..manifest.plan.clone() };
-    // Flags override these.
+
+    // Command-line flags can override these values, so the manifest may differ from the file.
     extensions.place = whole.extensions.place;
     plan.seed = stated.seed;
     plan.record.inputs |= stated.record.inputs;
-    // The manifest has the contents of a latency file, and the file is not part of the result.
+
+    // Where the plan names a file of latencies, the manifest has that file's contents. The file is not part of the
+    // result, so the manifest's values are taken as they are.
     let settings = plan.settings.iter_mut().zip(&stated.settings).map(|(own, it)| (&mut own.network, &it.network));
     for pair in settings.chain([(&mut plan.network, &stated.network)]) {
         if let (Some(own), Some(stated)) = pair
@@ -107,13 +118,16 @@ fn is_same_plan(path: &Path, whole: &ExtendedManifest) -> Result<bool, String> {
             own.latency.clone_from(&stated.latency);
         }
     }
+
+    // Keys that this version has removed are not part of the parsed plans, so they are compared separately.
     let removed = |setting: Retired| setting.is_removed.then(|| setting.to_string());
     let own: BTreeSet<String> = compat::plan::retired(&text).into_iter().filter_map(|(_, it)| removed(it)).collect();
     let same_extensions = effects(&ExtendedPlan::new(plan.clone(), extensions)) == effects(&whole.plan());
     Ok(plan == stated && same_extensions && own == retired.into_iter().filter_map(removed).collect())
 }
 
-/// Returns what the extensions of a plan do. A missing entry of a setting has the same effect as an empty one.
+/// Returns a comparable summary of what the extensions of a plan do. The extensions themselves cannot be compared,
+/// because a setting without an entry behaves like a setting with an empty one.
 fn effects(plan: &ExtendedPlan) -> impl PartialEq + use<> {
     let of = |Setting { name, .. }: &Setting| {
         let program = plan.program(name).map(|program| (program.to_vec(), plan.topology(name).to_string()));
@@ -129,6 +143,7 @@ fn effects(plan: &ExtendedPlan) -> impl PartialEq + use<> {
     )
 }
 
+/// Returns true if the latency, or that of any pair of regions, is to be read from a file.
 fn names_a_file(latency: &Latency) -> bool {
     match latency {
         Latency::Regions(regions) => regions.between.iter().flatten().any(names_a_file),
@@ -136,6 +151,7 @@ fn names_a_file(latency: &Latency) -> bool {
     }
 }
 
+/// Counts the records of a log, and collects the indices of its complete runs.
 #[derive(Default)]
 struct Tally {
     records: u64,

@@ -1,4 +1,8 @@
-//! The API of the agent, with what the laboratory adds to it: notes and faults.
+//! Serves the agent's HTTP API to the application that runs beside a node of an experiment.
+//!
+//! Two routes are added for the laboratory. `/api/notes` writes a note into the experiment's records. `/api/faults`
+//! applies loss or delay to the node, or requests an *outage*: a sleep, a leave or a crash. The *master* is the program
+//! that conducts the experiment and collects the records.
 
 use std::path::Path;
 
@@ -19,14 +23,16 @@ use crate::node::now;
 
 pub(crate) use gossip_node::http::Server;
 
-/// Longest text of a note, bytes.
+/// The maximum length of a note, in bytes.
 const NOTE_MAX: usize = 256;
 
-/// Ids of the application's faults. Those of a plan count from 0.
+/// The ids of the faults that the application starts. They count down from the top, because the ids of the plan's
+/// faults count up from 0.
 const LOSS: u32 = u32::MAX;
 const DELAY: u32 = u32::MAX - 1;
 const SLEEP: u32 = u32::MAX - 2;
 
+/// The state that the handlers share.
 type Node = State<(Agent, Laboratory, Master)>;
 
 /// Serves the API at `socket`.
@@ -46,23 +52,27 @@ struct Note {
     text: String,
 }
 
+/// Handles `POST /api/notes`: adds the application's note to the node's records.
 async fn note(State((_, laboratory, _)): Node, Body(Note { text }): Body<Note>) -> Result<StatusCode, Problem> {
     if text.len() > NOTE_MAX {
         let detail = format!("{} bytes are more than {NOTE_MAX}: write the rest to the standard output", text.len());
         return Err(Problem::new(413, "note too long", detail).at("text"));
     }
+
     if !laboratory.lock().note(now(), text) {
         return Err(Problem::new(429, "no room", "too many records wait for the master: note less"));
     }
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Faults of the datagrams that the node sends, or one outage of the node.
+/// The body of `POST /api/faults`. It asks either for loss or delay of the datagrams that the node sends, or for
+/// exactly one outage.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Faults {
     loss: Option<Probability>,
     delay: Option<Span>,
+    /// The time after which the loss and the delay end. Without it, they last until they are removed.
     duration: Option<Span>,
     sleep: Option<Span>,
     #[serde(default)]
@@ -72,11 +82,14 @@ struct Faults {
 }
 
 impl Faults {
+    /// Returns the requested outage, or `None` if there is none. Fails if an outage is combined with anything else, or
+    /// if a sleep has no length.
     fn outage(&self) -> Result<Option<Outage>, Problem> {
         let all =
             [self.sleep.map(Outage::Sleep), self.leave.then_some(Outage::Leave), self.crash.then_some(Outage::Crash)];
         let mut outages = all.into_iter().flatten();
         let Some(outage) = outages.next() else { return Ok(None) };
+
         if outages.next().is_some() || self.loss.is_some() || self.delay.is_some() || self.duration.is_some() {
             let detail = r#"sleep, leave and crash each stand alone, as in {"sleep": "3s"}: send separate requests"#;
             return Err(Problem::new(400, "not valid", detail));
@@ -84,11 +97,13 @@ impl Faults {
         if self.sleep.is_some_and(|duration| duration.get().is_zero()) {
             return Err(Problem::new(400, "not valid", "a sleep of 0s does nothing").at("sleep"));
         }
+
         Ok(Some(outage))
     }
 }
 
-/// Passes an outage on to the master, which must expect it. A node without a master begins it at once.
+/// Asks the master for an outage, because the master must know of it in advance. A node without a master begins the
+/// outage at once.
 async fn request(agent: &Agent, laboratory: Laboratory, master: Master, outage: Outage) -> Result<StatusCode, Problem> {
     match master {
         Some(master) => master
@@ -99,10 +114,12 @@ async fn request(agent: &Agent, laboratory: Laboratory, master: Master, outage: 
     Ok(StatusCode::ACCEPTED)
 }
 
+/// Handles `POST /api/faults`: starts the requested loss and delay, or requests an outage.
 async fn impair(State((agent, laboratory, master)): Node, Body(faults): Body<Faults>) -> Result<StatusCode, Problem> {
     if let Some(outage) = faults.outage()? {
         return request(&agent, laboratory, master, outage).await;
     }
+
     let direction = Direction::Out;
     let loss = faults.loss.map(|probability| (LOSS, Impairment::Loss(Loss { probability, direction })));
     let (jitter, distribution) = (Span::default(), Distribution::Fixed);
@@ -113,6 +130,7 @@ async fn impair(State((agent, laboratory, master)): Node, Body(faults): Body<Fau
             r#"name a loss or a delay, as in {"loss": 0.3, "delay": "20ms"}, or one of sleep, leave and crash"#;
         return Err(Problem::new(400, "not valid", detail));
     }
+
     let start = move |_: &mut _| {
         let (mut inside, now) = (laboratory.lock(), now());
         for (fault, impairment) in impairments {
@@ -126,6 +144,7 @@ async fn impair(State((agent, laboratory, master)): Node, Body(faults): Body<Fau
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// Handles `DELETE /api/faults`: ends the loss and the delay that the application has started.
 async fn heal(State((agent, laboratory, _)): Node) -> Result<StatusCode, Problem> {
     agent.with(move |_| [LOSS, DELAY].map(|fault| laboratory.lock().end_fault(now(), fault))).await?;
     Ok(StatusCode::NO_CONTENT)

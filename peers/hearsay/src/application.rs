@@ -1,4 +1,5 @@
-//! The application of a node: a program beside the agent, which uses the agent's API as it would in production.
+//! Starts and supervises the *application* of a node in an experiment: a user's program that runs beside the gossip
+//! agent, and uses the agent's API as it would in production.
 
 use std::ffi::OsString;
 use std::fmt::Display;
@@ -19,27 +20,33 @@ use tracing::info;
 use crate::laboratory::Laboratory;
 use crate::node::NodeError;
 
-/// Waits until the agent has ended for any reason, which closes the input. Then removes the folder of the API's socket,
-/// if there is one, and kills the process group of the application, to which this script belongs.
+/// The shell script of the *guard*, a helper process that cleans up however the agent's process ends.
+///
+/// The script waits until its standard input is closed, which happens when the agent ends. It then removes the folder
+/// of the API's socket, if there is one, and kills its own process group, which includes the application.
 const GUARD: &str = r#"read -r _; rm -rf -- "$@"; kill -KILL 0"#;
 
-/// Variable with the name of the node in the plan. Variables that begin with `HEARSAY_` are settings of `hearsay`.
+/// The environment variable that gives the application the node's name in the experiment's plan. It lacks the prefix
+/// `HEARSAY_`, because variables with that prefix are settings of `hearsay`.
 pub(crate) const NODE_VARIABLE: &str = "LAB_NODE";
 
-/// The reports to the master, if there is one.
+/// The channel for reports to the master, which conducts the experiment. `None` if the node has no master.
 pub(crate) type Master = Option<mpsc::Sender<ExtendedReport>>;
 
 /// A running application. It is killed when this is dropped, and when the agent's process ends.
 #[derive(Debug)]
 pub(crate) struct Application {
     name: String,
+    /// The application's process. `None` once it has exited successfully.
     program: Option<Child>,
+    /// The guard process. Dropping it closes its standard input, which makes it kill the application.
     _guard: Option<Child>,
     _api: api::Server,
 }
 
 impl Application {
-    /// Serves the API and starts the application.
+    /// Serves the API on a private Unix socket, and starts `command` as the application. Returns `None` if `command` is
+    /// empty.
     pub(crate) async fn start(
         agent: &Agent,
         laboratory: &Laboratory,
@@ -49,13 +56,17 @@ impl Application {
     ) -> Result<Option<Self>, NodeError> {
         let Some((program, arguments)) = command.split_first() else { return Ok(None) };
         let name = program.to_string_lossy().into_owned();
-        // The number of this life is random, so nobody else has a folder of this name.
+
+        // `life` is a random number that identifies this start of the node, so no other process uses a folder of this
+        // name.
         let folder = std::env::temp_dir().join(format!("hearsay-{:016x}", laboratory.lock().life));
         let guard = guard(Some(&folder)).map_err(|error| failed("sh", error))?;
         let made = DirBuilder::new().mode(0o700).create(&folder);
         made.map_err(|error| failed(&name, format_args!("{}: {error}: set TMPDIR", folder.display())))?;
+
         let socket = folder.join("agent.sock");
         let api = api::serve(agent, laboratory, master, &socket).await.map_err(|error| failed(&name, error))?;
+
         let mut command = Command::new(program);
         command
             .args(arguments)
@@ -66,25 +77,28 @@ impl Application {
         let program = join_group(&mut command, guard.as_ref()).spawn().map_err(|error| {
             failed(&name, format_args!("it cannot be started: {}", crate::start_failure::explain(program, &error)))
         })?;
+
         info!(application = name, "started");
         Ok(Some(Self { name, program: Some(program), _guard: guard, _api: api }))
     }
 }
 
-/// Starts the process that runs [`GUARD`], if one is needed.
+/// Starts the process that runs [`GUARD`], in a new process group. Returns `None` if no guard is needed.
 pub(crate) fn guard(folder: Option<&Path>) -> io::Result<Option<Child>> {
     let mut guard = Command::new("sh");
     guard.args(["-c", GUARD, "guard"]).args(folder).env_remove(token::VARIABLE).stdin(Stdio::piped()).process_group(0);
-    // A container ends with its process 1, and its image may have no shell.
+    // Process 1 of a container needs no guard, because the whole container ends with it. Its image may not even have a
+    // shell.
     (std::process::id() != 1).then(|| guard.spawn()).transpose()
 }
 
-/// Puts a command into the process group of a guard.
+/// Makes a command run in the guard's process group, or in a new group if there is no guard.
 pub(crate) fn join_group<'a>(command: &'a mut Command, guard: Option<&Child>) -> &'a mut Command {
     command.process_group(guard.and_then(Child::id).map_or(0, u32::cast_signed))
 }
 
-/// Waits until the application fails. One that ends without an error has done its work.
+/// Waits until the application fails, and returns the error. It never returns if there is no application, or if the
+/// application exits successfully, since it has then done its work.
 pub(crate) async fn failure(application: &mut Option<Application>) -> NodeError {
     if let Some(Application { name, program, .. }) = application
         && let Some(running) = program

@@ -1,28 +1,30 @@
-//! The clock that the core sees. It is the clock of the records, unless a test holds it.
+//! The clock that the protocol (`gossip-core`) sees in a node of an experiment. It shows the same time as the node's
+//! records, unless a test *holds* (freezes) it to imitate a suspended machine.
 
 use std::time::Duration;
 
 use gossip_core::Instant;
 
-/// Clock of the core. Like the clock of a suspended machine, it stands still while it is held, and is behind
-/// afterwards.
+/// The protocol's clock. Like the clock of a suspended machine, it stands still while it is held, and lags behind the
+/// real time afterwards.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct CoreClock {
-    /// Time at which it goes on, and the time that it shows until then.
+    /// The real time at which the hold ends, and the time that the clock shows until then.
     held: (Duration, Duration),
-    /// Duration by which it is behind from then on.
+    /// The total time by which the clock lags behind once the hold has ended.
     behind: Duration,
 }
 
 impl CoreClock {
-    /// Holds the clock for `duration` from `now` on, or for longer if it is held already.
+    /// Holds the clock for `duration`, starting at `now`. If the clock is already held, the hold is extended by
+    /// `duration`.
     pub(crate) fn hold(&mut self, now: Instant, duration: Duration) {
         let shown = self.at(now).since(Instant::ZERO);
         self.held = (now.since(Instant::ZERO).max(self.held.0) + duration, shown);
         self.behind += duration;
     }
 
-    /// Returns the time that it shows at `now`.
+    /// Returns the time that the clock shows at the real time `now`.
     pub(crate) fn at(&self, now: Instant) -> Instant {
         let now = now.since(Instant::ZERO);
         let (until, shown) = self.held;
@@ -39,9 +41,11 @@ mod tests {
         let (at, seconds) = (Instant::from_millis, Duration::from_secs);
         let mut clock = CoreClock::default();
         assert_eq!(clock.at(at(7_000)), at(7_000));
+
         clock.hold(at(10_000), seconds(3));
         let shown = |clock: &CoreClock| [10_000, 12_999, 13_000, 14_000].map(|now| clock.at(at(now)));
         assert_eq!(shown(&clock), [10_000, 10_000, 10_000, 11_000].map(at));
+
         clock.hold(at(12_000), seconds(1));
         assert_eq!(shown(&clock), [10_000; 4].map(at), "it is held until 14 s");
         assert_eq!(clock.at(at(15_000)), at(11_000));

@@ -1,4 +1,5 @@
-//! The faults of a node: every datagram passes the fault models in both directions, and may be lost or wait.
+//! Injects network faults into a real node of an experiment. Every incoming and outgoing datagram passes through the
+//! fault models of the crate `netem`, which may drop or delay it. Delayed datagrams are queued here until they are due.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use gossip_node::Way;
 use netem::spec::Direction;
 use netem::{BandwidthCounts, Endpoint, Fate, Fault, Netem, Shaper};
 
-/// Most delayed datagrams in each direction.
+/// The maximum number of delayed datagrams in each direction.
 const HELD_MAX: usize = 1 << 16;
 
 /// The fault models, and the datagrams that they delay.
@@ -23,7 +24,7 @@ pub struct Faults {
 }
 
 impl Faults {
-    /// Returns models without a fault for the node at `local`.
+    /// Creates the fault models for the node at `local`, with no active fault.
     #[must_use]
     pub fn new(seed: u64, local: SocketAddr) -> Self {
         Self {
@@ -33,17 +34,19 @@ impl Faults {
         }
     }
 
-    /// Decides the fate of a datagram. Returns true if it does not go on at once.
+    /// Decides the fate of a datagram. Returns true if it is dropped or delayed, and false if the caller is to pass it
+    /// on at once.
     pub fn intercept(&mut self, at: Instant, way: Way, peer: SocketAddr, bytes: &[u8]) -> bool {
         let (direction, held) = match way {
             Way::In => (Direction::In, &mut self.held_in),
             Way::Out => (Direction::Out, &mut self.held_out),
         };
+
         let at = since_origin(at);
         match self.netem.judge(at, direction, endpoint(peer), bytes.len()) {
             Fate::Deliver { delay } if delay.is_zero() => false,
             Fate::Deliver { delay } => {
-                // If the queue is full, it counts the datagram as dropped.
+                // The error can be ignored: a full queue counts the datagram as dropped.
                 let _ = held.push(at, at + delay, (peer, Bytes::copy_from_slice(bytes)));
                 true
             }
@@ -51,7 +54,7 @@ impl Faults {
         }
     }
 
-    /// Returns a datagram whose delay is over.
+    /// Returns the next datagram whose delay is over, with its direction and its peer.
     pub fn release(&mut self, at: Instant) -> Option<(Way, SocketAddr, Bytes)> {
         let at = since_origin(at);
         if let Some((_, (to, bytes))) = self.held_out.pop_due(at) {
@@ -61,7 +64,7 @@ impl Faults {
         Some((Way::In, from, bytes))
     }
 
-    /// Returns the time of the next end of a delay or of a fault.
+    /// Returns the next time at which a delayed datagram is due or a fault ends.
     #[must_use]
     pub fn next_due(&self) -> Option<Instant> {
         let due = [self.held_out.next_due(), self.held_in.next_due(), self.netem.next_end()];
@@ -82,7 +85,7 @@ impl Faults {
         self.netem.bandwidth_counts()
     }
 
-    /// Ends a fault at a time, unless it ends before.
+    /// Schedules fault `id` to end at the time `at`, unless it ends earlier by itself.
     pub fn end_at(&mut self, at: Instant, id: u32) {
         self.netem.end_at(id, since_origin(at));
     }
@@ -92,7 +95,7 @@ impl Faults {
         self.netem.heal();
     }
 
-    /// Returns the id of a fault that ended by itself.
+    /// Returns the id of the next fault that has ended by itself, if there is one.
     pub fn poll_ended(&mut self, at: Instant) -> Option<u32> {
         self.netem.poll_ended(since_origin(at))
     }
@@ -108,7 +111,8 @@ impl Faults {
     }
 }
 
-/// Returns the index of a node for the fault models: its address as a number, so that all nodes use the same one.
+/// Returns the number by which the fault models identify a node. It is derived from the node's address, so that all
+/// nodes agree on it.
 fn endpoint(addr: SocketAddr) -> Endpoint {
     Endpoint(match addr {
         SocketAddr::V4(addr) => u64::from(addr.ip().to_bits()) << 16 | u64::from(addr.port()),
@@ -116,7 +120,7 @@ fn endpoint(addr: SocketAddr) -> Endpoint {
     })
 }
 
-/// Returns the fault for an order.
+/// Converts a fault from an order of the experiment's master to the form that `netem` takes.
 fn model(impairment: Impairment) -> netem::Impairment {
     match impairment {
         Impairment::Loss(loss) => netem::Impairment::Loss(loss),
@@ -129,6 +133,7 @@ fn model(impairment: Impairment) -> netem::Impairment {
     }
 }
 
+/// Converts an instant to the time since the clock's origin, in which `netem` counts.
 fn since_origin(at: Instant) -> Duration {
     at.since(Instant::ZERO)
 }
@@ -148,7 +153,9 @@ mod tests {
         let mut faults = Faults::new(2, "127.0.0.1:7400".parse().unwrap());
         let at = Instant::from_millis;
         faults.impair(at(1), 0, Impairment::DropNext(DropNext { count: 1, direction: Direction::In }));
+
         let taken = [1, 2, 3].map(|ms| faults.intercept(at(ms), Way::In, peer(), b"x"));
+
         assert_eq!(taken, [true, false, false]);
         assert_eq!((faults.counts().next_dropped, faults.counts().judged_in), (1, 3));
         assert_eq!(faults.poll_ended(at(4)), Some(0));
@@ -161,6 +168,7 @@ mod tests {
         let delay = Delay { mean, jitter, distribution: Distribution::Fixed, direction: Direction::Out };
         let at = Instant::from_millis;
         faults.impair(at(1), 0, Impairment::Delay(delay));
+
         assert!(faults.intercept(at(10), Way::Out, peer(), b"late"));
         assert_eq!((faults.release(at(29)), faults.next_due()), (None, Some(at(30))));
         assert_eq!(faults.release(at(30)), Some((Way::Out, peer(), Bytes::from("late"))));

@@ -1,4 +1,5 @@
-//! The flags of a node: those of every agent, and those of the laboratory.
+//! Parses the command line of a node in an experiment. It has a flag for each setting of the gossip agent, and the
+//! additional flags of the laboratory, such as the address of the master that conducts the experiment.
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
@@ -41,22 +42,23 @@ pub struct Laboratory {
 pub struct Flags {
     /// Name of the node in logs and records.
     pub name: String,
-    /// Its gossip address.
+    /// The node's gossip address.
     pub bind: SocketAddr,
-    /// Configuration of the agent. It has no name: in the metadata it would cost bytes that a simulated node of the
-    /// same plan does not send.
+    /// The configuration of the agent. Its name is unset, because the agent would gossip the name in its metadata, and
+    /// so send bytes that a simulated node of the same plan does not send.
     pub config: Config,
     /// The flags of the laboratory.
     pub laboratory: Laboratory,
 }
 
 impl Flags {
-    /// Reads the flags of this process. Explains an error, and ends the process.
+    /// Parses the command line of this process. On an error it prints an explanation and exits.
     #[must_use]
     pub fn parse(program: &'static str) -> Self {
         Self::read(program, std::env::args_os()).unwrap_or_else(|error| error.exit())
     }
 
+    /// Parses `arguments`, the first of which is the program's name.
     pub(crate) fn read(
         program: &'static str,
         arguments: impl IntoIterator<Item = OsString>,
@@ -68,6 +70,7 @@ impl Flags {
 
     fn from_matches(command: &mut Command, matches: &ArgMatches) -> Result<Self, clap::Error> {
         let mut wrong = |text: String| command.error(ErrorKind::ValueValidation, text);
+
         let mut config = Config::default();
         for key in Config::KEYS {
             let Some(text) = matches.get_one::<String>(key.name) else { continue };
@@ -77,24 +80,30 @@ impl Flags {
                 config.set(key.name, text).map_err(|error| wrong(format!("--{error}")))?;
             }
         }
-        // An agent sets these values over the preset. A simulated node of the same plan has those of the preset.
+
+        // An agent would override the preset with its own defaults for these three values. They are pinned here, so
+        // that the node behaves like a simulated node of the same plan, which uses the preset's values.
         let exact = config.protocol.config().map_err(|error| wrong(format!("--protocol: {error}")))?;
         config.protocol.name_index = Some(exact.name_index);
         config.protocol.coordinates_max = Some(exact.coordinates_max as u32);
         config.protocol.tombstone_lifetime = Some(exact.tombstone_lifetime);
+
         let bind = config.bind.as_deref().and_then(|text| text.parse::<SocketAddr>().ok());
         let bind = bind.filter(|bind| bind.port() != 0 && !bind.ip().is_unspecified());
         let bind =
             bind.ok_or_else(|| wrong("--bind IP:PORT is required: other nodes reach this node at it".to_owned()))?;
+
         let name = config.name.take().unwrap_or_else(|| bind.to_string());
         if name.is_empty() || name.contains(char::is_control) {
             return Err(wrong(format!("--name: {name:?} must be printable")));
         }
+
         let laboratory = Laboratory::from_arg_matches(matches)?;
         Ok(Self { name, bind, config, laboratory })
     }
 }
 
+/// Builds the parser, with a flag for each setting of the agent and with the laboratory's flags.
 fn command(program: &'static str) -> Command {
     let mut command = Command::new(program).version(env!("CARGO_PKG_VERSION")).about("Runs a node of an experiment");
     for key in Config::KEYS {
@@ -106,12 +115,13 @@ fn command(program: &'static str) -> Command {
 /// The flags that only `hearsay-node` has.
 #[derive(Debug, Default)]
 pub(crate) struct Mode {
-    /// Token of the network's orders that the node shall obey.
+    /// Set by `--obey network`: the secret with which orders that arrive as datagrams must be authenticated.
     pub(crate) obey: Option<Token>,
+    /// True with `--maelstrom`: the node is an adapter for another program instead of an agent.
     pub(crate) is_maelstrom: bool,
 }
 
-/// Reads the flags of a program that also has those of [`Mode`].
+/// Parses the command line of a program that also accepts the flags of [`Mode`].
 pub(crate) fn read_with_mode(
     program: &'static str,
     arguments: impl IntoIterator<Item = OsString>,
@@ -121,9 +131,11 @@ pub(crate) fn read_with_mode(
     let help = "Run no agent, but the program after --, which is a node for Maelstrom's broadcast workload";
     let maelstrom = Arg::new("maelstrom").long("maelstrom").action(ArgAction::SetTrue).help(help);
     let mut command = command(program).arg(obey).arg(maelstrom);
+
     let matches = command.try_get_matches_from_mut(arguments)?;
     let flags = Flags::from_matches(&mut command, &matches)?;
     let is_maelstrom = matches.get_flag("maelstrom");
+
     if !matches.contains_id("obey") {
         return Ok((flags, Mode { obey: None, is_maelstrom }));
     }

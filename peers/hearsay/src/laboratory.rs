@@ -1,4 +1,8 @@
-//! The hook of a node: records, faults, and the recording of all inputs.
+//! The hook that instruments the gossip agent of a node in an experiment.
+//!
+//! It turns the agent's events into *records* for the master, which conducts the experiment, and passes every datagram
+//! through the fault models. On request it also writes a *recording* of all inputs, from which the node can be
+//! replayed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -25,44 +29,48 @@ use crate::recording::RecordingFile;
 use crate::records::{RECORDS_MAX, Recorder};
 use crate::traffic::Responder;
 
-/// Exit code of a node that crashes on an order. Shells report the same after SIGKILL.
+/// The exit code of a node that was ordered to crash. Shells report the same code for a process killed by SIGKILL.
 const CRASHED: i32 = 137;
 
-/// Access to the laboratory of a node, for its agent and for those that carry out orders.
+/// A shared handle to a node's instrumentation. The agent uses it as its hook, and the code that carries out orders
+/// holds clones of it.
 #[derive(Debug, Clone)]
 pub struct Laboratory(Arc<Mutex<Inside>>);
 
-/// Everything that the laboratory knows of a node.
+/// The state behind a `Laboratory` handle.
 #[derive(Debug)]
 pub struct Inside {
     /// Records that the master does not have yet.
     pub records: Recorder,
-    /// Number of this life of the node.
+    /// The number that identifies this *life* of the node, which lasts from one start to the exit or crash.
     pub life: u64,
-    /// Index and length of the event that is being started.
+    /// The index and the payload length of the event that the master has ordered, while that event is being started.
     pub starting: Option<(u32, u32)>,
     faults: Faults,
+    /// The ids of the active faults.
     active: BTreeSet<u32>,
-    /// Clock of the protocol. The records have the real time.
+    /// The clock that the protocol sees, which can be held. Records carry the real time instead.
     clock: CoreClock,
+    /// The real time when it was last read. New records get this timestamp.
     now: Instant,
     recording: Option<RecordingFile>,
-    /// Set if the node carries out the orders of the network.
+    /// Set if the node accepts orders that arrive as datagrams (`--obey network`).
     pub(crate) obedience: Option<Obedience>,
-    /// Notified when the node shall leave.
+    /// Notified when the node is to leave the cluster.
     pub(crate) leave: Arc<Notify>,
-    /// Set while the node has application traffic.
+    /// Set while the plan's application traffic runs, so that requests of other nodes get their responses.
     pub(crate) responder: Option<Responder>,
 }
 
 impl Laboratory {
-    /// Makes the laboratory of a node that has not started.
+    /// Creates the instrumentation for a node that has not started yet.
     #[must_use]
     pub fn new(faults: Faults, recording: Option<RecordingFile>) -> Self {
         let records = Recorder::default();
         let is_recorded = recording.is_some();
         let (clock, now, active) = (CoreClock::default(), Instant::ZERO, BTreeSet::new());
         let (obedience, leave) = (None, Arc::default());
+
         let inside = Inside {
             records,
             life: 0,
@@ -76,6 +84,7 @@ impl Laboratory {
             leave,
             responder: None,
         };
+
         let laboratory = Self(Arc::new(Mutex::new(inside)));
         if is_recorded {
             laboratory.write_at_panic();
@@ -87,8 +96,10 @@ impl Laboratory {
     fn write_at_panic(&self) {
         let inside = Arc::downgrade(&self.0);
         let before = std::panic::take_hook();
+
         std::panic::set_hook(Box::new(move |panic| {
-            // If it is locked, the laboratory itself caused the panic.
+            // If the state is locked, the panic came from the laboratory's own code, and waiting for the lock would
+            // deadlock.
             if let Some(inside) = inside.upgrade()
                 && let Ok(mut inside) = inside.try_lock()
                 && let Some(recording) = &mut inside.recording
@@ -99,7 +110,7 @@ impl Laboratory {
         }));
     }
 
-    /// Locks it. The agent waits meanwhile.
+    /// Locks the state. The agent blocks on its next call of the hook until the guard is dropped.
     pub fn lock(&self) -> MutexGuard<'_, Inside> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -115,6 +126,7 @@ impl Hook for Laboratory {
         if let Some(recording) = inside.recording.as_mut().filter(|_| way == Way::Out) {
             recording.transmit(peer, bytes);
         }
+
         (way == Way::In && inside.obey(bytes)) || inside.faults.intercept(at, way, peer, bytes)
     }
 
@@ -136,10 +148,12 @@ impl Hook for Laboratory {
 }
 
 impl Inside {
+    /// Adds a step of the agent's driver to the recording, and writes the records that follow from it.
     fn observe(&mut self, at: Instant, step: Step<'_>) {
         if let Some(recording) = &mut self.recording {
             recording.observe(at, &step);
         }
+
         match step {
             Step::Start { setup, receive_buffer, .. } => {
                 self.life = setup.life;
@@ -148,6 +162,7 @@ impl Inside {
                     RecordBody::NodeStarted { addr: setup.local, version, receive_buffer_bytes: receive_buffer };
                 self.record(started);
             }
+
             Step::Result(Ok(Outcome::Started(id))) => {
                 if let Some((index, payload_bytes)) = self.starting.take() {
                     let event = EventKey::new(id.origin, id.sequence);
@@ -155,15 +170,19 @@ impl Inside {
                     self.record(RecordBody::EventStarted { event, index, payload_bytes });
                 }
             }
+
             Step::Event(Event::Message { from, payload }) => {
                 if let Some((traffic, responses)) = &self.responder
                     && let Some(response) = traffic.response(payload)
                 {
+                    // If the queue is full, the request gets no response.
                     let _ = responses.try_send((*from, response));
                 }
             }
+
             Step::Event(event) => {
-                // The application's own events have a name. Those of the master have none.
+                // Only the events that the master has ordered are recorded. The first byte of a payload is the length
+                // of the event's name: the application's own events have a name, and the master's have none.
                 let is_own =
                     matches!(event, Event::UserEvent { payload, .. } if payload.first().is_some_and(|&len| len > 0));
                 if let Some(what) = of_event(event).filter(|_| !is_own) {
@@ -171,6 +190,7 @@ impl Inside {
                 }
                 log(self.now, event);
             }
+
             Step::End { counters } => {
                 self.record(RecordBody::NodeStopped);
                 self.record_counts(counters, true);
@@ -179,15 +199,19 @@ impl Inside {
         }
     }
 
+    /// Records the end of faults that have expired, flushes the recording if that is due, and returns the next delayed
+    /// datagram that is due.
     fn release(&mut self, at: Instant) -> Option<(Way, SocketAddr, Bytes)> {
         while let Some(fault) = self.faults.poll_ended(at) {
             self.active.remove(&fault);
             self.record(RecordBody::FaultApplied { fault, active: false });
             info!(fault, "a fault ended");
         }
+
         if let Some(recording) = &mut self.recording {
             recording.flush(at);
         }
+
         self.faults.release(at)
     }
 
@@ -203,26 +227,27 @@ impl Inside {
         self.start_fault(now, fault, &Fault::new(Effect::Loss(loss, Some(burst))));
     }
 
-    /// Starts any fault now.
+    /// Starts a fault of any kind now, including those that an `Impairment` cannot describe.
     pub(crate) fn start_fault(&mut self, now: Instant, fault: u32, model: &Fault<SocketAddr>) {
         self.now = now;
         self.faults.start(self.clock.at(now), fault, model);
         self.record_start(fault);
     }
 
-    /// Carries out a datagram if it is an order of the network. Returns true if it is one.
+    /// Carries out the order in a datagram, if it contains a valid one. Returns true in that case, so that the agent
+    /// does not get the datagram.
     fn obey(&mut self, datagram: &[u8]) -> bool {
         let order = self.obedience.as_mut().and_then(|obedience| obedience.accept(self.life, datagram));
         order.map(|order| self.suffer(self.now, order.fault, order.outage)).is_some()
     }
 
-    /// Begins an outage now. After a crash it does not return.
+    /// Begins an outage now: the node sleeps, leaves or crashes. For a crash, the process exits here.
     pub(crate) fn suffer(&mut self, now: Instant, fault: u32, outage: Outage) {
         info!(?outage, "outage");
         match outage {
             Outage::Sleep(duration) => self.impair(now, fault, Impairment::Sleep(Sleep { duration })),
             Outage::Leave => self.leave.notify_one(),
-            // Process 1 of a container cannot send SIGKILL to itself.
+            // The node exits instead of killing itself, because process 1 of a container cannot send SIGKILL to itself.
             Outage::Crash => std::process::exit(CRASHED),
             _ => {}
         }
@@ -234,13 +259,13 @@ impl Inside {
         info!(fault, "a fault started");
     }
 
-    /// Ends a fault at a time, unless it ends before.
+    /// Schedules a fault to end at the time `at`, unless it ends earlier by itself.
     pub fn end_fault(&mut self, at: Instant, fault: u32) {
         self.faults.end_at(self.clock.at(at), fault);
     }
 
-    /// Records a note of the application. Returns false if too many records wait, since those of the agent need room
-    /// as well.
+    /// Records a note of the application. Returns false, and drops the note, if the queue of records is a quarter full,
+    /// because the agent's own records need room as well.
     pub fn note(&mut self, now: Instant, text: String) -> bool {
         let has_room = self.records.waiting() < RECORDS_MAX / 4;
         if has_room {
@@ -260,26 +285,30 @@ impl Inside {
         }
     }
 
-    /// Holds the clock of the protocol from now on.
+    /// Freezes the protocol's clock for `duration`, starting now.
     pub fn hold_clock(&mut self, now: Instant, duration: Duration) {
         self.clock.hold(now, duration);
     }
 
-    /// Records the present cumulative counts at `now`.
+    /// Records the node's cumulative traffic and counters, with the timestamp `now`.
     pub fn collect(&mut self, now: Instant, counters: &Counters) {
         self.now = now;
         self.record_counts(counters, true);
     }
 
-    /// Same as [`Self::collect`], without the time and memory of this process, which is not the one that is studied.
+    /// Does the same as [`Self::collect`], but omits the processor time and memory of this process. An adapter uses it,
+    /// because the program under study runs in another process.
     pub(crate) fn collect_without_process(&mut self, now: Instant, counters: &Counters) {
         self.now = now;
         self.record_counts(counters, false);
     }
 
+    /// Writes three records: the traffic, the counts of the fault models, and all other counters that are not zero.
+    /// `with_process` adds the processor time and memory of this process.
     fn record_counts(&mut self, counters: &Counters, with_process: bool) {
         let all = counters.iter().map(|(&name, &count)| (name, count)).chain(self.faults.bandwidth_counts().named());
         let mut named: BTreeMap<String, u64> = all.map(|(name, count)| (name.to_owned(), count)).collect();
+
         let mut take = |name| named.remove(name).unwrap_or(0);
         let traffic = RecordBody::Traffic {
             datagrams_sent: take("datagrams_sent"),
@@ -291,14 +320,16 @@ impl Inside {
             resident_bytes: with_process.then(resident_bytes),
         };
         self.record(traffic);
+
         self.record(RecordBody::Faults(self.faults.counts()));
+
         named.insert("records_refused".to_owned(), self.records.refused());
         named.retain(|_, count| *count > 0);
         self.record(RecordBody::Counters { counts: named });
     }
 
-    /// Adds a record with the real time at which the driver last looked at the clock: when it read a datagram, or
-    /// before it ran an order.
+    /// Adds a record. Its timestamp is the real time at which the agent's driver last read the clock, which it does
+    /// when it receives a datagram and before it runs an order.
     fn record(&mut self, what: RecordBody) {
         self.records.record(self.now.as_nanos(), what);
     }
@@ -306,11 +337,13 @@ impl Inside {
 
 /// Writes an event of the core to the log.
 fn log(now: Instant, event: &Event<SocketAddr>) {
-    // Other nodes can cause any number of these, and they are logged at the level `info`.
+    // These events are rate-limited, because other nodes can cause any number of them and they are logged at the level
+    // `info`.
     let is_limited = matches!(event, Event::MemberChanged { .. } | Event::Refuted { .. } | Event::Joined { .. });
     if is_limited && !log_limit::allows(now.as_nanos()) {
         return;
     }
+
     match event {
         Event::UserEvent { id, hops, from, via, payload, .. } => {
             let event = EventKey::new(id.origin, id.sequence);

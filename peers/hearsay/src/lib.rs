@@ -1,11 +1,18 @@
-//! A node of experiments: the agent of [`gossip_node`], and beside it what only the laboratory needs.
+//! The library behind `hearsay-node`, the program that runs one node of a laboratory experiment. A node is the agent of
+//! [`gossip_node`] together with the instrumentation that only experiments need. It takes its orders from the *master*,
+//! the program that conducts the experiment.
 //!
-//! The agent is the one that applications use. [`laboratory`] is its hook: it records what happens, passes every
-//! datagram through the fault models ([`faults`]), and records all inputs if that is wanted ([`recording`]). [`node`]
-//! follows the orders of the master, which come over a TCP connection that never passes the fault models ([`link`]).
-//! [`records`] are kept until the master asks for them. A node can start an application beside its agent
-//! (`application`), which uses the agent's API (`api`). The nodes of other programs use [`flags`], [`link`] and
-//! [`records`] as well. With `--maelstrom` the node is an adapter for another program instead of an agent.
+//! The agent is the same one that applications use. These modules surround it:
+//!
+//! - [`laboratory`] hooks into the agent. It records what happens, passes every datagram through the fault models
+//!   ([`faults`]), and on request records all inputs for a replay ([`recording`]).
+//! - [`node`] carries out the master's orders. They arrive over a TCP connection that bypasses the fault models
+//!   ([`link`]).
+//! - [`records`] keeps the records until the master asks for them.
+//! - `application` can start a user's program beside the agent, and `api` serves the agent's API to that program.
+//!
+//! Nodes that wrap other programs, such as `serf-node`, also use [`flags`], [`link`] and [`records`]. With
+//! `--maelstrom`, the node runs no agent, and is instead an adapter for a program that speaks Maelstrom's protocol.
 
 #![forbid(unsafe_code)]
 

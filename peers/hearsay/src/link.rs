@@ -1,4 +1,8 @@
-//! The connection to the master. A task keeps it up and talks to the agent over two channels.
+//! Maintains the TCP connection from a node to the *master*, the program that conducts an experiment.
+//!
+//! A background task connects, authenticates and reconnects. It passes the master's *orders* to the node over one
+//! channel, and takes the node's *reports* from another. Both travel as lines of JSON. *Extended* orders and reports
+//! are those that the exhaustive enums `Order` and `Report` have no variant for.
 
 use std::io;
 use std::net::SocketAddr;
@@ -27,35 +31,38 @@ const RETRY_MAX: Duration = Duration::from_secs(2);
 /// Time limit for an attempt to connect.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Time after which a connection is given up if the master accepts no data, or does not answer at all.
+/// The time after which a connection is abandoned if the master accepts no data, or does not respond at all.
 const STALL_MAX: Duration = Duration::from_secs(30);
 
-/// Most orders that wait for the agent. Further ones wait in the socket.
+/// The maximum number of orders that are queued for the agent. Further orders wait in the socket.
 const ORDERS_MAX: usize = 64;
 
-/// Most reports that wait for the master: all records, and some answers.
+/// The maximum number of reports that are queued for the master. There is room for all of a node's records, and for
+/// some responses to orders.
 const REPORTS_MAX: usize = RECORDS_MAX + 1024;
 
 /// A message from the control connection to the agent.
 #[derive(Debug)]
 pub enum Message {
-    /// The master accepted this node. Reports go through this sender until it closes.
+    /// The master has accepted this node. Reports go through this sender until it closes.
     Connected(mpsc::Sender<Report>),
-    /// An order.
+    /// An order from the master.
     Order(Order),
     /// The connection ended, and the task tries to connect again.
     Lost,
 }
 
-/// A [`Message`], or an order that it has no variant for.
+/// Either a [`Message`], or an extended order, for which `Message` has no variant.
 pub(crate) type AnyMessage = Any<Message, DetailedOrder>;
 
-/// Keeps a connection to the master for as long as the receiver lives. If this process has a [`Token`] in its
-/// environment, it obeys only a master that knows the token as well.
+/// Keeps a connection to the master for as long as the returned receiver lives, and sends `hello` on each new
+/// connection. If this process has a [`Token`] in its environment, it obeys only a master that proves that it knows the
+/// same token.
 #[must_use]
 pub fn connect(master: SocketAddr, hello: Report) -> mpsc::Receiver<Message> {
     let (basic, receiver) = mpsc::channel(ORDERS_MAX);
     let (mut messages, _) = keep_connected(master, ExtendedHello::new(hello, false));
+
     tokio::spawn(async move {
         loop {
             let message = tokio::select! {
@@ -67,10 +74,12 @@ pub fn connect(master: SocketAddr, hello: Report) -> mpsc::Receiver<Message> {
             }
         }
     });
+
     receiver
 }
 
-/// Same as [`connect`], with the extended messages. Extended reports wait while there is no connection.
+/// Does the same as [`connect`], but also passes on extended orders, and returns a sender for extended reports. Those
+/// reports are queued while there is no connection.
 pub(crate) fn connect_extended(
     master: SocketAddr,
     hello: Report,
@@ -78,6 +87,7 @@ pub(crate) fn connect_extended(
     keep_connected(master, ExtendedHello::new(hello, true))
 }
 
+/// Spawns the task that connects to the master, and reconnects with exponential backoff.
 fn keep_connected(
     master: SocketAddr,
     hello: ExtendedHello,
@@ -85,6 +95,7 @@ fn keep_connected(
     let (messages, receiver) = mpsc::channel(ORDERS_MAX);
     let (sender, mut extended) = mpsc::channel(ORDERS_MAX);
     let token = Token::from_environment();
+
     tokio::spawn(async move {
         let mut pause = RETRY_MIN;
         while !messages.is_closed() {
@@ -94,7 +105,10 @@ fn keep_connected(
                     let mut welcome = false;
                     let reason = serve(stream, &hello, token.as_ref(), &messages, &mut extended, &mut welcome).await;
                     warn!(%master, reason, "the connection to the master ended");
-                    // Another program at this address must not keep an orphan alive.
+
+                    // Only a connection on which the master accepted this node is reported as lost. The report restarts
+                    // the time after which a node without a master exits, and an unrelated program at this address must
+                    // not keep such a node alive.
                     if welcome {
                         pause = RETRY_MIN;
                         if messages.send(Any::Basic(Message::Lost)).await.is_err() {
@@ -105,14 +119,17 @@ fn keep_connected(
                 Ok(Err(error)) => debug!(%master, %error, "cannot connect to the master"),
                 Err(_) => debug!(%master, "the master does not answer"),
             }
+
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(RETRY_MAX);
         }
     });
+
     (receiver, sender)
 }
 
-/// Serves one connection until it ends. Returns the reason. Sets `welcome` when the master accepts this node.
+/// Serves one connection until it ends, and returns the reason why it ended. Sets `welcome` if the master accepted this
+/// node on it.
 async fn serve(
     stream: TcpStream,
     hello: &ExtendedHello,
@@ -124,25 +141,30 @@ async fn serve(
     if let Err(error) = stream.set_nodelay(true).and_then(|()| notice_silence(&stream)) {
         return error.to_string();
     }
+
     let (read, mut write) = stream.into_split();
     let (reports, outgoing) = mpsc::channel::<Report>(REPORTS_MAX);
+
     let mut line = Vec::new();
     push_line(&mut line, hello);
     if let Err(error) = write.write_all(&line).await {
         return error.to_string();
     }
+
     let (welcomed, is_welcome) = watch::channel(false);
-    // The agent may still hold a sender. The first half that ends also ends the other.
+    // Whichever half finishes first cancels the other. The writing half cannot rely on its channel being closed,
+    // because the agent may still hold a sender.
     let reason = tokio::select! {
         reason = read_orders(LineReader::new(read), reports, token, messages, &welcomed) => reason,
         reason = write_reports(write, outgoing, extended, is_welcome) => reason,
     };
+
     *welcome = *welcomed.borrow();
     reason
 }
 
-/// Lets the kernel check whether a silent master still exists, since a machine or network that fails does not close
-/// the connection.
+/// Enables TCP keepalive and a timeout for unacknowledged data. The kernel then detects a master that has vanished,
+/// since a machine or network that fails does not close the connection.
 fn notice_silence(stream: &TcpStream) -> io::Result<()> {
     let socket = SockRef::from(stream);
     let probe = STALL_MAX / 6;
@@ -150,6 +172,7 @@ fn notice_silence(stream: &TcpStream) -> io::Result<()> {
     socket.set_tcp_user_timeout(Some(STALL_MAX))
 }
 
+/// Writes reports to the master until the connection fails or the agent ends, and returns the reason.
 async fn write_reports(
     mut write: OwnedWriteHalf,
     mut outgoing: mpsc::Receiver<Report>,
@@ -159,7 +182,9 @@ async fn write_reports(
     let mut lines = Vec::new();
     loop {
         lines.clear();
-        // Nothing may come between Hello and proof.
+
+        // Extended reports are held back until the master has accepted the node, because nothing may be sent between
+        // the Hello and the proof of the token.
         let after_welcome = async {
             is_welcome.wait_for(|welcome| *welcome).await.ok()?;
             extended.recv().await
@@ -171,21 +196,26 @@ async fn write_reports(
             },
             Some(report) = after_welcome => push_line(&mut lines, &report),
         }
-        // Reports that wait already go out in the same write.
+
+        // Reports that are already queued go out in the same write.
         while lines.len() < 64 * 1024
             && let Ok(report) = outgoing.try_recv()
         {
             push_line(&mut lines, &report);
         }
+
         match timeout(STALL_MAX, write.write_all(&lines)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => return error.to_string(),
             Err(_) => return "the master accepts no reports".to_owned(),
         }
     }
+
     "the agent has ended".to_owned()
 }
 
+/// Reads orders until the connection ends, and returns the reason. It handles the mutual authentication and the
+/// requests for the time itself, and passes all other orders on to the agent.
 async fn read_orders(
     mut lines: LineReader<OwnedReadHalf>,
     reports: mpsc::Sender<Report>,
@@ -194,14 +224,17 @@ async fn read_orders(
     welcomed: &watch::Sender<bool>,
 ) -> String {
     let challenge = token::challenge();
+    // The proof that the master must send in response to this node's challenge.
     let mut expected = None;
     let mut proven = token.is_none();
+
     loop {
         let line = match lines.next().await {
             Ok(Some(line)) => line,
             Ok(None) => return "the master closed it".to_owned(),
             Err(error) => return error.to_string(),
         };
+
         let order = match Any::<Order, DetailedOrder>::parse(line) {
             Ok(Any::Basic(order)) => order,
             Ok(Any::Extended(order)) if proven => {
@@ -214,6 +247,7 @@ async fn read_orders(
                 return format!("the master sent {text:?}, which is no order: {error}");
             }
         };
+
         let message = match order {
             Order::Challenge { challenge: theirs } => {
                 let Some(token) = token else {
@@ -221,6 +255,7 @@ async fn read_orders(
                     let _ = messages.send(Any::Basic(Message::Order(Order::Reject { reason }))).await;
                     return "this node has no token".to_owned();
                 };
+
                 let proof = token.prove(Side::Node, &challenge, &theirs);
                 let _ = reports.try_send(Report::Proof { challenge, proof });
                 expected = Some(token.prove(Side::Master, &challenge, &theirs));
@@ -230,26 +265,33 @@ async fn read_orders(
                 proven = true;
                 continue;
             }
-            // Any program at this address can also end this node by silence.
+
+            // A rejection is accepted without proof. That gives away nothing, because any program at this address could
+            // also end this node by staying silent.
             order @ Order::Reject { .. } => Message::Order(order),
             _ if !proven => return format!("the master does not know the token in {}", token::VARIABLE),
-            // The answer must be immediate, since its time is the question, and the agent may be busy.
+
+            // The master asks for the current time, so the response must be immediate. The agent may be busy, and is
+            // bypassed.
             Order::ReadClock { sent_ns } => {
                 let _ = reports.try_send(Report::Clock { sent_ns, clock_ns: now_ns() });
                 continue;
             }
+
             Order::Welcome => {
                 welcomed.send_replace(true);
                 Message::Connected(reports.clone())
             }
             order => Message::Order(order),
         };
+
         if messages.send(Any::Basic(message)).await.is_err() {
             return "the agent has ended".to_owned();
         }
     }
 }
 
+/// Appends a report to `lines` as one line of JSON.
 fn push_line(lines: &mut Vec<u8>, report: &impl serde::Serialize) {
     serde_json::to_writer(&mut *lines, report).expect("a report is plain data, and memory takes it");
     lines.push(b'\n');

@@ -1,32 +1,37 @@
-//! Limits the lines that other nodes can make this agent log. A forged datagram with five hundred members would
-//! otherwise cause five hundred lines.
+//! Limits the rate of the log lines that other nodes can cause this agent to write. A forged datagram that names five
+//! hundred members would otherwise produce five hundred lines.
 
 use std::sync::{Mutex, PoisonError};
 
 use tracing::{Level, enabled, warn};
 
-/// Lines that may follow each other at once. A cluster of this size can start without an omission.
+/// The number of lines that may be logged in one burst. A cluster of this many nodes can start without any line being
+/// omitted.
 const BURST: u64 = 1_000;
 
-/// Time after which one more line may follow, nanoseconds.
+/// The time after which one more line is allowed once the burst is used up, in nanoseconds.
 const INTERVAL: u64 = 100_000_000;
 
+/// A rate limiter that allows a burst of `BURST` lines, and then one line per `INTERVAL`.
 #[derive(Debug)]
 struct LogLimit {
-    /// Time at which all lines so far would have been due, one per interval.
+    /// The time at which the lines so far would be finished if they had been logged at one per `INTERVAL`, in
+    /// nanoseconds.
     due: u64,
+    /// The number of lines that were omitted since the last allowed line.
     omitted: u64,
 }
 
-/// The log belongs to the process, and so does its limit.
+/// The limiter is global, because the whole process shares one log.
 static LIMIT: Mutex<LogLimit> = Mutex::new(LogLimit { due: 0, omitted: 0 });
 
-/// Returns true if a line may be logged now. After an omission, first logs the number of omitted lines. At the level
-/// `debug` there is no limit.
+/// Returns true if a line may be logged now. If lines were omitted before this one, it first logs their number. At the
+/// level `debug` there is no limit.
 pub(crate) fn allows(now_ns: u64) -> bool {
     if enabled!(Level::DEBUG) {
         return true;
     }
+
     let allowed = LIMIT.lock().unwrap_or_else(PoisonError::into_inner).take(now_ns);
     if let Some(omitted @ 1..) = allowed {
         warn!(omitted, "lines about members were omitted: --log debug shows all");
@@ -35,13 +40,15 @@ pub(crate) fn allows(now_ns: u64) -> bool {
 }
 
 impl LogLimit {
-    /// Counts a line. If it is allowed, returns the number of lines that were omitted before it.
+    /// Counts a line. Returns `None` if the line must be omitted, and otherwise the number of lines that were omitted
+    /// directly before it.
     fn take(&mut self, now_ns: u64) -> Option<u64> {
         let due = self.due.max(now_ns) + INTERVAL;
         if due > now_ns + BURST * INTERVAL {
             self.omitted += 1;
             return None;
         }
+
         self.due = due;
         Some(std::mem::take(&mut self.omitted))
     }
@@ -56,6 +63,7 @@ mod tests {
         let mut limit = LogLimit { due: 0, omitted: 0 };
         let now = 7 * INTERVAL;
         let allowed = |limit: &mut LogLimit, now| (0..5_000).filter(|_| limit.take(now).is_some()).count();
+
         assert_eq!(allowed(&mut limit, now), 1_000);
         assert_eq!(limit.take(now + INTERVAL), Some(4_000));
         assert_eq!(limit.take(now + INTERVAL), None);

@@ -1,4 +1,5 @@
-//! `hearsay-node`: see `hearsay-node --help`.
+//! The entry point of `hearsay-node`, the program that runs one node of a laboratory experiment. `hearsay-node --help`
+//! lists its flags.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,6 @@
-//! A node that follows its master.
+//! The main loop of `hearsay-node`. It starts the gossip agent with the laboratory's instrumentation, and carries out
+//! the orders of the *master*, the program that conducts an experiment. It also handles signals, and exits if the
+//! master stays away for too long.
 
 use std::io;
 use std::net::SocketAddr;
@@ -38,7 +40,7 @@ pub enum NodeError {
     /// The agent did not start, or has ended.
     #[error(transparent)]
     Agent(#[from] Error),
-    /// The recording of inputs cannot be made.
+    /// The file for the recording of inputs cannot be created.
     #[error("--record: cannot record into {}: {source}", path.display())]
     Record {
         /// The file or folder.
@@ -55,7 +57,7 @@ pub enum NodeError {
     /// The application did not start, or has failed.
     #[error("application {name:?}: {reason}")]
     Application {
-        /// Its program.
+        /// The name of the application's program.
         name: String,
         /// The problem and its remedy.
         reason: String,
@@ -63,19 +65,19 @@ pub enum NodeError {
     /// There was no master for too long.
     #[error("no master at {master} for {patience:?}: ending")]
     Orphaned {
-        /// Its address.
+        /// The master's address.
         master: SocketAddr,
-        /// Time limit.
+        /// The time for which the node waited.
         patience: Duration,
     },
 }
 
-/// Next step of a node after a message of its master.
+/// The next step of the main loop after it has handled a message or a signal.
 enum Flow {
     Continue,
-    /// Say goodbye, send the records, and end.
+    /// Leave the cluster gracefully, send the last records, and exit.
     Leave,
-    /// End at once.
+    /// Exit at once.
     Stop,
 }
 
@@ -83,28 +85,33 @@ struct Node {
     agent: Agent,
     laboratory: Laboratory,
     reports: Reports,
-    /// `None` without a master.
+    /// The channel for the reports that `Report` has no variant for. `None` without a master.
     extended: Option<mpsc::Sender<ExtendedReport>>,
+    /// The plan's application traffic, once the master has started it.
     traffic: Option<traffic::Running>,
 }
 
 /// Runs a node until its master or a signal ends it.
 ///
 /// # Errors
-/// [`NodeError`].
+/// Returns a [`NodeError`] if the node cannot start, its agent or application fails, or the master rejects it or stays
+/// away.
 pub async fn run(flags: Flags) -> Result<(), NodeError> {
     run_with(flags, Overrides::default(), None).await
 }
 
-/// With `obey`, the node carries out the orders of a network that knows this token.
+/// Runs a node as `run` does. `overrides` has the settings of the deprecated program `gossip-node`. With `obey`, the
+/// node also carries out orders that arrive as datagrams and are authenticated with this token.
 pub(crate) async fn run_with(flags: Flags, overrides: Overrides, obey: Option<Token>) -> Result<(), NodeError> {
     let Flags { name, bind, mut config, laboratory: options } = flags;
     let seeds = config.seed.map(|seed| ["core", "netem"].map(|label| netem::seed::child(seed, label)));
     config.seed = seeds.map(|[core, _]| core);
+
     let recording = options.record.map(|path| {
         let max = u64::from(options.record_max) << 20;
         RecordingFile::create(&path, &name, max).map_err(|source| NodeError::Record { path, source })
     });
+
     let faults = Faults::new(seeds.map_or_else(now_ns, |[_, netem]| netem), bind);
     let laboratory = Laboratory::new(faults, recording.transpose()?);
     laboratory.lock().obedience = obey.map(Obedience::new);
@@ -115,11 +122,15 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides, obey: Option<To
     let hello = Report::Hello { schema: event_log::SCHEMA, name: name.clone(), addr: bind, pid, boot_id, life };
     let patience = options.orphan_timeout.get();
     let (mut messages, extended) = options.master.map(|master| link::connect_extended(master, hello)).unzip();
+
     let mut application =
         Application::start(&agent, &laboratory, extended.clone(), &name, &options.application).await?;
+
+    // The time at which the node gives up if it is not connected to a master.
     let mut orphaned = tokio::time::Instant::now() + patience;
     let mut signals = Signals::new().map_err(NodeError::Signals)?;
     let mut node = Node { agent, laboratory, reports: Reports::default(), extended, traffic: None };
+
     loop {
         let flow = tokio::select! {
             message = next_message(&mut messages) => {
@@ -147,6 +158,7 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides, obey: Option<To
                 }
             }
         };
+
         match flow {
             Flow::Continue => {}
             Flow::Leave => return node.leave(&mut messages).await,
@@ -171,6 +183,7 @@ impl Node {
         Ok(Flow::Continue)
     }
 
+    /// Carries out one of the newer orders that `Order` has no variant for.
     async fn on_extended_order(&mut self, order: DetailedOrder) -> Result<(), Error> {
         debug!(?order, "ordered");
         match order {
@@ -207,18 +220,22 @@ impl Node {
                     warn!(%error, "refused");
                 }
             }
+
             Order::StartEvent { index, payload_bytes } => {
                 let start = move |driver: &mut Driver| start_event(driver, &laboratory, index, payload_bytes);
                 if let Err(error) = self.agent.with(start).await? {
                     self.reports.send(Report::Refused { reason: format!("event {index}: {error}") });
                 }
             }
-            // At the driver, which then sees the new deadline.
+
+            // The fault is started in the agent's own task, so that the agent's driver then sees the fault's new
+            // deadline.
             Order::Impair { fault, impairment } => {
                 self.agent.with(move |_| laboratory.lock().impair(now(), fault, impairment)).await?;
             }
             Order::Heal => self.agent.with(move |_| laboratory.lock().heal(now())).await?,
             Order::Leave => return Ok(Flow::Leave),
+
             Order::Collect { acknowledged } => {
                 let counters = self.agent.counters().await?;
                 let mut inside = laboratory.lock();
@@ -226,6 +243,7 @@ impl Node {
                 inside.collect(now(), &counters);
                 self.reports.send_records(&inside.records);
             }
+
             Order::View { list } => {
                 let view = move |driver: &mut Driver| {
                     let live = driver.node().members().filter(|member| member.state.is_live());
@@ -234,11 +252,14 @@ impl Node {
                 };
                 self.reports.send(self.agent.with(view).await?);
             }
+
             Order::HoldClock { duration } => {
                 self.agent.with(move |_| laboratory.lock().hold_clock(now(), duration.get())).await?;
             }
             Order::Stop => return Ok(Flow::Stop),
-            // The link handles these orders itself.
+
+            // The connection task (`link`) handles these orders itself, except for `Reject`, which `on_message`
+            // handles.
             Order::Challenge { .. }
             | Order::Proof { .. }
             | Order::Welcome
@@ -248,15 +269,18 @@ impl Node {
         Ok(Flow::Continue)
     }
 
-    /// Says goodbye, and waits until the master has the last records or does not want them.
+    /// Leaves the cluster gracefully, and waits until the master has the last records or no longer wants them, but at
+    /// most for `FLUSH_MAX`.
     async fn leave(mut self, messages: &mut Option<mpsc::Receiver<AnyMessage>>) -> Result<(), NodeError> {
         if let Some(traffic) = self.traffic.take() {
             traffic.stop(&self.agent).await?;
         }
         self.agent.leave().await?;
         info!("left");
+
         self.reports.send_records(&self.laboratory.lock().records);
         let next = self.laboratory.lock().records.next();
+
         let done = async {
             while self.reports.is_connected() {
                 match next_message(messages).await {
@@ -271,22 +295,27 @@ impl Node {
     }
 }
 
-/// Starts an event of so many bytes, of which the first is the length of its empty name.
+/// Starts event `index` with a payload of `payload_bytes` bytes. The first of these bytes is the length of the event's
+/// name, which is empty.
 fn start_event(driver: &mut Driver, laboratory: &Laboratory, index: u32, payload_bytes: u32) -> Result<(), Error> {
     let (len, max) = (payload_bytes as usize, gossip_core::event_payload_max::<SocketAddr>(driver.node().config()));
     if len > max {
         return Err(CommandError::PayloadTooLong { len, max }.into());
     }
+
+    // While `starting` is set, the hook records the start of an event with this index and length.
     laboratory.lock().starting = Some((index, payload_bytes));
     let started = driver.event(String::new(), vec![0x68; len.saturating_sub(1)].into());
     laboratory.lock().starting = None;
     started.map(drop)
 }
 
+/// Returns the real time, on the clock that stamps the records.
 pub(crate) fn now() -> Instant {
     Instant::from_nanos(now_ns())
 }
 
+/// Waits for the next message from the master. Never returns if there is no master, or if the channel is closed.
 async fn next_message(messages: &mut Option<mpsc::Receiver<AnyMessage>>) -> AnyMessage {
     match messages {
         Some(receiver) => match receiver.recv().await {
@@ -297,7 +326,7 @@ async fn next_message(messages: &mut Option<mpsc::Receiver<AnyMessage>>) -> AnyM
     }
 }
 
-/// The signals that end the process, and SIGHUP, which reads the keys again.
+/// The listeners for SIGTERM and SIGINT, which end the process, and for SIGHUP, which reloads the encryption keys.
 struct Signals([Signal; 3]);
 
 impl Signals {

@@ -1,4 +1,5 @@
-//! Decides which datagrams are orders of the network that this node carries out.
+//! Validates the orders to sleep, leave or crash that reach a node of an experiment as datagrams on its gossip port.
+//! Only a node that was started with `--obey network` accepts them.
 
 use event_log::control::datagram::DatagramOrder;
 use event_log::token::Token;
@@ -6,8 +7,9 @@ use event_log::token::Token;
 /// State of a node with `--obey network`.
 #[derive(Debug)]
 pub(crate) struct Obedience {
+    /// The secret with which orders must be authenticated.
     token: Token,
-    /// Sequence number of the last order.
+    /// The sequence number of the last accepted order.
     last: Option<u64>,
 }
 
@@ -16,12 +18,14 @@ impl Obedience {
         Self { token, last: None }
     }
 
-    /// Returns the order in a datagram, if it is proven, new, and meant for this life.
+    /// Returns the order in a datagram if it is authenticated with the token, is newer than the last order, and is
+    /// addressed to `life`, the number that identifies this start of the node.
     pub(crate) fn accept(&mut self, life: u64, datagram: &[u8]) -> Option<DatagramOrder> {
         let order = DatagramOrder::decode(datagram, &self.token)?;
         if order.life != life || self.last >= Some(order.sequence) {
             return None;
         }
+
         self.last = Some(order.sequence);
         Some(order)
     }
@@ -40,6 +44,7 @@ mod tests {
         let mut accepts = |life, sequence| {
             obedience.accept(5, &DatagramOrder::new(life, sequence, 0, Outage::Leave).encode(&token)).is_some()
         };
+
         let accepted = [(4, 9), (5, 0), (5, 0), (5, 2), (5, 1)].map(|(life, sequence)| accepts(life, sequence));
         assert_eq!(accepted, [false, true, false, true, false]);
     }

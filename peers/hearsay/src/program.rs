@@ -1,4 +1,5 @@
-//! The process around a node: its log, its runtime and its exit code.
+//! Sets up the process in which a node of an experiment runs: the logging, the tokio runtime and the exit code. Both
+//! `hearsay-node` and the deprecated `gossip-node` start here.
 
 use std::fmt::Display;
 use std::io::Write as _;
@@ -12,19 +13,20 @@ use tracing_subscriber::util::SubscriberInitExt;
 use crate::flags::{self, Flags, Mode};
 use crate::{maelstrom, node};
 
-/// Runs a node with the flags of this process, as the program with this name.
+/// Parses the command line of this process, and runs a node. `program` is the name that appears in messages.
 #[must_use]
 pub fn main(program: &'static str) -> ExitCode {
     let (flags, mode) = flags::read_with_mode(program, std::env::args_os()).unwrap_or_else(|error| error.exit());
     run_in(program, flags, Overrides::default(), mode)
 }
 
-/// Runs a node as the program with this name.
+/// Runs a node with flags that are already parsed. `program` is the name that appears in messages.
 #[must_use]
 pub fn run(program: &str, flags: Flags, overrides: Overrides) -> ExitCode {
     run_in(program, flags, overrides, Mode::default())
 }
 
+/// Starts the logging and the runtime, and runs either an agent or the Maelstrom adapter, as `mode` selects.
 fn run_in(program: &str, flags: Flags, overrides: Overrides, mode: Mode) -> ExitCode {
     let filter = match flags.laboratory.log.parse::<Targets>() {
         Ok(filter) => filter,
@@ -33,10 +35,12 @@ fn run_in(program: &str, flags: Flags, overrides: Overrides, mode: Mode) -> Exit
             return ExitCode::from(2);
         }
     };
-    // A log that cannot be written must not end the node.
+
+    // Errors in writing the log are ignored, because they must not end the node.
     let lines = tracing_subscriber::fmt().log_internal_errors(false).with_max_level(LevelFilter::TRACE);
     let lines = lines.with_writer(std::io::stderr).finish();
     lines.with(filter).init();
+
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -44,6 +48,7 @@ fn run_in(program: &str, flags: Flags, overrides: Overrides, mode: Mode) -> Exit
             return ExitCode::FAILURE;
         }
     };
+
     let result = match mode {
         Mode { obey, is_maelstrom: true } => runtime.block_on(maelstrom::run(flags, obey)),
         Mode { obey, .. } => runtime.block_on(node::run_with(flags, overrides, obey)),
@@ -57,7 +62,8 @@ fn run_in(program: &str, flags: Flags, overrides: Overrides, mode: Mode) -> Exit
     }
 }
 
-/// Writes why the program ends, if anybody can read it.
+/// Prints a message to standard error after the program's name. Unlike `eprintln!`, it does not panic if the write
+/// fails.
 pub(crate) fn complain(program: &str, error: impl Display) {
     let _ = writeln!(std::io::stderr(), "{program}: {error}");
 }

@@ -1,7 +1,8 @@
-//! A file with all inputs of the node, from which `gossip-sim inputs` repeats its life.
+//! Writes the *recording* of a node: a file with all inputs of its protocol, from which `gossip-sim inputs` can replay
+//! the node's *life*, the time from one start to the exit or crash.
 //!
-//! Recorded data are written within [`FLUSH_INTERVAL`] and then survive any end of the process. A panic writes the
-//! rest.
+//! Recorded data are written to the file within [`FLUSH_INTERVAL`], and from then on survive however the process ends.
+//! After a panic, a panic hook writes the data that are still buffered.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _, Write};
@@ -17,13 +18,14 @@ use gossip_core::typed::TypedError;
 use gossip_node::Step;
 use tracing::{info, warn};
 
-/// Longest time before recorded data are written.
+/// The maximum time for which recorded data stay buffered.
 pub const FLUSH_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Most bytes that wait before they are written.
+/// The number of buffered bytes at which they are written without waiting for the interval.
 const WAITING_MAX: usize = 64 << 10;
 
-/// Most lives of one node in one folder, far more than in any experiment.
+/// The limit on the number of recordings of one node in one folder. It is far above the number of restarts in any
+/// experiment.
 const LIVES_MAX: u32 = 100_000;
 
 /// A recording that is being written to a file.
@@ -35,41 +37,46 @@ pub struct RecordingFile {
     path: PathBuf,
     /// Name of the node.
     name: String,
-    /// Longest recording, bytes.
+    /// The maximum size of the recording, in bytes.
     max: u64,
     /// Time of the next write.
     due: Instant,
 }
 
 impl RecordingFile {
-    /// Makes the file `path` for a recording of at most `max` bytes, and replaces an old one. If `path` is a folder,
-    /// the recording goes to a new file `<name>.<life>.rec` in it, with the first free number from 1 on. Only its owner
-    /// can read the file.
+    /// Creates the file `path` for a recording of at most `max` bytes, which replaces an older recording. If `path` is
+    /// a folder, the recording goes to a new file `<name>.<life>.rec` in it, with the first free number from 1 on. Only
+    /// the file's owner can read it.
     ///
     /// # Errors
-    /// If the file cannot be made.
+    /// Returns an error if the file cannot be created, or if another node is recording into it.
     pub fn create(path: &Path, name: &str, max: u64) -> io::Result<Self> {
         if path.exists() && !path.is_file() && !path.is_dir() {
             return Err(io::Error::other("this is a pipe or a device, not a file"));
         }
+
         let (file, path) = if path.is_dir() { create_numbered(path, name)? } else { create(path)? };
         info!(file = %path.display(), "recording all inputs");
         Ok(Self { recording: None, file, path, name: name.to_owned(), max, due: Instant::ZERO })
     }
 
-    /// Records a step of the driver. Datagrams of the node come through [`transmit`](Self::transmit).
+    /// Records a step of the agent's driver. The datagrams that the node sends are recorded separately, by
+    /// [`transmit`](Self::transmit).
     pub fn observe(&mut self, at: Instant, step: &Step<'_>) {
         match step {
             Step::Start { config, setup, snapshot, .. } => {
+                // An older recording in the file is discarded only now that the node has really started.
                 if let Err(error) = self.file.set_len(0) {
                     return self.give_up(error);
                 }
+
                 let snapshot = snapshot.map(|(bytes, ago)| (bytes.to_vec(), ago));
                 let labels = self.labels(setup.local);
                 let birth = Birth { labels, snapshot, ..Birth::new(at, config, setup) };
                 self.recording = Recording::new(self.max, &birth).map_err(|error| self.give_up(error)).ok();
                 self.write_out(at);
             }
+
             Step::Input(input) => self.record(|recording| recording.input(at, input)),
             Step::Request(request) => self.record(|recording| recording.request(at, request)),
             Step::Result(result) => self.record(|recording| {
@@ -81,6 +88,7 @@ impl RecordingFile {
                 Ok(())
             }),
             Step::Drained => self.record(|recording| recording.pulled(at)),
+
             Step::End { .. } => {
                 self.record(|recording| {
                     recording.end();
@@ -100,13 +108,13 @@ impl RecordingFile {
         });
     }
 
-    /// Returns the time of the next [`flush`](Self::flush).
+    /// Returns the time at which [`flush`](Self::flush) should next be called, or `None` if nothing is buffered.
     #[must_use]
     pub fn flush_due(&self) -> Option<Instant> {
         self.recording.as_ref().filter(|recording| recording.waiting() > 0).map(|_| self.due)
     }
 
-    /// Writes the waiting data if they are old or many.
+    /// Writes the buffered data if the flush interval has passed, or if `WAITING_MAX` bytes are buffered.
     pub fn flush(&mut self, now: Instant) {
         let waiting = self.recording.as_ref().map_or(0, Recording::waiting);
         if waiting >= WAITING_MAX || (waiting > 0 && now >= self.due) {
@@ -114,16 +122,17 @@ impl RecordingFile {
         }
     }
 
-    /// Writes the waiting data.
+    /// Writes the buffered data at once.
     ///
     /// # Errors
-    /// If the file cannot be written.
+    /// Returns an error if the file cannot be written.
     pub fn write(&mut self) -> io::Result<()> {
         let bytes = self.recording.as_mut().map(Recording::take).unwrap_or_default();
         self.file.write_all(&bytes)
     }
 
-    /// Writes the waiting data, and ends the recording if it cannot go on.
+    /// Writes the buffered data and restarts the flush interval. Ends the recording if the write fails or the recording
+    /// is complete.
     fn write_out(&mut self, now: Instant) {
         let written = self.write();
         self.due = now + FLUSH_INTERVAL;
@@ -134,6 +143,8 @@ impl RecordingFile {
         }
     }
 
+    /// Applies `what` to the recording, if one is active. On an error it writes the data so far, and ends the
+    /// recording.
     fn record(&mut self, what: impl FnOnce(&mut Recording) -> Result<(), TypedError>) {
         if let Some(Err(error)) = self.recording.as_mut().map(what) {
             let _ = self.write();
@@ -141,11 +152,13 @@ impl RecordingFile {
         }
     }
 
+    /// Ends the recording with a warning. The node keeps running.
     fn give_up(&mut self, error: impl std::fmt::Display) {
         warn!(file = %self.path.display(), %error, "the recording ends");
         self.recording = None;
     }
 
+    /// Returns the labels that describe the node at the beginning of the recording.
     fn labels(&self, addr: SocketAddr) -> Vec<(String, String)> {
         let labels = [
             ("name", self.name.clone()),
@@ -158,41 +171,49 @@ impl RecordingFile {
     }
 }
 
+/// Returns the options for writing a file that only its owner can access.
 fn options() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.write(true).mode(0o600);
     options
 }
 
-/// Reads a recording to its end. Returns `None` if it is damaged, of another version, or something else.
+/// Checks that a file is a valid recording by reading it to its end. Returns `None` if it is damaged, has another
+/// version, or is not a recording.
 fn check_readable(path: &Path) -> Option<()> {
-    // A large file of another kind is not loaded.
+    // The magic bytes are checked first, so that a large file of another kind is not loaded.
     let (mut file, mut bytes) = (File::open(path).ok()?, vec![0; MAGIC.len()]);
     file.read_exact(&mut bytes).ok().filter(|()| bytes == MAGIC)?;
+
     file.read_to_end(&mut bytes).ok()?;
     let (_, mut reader) = Reader::new::<SocketAddr>(&bytes).ok()?;
     while reader.next_entry::<SocketAddr>().ok()?.is_some() {}
     Some(())
 }
 
-/// Opens the file. An earlier recording stays in it until the node has started. An unreadable file is set aside.
+/// Opens and locks the file. An earlier recording stays in it until the node has started. A file that is not a valid
+/// recording is set aside under another name.
 fn create(path: &Path) -> io::Result<(File, PathBuf)> {
     if File::open(path).is_ok_and(|file| matches!(file.try_lock(), Err(std::fs::TryLockError::WouldBlock))) {
         return Err(io::Error::other("another node records into this file: name another one"));
     }
+
     if path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0) && check_readable(path).is_none() {
         let kept = gossip_node::set_aside(&path.canonicalize()?)?;
         warn!("{} is not a valid recording of this version: set aside as {}", path.display(), kept.display());
     }
+
     let file = options().create(true).truncate(false).open(path)?;
-    // Some shared file systems have no locks.
+    // The error is ignored, because some shared file systems do not support locks.
     let _ = file.try_lock();
     Ok((file, path.to_owned()))
 }
 
+/// Creates the file `<name>.<life>.rec` in `folder`, with the first free number as `life`.
 fn create_numbered(folder: &Path, name: &str) -> io::Result<(File, PathBuf)> {
-    // A node's name may contain any printable character, a file's name may not.
+    // A node's name may contain any printable character, but a file's name must not contain a slash.
     let name: String = name.chars().map(|c| if c == '/' { '_' } else { c }).collect();
+
     for life in 1..LIVES_MAX {
         let path = folder.join(format!("{name}.{life}.rec"));
         match options().create_new(true).open(&path) {
@@ -219,6 +240,7 @@ mod tests {
         "127.0.0.1:7400".parse().unwrap()
     }
 
+    /// Returns the instrumentation of a node that has just started and records into `path`.
     fn recorded(path: &Path, max: u64) -> io::Result<Laboratory> {
         let file = RecordingFile::create(path, "a/b", max)?;
         let mut laboratory = Laboratory::new(Faults::new(1, addr()), Some(file));
@@ -239,12 +261,14 @@ mod tests {
     fn every_life_in_a_folder_gets_a_file_of_its_own_that_others_cannot_read() {
         use std::os::unix::fs::PermissionsExt;
         let folder = tempfile::tempdir().unwrap();
+
         for life in 1..=3 {
             recorded(folder.path(), 1 << 20).unwrap();
             let path = folder.path().join(format!("a_b.{life}.rec"));
             assert_eq!(std::fs::metadata(path).unwrap().permissions().mode() & 0o777, 0o600);
         }
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 3);
+
         assert!(recorded(&folder.path().join("missing").join("file"), 1 << 20).is_err());
         assert!(recorded(Path::new("/dev/null"), 1 << 20).is_err());
     }
@@ -256,15 +280,19 @@ mod tests {
         let mut laboratory = recorded(&path, 1 << 20).unwrap();
         let at = Instant::from_millis;
         assert_eq!((laboratory.poll_timeout(), entries(&path).len()), (None, 0), "the birth does not wait");
+
         laboratory.observe(at(2), Step::Input(&LEAVE));
         assert_eq!(laboratory.release(at(250)), None);
         assert_eq!((laboratory.poll_timeout(), entries(&path).len()), (Some(at(251)), 0));
+
         assert_eq!(laboratory.release(at(251)), None);
         assert_eq!((laboratory.poll_timeout(), entries(&path).len()), (None, 1));
+
         laboratory.intercept(at(252), Way::Out, addr(), b"goodbye");
         laboratory.observe(at(252), Step::Drained);
         laboratory.observe(at(253), Step::Drained);
         laboratory.observe(at(254), Step::End { counters: &gossip_node::Counters::new() });
+
         let kinds: Vec<String> = entries(&path).iter().map(|entry| entry[..5].to_owned()).collect();
         assert_eq!(kinds, ["Input", "Outpu", "End {"], "a second time without outputs leaves no entry");
     }
@@ -274,12 +302,15 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
         let mut laboratory = recorded(&path, 2_000).unwrap();
+
         for ms in 2..1_000 {
             laboratory.observe(Instant::from_millis(ms), Step::Input(&Input::Timeout));
             laboratory.release(Instant::from_millis(ms));
         }
+
         assert!(std::fs::metadata(&path).unwrap().len() <= 2_000);
         assert_eq!(entries(&path).last().unwrap(), "End { is_full: true }");
+
         recorded(&folder.path().join("short"), 10).unwrap();
     }
 
@@ -288,8 +319,10 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
         let mut laboratory = recorded(&path, 1 << 20).unwrap();
+
         laboratory.observe(Instant::from_millis(2), Step::Input(&Input::Timeout));
         assert_eq!(entries(&path).len(), 0);
+
         let unwound = std::panic::catch_unwind(|| panic!("of this test"));
         assert!(unwound.is_err());
         assert_eq!(entries(&path).len(), 1);

@@ -1,4 +1,5 @@
-//! Records of what happened: they are kept until the master has them, and sent when it asks.
+//! Buffers a node's records of what happened during an experiment. They are sent when the *master*, the program that
+//! conducts the experiment, asks for them, and are kept until it has acknowledged them.
 
 use std::collections::VecDeque;
 
@@ -7,15 +8,17 @@ use event_log::record::{Record, RecordBody};
 use tokio::sync::mpsc;
 use tracing::warn;
 
-/// Most records that wait. Beyond that new ones are refused and counted, since the older ones come first in the
-/// log.
+/// The maximum number of unacknowledged records. Further records are refused and counted. The older records are the
+/// ones kept, because they come first in the log.
 pub const RECORDS_MAX: usize = 1 << 18;
 
 /// The records that the master does not have yet.
 #[derive(Debug, Default)]
 pub struct Recorder {
     waiting: VecDeque<Record>,
+    /// The number of the next record.
     next: u64,
+    /// The number of records that were refused because the buffer was full.
     refused: u64,
 }
 
@@ -26,6 +29,7 @@ impl Recorder {
             self.refused += 1;
             return;
         }
+
         self.waiting.push_back(Record { number: self.next, at_ns, what });
         self.next += 1;
     }
@@ -44,13 +48,13 @@ impl Recorder {
         self.waiting.iter().skip(usize::try_from(first).unwrap_or(usize::MAX))
     }
 
-    /// Returns the number of the next record.
+    /// Returns the sequence number that the next record will get.
     #[must_use]
     pub fn next(&self) -> u64 {
         self.next
     }
 
-    /// Returns the number of records that wait.
+    /// Returns how many records have not been acknowledged yet.
     #[must_use]
     pub fn waiting(&self) -> usize {
         self.waiting.len()
@@ -63,7 +67,7 @@ impl Recorder {
     }
 }
 
-/// The connection to the master, and the number of records sent on it.
+/// The sending side of the connection to the master. It tracks which records were sent on the current connection.
 #[derive(Debug, Default)]
 pub struct Reports {
     sender: Option<mpsc::Sender<Report>>,
@@ -72,12 +76,12 @@ pub struct Reports {
 }
 
 impl Reports {
-    /// Begins a new connection. Records without an acknowledgement are sent again.
+    /// Notes a new connection. Unacknowledged records will be sent again on it.
     pub fn connected(&mut self, sender: mpsc::Sender<Report>) {
         *self = Self { sender: Some(sender), sent: 0 };
     }
 
-    /// Ends the connection.
+    /// Notes that the connection was lost.
     pub fn lost(&mut self) {
         self.sender = None;
     }
@@ -88,9 +92,11 @@ impl Reports {
         self.sender.is_some()
     }
 
-    /// Sends the records that were not sent on this connection yet, and then that these were all.
+    /// Sends the records that have not been sent on this connection yet, followed by `Report::Collected` to mark their
+    /// end.
     pub fn send_records(&mut self, recorder: &Recorder) {
         let Some(sender) = &self.sender else { return };
+
         for record in recorder.waiting_from(self.sent) {
             if sender.try_send(Report::Record { record: record.clone() }).is_err() {
                 warn!("the master does not accept the records");
@@ -98,6 +104,7 @@ impl Reports {
             }
             self.sent = record.number + 1;
         }
+
         self.send(Report::Collected { next: recorder.next() });
     }
 
@@ -121,10 +128,12 @@ mod tests {
         for at in 0..5 {
             recorder.record(at, RecordBody::NodeStopped);
         }
+
         recorder.acknowledge(3);
         let from = |number| recorder.waiting_from(number).map(|record| record.number).collect::<Vec<_>>();
         assert_eq!((from(0), from(3), from(4)), (vec![3, 4], vec![3, 4], vec![4]));
         assert_eq!((from(5), from(u64::MAX)), (vec![], vec![]));
+
         recorder.acknowledge(1);
         recorder.acknowledge(99);
         assert_eq!((recorder.waiting_from(0).count(), recorder.next()), (0, 5));
@@ -146,11 +155,13 @@ mod tests {
         recorder.record(1, RecordBody::NodeStopped);
         reports.send_records(&recorder);
         assert!(!reports.is_connected());
+
         let take = |receiver: &mut mpsc::Receiver<Report>| {
             std::iter::from_fn(|| receiver.try_recv().ok())
                 .filter(|report| matches!(report, Report::Record { .. }))
                 .count()
         };
+
         // The second connection begins with the record that the first one sent without an acknowledgement.
         for _ in 0..2 {
             let (sender, mut receiver) = mpsc::channel(8);
@@ -162,6 +173,7 @@ mod tests {
             assert_eq!(take(&mut receiver), 1, "the new one alone");
             recorder.acknowledge(1);
         }
+
         reports.lost();
         reports.send(Report::Collected { next: 0 });
         assert!(!reports.is_connected());

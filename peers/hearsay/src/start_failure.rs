@@ -1,14 +1,15 @@
-//! Explains why a user's program could not be started.
+//! Explains why a user's program, which a node of an experiment was to run, could not be started.
 
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-/// Most bytes of a `#!` line that Linux reads.
+/// The maximum number of bytes of a `#!` line that Linux reads.
 const INTERPRETER_LINE_MAX: u64 = 256;
 
-/// Returns the cause and its remedy. The system reports a missing interpreter as if the script itself were missing.
+/// Returns the cause of the failure and its remedy. It inspects the file, because the system reports a missing
+/// interpreter as if the script itself were missing.
 pub(crate) fn explain(program: &OsStr, error: &io::Error) -> String {
     let Some(file) = locate(program) else {
         return format!("{error}: name a program of PATH, or a file as ./NAME");
@@ -31,7 +32,8 @@ pub(crate) fn explain(program: &OsStr, error: &io::Error) -> String {
     }
 }
 
-/// Finds the file of a program as the system does.
+/// Finds the file of a program as the system does: a name with a slash is a path, and any other name is searched in
+/// `PATH`.
 fn locate(program: &OsStr) -> Option<PathBuf> {
     if program.as_encoded_bytes().contains(&b'/') {
         return Some(PathBuf::from(program)).filter(|path| path.is_file());

@@ -1,4 +1,8 @@
-//! The application traffic of a plan: sends requests at their times, and responds to those of others.
+//! Generates the application traffic that an experiment's plan can ask for. The node sends requests to other nodes at
+//! scheduled times, and responds to their requests.
+//!
+//! If the traffic is *exclusive*, the agent's own gossip rounds and probes are all but switched off, so that news
+//! travels only on these messages.
 
 use std::net::SocketAddr;
 
@@ -11,17 +15,18 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::laboratory::Laboratory;
 
-/// Most requests that wait for their response. Further ones get none.
+/// The maximum number of responses that are queued for sending. Further requests get no response.
 const WAITING_MAX: usize = 4_096;
 
-/// The traffic, and the queue into which the hook puts each response with its receiver.
+/// The means by which the agent's hook responds to requests: the parameters of the traffic, and a queue of (receiver,
+/// response).
 pub(crate) type Responder = (Traffic, mpsc::Sender<(SocketAddr, Vec<u8>)>);
 
 /// The running traffic of a node.
 #[derive(Debug)]
 pub(crate) struct Running {
     task: JoinHandle<()>,
-    /// The configuration that exclusive traffic has replaced.
+    /// The agent's original configuration, if exclusive traffic has replaced it.
     replaced: Option<gossip_core::Config>,
 }
 
@@ -38,11 +43,14 @@ impl Running {
         let exclusive = traffic.config(&before);
         let replaced = exclusive.is_some().then_some(before);
         reconfigure(agent, exclusive).await?;
+
         let (sender, mut responses) = mpsc::channel(WAITING_MAX);
         laboratory.lock().responder = Some((traffic, sender));
+
         let own = nodes.iter().position(|node| *node == agent.address()).unwrap_or(nodes.len());
         let mut requests = traffic.requests(seed, own as u32, nodes.len() as u32);
         let mut after = move |last: Instant| requests.next().map(|(gap, to)| (last + gap, nodes[to as usize]));
+
         let agent = agent.clone();
         let task = tokio::spawn(async move {
             let mut next = after(Instant::now());
@@ -54,23 +62,28 @@ impl Running {
                         (partner, traffic.request())
                     }
                 };
-                // The node refuses a message to a member that is gone.
+
+                // The command's own result is ignored, because the node refuses a message to a member that is gone. The
+                // task stops only if the agent has ended.
                 let send = Command::Send { to, payload: payload.into() };
                 if agent.with(|driver| driver.command(send)).await.is_err() {
                     return;
                 }
             }
         });
+
         Ok(Self { task, replaced })
     }
 
-    /// Ends the traffic, and gives the agent its rounds back, which a goodbye needs.
+    /// Stops the traffic, and restores the agent's original configuration, because a graceful leave needs regular
+    /// gossip rounds.
     pub(crate) async fn stop(self, agent: &Agent) -> Result<(), Error> {
         self.task.abort();
         reconfigure(agent, self.replaced).await
     }
 }
 
+/// Gives the agent this configuration. Does nothing for `None`.
 async fn reconfigure(agent: &Agent, config: Option<gossip_core::Config>) -> Result<(), Error> {
     if let Some(config) = config.map(Box::new) {
         agent.with(|driver| driver.command(Command::Reconfigure { config })).await??;

@@ -1,4 +1,5 @@
-//! Connects the master to a Serf agent.
+//! Runs a Serf agent as a node of an experiment. The orders of the *master*, the program that conducts the experiment,
+//! are translated into Serf's RPC requests, and Serf's events into records for the master.
 
 use std::io;
 use std::net::SocketAddr;
@@ -20,13 +21,14 @@ use tracing::warn;
 use crate::rpc::{Kind, Rpc, Said, address, entry, text};
 use crate::wire::Wire;
 
-/// Port of the agent's RPC, at its gossip address.
+/// The port of Serf's RPC server, which listens on the same IP address as its gossip.
 const RPC_PORT: u16 = 7373;
 
-/// Time limit for the start of an agent. On a small machine dozens start at once.
+/// The time limit for a Serf agent to start. It is generous, because dozens of agents may start at once on a small
+/// machine.
 const START_MAX: Duration = Duration::from_secs(60);
 
-/// Reason why it ended early.
+/// The reason why the node ended early.
 #[derive(Debug, Error)]
 pub(crate) enum AgentError {
     /// The Serf agent did not start or has ended.
@@ -46,32 +48,39 @@ pub(crate) enum AgentError {
     Orphaned(Duration),
 }
 
+/// A running Serf agent, with the state that connects it to the master.
 struct Agent {
     addr: SocketAddr,
     serf: Child,
     rpc: Rpc,
+    /// The nftables rules that count the traffic and inject loss. `None` on a loopback address, or if they could not be
+    /// installed.
     wire: Option<Wire>,
     recorder: Recorder,
     reports: Reports,
-    /// Number of the next event that starts here. Unique over the lives of the address.
+    /// The sequence number of the next event that this node starts. It begins at a value derived from the time, so that
+    /// it stays unique when a node restarts at the same address.
     next_event: u64,
-    /// Active faults.
+    /// The ids of the active faults.
     faults: Vec<u32>,
-    /// True if the master asked for the list of members.
+    /// True if the master's latest `View` order asked for the list of members, and not only for their number.
     list: bool,
 }
 
 /// Runs one Serf agent until the master or a signal ends it.
 ///
 /// # Errors
-/// [`AgentError`].
+/// Returns an [`AgentError`] if the flags do not suit a Serf agent, Serf fails, or the master rejects the node or stays
+/// away.
 pub(crate) async fn run(flags: &Flags) -> Result<(), AgentError> {
     let master = flags.laboratory.master.ok_or(AgentError::NoMaster)?;
     if !flags.laboratory.application.is_empty() {
         return Err(AgentError::Application);
     }
+
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let (mut agent, mut said) = Agent::start(flags, since_1970).await.map_err(AgentError::Serf)?;
+
     let hello = Report::Hello {
         schema: event_log::SCHEMA,
         name: flags.name.clone(),
@@ -81,9 +90,12 @@ pub(crate) async fn run(flags: &Flags) -> Result<(), AgentError> {
         life: since_1970.as_nanos() as u64,
     };
     let mut messages = link::connect(master, hello);
+
+    // The time at which the node gives up if it is not connected to a master.
     let mut orphaned = tokio::time::Instant::now() + flags.laboratory.orphan_timeout.get();
     let mut signal =
         tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate()).map_err(AgentError::Serf)?;
+
     loop {
         tokio::select! {
             Some(said) = said.recv() => agent.on_said(said)?,
@@ -120,7 +132,8 @@ pub(crate) async fn run(flags: &Flags) -> Result<(), AgentError> {
     }
 }
 
-/// Connects to the agent. Tries until it listens, has ended, or exceeds the time limit.
+/// Connects to the RPC server of a Serf agent that is starting. Retries until the agent listens, exits, or exceeds
+/// `START_MAX`.
 async fn connect(addr: SocketAddr, serf: &mut Child) -> io::Result<(Rpc, mpsc::UnboundedReceiver<Said>)> {
     let until = tokio::time::Instant::now() + START_MAX;
     loop {
@@ -136,10 +149,10 @@ async fn connect(addr: SocketAddr, serf: &mut Child) -> io::Result<(Rpc, mpsc::U
 }
 
 impl Agent {
-    /// Starts a Serf agent, and returns what it says from then on.
+    /// Starts a Serf agent and subscribes to its events. Also returns the receiver of its RPC responses and events.
     async fn start(flags: &Flags, since_1970: Duration) -> io::Result<(Self, mpsc::UnboundedReceiver<Said>)> {
         let rpc_addr = SocketAddr::new(flags.bind.ip(), RPC_PORT);
-        // The agent is killed with this process, so that a crash of the node ends both.
+        // `setpriv` makes the kernel kill Serf when this process dies, so that a crash of the node ends both.
         let mut serf = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "serf", "agent", "-log-level=err"])
             .arg(format!("-node={}", flags.name))
@@ -150,13 +163,16 @@ impl Agent {
             .stdout(Stdio::null())
             .kill_on_drop(true)
             .spawn()?;
+
         let (mut rpc, said) = connect(rpc_addr, &mut serf).await?;
         rpc.ask(Kind::Handshake, vec![("Version", 1.into())])?;
         rpc.ask(Kind::Stream, vec![("Type", "*".into())])?;
-        // The counts need a network namespace of the node's own; see [`Wire`].
+
+        // Counting needs a network namespace for this node alone, so it is skipped on a loopback address; see [`Wire`].
         let wire = Some(flags.bind.ip()).filter(|ip| !ip.is_loopback()).and_then(|_| {
             Wire::install(flags.bind.port()).inspect_err(|error| warn!(%error, "traffic is not counted")).ok()
         });
+
         let mut agent = Self {
             addr: flags.bind,
             serf,
@@ -168,6 +184,7 @@ impl Agent {
             faults: Vec::new(),
             list: false,
         };
+
         let started = RecordBody::NodeStarted { addr: flags.bind, version: "serf".to_owned(), receive_buffer_bytes: 0 };
         agent.recorder.record(now_ns(), started);
         Ok((agent, said))
@@ -179,14 +196,17 @@ impl Agent {
                 let seeds: Vec<Value> = seeds.into_iter().map(|seed| seed.to_string().into()).collect();
                 self.rpc.ask(Kind::Join, vec![("Existing", Value::Array(seeds)), ("Replay", false.into())])?;
             }
+
             Order::StartEvent { index, payload_bytes } => {
                 let event = EventKey::new(self.addr, self.next_event);
                 self.next_event += 1;
+                // The event's key travels as its name, from which the receivers learn its origin.
                 let payload = Value::String("h".repeat(payload_bytes as usize).into());
                 self.recorder.record(now_ns(), RecordBody::EventStarted { event: event.clone(), index, payload_bytes });
                 let body = vec![("Name", event.0.into()), ("Payload", payload), ("Coalesce", false.into())];
                 self.rpc.ask(Kind::Event, body)?;
             }
+
             Order::Impair { fault, impairment: Impairment::Loss(loss) } => {
                 let Some(wire) = &self.wire else {
                     self.refuse("loss needs a network namespace of the node's own");
@@ -196,6 +216,7 @@ impl Agent {
                 self.faults.push(fault);
                 self.recorder.record(now_ns(), RecordBody::FaultApplied { fault, active: true });
             }
+
             Order::HoldClock { .. } => self.refuse("the clock of a Serf agent cannot be held"),
             Order::Impair { .. } => self.refuse("loss is the only fault for a Serf agent"),
             Order::Heal => {
@@ -207,6 +228,7 @@ impl Agent {
                 }
             }
             Order::Leave => self.rpc.ask(Kind::Leave, Vec::new())?,
+
             Order::Collect { acknowledged } => {
                 self.recorder.acknowledge(acknowledged);
                 self.record_counts();
@@ -216,6 +238,8 @@ impl Agent {
                 self.list = list;
                 self.rpc.ask(Kind::Members, Vec::new())?;
             }
+
+            // The connection to the master and the main loop handle these orders.
             Order::Challenge { .. }
             | Order::Proof { .. }
             | Order::Welcome
@@ -226,6 +250,7 @@ impl Agent {
         Ok(())
     }
 
+    /// Handles a response or an event from the Serf agent.
     fn on_said(&mut self, said: Said) -> Result<(), AgentError> {
         match said {
             Said::Answer { kind, error, .. } if !error.is_empty() => {
@@ -240,12 +265,13 @@ impl Agent {
             }
             Said::Answer { .. } => {}
             Said::Event { at_ns, body } => self.on_event(at_ns, &body),
-            // The agent is ending, which another branch handles.
+            // The agent is exiting, which the main loop detects by waiting for its process.
             Said::Ended(error) => warn!(%error, "the connection to the agent ended"),
         }
         Ok(())
     }
 
+    /// Records an event of Serf's stream: the receipt of a user event from another node, or a change of other members.
     fn on_event(&mut self, at_ns: u64, body: &Value) {
         let kind = text(body, "Event");
         if kind == "user" {
@@ -256,6 +282,7 @@ impl Agent {
             }
             return;
         }
+
         let state = match kind.as_str() {
             "member-join" | "member-update" => MemberState::Alive,
             "member-failed" => MemberState::Dead,
@@ -263,12 +290,14 @@ impl Agent {
             "member-reap" => MemberState::Forgotten,
             _ => return,
         };
+
         let members = entry(body, "Members").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
         for member in members.iter().filter_map(address).filter(|&member| member != self.addr) {
             self.recorder.record(at_ns, RecordBody::MemberChanged { member, state, incarnation: 0, from: None });
         }
     }
 
+    /// Records the agent's traffic, processor time and memory. Records nothing if the traffic is not being counted.
     fn record_counts(&mut self) {
         let Some(counts) = self.wire.as_ref().and_then(|wire| wire.counts().ok()) else { return };
         let pid = self.serf.id().unwrap_or(0);
@@ -284,15 +313,18 @@ impl Agent {
         self.recorder.record(now_ns(), traffic);
     }
 
+    /// Tells the master that an order could not be carried out.
     fn refuse(&self, reason: &str) {
         warn!(reason, "refused");
         self.reports.send(Report::Refused { reason: reason.to_owned() });
     }
 }
 
-/// Returns the processor time of a process, user and system. The kernel counts in hundredths of a second.
+/// Returns the sum of the user and system time of a process, in nanoseconds. The kernel counts in hundredths of a
+/// second.
 fn cpu_ns(pid: u32) -> Option<u64> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    // The command name in parentheses may contain spaces. After it, `utime` and `stime` have the indices 11 and 12.
     let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
     let ticks: u64 = fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?;
     Some(ticks * 10_000_000)

@@ -1,5 +1,5 @@
-//! Client of Serf's RPC: MessagePack maps over TCP, with a header before each body (Serf's documentation, *RPC
-//! Protocol*).
+//! The client with which `serf-node` controls its Serf agent. Serf's RPC sends MessagePack maps over TCP, with a header
+//! before each body (see *RPC Protocol* in Serf's documentation).
 
 use std::collections::HashMap;
 use std::io::{self, BufReader, BufWriter, Write as _};
@@ -11,7 +11,7 @@ use event_log::clock::now_ns;
 use rmpv::Value;
 use tokio::sync::mpsc;
 
-/// A request.
+/// The kind of an RPC request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// Agrees on the protocol version.
@@ -24,7 +24,7 @@ pub(crate) enum Kind {
     Event,
     /// Asks for the members.
     Members,
-    /// Says goodbye and ends.
+    /// Leaves the cluster gracefully, after which the agent exits.
     Leave,
 }
 
@@ -49,7 +49,7 @@ impl Kind {
 /// A message from the agent.
 #[derive(Debug)]
 pub(crate) enum Said {
-    /// An answer. Its body is nil if it has none.
+    /// The response to a request. Its body is nil if the response has none.
     Answer {
         /// Kind of the request.
         kind: Kind,
@@ -58,9 +58,9 @@ pub(crate) enum Said {
         /// The body.
         body: Value,
     },
-    /// An event of the stream.
+    /// An event from the subscribed stream.
     Event {
-        /// Time when it was read, nanoseconds of the monotonic clock.
+        /// The time at which the event was read, in nanoseconds on the clock that stamps the records.
         at_ns: u64,
         /// The event.
         body: Value,
@@ -74,7 +74,7 @@ pub(crate) enum Said {
 enum Asked {
     /// The request has no answer yet.
     Pending(Kind),
-    /// A subscription that was accepted. The events have the number of its request.
+    /// The request is a subscription that the agent has accepted. Its events carry the request's sequence number.
     Streaming,
 }
 
@@ -82,34 +82,38 @@ enum Asked {
 #[derive(Debug)]
 pub(crate) struct Rpc {
     output: BufWriter<TcpStream>,
+    /// The sequence number of the next request.
     next: u64,
-    /// Requests by number.
+    /// The open requests by their sequence number, shared with the thread that reads from the agent.
     asked: Arc<Mutex<HashMap<u64, Asked>>>,
 }
 
 impl Rpc {
-    /// Connects to the agent. Its messages come out of the receiver.
+    /// Connects to the agent, and starts a thread that passes the agent's messages to the returned receiver.
     ///
     /// # Errors
-    /// If there is no agent yet.
+    /// Returns an error if the agent is not listening yet.
     pub(crate) fn connect(addr: SocketAddr) -> io::Result<(Self, mpsc::UnboundedReceiver<Said>)> {
         let stream = TcpStream::connect(addr)?;
         stream.set_nodelay(true)?;
+
         let (said, receiver) = mpsc::unbounded_channel();
         let asked = Arc::new(Mutex::new(HashMap::new()));
         let (input, theirs) = (BufReader::new(stream.try_clone()?), asked.clone());
         thread::spawn(move || read(input, &theirs, &said));
+
         Ok((Self { output: BufWriter::new(stream), next: 0, asked }, receiver))
     }
 
-    /// Sends a request. The answer comes later.
+    /// Sends a request. Its response arrives later, through the receiver that `connect` returned.
     ///
     /// # Errors
-    /// If the connection has ended.
+    /// Returns an error if the connection has ended.
     pub(crate) fn ask(&mut self, kind: Kind, body: Vec<(&str, Value)>) -> io::Result<()> {
         let number = self.next;
         self.next += 1;
         self.asked.lock().expect("nobody panics with it").insert(number, Asked::Pending(kind));
+
         write(&mut self.output, vec![("Command", kind.name().into()), ("Seq", number.into())])?;
         if !body.is_empty() {
             write(&mut self.output, body)?;
@@ -118,11 +122,13 @@ impl Rpc {
     }
 }
 
+/// Writes `entries` as one MessagePack map.
 fn write(output: &mut impl io::Write, entries: Vec<(&str, Value)>) -> io::Result<()> {
     let map = Value::Map(entries.into_iter().map(|(key, value)| (key.into(), value)).collect());
     rmpv::encode::write_value(output, &map).map_err(io::Error::other)
 }
 
+/// Passes the agent's messages to `said`, until the connection ends or the receiver is dropped.
 fn read(mut input: BufReader<TcpStream>, asked: &Mutex<HashMap<u64, Asked>>, said: &mpsc::UnboundedSender<Said>) {
     loop {
         let next = match read_next(&mut input, asked) {
@@ -138,11 +144,13 @@ fn read(mut input: BufReader<TcpStream>, asked: &Mutex<HashMap<u64, Asked>>, sai
     }
 }
 
+/// Reads one header. Also reads the following body for an event, and for a successful response of a kind that has one.
 fn read_next(input: &mut BufReader<TcpStream>, asked: &Mutex<HashMap<u64, Asked>>) -> io::Result<Said> {
     let header = read_value(input)?;
     let at_ns = now_ns();
     let (number, error) = (number(&header, "Seq"), text(&header, "Error"));
     let number = number.ok_or_else(|| io::Error::other("the agent sent an answer without a number"))?;
+
     let mut asked = asked.lock().expect("nobody panics with it");
     match asked.get(&number).copied() {
         Some(Asked::Streaming) => {
@@ -154,6 +162,7 @@ fn read_next(input: &mut BufReader<TcpStream>, asked: &Mutex<HashMap<u64, Asked>
             if kind == Kind::Stream && error.is_empty() {
                 asked.insert(number, Asked::Streaming);
             }
+
             drop(asked);
             let body = if kind.has_body() && error.is_empty() { read_value(input)? } else { Value::Nil };
             Ok(Said::Answer { kind, error, body })
@@ -178,7 +187,7 @@ pub(crate) fn number(map: &Value, key: &str) -> Option<u64> {
     entry(map, key)?.as_u64()
 }
 
-/// Returns a text in a map, or an empty one if it is missing.
+/// Returns a string in a map, or an empty string if the key is missing.
 #[must_use]
 pub(crate) fn text(map: &Value, key: &str) -> String {
     entry(map, key).and_then(bytes).map_or_else(String::new, |bytes| String::from_utf8_lossy(bytes).into_owned())
@@ -195,7 +204,8 @@ pub(crate) fn address(member: &Value) -> Option<SocketAddr> {
     Some(SocketAddr::new(ip, u16::try_from(number(member, "Port")?).ok()?))
 }
 
-/// Returns bytes in the old form of MessagePack that Serf uses, in which they are strings that need not be UTF-8.
+/// Returns the bytes of a binary value or a string. Serf uses the old form of MessagePack, in which binary data are
+/// strings that need not be UTF-8.
 fn bytes(value: &Value) -> Option<&[u8]> {
     match value {
         Value::String(text) => Some(text.as_bytes()),
@@ -215,6 +225,7 @@ mod tests {
         raw.extend(b"Name\xa4n001\xa4Addr\xb0");
         raw.extend([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, 127, 77, 0, 1]);
         raw.extend(b"\xa4Port\xcd\x1c\xe8\xa6Status\xa5alive");
+
         let member = rmpv::decode::read_value(&mut raw.as_slice()).expect("MessagePack");
         assert_eq!(address(&member), Some("127.77.0.1:7400".parse().expect("an address")));
         assert_eq!((text(&member, "Status"), text(&member, "Tags")), ("alive".to_owned(), String::new()));

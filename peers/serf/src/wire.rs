@@ -1,6 +1,7 @@
-//! Counts the agent's traffic and drops datagrams with the kernel's nftables, because Serf has no fault models.
+//! Counts the traffic of a Serf agent in an experiment, and injects loss. Both use the kernel's nftables, because Serf
+//! has no means of injecting faults.
 //!
-//! The table belongs to the network namespace of this node. In a namespace of several agents the counts would
+//! The nftables table belongs to the node's network namespace. If several agents shared a namespace, the counts would
 //! include all of them.
 
 use std::io;
@@ -12,27 +13,29 @@ const TABLE: &str = "serf-node";
 #[derive(Debug)]
 pub(crate) struct Wire;
 
-/// Datagrams (UDP), segments (TCP, for push-pull), and the bytes of both including the IP header.
+/// An agent's traffic. Packets are UDP datagrams and the TCP segments of Serf's push-pull. The bytes exclude `HEADERS`
+/// bytes of each packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Counts {
-    /// Sent: packets, bytes.
+    /// The sent traffic, as (packets, bytes).
     pub(crate) sent: (u64, u64),
-    /// Received: packets, bytes.
+    /// The received traffic, as (packets, bytes).
     pub(crate) received: (u64, u64),
 }
 
-/// Length of IP and UDP headers. TCP headers are 12 bytes longer, so Serf's byte counts are too high by 12 bytes
-/// per segment.
+/// The combined length of the IP and UDP headers, which is subtracted for each packet. A TCP header is 12 bytes longer
+/// than a UDP header, so Serf's byte counts are too high by 12 bytes per segment.
 const HEADERS: u64 = 28;
 
 impl Wire {
     /// Starts to count the traffic of `port`.
     ///
     /// # Errors
-    /// If nft is missing or fails.
+    /// Returns an error if `nft` is missing or fails.
     pub(crate) fn install(port: u16) -> io::Result<Self> {
         let both = "meta l4proto { tcp, udp } th";
-        // Removes the table of an earlier, killed life in this namespace, which would count twice.
+        // The script first deletes any table that a killed predecessor has left in this namespace, whose rules would
+        // count each packet twice. It declares the table before deleting it, so that the deletion cannot fail.
         nft(&format!(
             "table inet {TABLE}
              delete table inet {TABLE}
@@ -50,7 +53,7 @@ impl Wire {
     /// Drops incoming datagrams with this probability from now on.
     ///
     /// # Errors
-    /// If nft fails.
+    /// Returns an error if `nft` fails.
     pub(crate) fn lose(&self, port: u16, probability: f64) -> io::Result<()> {
         let of_a_million = (probability * 1e6).round() as u32;
         nft(&format!(
@@ -61,7 +64,7 @@ impl Wire {
     /// Ends the loss.
     ///
     /// # Errors
-    /// If nft fails.
+    /// Returns an error if `nft` fails.
     pub(crate) fn heal(&self) -> io::Result<()> {
         nft(&format!("flush chain inet {TABLE} loss"))
     }
@@ -69,7 +72,7 @@ impl Wire {
     /// Returns the counts.
     ///
     /// # Errors
-    /// If nft fails.
+    /// Returns an error if `nft` fails.
     pub(crate) fn counts(&self) -> io::Result<Counts> {
         let out = Command::new("nft").args(["-j", "list", "counters", "table", "inet", TABLE]).output()?;
         read_counts(&out.stdout).ok_or_else(|| io::Error::other(String::from_utf8_lossy(&out.stderr).into_owned()))
@@ -82,6 +85,7 @@ impl Drop for Wire {
     }
 }
 
+/// Parses the counters that `nft -j` prints, and subtracts the headers from their bytes.
 fn read_counts(json: &[u8]) -> Option<Counts> {
     let list: serde_json::Value = serde_json::from_slice(json).ok()?;
     let count = |name: &str| {
@@ -93,6 +97,7 @@ fn read_counts(json: &[u8]) -> Option<Counts> {
     Some(Counts { sent: count("sent")?, received: count("received")? })
 }
 
+/// Runs an nftables script. If it fails, the error has the output of `nft` on standard error.
 fn nft(script: &str) -> io::Result<()> {
     let mut child = Command::new("nft")
         .args(["-f", "-"])
@@ -100,6 +105,7 @@ fn nft(script: &str) -> io::Result<()> {
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()?;
+
     io::Write::write_all(&mut child.stdin.take().expect("it was piped"), script.as_bytes())?;
     let out = child.wait_with_output()?;
     if out.status.success() { Ok(()) } else { Err(io::Error::other(String::from_utf8_lossy(&out.stderr).into_owned())) }

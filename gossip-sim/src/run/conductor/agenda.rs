@@ -1,4 +1,5 @@
-//! Time and the agenda of a run.
+//! Advances the virtual time of a simulated run, and carries out the tasks on its *agenda*: the faults, restarts and
+//! wake-ups that are scheduled for given times. It also estimates the run's progress.
 
 use std::time::Duration;
 
@@ -8,24 +9,30 @@ use event_log::plan::schedule::{Arrival, Strike};
 use super::{Conductor, RunError, State};
 use crate::NodeId;
 
-/// Interval at which the progress is updated.
+/// The interval of virtual time at which the progress is updated and nodes that have left are removed.
 const SLICE: Duration = Duration::from_millis(20);
 
-/// A task of the agenda.
+/// An action that is scheduled for a given time of the run. A `Strike` begins one occurrence of a fault.
 #[derive(Debug)]
 pub(super) enum Task {
     Strike(Strike),
+    /// A node joins, leaves or crashes as part of a churn fault.
     Churn {
+        /// The index of the churn fault within the plan's setting.
         fault: u32,
+        /// The description of the fault, for the records.
         text: String,
+        /// The kind of the change, and its time.
         arrival: Arrival,
+        /// The index of this change within the churn.
         number: usize,
     },
+    /// A crashed node restarts, from a snapshot of its state if `snapshot` is set.
     Restart {
         id: NodeId,
         snapshot: bool,
     },
-    /// A sleep or a partition ends.
+    /// The sleep or partition of this node ends.
     Wake(NodeId),
 }
 
@@ -39,18 +46,23 @@ pub(super) enum Stage {
 }
 
 impl Conductor<'_> {
-    /// Shows that a share of a stage is done. The stages weigh about what they cost: each node learns every member, and
-    /// later works for as long as virtual time lasts.
+    /// Reports to the progress display that the fraction `share` of a stage is done.
+    ///
+    /// Each stage is weighted by roughly what it costs to simulate. While the cluster forms, each node has to learn of
+    /// every member. Afterwards, its work is proportional to the virtual time.
     pub(super) fn advance(&self, stage: Stage, share: f64) {
         let events = &self.plan.events;
         let joins = if self.plan.cluster.start == Start::Preloaded { 0.0 } else { f64::from(self.key.size) / 50.0 };
         let busy = f64::from(events.count) * (0.5 + events.every.unwrap_or(events.quiet).get().as_secs_f64());
         let weights = [joins * 0.7, joins * 0.3, self.extended.extensions.idle.get().as_secs_f64(), busy];
+
         let done = weights[..stage as usize].iter().sum::<f64>() + weights[stage as usize] * share;
-        // The end of a run takes some time too.
+        // The last 3 % are reserved for the end of the run.
         self.gauge.share(0.97 * done / weights.iter().sum::<f64>());
     }
 
+    /// Runs the cluster up to the virtual time `until`, without carrying out tasks. Fails if a record could not be
+    /// written.
     pub(super) fn run_to(&mut self, until: Duration) -> Result<(), RunError> {
         while self.now() < until {
             self.cluster.run_to(until.min(self.now() + SLICE));
@@ -60,7 +72,7 @@ impl Conductor<'_> {
         Ok(self.cluster.observer_mut().check()?)
     }
 
-    /// Ends the processes of nodes that have left.
+    /// Stops the processes of the nodes that have finished leaving, and frees their memory.
     pub(super) fn end_leavers(&mut self) {
         for id in self.cluster.observer_mut().take_left() {
             self.cluster.crash(id);
@@ -68,12 +80,13 @@ impl Conductor<'_> {
         }
     }
 
+    /// Schedules a task for the virtual time `at`.
     pub(super) fn put(&mut self, at: Duration, task: Task) {
         self.agenda.insert((at, self.tasks), task);
         self.tasks += 1;
     }
 
-    /// Runs up to a time and carries out the tasks that are due.
+    /// Runs the cluster up to the virtual time `until`, and carries out the tasks that fall due on the way.
     pub(super) fn wait_until(&mut self, until: Duration) -> Result<(), RunError> {
         while let Some(entry) = self.agenda.first_entry().filter(|entry| entry.key().0 <= until) {
             let ((at, _), task) = entry.remove_entry();

@@ -1,4 +1,7 @@
-//! The end of a run: affected nodes catch up, crashes are detected, and all counts are recorded.
+//! Ends a simulated run of an experiment. It waits until nodes that were unreachable have caught up and all crashes
+//! have been detected, and then records the final counters.
+//!
+//! The time limits match those of the *master*, the program that conducts experiments with real nodes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,12 +13,14 @@ use event_log::record::RecordBody;
 use super::{COLLECT_INTERVAL, Conductor, RunError};
 use crate::NodeId;
 
-/// Interval at which survivors are asked for crashed nodes, as at the master.
+/// The interval at which the conductor checks whether the survivors have declared crashed nodes dead. The master uses
+/// the same interval.
 const DEATH_INTERVAL: Duration = Duration::from_secs(1);
-/// Least time that survivors have to detect a crash, as at the master.
+/// The minimum time that survivors are given to detect a crash. The master uses the same minimum.
 const DEATH_LIMIT_MIN: Duration = Duration::from_secs(60);
 
 impl Conductor<'_> {
+    /// Carries out all tasks that are still scheduled, and then waits until the cluster has recovered from the faults.
     pub(super) fn await_faults(&mut self) -> Result<(), RunError> {
         self.gauge.phase("waiting for the end of all faults");
         while let Some((&(until, _), _)) = self.agenda.last_key_value() {
@@ -25,17 +30,20 @@ impl Conductor<'_> {
         self.await_deaths()
     }
 
-    /// Waits until nodes that slept or were cut off have all events.
+    /// Waits until the nodes that slept or were cut off have all events. After the plan's time limit it records a
+    /// warning and gives up.
     fn await_catching_up(&mut self) -> Result<(), RunError> {
         let is_away = |strike: &&Strike| matches!(strike.action, Action::Sleep(_) | Action::Partition(_));
         let away: BTreeSet<&String> = self.strikes.iter().filter(is_away).flat_map(|strike| &strike.victims).collect();
         let away: Vec<NodeId> = away.into_iter().map(|name| self.id(name)).collect();
         let deadline = self.now() + self.plan.events.limit.get();
+
         loop {
             let events = 0..self.cluster.observer().events();
             let misses = |id: NodeId| events.clone().any(|place| !self.knows(place, id));
             let behind: Vec<NodeId> =
                 away.iter().copied().filter(|&id| self.hosts[id as usize].is_living() && misses(id)).collect();
+
             if behind.is_empty() {
                 return Ok(());
             }
@@ -44,14 +52,19 @@ impl Conductor<'_> {
                 self.warn(format!("{} did not catch up with all events within {limit}", some(&behind)));
                 return Ok(());
             }
+
             self.wait_until(self.now() + COLLECT_INTERVAL)?;
         }
     }
 
+    /// Waits until each node that crashed for good has been declared dead by all survivors that were members at the
+    /// time. After a time limit it records a warning and gives up.
     fn await_deaths(&mut self) -> Result<(), RunError> {
         let limit = DEATH_LIMIT_MIN.max(self.plan.events.limit.get());
         let deadline = self.now() + limit;
+
         loop {
+            // Each entry has a crashed node, and the survivors that have not declared it dead yet.
             let mut unaware: Vec<(NodeId, Vec<NodeId>)> = Vec::new();
             for &(member, at) in &self.crashed {
                 let recorder = self.cluster.observer();
@@ -60,6 +73,7 @@ impl Conductor<'_> {
                     unaware.push((member, lacks));
                 }
             }
+
             if unaware.is_empty() {
                 return Ok(());
             }
@@ -71,27 +85,34 @@ impl Conductor<'_> {
                 self.warn(format!("within {limit:?} {}", complaints.join("; ")));
                 return Ok(());
             }
+
             self.wait_until(self.now() + DEATH_INTERVAL)?;
         }
     }
 
+    /// Removes all faults, and records the final counters, the end of the run and the stop of each running node.
     pub(super) fn end_run(&mut self) -> Result<(), RunError> {
         for id in self.living() {
             self.cluster.heal(id);
         }
+
         self.count_living();
         self.tell(RecordBody::RunEnded { complete: true });
+
         let now = self.now();
         for id in self.living() {
             self.cluster.observer_mut().node(now, id, RecordBody::NodeStopped);
         }
+
         Ok(self.cluster.observer_mut().check()?)
     }
 
+    /// Returns the nodes that have neither left nor crashed.
     fn living(&self) -> Vec<NodeId> {
         (0..).zip(&self.hosts).filter(|(_, host)| host.is_living()).map(|(id, _)| id).collect()
     }
 
+    /// Records the cumulative counters of all nodes that have neither left nor crashed.
     pub(super) fn count_living(&mut self) {
         for id in self.living() {
             self.count(id);
@@ -108,7 +129,7 @@ impl Conductor<'_> {
     }
 }
 
-/// `n001, n002 and 7 more`.
+/// Lists the names of up to ten nodes for a message, and counts the rest, as in `n001, …, n010 and 7 more`.
 fn some(ids: &[NodeId]) -> String {
     const NAMED_MAX: usize = 10;
     let names: Vec<String> = ids.iter().take(NAMED_MAX).map(|&id| node_name(id)).collect();

@@ -1,4 +1,8 @@
-//! Starts events and waits until all nodes have them.
+//! Lets nodes of a simulated run broadcast events, waits until all nodes have them, and measures how long that took.
+//!
+//! An event's *place* is its position among the events that were actually started, by which the recorder identifies it.
+//! The plan gives two times per event: the run always waits for the `quiet` time, and at most for the `limit`.
+//! The *master* is the program that does the same job for real nodes.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -11,14 +15,14 @@ use super::agenda::Stage;
 use super::{COLLECT_INTERVAL, Conductor, Host, RunError, State};
 use crate::NodeId;
 
-/// Most names of nodes in [`RecordBody::EventCompleted`], as at the master.
+/// The maximum number of missing nodes that a [`RecordBody::EventCompleted`] names. The master uses the same limit.
 const MISSING_MAX: usize = 32;
-/// Interval at which the run looks for a node that is awake, as at the master.
+/// The interval at which the run checks whether a node is awake to start an event. The master uses the same interval.
 const AWAKE_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Conductor<'_> {
-    /// Waits a random part of a gossip interval before event `index`. Otherwise all events could have the same phase,
-    /// because the waits of a plan may be multiples of the interval.
+    /// Waits for a random fraction of the gossip interval before event `index`. Otherwise all events could start at the
+    /// same moment of a gossip round, because the waits of a plan may be multiples of the interval.
     pub(super) fn fall_at_a_random_phase(&mut self, index: u32) -> Result<(), RunError> {
         let phase = origins::phase(self.run.seed, self.key, index, self.config.gossip_interval);
         self.wait_until(self.now() + phase)
@@ -30,11 +34,13 @@ impl Conductor<'_> {
         self.await_events(&[started], VecDeque::from([started]))
     }
 
-    /// Starts all events, each at its own time, and then waits until all nodes have them.
+    /// Starts one event in each interval of length `every`, without waiting for earlier events, and then waits until
+    /// all nodes have them.
     pub(super) fn run_stream(&mut self, every: Duration) -> Result<(), RunError> {
         let (begin, count) = (self.now(), self.plan.events.count);
         let mut started = Vec::new();
         let mut unmeasured = VecDeque::new();
+
         for index in 0..count {
             self.measure_until(begin + origins::start(self.run.seed, self.key, index, every), &mut unmeasured)?;
             self.gauge.phase(&format!("event {} of {count}", index + 1));
@@ -44,11 +50,13 @@ impl Conductor<'_> {
             unmeasured.extend(event);
             self.advance(Stage::Events, f64::from(index + 1) / f64::from(count));
         }
+
         self.await_events(&started, unmeasured)
     }
 
-    /// Waits until `until`, and measures each event whose limit passes before then. An outage after an event's limit
-    /// thus cannot excuse a node that lacked the event.
+    /// Waits until `until`, and measures each event at the moment when its time limit passes. An outage that begins
+    /// after that moment therefore cannot excuse a node that lacked the event. `unmeasured` has the place and the start
+    /// time of each event.
     fn measure_until(&mut self, until: Duration, unmeasured: &mut VecDeque<(usize, Duration)>) -> Result<(), RunError> {
         let limit = self.plan.events.limit.get();
         while let Some((place, start)) = unmeasured.pop_front_if(|(_, start)| *start + limit < until) {
@@ -58,13 +66,14 @@ impl Conductor<'_> {
         self.wait_until(until)
     }
 
-    /// Starts event `index`. Returns its place at the recorder and its time. If no node can start it, records a
-    /// warning and returns `None`.
+    /// Starts event `index`, and returns its place and its start time. If no node can start it, records a warning and
+    /// returns `None`.
     fn start_event(&mut self, index: u32) -> Result<Option<(usize, Duration)>, RunError> {
         let Some(origin) = self.choose_origin(index)? else {
             self.warn(origins::not_started(index, self.extended.origin(&self.key.setting)));
             return Ok(None);
         };
+
         let start = self.now();
         let payload_bytes = self.plan.events.payload_bytes;
         let payload = vec![0x68; payload_bytes as usize];
@@ -81,8 +90,8 @@ impl Conductor<'_> {
         }
     }
 
-    /// Waits until all nodes have these events, but at most until the limit of the last one. Measures those that are
-    /// still `unmeasured`.
+    /// Waits until all nodes have the `started` events, but no longer than the time limit of the last event. Then
+    /// records the outcome of each event, and measures the events that are still `unmeasured`.
     fn await_events(
         &mut self,
         started: &[(usize, Duration)],
@@ -91,6 +100,7 @@ impl Conductor<'_> {
         let Some(&(_, last)) = started.last() else { return Ok(()) };
         let events = self.plan.events.clone();
         self.measure_until(last + events.quiet.get(), &mut unmeasured)?;
+
         let deadline = last + events.limit.get();
         let unknown = |conductor: &Self, &(place, start): &(usize, Duration)| {
             conductor.awaited(start).any(|id| !conductor.knows(place, id))
@@ -108,27 +118,34 @@ impl Conductor<'_> {
         Ok(())
     }
 
-    /// Returns the nodes that were members at `start` and still run.
+    /// Returns the nodes that are expected to learn of something that happened at `start`: they were running then, have
+    /// joined, and have not left or crashed since.
     pub(super) fn awaited(&self, start: Duration) -> impl Iterator<Item = NodeId> + '_ {
         let there = move |host: &Host| host.is_living() && host.since <= start && host.state != State::Joining;
         (0..).zip(&self.hosts).filter(move |(_, host)| there(host)).map(|(id, _)| id)
     }
 
+    /// Returns true if node `id` has the event at `place`.
     pub(super) fn knows(&self, place: usize, id: NodeId) -> bool {
         self.cluster.observer().knows(place, id)
     }
 
-    /// Chooses the origin of event `index`: a node that is awake, and has no fault until the quiet time after the
-    /// start is over.
+    /// Chooses the node that starts event `index`. Returns `None` if no node can start it.
+    ///
+    /// If the plan names an origin, only that node is considered. Otherwise the origin is a random node that is awake,
+    /// preferably one that no fault hits within the event's quiet time. If no node is awake, the run waits for one
+    /// until the time limit.
     fn choose_origin(&mut self, index: u32) -> Result<Option<NodeId>, RunError> {
         if let Some(chosen) = self.extended.origin(&self.key.setting).map(|name| self.id(name)) {
             self.welcome();
             let host = self.hosts[chosen as usize];
             return Ok((host.is_living() && host.state != State::Joining).then_some(chosen));
         }
+
         let limit = self.now() + self.plan.events.limit.get();
         loop {
             self.welcome();
+
             let since = self.now() - self.run_start;
             let soon = origins::struck_between(&self.strikes, since, since + self.plan.events.quiet.get());
             let awake: Vec<&str> = self
@@ -140,10 +157,12 @@ impl Conductor<'_> {
                 .collect();
             let lasting: Vec<&str> = awake.iter().filter(|name| !soon.contains(*name)).copied().collect();
             let eligible = if lasting.is_empty() { &awake } else { &lasting };
+
             if let Some(origin) = origins::choose(self.run.seed, self.key, index, eligible) {
                 let id = self.id(origin);
                 return Ok(Some(id));
             }
+
             if self.now() >= limit {
                 return Ok(None);
             }
@@ -151,7 +170,7 @@ impl Conductor<'_> {
         }
     }
 
-    /// Counts nodes as members once they have joined.
+    /// Marks the nodes that have finished joining as alive.
     pub(super) fn welcome(&mut self) {
         let recorder = self.cluster.observer();
         for (id, host) in (0..).zip(&mut self.hosts) {
@@ -161,15 +180,18 @@ impl Conductor<'_> {
         }
     }
 
+    /// Returns the id of the node with this name. Names count from 1 (`n001`), and ids from 0.
     pub(super) fn id(&self, name: &str) -> NodeId {
         let number: NodeId = name[1..].parse().expect("names of nodes are n and a number");
         assert_eq!(self.names[number as usize - 1], name);
         number - 1
     }
 
+    /// Records that the wait for an event is over, with the numbers of expected and informed nodes.
     fn settle(&mut self, place: usize, start: Duration) {
         let awaited: Vec<NodeId> = self.awaited(start).collect();
         let missing: Vec<NodeId> = awaited.iter().copied().filter(|&id| !self.knows(place, id)).collect();
+
         let count = |nodes: &[NodeId]| nodes.len() as u32;
         let what = RecordBody::EventCompleted {
             event: self.cluster.observer().key(place).clone(),
@@ -180,7 +202,7 @@ impl Conductor<'_> {
         self.tell(what);
     }
 
-    /// Notes the times after which the awake nodes knew an event.
+    /// Stores in `measured` the time that the event took to reach each awake node.
     fn measure_event(&mut self, place: usize, start: Duration) {
         let sleepers = self.sleepers(place, start);
         let awake: Vec<NodeId> = self.awaited(start).filter(|id| !sleepers.contains(id)).collect();
@@ -188,8 +210,8 @@ impl Conductor<'_> {
         self.measured.events.extend(times);
     }
 
-    /// Returns the nodes that a report does not count for an event, because they slept while the run waited for it.
-    /// In a stream of events, one that had the event before its sleep still counts.
+    /// Returns the nodes that a report does not count for an event, because they slept while the run waited for it. If
+    /// events are started as a stream, a node that had the event before it fell asleep still counts.
     fn sleepers(&self, place: usize, start: Duration) -> BTreeSet<NodeId> {
         let mut sleepers = BTreeSet::new();
         for strike in &self.strikes {

@@ -1,4 +1,8 @@
-//! Carries out faults, departures, crashes and churn.
+//! Applies the faults of an experiment's plan to a simulated cluster: loss, delay, sleep, partitions, graceful leaves,
+//! crashes and churn.
+//!
+//! A *strike* is one occurrence of a fault, with its time and its victims. Strikes wait on the conductor's *agenda* of
+//! timed tasks. The parameters `fault` and `text` are a fault's index and description, which go into the records.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,6 +21,7 @@ impl Conductor<'_> {
     /// Puts all faults on the agenda, and carries out those that begin with the first event.
     pub(super) fn begin_faults(&mut self) -> Result<(), RunError> {
         self.run_start = self.now();
+
         for strike in self.strikes.clone() {
             let at = self.run_start + strike.at;
             if let Action::Churn(churn) = &strike.action {
@@ -29,13 +34,16 @@ impl Conductor<'_> {
                 self.put(at, Task::Strike(strike));
             }
         }
+
         self.wait_until(self.run_start)
     }
 
+    /// Applies one occurrence of a fault to those of its victims that are still running.
     pub(super) fn strike(&mut self, strike: &Strike) {
         let ids = strike.victims.iter().map(|name| self.id(name));
         let victims: Vec<NodeId> = ids.filter(|&id| self.hosts[id as usize].is_living()).collect();
         let now = self.now();
+
         match strike.action {
             Action::Loss(_) | Action::Delay(_) | Action::DropNext(_) => self.impair(strike, &victims, None),
             Action::Sleep(sleep) => self.impair(strike, &victims, Some((State::Asleep, now + sleep.duration.get()))),
@@ -57,13 +65,17 @@ impl Conductor<'_> {
         }
     }
 
+    /// Records that a fault was ordered for node `id`, as the master of real nodes would.
     fn order(&mut self, fault: u32, text: &str, id: NodeId) {
         self.tell(RecordBody::FaultOrdered { fault, text: text.to_owned(), target: node_name(id) });
     }
 
+    /// Applies a fault that affects datagrams to each victim. For a sleep or a partition, `until` has the state that
+    /// the victims enter, and the time at which that state ends.
     fn impair(&mut self, strike: &Strike, victims: &[NodeId], until: Option<(State, Duration)>) {
         let model = self.extended.model(self.run, strike, self.hosts.len() as NodeId).expect("it affects datagrams");
         let model = model.map(|&peer| Endpoint(peer.into()));
+
         for &id in victims {
             self.order(strike.fault, &strike.text, id);
             self.cluster.start_fault(id, strike.fault, &model);
@@ -74,26 +86,32 @@ impl Conductor<'_> {
         }
     }
 
+    /// Records the final counters of a node, and makes it leave the cluster gracefully.
     fn leave(&mut self, fault: u32, text: &str, id: NodeId) {
         self.count(id);
         self.order(fault, text, id);
         self.hosts[id as usize].state = State::Left;
-        // A goodbye takes some rounds.
+
+        // Leaving takes several gossip rounds. Exclusive application traffic has slowed the rounds to one a day, so the
+        // node needs its original configuration back.
         if self.extended.traffic(&self.key.setting).is_some_and(|traffic| traffic.exclusive) {
             self.reconfigure(id, self.config.clone());
         }
         if let Err(error) = self.cluster.command(id, Command::Leave) {
             self.warn(format!("{} does not leave: {error}", node_name(id)));
         }
+
         self.end_leavers();
     }
 
+    /// Records the final counters of a node and kills it. Schedules its restart if `crash` asks for one.
     fn crash(&mut self, id: NodeId, crash: Crash) {
         self.count(id);
         let now = self.now();
         self.hosts[id as usize].state = State::Crashed;
         self.cluster.crash(id);
         self.tell(RecordBody::NodeKilled { name: node_name(id) });
+
         match crash.restart {
             Some(after) => self.put(now + after.get(), Task::Restart { id, snapshot: crash.snapshot }),
             None => {
@@ -103,6 +121,7 @@ impl Conductor<'_> {
         }
     }
 
+    /// Restarts a crashed node and lets it join again. Without a snapshot, it has lost all events.
     pub(super) fn restart(&mut self, id: NodeId, snapshot: bool) {
         let now = self.now();
         let how = if snapshot { Restart::FromSnapshot } else { Restart::Fresh };
@@ -111,21 +130,26 @@ impl Conductor<'_> {
         if !snapshot {
             recorder.forgets(id);
         }
+
         if let Err(error) = self.cluster.restart(id, &how) {
             return self.warn(format!("{} does not restart: {error}", node_name(id)));
         }
+
         self.hosts[id as usize] = Host { state: State::Joining, since: now };
         self.join(id, self.hosts.len() as NodeId);
     }
 
-    /// Carries out an arrival or a departure of a churn.
+    /// Carries out change `number` of a churn fault: a new node joins, or a random node leaves or crashes.
     pub(super) fn turn(&mut self, fault: u32, text: &str, arrival: Arrival, number: usize) {
         if arrival.turn == Turn::Join {
             let id = self.hosts.len() as NodeId;
             self.start(id, None);
             return self.join(id, id);
         }
+
         self.welcome();
+        // Churn spares the victims of the plan's sleeps, partitions, leaves and crashes, and always leaves two other
+        // nodes alive.
         let struck: BTreeSet<&str> = self
             .strikes
             .iter()
@@ -138,12 +162,14 @@ impl Conductor<'_> {
         if free.len() <= 2 {
             return;
         }
+
         let mut rng = stream(self.run.seed, self.key, &format!("churn/{fault}/{:?}/{number}", arrival.turn));
         let id = free[below(&mut rng, free.len())];
         if arrival.turn == Turn::Leave {
             return self.leave(fault, text, id);
         }
-        // The kill comes first, because the first record about a departure counts.
+        // The crash is recorded before the order. The analysis goes by the first record about a departure, and would
+        // take an order of a churn for a graceful leave.
         self.crash(id, Crash::default());
         self.order(fault, text, id);
     }

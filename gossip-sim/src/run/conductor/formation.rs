@@ -1,4 +1,8 @@
-//! The formation of the cluster: its nodes start and join, or know each other from birth.
+//! Forms the cluster of a simulated run. The nodes either start and join, or are *preloaded* with the complete member
+//! table.
+//!
+//! This file also has the steps between the formation and the first event: the wait until the gossip about the joins
+//! has died down, the start of application traffic, and the measurement of the idle cluster.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,19 +16,21 @@ use super::agenda::Stage;
 use super::{Conductor, Host, RunError, State};
 use crate::{Addresses as _, NodeId, StartOptions};
 
-/// Interval at which the member counts are compared, as at the master.
+/// The interval at which the nodes' member counts are checked. `gossip-master` uses the same interval for real nodes.
 const VIEW_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Time between the starts of two nodes, as on one machine.
+/// The time between the starts of two nodes, which imitates real nodes that start on one machine.
 const START_INTERVAL: Duration = Duration::from_micros(2_500);
-/// Most time for all starts.
+/// The maximum time that all starts take together. The nodes of a large cluster start at shorter intervals.
 const START_SPAN_MAX: Duration = Duration::from_secs(10);
 
 impl Conductor<'_> {
-    /// Lets all nodes join: one after the other, or all at once through the first.
+    /// Starts all nodes, lets them join, and waits until every node sees all members. The nodes join either one after
+    /// the other, or all at once through the first node.
     pub(super) fn form(&mut self) -> Result<(), RunError> {
         let size = self.key.size;
         self.gauge.phase("joining");
+
         let burst = self.plan.cluster.start == Start::Burst;
         let interval = if burst { Duration::ZERO } else { START_INTERVAL.min(START_SPAN_MAX / size) };
         for id in 0..size {
@@ -33,8 +39,11 @@ impl Conductor<'_> {
             self.join(id, if burst { id.min(1) } else { id });
             self.advance(Stage::Starting, (f64::from(id) / f64::from(size)).powi(2));
         }
+
         let (from, limit) = (self.now(), self.plan.cluster.convergence_limit);
         self.gauge.phase("converging");
+        // Each check covers only the nodes that were behind at the previous check. `all` says that `ask` has every
+        // node, and `fewest` is the lowest number of lagging nodes so far, for the progress display.
         let mut ask: Vec<NodeId> = (0..size).collect();
         let (mut all, mut fewest) = (true, ask.len());
         loop {
@@ -43,17 +52,21 @@ impl Conductor<'_> {
                 ask.iter().copied().filter(|&id| cluster.node(id).live_members() != size).collect();
             fewest = fewest.min(behind.len());
             self.advance(Stage::Converging, 1.0 - fewest as f64 / f64::from(size));
+
             match (behind.is_empty(), all) {
                 (true, true) => break,
-                // Nodes that saw all members before may have lost some since.
+                // All nodes are checked once more, because a node that saw all members earlier may have lost some
+                // since.
                 (true, false) => (ask, all) = ((0..size).collect(), true),
                 (false, _) => (ask, all) = (behind, false),
             }
+
             if self.now() >= from + limit.get() {
                 return Err(RunError::NotConverged { size, limit, text: self.who_sees_too_few(&ask) });
             }
             self.run_to(self.now() + VIEW_INTERVAL)?;
         }
+
         for host in &mut self.hosts {
             host.state = State::Alive;
         }
@@ -66,6 +79,7 @@ impl Conductor<'_> {
     pub(super) fn await_end_of_news(&mut self) -> Result<(), RunError> {
         self.gauge.phase("waiting for the end of join news");
         let (from, limit) = (self.now(), self.plan.cluster.convergence_limit);
+
         loop {
             let busy = (0..self.key.size).filter(|&id| self.cluster.node(id).member_updates_pending() > 0).count();
             if busy == 0 {
@@ -77,6 +91,7 @@ impl Conductor<'_> {
                 ));
                 return Ok(());
             }
+
             self.run_to(self.now() + VIEW_INTERVAL)?;
         }
     }
@@ -90,36 +105,42 @@ impl Conductor<'_> {
         self.cluster.start_requests(traffic, self.seed);
     }
 
+    /// Gives a node a new configuration, and records a warning if the node refuses it.
     pub(super) fn reconfigure(&mut self, id: NodeId, config: Config) {
         if let Err(error) = self.cluster.command(id, Command::Reconfigure { config: Box::new(config) }) {
             self.warn(format!("{} keeps its configuration: {error}", node_name(id)));
         }
     }
 
-    /// Records the traffic of all nodes, and lets them be idle. The counts at the start of the run end the measurement.
+    /// Records the traffic counters of all nodes, and runs the cluster without events for `span`. The counters that are
+    /// recorded at the start of the run complete this measurement of idle traffic.
     pub(super) fn idle(&mut self, span: Duration) -> Result<(), RunError> {
         if span.is_zero() {
             return Ok(());
         }
+
         self.gauge.phase("idle");
         let from = self.now();
         let before = self.cluster.observer().reading(from);
         (0..self.key.size).for_each(|id| self.cluster.observer_mut().traffic(from, id));
+
         for percent in 1..=100 {
             self.run_to(from + span * percent / 100)?;
             self.advance(Stage::Idle, f64::from(percent) / 100.0);
         }
+
         self.measured.idle = Some(self.cluster.observer().reading(self.now()).since(&before));
         Ok(())
     }
 
+    /// Describes the nodes that do not see all members, for an error message. Only the first ten are named.
     fn who_sees_too_few(&self, behind: &[NodeId]) -> String {
         let sees = |&id: &NodeId| format!("{} sees {}", node_name(id), self.cluster.node(id).live_members());
         let some: Vec<String> = behind.iter().take(10).map(sees).collect();
         format!("{} nodes do not see all: {}", behind.len(), some.join(", "))
     }
 
-    /// Starts nodes that know each other from birth.
+    /// Starts all nodes with the complete member table, so that they need not join.
     pub(super) fn preload(&mut self) {
         self.gauge.phase("preloading");
         let members = MemberTable::new((0..self.key.size).map(|id| (SocketAddr::of(id), 0, &[][..])));
@@ -129,6 +150,8 @@ impl Conductor<'_> {
         }
     }
 
+    /// Starts a new node with a random clock drift within the plan's bounds. `members` is the member table of a
+    /// preloaded node.
     pub(super) fn start(&mut self, id: NodeId, members: Option<&MemberTable<SocketAddr>>) {
         let name = node_name(id);
         let drift = self.plan.network_of(self.setting).drift_ppm;
@@ -138,18 +161,20 @@ impl Conductor<'_> {
             let mut rng = stream(self.run.seed, self.key, &format!("drift/{name}"));
             below(&mut rng, 2 * drift as usize + 1) as i32 - drift as i32
         };
+
         let options =
             StartOptions { seed: Some(node_seed(self.seed, &name)), drift_ppm, members, ..StartOptions::default() };
         let now = self.now();
         self.cluster.observer_mut().born(now, id);
         self.cluster.start_at(id, &self.config, &options);
+
         self.hosts.push(Host { state: State::Joining, since: now });
         if id as usize >= self.names.len() {
             self.names.push(name);
         }
     }
 
-    /// Lets a node join through some of the first `members` live ones.
+    /// Lets a node join through seed nodes, which are drawn from the running nodes with an id below `members`.
     pub(super) fn join(&mut self, id: NodeId, members: NodeId) {
         let members: Vec<NodeId> =
             (0..members).filter(|&other| other != id && self.hosts[other as usize].is_living()).collect();

@@ -1,8 +1,10 @@
-//! Conducts one run: the cluster forms, faults begin at their times, nodes start events, and so on. The waits are
-//! those of the master (`master/src/experiment`).
+//! Conducts one run of an experiment in virtual time: it forms the cluster, starts the faults at their times, lets
+//! nodes broadcast events, and waits for the outcome. A *run* measures one setting (a named set of faults) of the plan
+//! at one cluster size. The conductor waits for the same conditions as the *master*, the program that conducts
+//! experiments with real nodes (`master/src/experiment`).
 //!
-//! Each run has its own cluster, so runs are independent and go in parallel. A master lets one cluster grow over the
-//! sizes, because starting real nodes takes long.
+//! Each simulated run has its own cluster, so runs are independent and can execute in parallel. The master instead
+//! grows one cluster from size to size, because real nodes take long to start.
 
 mod agenda;
 mod ending;
@@ -29,7 +31,7 @@ use super::progress::Gauge;
 use super::recorder::Recorder;
 use crate::{Cluster, NodeId};
 
-/// Interval at which the nodes without an event are counted, as at the master.
+/// The interval at which the conductor checks which nodes still lack an event. The master uses the same interval.
 const COLLECT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Reason why a run failed.
@@ -41,46 +43,51 @@ pub enum RunError {
     /// The records cannot be written.
     #[error("the records cannot be written: {0}")]
     Write(#[from] io::Error),
-    /// The nodes do not know each other.
+    /// The nodes did not all get to know each other within the time limit.
     #[error("the cluster of {size} did not converge within {limit}: {text}")]
     NotConverged {
         /// Number of nodes.
         size: u32,
         /// Time limit.
         limit: netem::spec::Span,
-        /// Nodes that see too few members.
+        /// A description of the nodes that see too few members.
         text: String,
     },
 }
 
-/// Size of a finished run.
+/// Statistics of a finished run.
 #[derive(Debug, Clone, Copy)]
 pub struct RunDone {
-    /// Virtual time.
+    /// The virtual time that the run took.
     pub virtual_time: Duration,
-    /// Steps of the simulator.
+    /// The number of steps that the simulator executed.
     pub steps: u64,
 }
 
+/// The true state of a node as the conductor knows it, whatever other nodes believe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
     /// The node has not joined yet.
     Joining,
     Alive,
+    /// A sleep fault is active: the node runs, but sends and receives nothing.
     Asleep,
+    /// A partition fault is active on the node.
     CutOff,
     Left,
     Crashed,
 }
 
+/// The conductor's knowledge of one node.
 #[derive(Debug, Clone, Copy)]
 struct Host {
     state: State,
-    /// Begin of its present life.
+    /// The time at which the node was last started.
     since: Duration,
 }
 
 impl Host {
+    /// Returns true unless the node has left or crashed.
     fn is_living(self) -> bool {
         !matches!(self.state, State::Left | State::Crashed)
     }
@@ -89,31 +96,42 @@ impl Host {
 /// The steps between the formation of a cluster and its first event.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Prelude {
-    /// Nothing, as in logs before schema 1.4.
+    /// No steps. This reproduces logs from before schema 1.4.
     None,
-    /// The news of the joins ends. Then the cluster is idle for this time.
+    /// The run waits until the gossip about the joins has died down, and then leaves the cluster idle for this time.
     Idle(Duration),
 }
 
+/// The state of one run. The submodules add the methods for its stages.
 pub(super) struct Conductor<'a> {
+    /// The plan together with its extensions, which are the keys that `Plan` has no field for.
     extended: &'a ExtendedPlan,
     plan: &'a Plan,
     run: &'a Run,
     prelude: Prelude,
+    /// The cluster size and the name of the setting, which identify the run.
     key: &'a RunKey,
     setting: &'a Setting,
     config: Config,
-    /// Seed for everything that is not common to all backends.
+    /// The seed for the random choices that only the simulator makes. Choices that real nodes share, such as the
+    /// victims of faults, use the seed of `run`.
     seed: u64,
     cluster: Cluster<SocketAddr, Recorder>,
+    /// The nodes, indexed by node id.
     hosts: Vec<Host>,
+    /// The names of the nodes, indexed by node id.
     names: Vec<String>,
+    /// The scheduled occurrences of the setting's faults, each with its time and its victims.
     strikes: Vec<Strike>,
-    /// Tasks by time, and by number for the same time.
+    /// The pending tasks, ordered by their time. Tasks with the same time are ordered by a sequence number.
     agenda: BTreeMap<(Duration, u64), Task>,
+    /// The number of tasks scheduled so far, which is the next sequence number.
     tasks: u64,
+    /// The time at which the first event is due. The times of faults count from here.
     run_start: Duration,
+    /// The nodes that crashed and will not restart, each with the time of its crash.
     crashed: Vec<(NodeId, Duration)>,
+    /// The progress of this run, for the display.
     gauge: &'a Gauge,
     measured: Measured,
 }
@@ -130,9 +148,11 @@ impl<'a> Conductor<'a> {
         let (plan, key) = (&extended.plan, &run.key);
         let setting = plan.setting(&key.setting).expect("runs are made from the plan's settings");
         let seed = child(run.seed, &format!("run/{}/{}", key.size, key.setting));
+
         let mut cluster = Cluster::new(seed, recorder);
         cluster.set_network(network(&plan.network_of(setting)).map_err(RunError::Plan)?);
         cluster.set_time_per_byte(extended.time_per_byte(&key.setting));
+
         Ok(Self {
             extended,
             plan,
@@ -155,33 +175,37 @@ impl<'a> Conductor<'a> {
         })
     }
 
-    /// Conducts the whole run. The records before an error are written.
+    /// Conducts the whole run. If it fails, the records up to the error are still written.
     pub(super) fn run(mut self) -> Result<RunDone, RunError> {
         let result = self.conduct().and_then(|()| self.await_faults()).and_then(|()| self.end_run());
         if let Err(error) = &result {
             self.tell(RecordBody::Warning { text: error.to_string() });
         }
+
         let written = self.cluster.observer_mut().flush();
         result?;
         written?;
+
         Ok(RunDone { virtual_time: self.cluster.now(), steps: self.cluster.stats().steps })
     }
 
-    /// Conducts the run until its last event is complete.
+    /// Conducts the run only until its last event is complete, and returns the measured times and traffic.
     pub(super) fn measure(mut self) -> Result<Measured, RunError> {
         self.conduct()?;
         Ok(self.measured)
     }
 
-    /// Forms the cluster, and conducts its events.
+    /// Forms the cluster, goes through the prelude, schedules the faults, and broadcasts all events.
     fn conduct(&mut self) -> Result<(), RunError> {
         self.strikes =
             self.extended.strikes(self.run, &self.names).map_err(|error| RunError::Plan(error.to_string()))?;
+
         match self.plan.cluster.start {
             Start::Joined | Start::Burst => self.form()?,
             Start::Preloaded => self.preload(),
         }
         self.cluster.observer_mut().formed();
+
         if let Prelude::Idle(idle) = self.prelude {
             if let Some(warning) = self.plan.network_of(self.setting).warning() {
                 self.warn(warning);
@@ -190,14 +214,18 @@ impl<'a> Conductor<'a> {
             self.start_traffic();
             self.idle(idle)?;
         }
+
         let before = self.cluster.observer().reading(self.now());
         let mut faults = self.extended.describe_faults(&self.key.setting);
         faults.extend(self.setting.network.as_ref().map(|network| format!("network: {network}")));
         self.tell(RecordBody::RunStarted { key: self.key.clone(), faults });
         self.count_living();
-        // This comes before the faults, because their times count from the first event.
+
+        // The random wait before the first event must come before the faults are scheduled, because their times count
+        // from that event.
         self.fall_at_a_random_phase(0)?;
         self.begin_faults()?;
+
         let count = self.plan.events.count;
         if let Some(every) = self.plan.events.every {
             self.run_stream(every.get())?;
@@ -211,6 +239,7 @@ impl<'a> Conductor<'a> {
                 self.advance(Stage::Events, f64::from(index + 1) / f64::from(count));
             }
         }
+
         self.measured.busy = self.cluster.observer().reading(self.now()).since(&before);
         Ok(())
     }
@@ -219,6 +248,7 @@ impl<'a> Conductor<'a> {
         self.cluster.now()
     }
 
+    /// Writes a record that the master would write in an experiment with real nodes.
     fn tell(&mut self, what: RecordBody) {
         let now = self.now();
         self.cluster.observer_mut().tell(now, what);

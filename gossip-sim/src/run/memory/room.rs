@@ -1,44 +1,51 @@
-//! The limits on the memory of this process, as Linux states them.
+//! Reads from Linux how much more memory this process may use, according to the machine's free memory, its control
+//! groups and its resource limits. The simulator compares this with its estimate before it starts an experiment.
 
 use std::fs::read_to_string;
 use std::path::Path;
 
-/// Address space that a thread takes without using it: its stack and an arena of the allocator.
+/// The address space that each thread reserves without using it, for its stack and an arena of the allocator.
 const THREAD_ADDRESSES: u64 = 70 << 20;
 
-/// The free memory below one limit.
+/// The memory that is still available under one limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Room {
+    /// The name of the limit, for messages.
     pub(super) name: &'static str,
     pub(super) bytes: u64,
-    /// Bytes that each thread takes of it.
+    /// The bytes that each thread counts against this limit, in addition to the memory of its work.
     pub(super) per_thread: u64,
 }
 
-/// Returns the limits that can be read.
+/// Returns the available memory under each limit. Limits that are not set or cannot be read are omitted.
 pub(super) fn all() -> Vec<Room> {
     let read = |path| read_to_string(path).unwrap_or_default();
     let (machine, limits, status) = (read("/proc/meminfo"), read("/proc/self/limits"), read("/proc/self/status"));
     let below = |limit, used| Some(field(&limits, limit)?.saturating_sub(field(&status, used)? << 10));
+
     let rooms = [
         ("free memory of this machine", field(&machine, "MemAvailable:").map(|kib| kib << 10), 0),
         ("limit of the container or job", cgroup(Path::new("/sys/fs/cgroup"), &read("/proc/self/cgroup")), 0),
         ("ulimit -v", below("Max address space", "VmSize:"), THREAD_ADDRESSES),
         ("ulimit -d", below("Max data size", "VmData:"), 0),
     ];
+
     rooms.into_iter().filter_map(|(name, bytes, per_thread)| Some(Room { name, bytes: bytes?, per_thread })).collect()
 }
 
-/// Returns the number after the name at the start of a line. `unlimited` is none.
+/// Returns the number that follows `name` at the start of a line. Returns `None` if there is no such line, or if the
+/// value is not a number, such as `unlimited`.
 fn field(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
 }
 
-/// Returns the least room in the control groups of the process and in those above them, in either version. Cached
-/// files do not count as used, because the kernel drops them.
+/// Returns the smallest amount of available memory among the control groups of the process and their ancestors, for
+/// cgroups v1 or v2. `groups` is the text of `/proc/self/cgroup`. Cached files do not count as used, because the kernel
+/// can drop them.
 fn cgroup(root: &Path, groups: &str) -> Option<u64> {
     let of_line = |line: &str| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
+        // A line of cgroups v2 lists no controllers.
         let (root, limit, used) = match controllers {
             "" => (root.to_owned(), "memory.max", "anon "),
             _ if controllers.split(',').any(|name| name == "memory") => {
@@ -46,6 +53,7 @@ fn cgroup(root: &Path, groups: &str) -> Option<u64> {
             }
             _ => return None,
         };
+
         let room = |group: &Path| {
             let read = |file| read_to_string(root.join(group).join(file)).ok();
             let used = read("memory.stat").and_then(|stat| field(&stat, used)).unwrap_or(0);
@@ -53,6 +61,7 @@ fn cgroup(root: &Path, groups: &str) -> Option<u64> {
         };
         Path::new(group.trim_start_matches('/')).ancestors().filter_map(room).min()
     };
+
     groups.lines().filter_map(of_line).min()
 }
 
@@ -74,6 +83,7 @@ mod tests {
             std::fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");
             std::fs::write(path, text).expect("a file");
         }
+
         assert_eq!(cgroup(root.path(), "0::/job/step\n"), Some(700));
         // In a container the path may name a group that is mounted as the root.
         assert_eq!(cgroup(root.path(), "5:cpu:/a\n4:memory:/docker/abc\n"), Some(400));

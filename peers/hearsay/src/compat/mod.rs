@@ -1,5 +1,5 @@
-//! The program `gossip-node` of release 0.1.0. It translates its flags, environment variables and configuration
-//! file into the flags of `hearsay-node`.
+//! Implements the deprecated program `gossip-node` of release 0.1.0. It translates that program's flags, environment
+//! variables and configuration file into the flags of its successor `hearsay-node`, and then runs the same node.
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
@@ -18,6 +18,7 @@ use crate::flags::Flags;
 use crate::program::{self, complain};
 
 const PROGRAM: &str = "gossip-node";
+/// The default of `--snapshot-interval`.
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A member of a gossip cluster. Deprecated: use `hearsay agent`, or `hearsay-node` in experiments.
@@ -87,10 +88,13 @@ pub fn run() -> ExitCode {
     }
 }
 
+/// Merges the command line and the environment with the configuration file, which has the lowest precedence. Returns
+/// the flags of `hearsay-node`, and the settings for which it has no flag: the metadata and the snapshot.
 fn translate(given: Settings) -> Result<(Flags, Overrides), String> {
     fn text(value: impl std::fmt::Display) -> OsString {
         value.to_string().into()
     }
+
     let file = given.config.as_deref().map(read_file).transpose()?.unwrap_or_default();
     let join: Vec<String> = given.join.or(file.join).iter().flatten().map(SocketAddr::to_string).collect();
     let values = [
@@ -106,9 +110,11 @@ fn translate(given: Settings) -> Result<(Flags, Overrides), String> {
         ("--protocol=", given.protocol.or(file.protocol).map(without_retired).transpose()?.map(text)),
         ("--log=", given.log.or(file.log).map(|filter| text(with_both_crates(&filter)))),
     ];
+
     let arguments = values.into_iter().filter_map(|(flag, value)| Some(OsString::from_iter([text(flag), value?])));
     let flags = Flags::read(PROGRAM, std::iter::once(text(PROGRAM)).chain(arguments));
     let flags = flags.unwrap_or_else(|error| error.exit());
+
     if let Some(path) = &flags.config.keyring {
         gossip_node::keyring_file::read(path).map_err(|error| format!("--keyring: {error}"))?;
     }
@@ -118,10 +124,12 @@ fn translate(given: Settings) -> Result<(Flags, Overrides), String> {
     if metadata.len() > metadata_max {
         return Err(format!("--metadata: {} bytes are more than {metadata_max}", metadata.len()));
     }
+
     let interval = given.snapshot_interval.or(file.snapshot_interval).map_or(SNAPSHOT_INTERVAL, Span::get);
     if interval < Duration::from_secs(1) {
         return Err(format!("--snapshot-interval: {interval:?} is less than 1s"));
     }
+
     let mut overrides = Overrides::default();
     overrides.metadata = Some(metadata.into());
     if let Some(path) = given.snapshot.or(file.snapshot) {
@@ -133,9 +141,11 @@ fn translate(given: Settings) -> Result<(Flags, Overrides), String> {
     Ok((flags, overrides))
 }
 
+/// Reads the configuration file. A setting that has been removed is an error, and a deprecated one causes a warning.
 fn read_file(path: &Path) -> Result<Settings, String> {
     let file = path.display();
     let text = event_log::file::read_text(path).map_err(|error| format!("{file}: {error}"))?;
+
     if let Some((line, setting)) = plan::first_removed(&text) {
         return Err(format!("{file}:{line}: {}", setting.message()));
     }
@@ -143,6 +153,8 @@ fn read_file(path: &Path) -> Result<Settings, String> {
     plan::from_str(&text).map_err(|error| format!("{file}: {error}"))
 }
 
+/// Strips the retired settings from the protocol's JSON. A setting that has been removed is an error, and any other
+/// causes a warning.
 fn without_retired(mut protocol: Value) -> Result<Value, String> {
     for setting in manifest::strip(&mut protocol) {
         if setting.is_removed {
@@ -153,7 +165,8 @@ fn without_retired(mut protocol: Value) -> Result<Value, String> {
     Ok(protocol)
 }
 
-/// Extends a log filter for `gossip_node` to this crate, which took over a part of that one.
+/// Extends a log filter so that its rules for `gossip_node` also apply to `hearsay_node`, which contains code that
+/// release 0.1.0 logged under `gossip_node`.
 fn with_both_crates(filter: &str) -> String {
     format!("{filter},{}", filter.replace("gossip_node", "hearsay_node"))
 }

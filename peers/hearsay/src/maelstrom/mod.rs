@@ -1,8 +1,10 @@
-//! The adapter: a node of experiments that is a program for Maelstrom's broadcast workload, not an agent.
+//! The *adapter*, which lets a user's program for Maelstrom's broadcast workload take the place of the gossip agent in
+//! a node of an experiment.
 //!
-//! It carries each of the program's messages in one UDP datagram through the fault models, counts them, and records
-//! when the program first has a value. [`session`] decides, [`process`] has the pipes, and this file has the socket and
-//! the master's orders.
+//! The adapter carries each of the program's messages in one UDP datagram through the fault models, counts the
+//! messages, and records when the program first has each broadcast value. [`session`] makes the decisions, and
+//! [`process`] handles the program's pipes. This file handles the socket and the orders of the *master*, the program
+//! that conducts the experiment.
 
 mod process;
 mod reads;
@@ -36,36 +38,43 @@ use crate::obey::Obedience;
 use crate::records::Reports;
 use crate::start_failure;
 
-/// Size of the socket's receive buffer, as an agent has it.
+/// The requested size of the socket's receive buffer, which is the same as an agent's.
 const RECEIVE_BUFFER: usize = 4 << 20;
 
-/// Bytes that wait for the program, from which on further datagrams wait in the socket.
+/// The maximum number of bytes that are queued for the program's input. Beyond it, further datagrams wait in the
+/// socket.
 const INPUT_MAX: usize = 1 << 20;
 
-/// Most datagrams that are read before anything else gets its turn.
+/// The maximum number of datagrams that are read in a row before other work gets its turn.
 const BATCH: usize = 64;
 
+/// The state of the adapter's event loop.
 struct Adapter {
-    /// The program with its arguments, for messages.
+    /// The program with its arguments, for error messages.
     command: String,
     address: SocketAddr,
     socket: UdpSocket,
+    /// The node's fault models and records.
     laboratory: Laboratory,
     counters: Counters,
     reports: Reports,
+    /// The channel for the reports that `Report` has no variant for.
     extended: mpsc::Sender<ExtendedReport>,
     /// Addresses of all nodes, by index. Empty until the master has sent them.
     nodes: Vec<SocketAddr>,
+    /// The conversation with the program. `None` until the master has sent the list of nodes.
     session: Option<Session>,
-    /// `None` after a failure.
+    /// The program's process. `None` after the program has failed.
     process: Option<Process>,
-    /// The way in which the program has failed, until the master is told.
+    /// A description of the program's failure, kept until it has been reported to the master.
     failure: Option<String>,
-    /// True if the master waits for the records. They follow a complete read, so no hang or loss goes unnoticed.
+    /// True while the master waits for the records. They are sent only once the program has answered its reads with all
+    /// earlier values, so that a hang or a lost value cannot go unnoticed.
     is_collecting: bool,
 }
 
-/// Runs the program that follows the flags until the master ends the node.
+/// Runs the program that the command line names after `--`, until the master stops the node. With `obey`, the node also
+/// carries out orders that arrive as datagrams and are authenticated with this token.
 pub(crate) async fn run(flags: Flags, obey: Option<Token>) -> Result<(), NodeError> {
     let Flags { name, bind, config, laboratory: options } = flags;
     let command = options.application.join(" ".as_ref()).to_string_lossy().into_owned();
@@ -73,8 +82,9 @@ pub(crate) async fn run(flags: Flags, obey: Option<Token>) -> Result<(), NodeErr
     let (Some(master), Some((program, arguments))) = (options.master, options.application.split_first()) else {
         return Err(failed("--maelstrom needs --master, and a program after --".to_owned()));
     };
+
     let socket = UdpSocket::bind(bind).await.map_err(|error| failed(format!("cannot bind {bind}: {error}")))?;
-    // The kernel may grant less.
+    // The kernel may grant a smaller buffer, so the actual size is read back for the records.
     let _ = SockRef::from(&socket).set_recv_buffer_size(RECEIVE_BUFFER);
     let receive_buffer_bytes = SockRef::from(&socket).recv_buffer_size().map_or(0, |bytes| bytes as u64);
     let timer = Timer::new(Time::system()).map_err(|error| failed(format!("cannot make a timer: {error}")))?;
@@ -82,17 +92,22 @@ pub(crate) async fn run(flags: Flags, obey: Option<Token>) -> Result<(), NodeErr
     let life = now_ns();
     let seed = config.seed.map_or(life, |seed| netem::seed::child(seed, "netem"));
     let laboratory = Laboratory::new(Faults::new(seed, bind), None);
+
     let started = RecordBody::NodeStarted { addr: bind, version: "maelstrom".to_owned(), receive_buffer_bytes };
     laboratory.lock().records.record(life, started);
     laboratory.lock().life = life;
     laboratory.lock().obedience = obey.map(Obedience::new);
+
+    // If the program cannot be started, the adapter still connects, so that it can tell the master why.
     let (process, failure) = match Process::start(&name, program, arguments) {
         Ok(process) => (Some(process), None),
         Err(error) => (None, Some(format!("cannot be started: {}", start_failure::explain(program, &error)))),
     };
+
     let (schema, pid) = (event_log::SCHEMA, std::process::id());
     let hello = Report::Hello { schema, name, addr: bind, pid, boot_id: boot_id(), life };
     let (messages, extended) = link::connect_extended(master, hello);
+
     let adapter = Adapter {
         command,
         address: bind,
@@ -111,6 +126,7 @@ pub(crate) async fn run(flags: Flags, obey: Option<Token>) -> Result<(), NodeErr
     serve(adapter, messages, timer, master, options.orphan_timeout.get()).await
 }
 
+/// Runs the event loop until the master stops or rejects the node, or until there has been no master for `patience`.
 async fn serve(
     mut adapter: Adapter,
     mut messages: mpsc::Receiver<AnyMessage>,
@@ -118,16 +134,21 @@ async fn serve(
     master: SocketAddr,
     patience: Duration,
 ) -> Result<(), NodeError> {
+    // The time at which the node gives up if it is not connected to a master.
     let mut orphaned = now() + patience;
     let (mut buffer, mut no_input) = (vec![0; DATAGRAM_MAX], Vec::new());
+
     loop {
         let due = adapter.advance(&mut buffer);
         let due = due.into_iter().chain((!adapter.reports.is_connected()).then_some(orphaned)).min();
         due.inspect(|due| timer.set(due.since(now())));
+
         let takes_datagrams = adapter.takes_datagrams();
         let input = adapter.session.as_mut().map_or(&mut no_input, |session| &mut session.input);
-        // A backlog must not keep the adapter from noticing that the program reads again.
+        // While the input queue is full the socket is not watched, so the loop polls to notice when the program reads
+        // again.
         (input.len() >= INPUT_MAX).then(|| timer.set(Duration::from_millis(1)));
+
         tokio::select! {
             Some(line) = async { Some(adapter.process.as_mut()?.exchange(input).await) } => adapter.on_line(line).await,
             _ = adapter.socket.readable(), if takes_datagrams => {}
@@ -147,21 +168,26 @@ async fn serve(
 }
 
 impl Adapter {
+    /// Returns true if the program is initialised and its input queue has room, so that datagrams may be read from the
+    /// socket.
     fn takes_datagrams(&self) -> bool {
         self.session.as_ref().is_some_and(|session| session.is_ready() && session.input.len() < INPUT_MAX)
     }
 
-    /// Does all that is due, and returns the time at which more will be.
+    /// Does all work that is due, and returns the time at which more work will be due. `buffer` is used to receive
+    /// datagrams.
     fn advance(&mut self, buffer: &mut [u8]) -> Option<Instant> {
         let at = self.laboratory.clock(now());
         while let Some((way, peer, datagram)) = self.laboratory.release(at) {
             self.pass(at, way, peer, &datagram);
         }
+
         for _ in 0..if self.takes_datagrams() { BATCH } else { 0 } {
             let Ok((len, peer)) = self.socket.try_recv_from(buffer) else { break };
             self.count(["datagrams_received", "datagram_bytes_received"], len);
             self.judge(Way::In, peer, &buffer[..len]);
         }
+
         if let Some(failure) = self.failure.take_if(|_| self.reports.is_connected()) {
             let own = self.nodes.iter().position(|node| *node == self.address);
             let own = own.map(|own| format!(" (node {} to itself)", session::id(own as u32))).unwrap_or_default();
@@ -169,10 +195,12 @@ impl Adapter {
             error!("{reason}");
             self.reports.send(Report::Refused { reason });
         }
+
         let is_in_doubt = self.process.is_some() && self.session.as_ref().is_some_and(Session::is_in_doubt);
         if self.is_collecting && !is_in_doubt {
             self.send_records();
         }
+
         let session = self.session.as_mut().filter(|_| self.process.is_some());
         let due = match session.map(|session| session.poll(since_boot(now())).map(|()| session.next_due())) {
             Some(Err(failure)) => {
@@ -181,6 +209,7 @@ impl Adapter {
             }
             due => due.and_then(Result::ok).map(|due| Instant::ZERO + due),
         };
+
         due.into_iter().chain(self.laboratory.poll_timeout()).min()
     }
 
@@ -192,6 +221,8 @@ impl Adapter {
         }
     }
 
+    /// Delivers a datagram that has passed the fault models: an outgoing one to the socket, and an incoming one to the
+    /// program. Incoming datagrams from unknown addresses are dropped.
     fn pass(&mut self, at: Instant, way: Way, peer: SocketAddr, datagram: &[u8]) {
         match (way, &mut self.session) {
             (Way::Out, _) => match SockRef::from(&self.socket).send_to(datagram, &peer.into()) {
@@ -205,11 +236,13 @@ impl Adapter {
         }
     }
 
+    /// Counts a datagram of `len` bytes in the two named counters.
     fn count(&mut self, [datagrams, bytes]: [&'static str; 2], len: usize) {
         *self.counters.entry(datagrams).or_default() += 1;
         *self.counters.entry(bytes).or_default() += len as u64;
     }
 
+    /// Handles a line of the program's output, or the end of that output if `line` is `None`.
     async fn on_line(&mut self, line: Option<Line>) {
         let (at_ns, outputs) = match (line, &mut self.session, &mut self.process) {
             (Some(Ok((at_ns, line))), Some(session), _) => {
@@ -223,11 +256,13 @@ impl Adapter {
             (_, _, Some(process)) => (0, Err(process.end().await)),
             (_, _, None) => return,
         };
+
         for output in outputs.map_err(|failure| self.fail(failure)).unwrap_or_default() {
             match output {
                 Output::Send(to, datagram) => self.judge(Way::Out, self.nodes[to as usize], &datagram),
                 Output::Received { origin, index } => {
-                    // The adapter does not know the way that a value took.
+                    // The adapter cannot know the path that the value took, so it records the origin as the sender, and
+                    // no hops.
                     let from = self.nodes[origin as usize];
                     let event = EventKey::new(from, index);
                     let received = RecordBody::EventReceived { event, hops: 0, from, via: Via::Push };
@@ -237,11 +272,13 @@ impl Adapter {
         }
     }
 
-    /// Kills the program. The adapter stays, so that the master gets the cause and the records.
+    /// Kills the program by dropping its process. The adapter keeps running, so that the master still gets the cause
+    /// and the records.
     fn fail(&mut self, failure: String) {
         (self.process, self.failure) = (None, Some(failure));
     }
 
+    /// Handles a message from the connection to the master.
     fn on_message(&mut self, message: AnyMessage) {
         match message {
             Any::Basic(Message::Connected(reports)) => self.reports.connected(reports),
@@ -261,6 +298,7 @@ impl Adapter {
                 self.laboratory.lock().lose_in_bursts(now(), fault, loss, burst);
             }
             Any::Extended(DetailedOrder::Extended(ExtendedOrder::Backlog)) => {
+                // The master asks how many membership updates are still being gossiped. A program has none.
                 let _ = self.extended.try_send(ExtendedReport::Backlog { updates: 0 });
             }
             other => self.fail(format!("cannot carry out {other:?}")),
@@ -293,6 +331,7 @@ impl Adapter {
         }
     }
 
+    /// Records the current counters, and sends the master the records that it is waiting for.
     fn send_records(&mut self) {
         self.is_collecting = false;
         let counts = self.session.as_ref().map(|session| session.counts).unwrap_or_default();
@@ -312,6 +351,7 @@ impl Adapter {
     }
 }
 
+/// Converts an instant to the time since boot, in which the session counts.
 fn since_boot(at: Instant) -> Duration {
     at.since(Instant::ZERO)
 }

@@ -1,4 +1,5 @@
-//! The process of a program, with its three pipes.
+//! Runs a user's Maelstrom program as a child process of the adapter that connects it to an experiment. Messages travel
+//! as lines on the program's standard input and output. Its standard error is copied to the node's log.
 
 use std::ffi::OsString;
 use std::io::{self, Write as _};
@@ -16,10 +17,10 @@ use tokio::time::timeout;
 use super::session::excerpt;
 use crate::application::{NODE_VARIABLE, guard, join_group};
 
-/// Longest line of a program: more than the response to a read of all events.
+/// The maximum length of a line of the program's output. It exceeds the response to a `read` that lists all events.
 const LINE_MAX: usize = 4 << 20;
 
-/// Most lines that wait for the adapter. Further ones wait in the pipe.
+/// The maximum number of lines that are queued for the adapter. Further lines wait in the pipe.
 const LINES_MAX: usize = 64;
 
 /// Bytes of standard error that are kept for the message about a failure.
@@ -28,27 +29,32 @@ const TAIL_MAX: usize = 4_096;
 /// Time limit for a program to exit after the end of its output.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A line of the program with the time at which it was read, or the reason why there are no more.
+/// A line of the program's output with the time in nanoseconds at which it was read, or the error that ended the
+/// reading.
 pub(super) type Line = Result<(u64, Vec<u8>), LineError>;
 
 /// A running program. It is killed when this is dropped, and when the adapter's process ends.
 #[derive(Debug)]
 pub(super) struct Process {
     child: Child,
-    /// `None` once the program has closed it.
+    /// The program's standard input. `None` once the program has closed it.
     stdin: Option<ChildStdin>,
     pub(super) lines: mpsc::Receiver<Line>,
+    /// The last `TAIL_MAX` bytes of the program's standard error.
     tail: watch::Receiver<Vec<u8>>,
+    /// A helper process that kills the program's process group when the adapter's process ends.
     _guard: Option<Child>,
 }
 
 impl Process {
+    /// Starts the program, and the tasks that read its output. `node` is the node's name in the experiment's plan.
     pub(super) fn start(node: &str, program: &OsString, arguments: &[OsString]) -> io::Result<Self> {
         let guard = guard(None)?;
         let mut command = Command::new(program);
         command.args(arguments).env(NODE_VARIABLE, node).env_remove(token::VARIABLE).kill_on_drop(true);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = join_group(&mut command, guard.as_ref()).spawn()?;
+
         let (sender, lines) = mpsc::channel(LINES_MAX);
         let (keeper, tail) = watch::channel(Vec::new());
         tokio::spawn(read_lines(child.stdout.take().expect("it is a pipe"), sender));
@@ -56,15 +62,16 @@ impl Process {
         Ok(Self { stdin: child.stdin.take(), child, lines, tail, _guard: guard })
     }
 
-    /// Waits for the next line, and meanwhile writes `input` and removes what was written. `None` after the last line.
-    /// It can be cancelled.
+    /// Waits for the next line of output, and returns `None` after the last line. Meanwhile it writes `input` to the
+    /// program, and removes the written bytes from `input`. The method is cancel-safe.
     pub(super) async fn exchange(&mut self, input: &mut Vec<u8>) -> Option<Line> {
         while let Some(stdin) = self.stdin.as_mut().filter(|_| !input.is_empty()) {
             tokio::select! {
                 biased;
                 written = stdin.write(input) => match written {
                     Ok(len) => drop(input.drain(..len)),
-                    // Its output ends too, or its next response is overdue.
+                    // The failure is noticed elsewhere: either the program's output ends too, or its next response
+                    // becomes overdue.
                     Err(_) => self.stdin = None,
                 },
                 line = self.lines.recv() => return line,
@@ -73,13 +80,16 @@ impl Process {
         self.lines.recv().await
     }
 
-    /// Describes the end of the program's output.
+    /// Describes why the program's output has ended, with its exit status and its last line on standard error if they
+    /// are available.
     pub(super) async fn end(&mut self) -> String {
         let end = match timeout(EXIT_TIMEOUT, self.child.wait()).await {
             Ok(Ok(status)) => format!("ended with {status}"),
             _ => "closed its standard output".to_owned(),
         };
-        // The sender is dropped at the end of standard error.
+
+        // This waits for the end of standard error: the condition is never true, so the wait ends when the sender is
+        // dropped.
         let _ = timeout(EXIT_TIMEOUT, self.tail.wait_for(|_| false)).await;
         let tail = self.tail.borrow();
         match tail.trim_ascii_end().rsplit(|byte| *byte == b'\n').next().filter(|line| !line.is_empty()) {
@@ -89,6 +99,7 @@ impl Process {
     }
 }
 
+/// Passes each line of the program's output on to `lines`, with the time at which it was read.
 async fn read_lines(stdout: ChildStdout, lines: mpsc::Sender<Line>) {
     let mut reader = LineReader::new(stdout);
     reader.set_length_max(LINE_MAX);
@@ -100,7 +111,7 @@ async fn read_lines(stdout: ChildStdout, lines: mpsc::Sender<Line>) {
     }
 }
 
-/// Copies the program's standard error to the node's log, and keeps its end.
+/// Copies the program's standard error to the node's log, and keeps the last `TAIL_MAX` bytes in `tail`.
 async fn copy_errors(mut stderr: ChildStderr, tail: watch::Sender<Vec<u8>>) {
     let mut buffer = vec![0; 1 << 16];
     while let Ok(len @ 1..) = stderr.read(&mut buffer).await {

@@ -1,8 +1,11 @@
-//! The adapter's reads that a program has not answered yet, and the time at which to repeat them.
+//! Tracks the `read` requests that a user's Maelstrom program has not answered yet, and decides when to repeat them.
+//! The adapter that connects the program to an experiment polls it with these reads to learn which values it has
+//! received.
 //!
 //! Many programs wait with `select` and then take one line from a buffered reader. If two lines arrive together, the
-//! second stays in that buffer until further input comes. So an unanswered read is repeated soon, which also frees the
-//! messages in front of it. The pause follows the program's own speed, so that a slow one gets no flood of reads.
+//! second stays in that buffer until further input comes. An unanswered read is therefore repeated soon, which also
+//! releases the messages in front of it. The pause adapts to the program's own speed, so that a slow program is not
+//! flooded with reads.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -17,21 +20,24 @@ struct SentRead {
     at: Duration,
 }
 
+/// The reads that are *open*, which means written to the program but not yet answered.
 #[derive(Debug, Default)]
 pub(super) struct OpenReads {
-    /// The oldest is first.
+    /// The open reads, oldest first.
     sent: VecDeque<SentRead>,
-    /// Number of repetitions since the last moment without an open read. Responses do not lower it, so the pauses
-    /// outgrow the time that a slow program needs for each read.
+    /// The number of repetitions since the last moment without an open read. Responses do not lower it, so the pauses
+    /// eventually grow longer than the time that a slow program needs for each read.
     repetitions: u32,
     /// Time of the last read or response.
     last_activity: Duration,
-    /// Time that the program needed for the last read with no repetition behind it.
+    /// The response time of the latest read whose response left no other read open.
     round_trip: Duration,
-    /// Start of the present wait. `None` once a response has ended it, although repetitions may still be open.
+    /// The start of the current *wait*, which lasts from an original read until the first response. `None` once that
+    /// response has come, even if repetitions are still open.
     waiting_since: Option<Duration>,
-    /// Number of waits that have ended, and their total length.
+    /// The number of waits that have ended.
     pub(super) waits: u64,
+    /// The total length of the waits that have ended.
     pub(super) wait_sum: Duration,
 }
 
@@ -44,11 +50,12 @@ impl OpenReads {
         } else {
             self.repetitions += 1;
         }
+
         self.last_activity = now;
         self.sent.push_back(SentRead { id, at: now });
     }
 
-    /// Closes the read `id` and all older ones. Returns false if it is not open.
+    /// Closes the read `id` and all older reads. Returns false if `id` is not an open read.
     pub(super) fn on_response(&mut self, now: Duration, id: u64) -> bool {
         let Some(place) = self.sent.iter().position(|read| read.id == id) else { return false };
         let answered = self.sent[place];

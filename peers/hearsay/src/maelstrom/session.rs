@@ -1,7 +1,12 @@
-//! The conversation with one node of Maelstrom's broadcast workload. It has no IO and no clock.
+//! The adapter's conversation with a user's program that implements a node of Maelstrom's broadcast workload, as a
+//! state machine without IO or a clock.
 //!
-//! The program's node `n0` is the plan's first node. Event i of the node with index k is the value i·N + k, so that
-//! every receiver knows its origin.
+//! The session initialises the program, relays its messages, and polls it with `read` requests to learn when it has
+//! received each broadcast value. A program may instead *announce* each receipt with a message to `lab`. Some programs
+//! leave input lines in a buffer until more input comes, so reads also serve to push earlier lines through.
+//!
+//! The program's node `n0` is the first node of the experiment's plan. Among N nodes, event i of the node with index k
+//! is broadcast as the value i·N + k, so that every receiver knows the event's origin.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,15 +24,17 @@ pub(super) const DATAGRAM_MAX: usize = 65_507;
 /// Time limit for the responses to `init` and `topology`, which includes the start of an interpreter.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Time limit for the response to a `read`, and for a value that reads no longer return.
+/// The time limit for the response to a `read`, and for how long responses may lack a value that an earlier response
+/// listed.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Times from a read to the next one while there is no input; the last one repeats. A program may handle a read
-/// before the message in front of it, or keep that message until a timer fires.
+/// The pauses between successive reads while the program gets no other input. The last pause repeats. Further reads are
+/// needed because a program may answer a read before it handles the preceding message, or may hold that message back
+/// until a timer fires.
 const READ_PAUSES: [Duration; 5] = [ms(1), ms(3), ms(12), ms(48), ms(200)];
 
-/// Most bytes in front of a read with which it still shows whether a program drains its input. Behind more, the read
-/// may begin a new filling of the program's buffer, and be answered by luck.
+/// The maximum number of bytes that may precede a read if its response is to prove that the program drains its input.
+/// After more bytes, the read might be the first line of a refill of the program's buffer, and be answered by luck.
 const SMALL_INPUT: usize = 2048;
 
 /// Destination of the messages with which a program announces its receipts.
@@ -37,7 +44,7 @@ const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// One line, or one datagram.
+/// A Maelstrom message. It is one line on the program's pipes, and one datagram between adapters.
 #[derive(Debug, Serialize, Deserialize)]
 struct Message<'a> {
     /// Maelstrom numbers the messages that it delivers, and some programs expect that.
@@ -55,27 +62,31 @@ struct Response {
     #[serde(rename = "type")]
     kind: String,
     in_reply_to: Option<Value>,
-    /// Missing and `null` differ: Go writes an empty list as the latter.
+    /// The values that a `read_ok` lists. A missing key must be told apart from `null`, because Go writes an empty list
+    /// as `null`.
     #[serde(default = "missing")]
     messages: Value,
+    /// The value in an announcement.
     #[serde(default)]
     message: Value,
 }
 
+/// Returns the placeholder for a missing `messages` key, which is neither a list nor `null`.
 fn missing() -> Value {
     Value::Bool(false)
 }
 
-/// A consequence of a line.
+/// An action that the adapter must take because of a line from the program.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Output {
     /// Send this datagram to the node with this index.
     Send(u32, Vec<u8>),
-    /// The program has an event for the first time, or has begun to list it twice.
+    /// Record a receipt of event `index` of the node `origin`. The program has the event for the first time, or has
+    /// begun to list it twice, which counts as a duplicate delivery.
     Received { origin: u32, index: u64 },
 }
 
-/// The `init` or `topology` whose response the session waits for.
+/// The `init` or `topology` request whose response the session is waiting for.
 #[derive(Debug, Clone, Copy)]
 struct Open {
     kind: &'static str,
@@ -83,7 +94,7 @@ struct Open {
     since: Duration,
 }
 
-/// Counts for the records.
+/// Counters that the adapter reports in the experiment's records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Counts {
     pub(super) messages_sent: u64,
@@ -93,30 +104,39 @@ pub(super) struct Counts {
 
 #[derive(Debug)]
 pub(super) struct Session {
+    /// The index of this node.
     own: u32,
+    /// The number of nodes in the cluster.
     size: u32,
-    /// `None` once it was sent.
+    /// The topology for the program. `None` once it has been sent.
     topology: Option<Topology>,
     is_ready: bool,
-    /// Lines for the program's input. The driver removes what it has written.
+    /// The lines that are queued for the program's standard input. The adapter removes the bytes that it has written.
     pub(super) input: Vec<u8>,
+    /// The number of lines queued so far, which is the `id` of the next message.
     lines: u64,
+    /// The number of requests so far, which is the `msg_id` of the latest request.
     requests: u64,
     open: Option<Open>,
     pub(super) reads: OpenReads,
+    /// The time of the next read, provided that no read is waiting for its response.
     next_read: Duration,
-    /// Number of reads since the last input.
+    /// The number of reads since the program last got other input. It selects the next pause from `READ_PAUSES`.
     reads_in_vain: usize,
+    /// True once the program has announced a receipt.
     announces: bool,
-    /// The last line written, if it is a read that went out together with earlier lines.
+    /// The `msg_id` of the last line that was queued, if that line is a read that went out together with earlier lines.
     trailing_read: Option<u64>,
-    /// True once the program has answered such a read without further input: it leaves no line in a buffer.
+    /// True once the program has answered a `trailing_read` without further input. This proves that it leaves no lines
+    /// in a buffer.
     drains_input: bool,
+    /// The number of bytes that were queued for the program since the last read.
     bytes_since_read: usize,
-    /// Values that the node started or has received.
+    /// The values that this node has broadcast or received.
     known: BTreeSet<u64>,
-    /// Values that a read has returned, and the time since which the reads lack one of them.
+    /// The values that any response to a read has listed.
     returned: BTreeSet<u64>,
+    /// The time since which the responses to reads have lacked one of the `returned` values.
     short_since: Option<Duration>,
     /// Values that a read has listed twice.
     duplicated: BTreeSet<u64>,
@@ -124,7 +144,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Begins with the `init` of the node with index `own` among `size` nodes.
+    /// Creates the session for the node with index `own` among `size` nodes, and queues the `init` request.
     pub(super) fn new(now: Duration, own: u32, size: u32, topology: Topology) -> Self {
         let mut session = Self {
             own,
@@ -148,33 +168,37 @@ impl Session {
             duplicated: BTreeSet::new(),
             counts: Counts::default(),
         };
+
         session.ask(now, "init", json!({ "node_id": id(own), "node_ids": Vec::from_iter((0..size).map(id)) }));
         session
     }
 
-    /// Returns true once the program has its topology. It gets no other message before.
+    /// Returns true once the program has confirmed its topology. It must not get any other message before then.
     pub(super) fn is_ready(&self) -> bool {
         self.is_ready
     }
 
-    /// Returns true while a read has no response, or the last one lacked a value. Either may end in a failure.
+    /// Returns true while a read is unanswered, or if the last response lacked a value that was listed before. Either
+    /// condition may still turn into a failure.
     pub(super) fn is_in_doubt(&self) -> bool {
         self.reads.oldest().is_some() || self.short_since.is_some()
     }
 
-    /// Lets the program broadcast event `index`. Returns its value. Nothing waits for the response, which a program
-    /// may hold back until all nodes have confirmed.
+    /// Asks the program to broadcast event `index`, and returns the event's value. The session does not wait for the
+    /// response, because a program may hold it back until all nodes have confirmed the value.
     pub(super) fn broadcast(&mut self, index: u32) -> u64 {
         let value = u64::from(index) * u64::from(self.size) + u64::from(self.own);
         self.known.insert(value);
         self.request("broadcast", json!({ "message": value }));
+
+        // A read right after the request pushes it through the program's input buffer.
         if !self.drains_input {
             self.read_soon(Duration::ZERO);
         }
         value
     }
 
-    /// Passes a datagram of another adapter to the program.
+    /// Passes a datagram from another node's adapter to the program. A datagram that is not a message is ignored.
     pub(super) fn handle_datagram(&mut self, now: Duration, datagram: &[u8]) {
         let Ok(message) = serde_json::from_slice(datagram) else { return };
         self.write(message);
@@ -182,15 +206,19 @@ impl Session {
         self.read_soon(now);
     }
 
-    /// Handles one line of the program's output. An error is the way in which the program has failed.
+    /// Handles one line of the program's output, and returns the resulting actions. An error describes how the program
+    /// has failed.
     pub(super) fn handle_line(&mut self, now: Duration, line: &[u8]) -> Result<Vec<Output>, String> {
         if line.trim_ascii().is_empty() {
             return Ok(Vec::new());
         }
+
         let message: Message<'_> = serde_json::from_slice(line).map_err(|error| match error.is_data() {
             true => format!("printed {}, which is not a message with src, dest and body", excerpt(line)),
             false => format!("printed {}, which is not JSON: write logs to standard error", excerpt(line)),
         })?;
+
+        // Maelstrom names nodes `n0`, `n1`, … and clients `c1`, `c2`, …
         let number = |letter: char| message.dest.strip_prefix(letter)?.parse::<u32>().ok();
         if let Some(to) = number('n').filter(|to| *to < self.size) {
             return self.send(now, to, &message);
@@ -199,14 +227,17 @@ impl Session {
             let (dest, last) = (excerpt(message.dest.as_bytes()), id(self.size - 1));
             return Err(format!("sent a message to {dest}: there are the nodes n0 to {last}, and no services"));
         }
+
         let body = message.body.get().as_bytes();
         let response: Response =
             serde_json::from_slice(body).map_err(|_| format!("sent the body {}, which has no type", excerpt(body)))?;
+
         if message.dest == LABORATORY {
             self.announces = true;
             let value = self.value(&response.message).map_err(|value| format!("announced {value}"))?;
             return Ok(self.receive(value).into_iter().collect());
         }
+
         let in_reply_to = response.in_reply_to.as_ref().and_then(whole);
         let answered = if in_reply_to.is_some_and(|id| self.reads.on_response(now, id)) {
             self.drains_input |= self.trailing_read == in_reply_to;
@@ -228,11 +259,13 @@ impl Session {
         Ok(Vec::new())
     }
 
-    /// Ends a burst of input, and serves the timers. An error is the way in which the program has failed.
+    /// Queues a read if one is due, such as after a burst of input, and checks the time limits. An error describes how
+    /// the program has failed.
     pub(super) fn poll(&mut self, now: Duration) -> Result<(), String> {
         if now < self.next_due() {
             return Ok(());
         }
+
         if let Some((kind, timeout)) = self.overdue(now) {
             let seconds = timeout.as_secs();
             return Err(format!(
@@ -274,26 +307,30 @@ impl Session {
         (now >= since + timeout).then_some((kind, timeout))
     }
 
-    /// Lets a read follow the present burst of input. A program that announces its receipts needs none, unless the
-    /// read must free lines from its buffer.
+    /// Schedules a read to follow the current burst of input. No read is needed if the program announces its receipts
+    /// and is also known to leave no lines in its buffer.
     fn read_soon(&mut self, now: Duration) {
         if !(self.announces && self.drains_input) {
             (self.next_read, self.reads_in_vain) = (now, 0);
         }
     }
 
+    /// Turns a message of the program into a datagram for the node with index `to`. A message to this node itself goes
+    /// straight back into the program's input.
     fn send(&mut self, now: Duration, to: u32, message: &Message<'_>) -> Result<Vec<Output>, String> {
         let datagram = serde_json::to_vec(message).expect("a message is plain data");
         if datagram.len() > DATAGRAM_MAX {
             let (len, to) = (datagram.len(), id(to));
             return Err(format!("sent {len} bytes to {to}, and a datagram holds {DATAGRAM_MAX}: split the message"));
         }
+
         self.counts.messages_sent += 1;
         if to == self.own {
             self.handle_datagram(now, &datagram);
             return Ok(Vec::new());
         }
-        // The program may have handled a message that it had kept.
+
+        // Read at once, because the program may be sending after it has handled a message that it had held back.
         if self.is_ready && self.reads.oldest().is_none() && !self.announces {
             self.next_read = now;
         }
@@ -306,48 +343,56 @@ impl Session {
         self.ask(now, "topology", json!({ "topology": named.collect::<BTreeMap<String, Vec<String>>>() }));
     }
 
+    /// Handles the `messages` of a response to a read. Returns a receipt for each new value, and another for each value
+    /// that is listed twice for the first time. Fails if an earlier value has been missing for `READ_TIMEOUT`.
     fn on_read(&mut self, now: Duration, messages: &Value) -> Result<Vec<Output>, String> {
         let list = match messages {
             Value::Array(list) => &list[..],
             Value::Null => &[],
             _ => return Err("responded to read without a list in \"messages\"".to_owned()),
         };
+
         let (mut values, mut again) = (BTreeSet::new(), Vec::new());
         for value in list {
             let value = self.value(value).map_err(|value| format!("responded to read with {value}"))?;
             again.extend((!values.insert(value) && self.duplicated.insert(value)).then_some(value));
         }
+
         let lost = self.returned.difference(&values).next().copied();
         self.short_since = lost.map(|_| self.short_since.unwrap_or(now));
         if let Some(lost) = lost.filter(|_| self.short_since.is_some_and(|since| now >= since + READ_TIMEOUT)) {
             return Err(format!("has lost the value {lost}: earlier reads returned it"));
         }
+
         let new: Vec<u64> = values.difference(&self.returned).copied().collect();
         self.returned.extend(&new);
         let first: Vec<Output> = new.into_iter().filter_map(|value| self.receive(value)).collect();
         Ok(first.into_iter().chain(again.into_iter().map(|value| self.receipt(value))).collect())
     }
 
-    /// Reads a value of a broadcast. An error describes what it is instead.
+    /// Parses a broadcast value. If it cannot be the value of any event, the error describes it for a failure message.
     fn value(&self, value: &Value) -> Result<u64, String> {
         let number = whole(value).filter(|number| number / u64::from(self.size) < EVENTS_MAX.into());
         number.ok_or_else(|| format!("the value {}, which nobody broadcast", shortened(&value.to_string())))
     }
 
+    /// Notes that the program has a value. Returns a receipt unless the value was already known.
     fn receive(&mut self, value: u64) -> Option<Output> {
         self.known.insert(value).then(|| self.receipt(value))
     }
 
+    /// Decodes a value into the receipt of its event.
     fn receipt(&self, value: u64) -> Output {
         let size = u64::from(self.size);
         Output::Received { origin: (value % size) as u32, index: value / size }
     }
 
+    /// Queues an `init` or `topology` request, and starts to wait for its response.
     fn ask(&mut self, now: Duration, kind: &'static str, body: Value) {
         self.open = Some(Open { kind, id: self.request(kind, body), since: now });
     }
 
-    /// Writes a request of this node's client, and returns its `msg_id`.
+    /// Queues a request to the program in the name of this node's Maelstrom client, and returns its `msg_id`.
     fn request(&mut self, kind: &str, mut body: Value) -> u64 {
         self.requests += 1;
         (body["type"], body["msg_id"]) = (kind.into(), self.requests.into());
@@ -356,33 +401,37 @@ impl Session {
         self.requests
     }
 
+    /// Numbers a message, and queues it as a line for the program's input.
     fn write(&mut self, message: Message<'_>) {
         let before = self.input.len();
         serde_json::to_writer(&mut self.input, &Message { id: Some(self.lines), ..message }).expect("plain data");
         self.input.push(b'\n');
+
         self.bytes_since_read += self.input.len() - before;
         self.lines += 1;
         self.trailing_read = None;
     }
 }
 
-/// Returns the name that programs have for the node with this index.
+/// Returns the name by which Maelstrom programs know the node with this index.
 pub(super) fn id(index: u32) -> String {
     format!("n{index}")
 }
 
-/// Some languages write all numbers as floating point.
+/// Returns the value as an integer if it is a whole, non-negative number. It accepts `3.0` too, because some languages
+/// write all numbers as floating point.
 fn whole(value: &Value) -> Option<u64> {
     value.as_u64().or_else(|| value.as_f64().filter(|it| it.fract() == 0.0 && *it >= 0.0).map(|it| it as u64))
 }
 
+/// Truncates a text for an error message, and replaces its control characters with spaces.
 fn shortened(text: &str) -> String {
     const CHARS_MAX: usize = 160;
     let start = text.chars().take(CHARS_MAX).map(|c| if c.is_control() { ' ' } else { c });
     start.chain(text.chars().nth(CHARS_MAX).map(|_| '…')).collect()
 }
 
-/// Returns the beginning of a program's output, for a message.
+/// Returns the beginning of some output of the program in backticks, for an error message.
 pub(super) fn excerpt(bytes: &[u8]) -> String {
     format!("`{}`", shortened(String::from_utf8_lossy(bytes).trim()))
 }
