@@ -1,4 +1,8 @@
-//! Messages between the server and an agent, as in `proto/session.proto`.
+//! The messages between the control server and the agent on a host, as plain Rust types that mirror
+//! `proto/session.proto`.
+//!
+//! A *session* is the connection that an agent keeps to the server. An *order* is the numbered message in which the
+//! server tells the host to run a task, and an order's *log* is the output of that task.
 
 #[cfg(feature = "grpc")]
 pub mod grpc;
@@ -12,7 +16,7 @@ use serde::{Deserialize, Serialize};
 /// Version of the protocol, for [`Hello::version`].
 pub const VERSION: u32 = 1;
 
-/// Message of an agent.
+/// A message from an agent to the server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FromHost {
     /// First message of a session.
@@ -21,22 +25,23 @@ pub enum FromHost {
     Facts(String),
     /// Part of a command's output.
     Log(Log),
-    /// End of an order.
+    /// The result of an order that has ended.
     Result(TaskResult),
 }
 
-/// Message of the server.
+/// A message from the server to an agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ToHost {
     /// First message of a session.
     Welcome(Welcome),
     /// Tells the host to run a task.
     Order(Order),
-    /// Ends the order with this number.
+    /// Cancels the order with this number.
     Cancel(u64),
-    /// Confirms part of a log.
+    /// Confirms that the server has saved a log up to some offset.
     LogSaved(LogSaved),
-    /// The result and the whole log of the order with this number are saved.
+    /// Tells the host that it may delete the order with this number, because the server has saved its result and its
+    /// whole log.
     Forget(u64),
 }
 
@@ -47,72 +52,73 @@ pub struct Hello {
     pub version: u32,
     /// The highest order number that the agent ever accepted.
     pub last_order: u64,
-    /// Orders that it has not forgotten yet.
+    /// The numbers of the orders that the agent still stores, because the server has not told it to forget them.
     pub open_orders: Vec<u64>,
     /// Address at which the other members of the gossip network see the host.
     pub gossip_address: String,
 }
 
-/// Answer to [`Hello`].
+/// The server's response to [`Hello`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Welcome {
-    /// Most bytes of logs that may be on their way.
+    /// The largest number of bytes of logs that the agent may have sent without a confirmation.
     pub log_window: u32,
-    /// Offsets at which the logs of open orders go on.
+    /// The offset from which the agent should resume sending the log of each open order.
     pub logs: Vec<LogSaved>,
 }
 
-/// One action for one host. Orders travel in the order of their numbers.
+/// One action for one host. The server sends a host's orders in the sequence of their numbers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
-    /// Number. An agent drops one that is not above its last number.
+    /// The order's number. An agent ignores an order whose number is not above the last one that it accepted.
     pub number: u64,
     /// The action as JSON.
     pub action: String,
     /// Variables for the environment of the command.
     pub variables: BTreeMap<String, String>,
-    /// Time that the action may take.
+    /// The time limit for the action.
     pub timeout_seconds: u32,
-    /// True if it waits at the host until no other exclusive order runs.
+    /// True if the order waits at the host until no other exclusive order is running.
     pub exclusive: bool,
 }
 
-/// Part of a log. The first one of an order is empty and says that the order has arrived.
+/// A chunk of an order's log. The first chunk of each order is empty, and confirms that the order has arrived.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Log {
     /// Number of the order.
     pub order: u64,
-    /// Offset of the first byte. A jump is a gap.
+    /// The offset of the chunk's first byte in the log. If it jumps ahead, the bytes in between are missing.
     pub offset: u64,
-    /// The bytes.
+    /// The content of the chunk.
     pub data: Vec<u8>,
 }
 
-/// Length of a log that is safe at the server.
+/// The server's confirmation of how much of a log it has saved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogSaved {
     /// Number of the order.
     pub order: u64,
-    /// Length in bytes.
+    /// The number of bytes that are saved.
     pub offset: u64,
 }
 
-/// End of an order.
+/// The result of an order that has ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskResult {
     /// Number of the order.
     pub order: u64,
-    /// Outcome.
+    /// Whether the order succeeded, failed, was cancelled or was refused.
     pub outcome: Outcome,
     /// Exit code of the command, if `reason` is empty.
     pub exit_code: i32,
-    /// Reason for people why there is no exit code: the command was interrupted, took too long, or could not start.
+    /// A message for users that says why there is no exit code: the command was interrupted, took too long, or could
+    /// not start.
     pub reason: String,
     /// Length of the whole log.
     pub log_bytes: u64,
 }
 
-/// End of an order, in one word.
+/// The way in which an order has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {

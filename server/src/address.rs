@@ -1,4 +1,5 @@
-//! The address at which hosts reach the server. Join tokens carry it.
+//! Determines the address at which hosts reach the control server, from `--advertise` or from the address at which the
+//! server listens. The server puts this address into the join tokens with which hosts enrol.
 
 use std::fmt::{self, Display, Formatter};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -8,7 +9,7 @@ use tracing::warn;
 
 use crate::Error;
 
-/// `NAME[:PORT]`, as the operator gave it.
+/// The value of `--advertise`, which has the form `NAME[:PORT]`.
 #[derive(Debug)]
 pub(crate) struct Advertised {
     /// A DNS name, or an IP address without brackets.
@@ -23,9 +24,12 @@ impl Advertised {
                 "cannot advertise {text:?}: {problem}. Write NAME or NAME:PORT, such as h1.example.org or 10.0.0.1:7481"
             ))
         };
+
         if text.contains('/') {
             return Err(wrong("it is the address for agents, not a URL"));
         }
+
+        // In an IPv6 address without brackets, the last colon does not begin a port.
         let (host, port) = match text.rsplit_once(':') {
             Some((host, port)) if host.ends_with(']') || !host.contains(':') => {
                 let port = port.parse().ok().filter(|&port| port > 0);
@@ -33,6 +37,7 @@ impl Advertised {
             }
             _ => (text, None),
         };
+
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
         match bare.parse::<IpAddr>() {
             Ok(ip) if ip.is_unspecified() || ip.is_multicast() => Err(wrong("hosts cannot connect to it")),
@@ -53,11 +58,13 @@ impl Display for Advertised {
     }
 }
 
-/// Returns `HOST:PORT` for the join tokens of a server that listens at an address.
+/// Returns the `HOST:PORT` for the join tokens of a server that listens at `listen`. Logs a warning if nothing is
+/// advertised and only this machine can reach the address.
 pub(crate) fn for_tokens(listen: SocketAddr, advertised: Option<&Advertised>) -> String {
     if let Some(Advertised { host, port }) = advertised {
         return Advertised { host: host.clone(), port: port.or(Some(listen.port())) }.to_string();
     }
+
     let own = reachable(listen);
     if own.ip().is_loopback() {
         let remedy = if listen.ip().is_loopback() { "change --listen" } else { "add --advertise NAME" };
@@ -66,9 +73,11 @@ pub(crate) fn for_tokens(listen: SocketAddr, advertised: Option<&Advertised>) ->
     own.to_string()
 }
 
-/// Returns an address at which others reach a socket: for `0.0.0.0` that from which this machine would send.
+/// Returns an address at which other machines can reach a listening socket. An unspecified IP address such as `0.0.0.0`
+/// is replaced by the address of the default route, or by loopback if there is no route.
 pub(crate) fn reachable(mut address: SocketAddr) -> SocketAddr {
     if address.ip().is_unspecified() {
+        // These addresses are reserved for documentation, and serve only to select the default route.
         let (own, other): (IpAddr, &str) =
             if address.is_ipv4() { (address.ip(), "192.0.2.1:9") } else { (address.ip(), "[2001:db8::1]:9") };
         // Connecting a UDP socket sends nothing.
@@ -77,6 +86,7 @@ pub(crate) fn reachable(mut address: SocketAddr) -> SocketAddr {
             socket.connect(other)?;
             socket.local_addr()
         };
+
         let loopback =
             if address.is_ipv4() { IpAddr::from([127, 0, 0, 1]) } else { IpAddr::from([0, 0, 0, 0, 0, 0, 0, 1]) };
         address.set_ip(route().map_or(loopback, |own| own.ip()));

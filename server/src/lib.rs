@@ -1,4 +1,4 @@
-//! The server of the control plane: it runs jobs on hosts.
+//! The server of the control plane, which runs jobs on hosts. This file starts its parts, and stops them.
 //!
 //! ```text
 //!  agents ── gRPC ─▶ sessions ─┐
@@ -6,10 +6,11 @@
 //!  people ── HTTP ─▶ api ──────┘
 //! ```
 //!
-//! Readers of the API have their own connections to the database. Integrations with outside services use the driver and
-//! the database as the API does.
+//! The *driver* is the one thread that decides about all jobs and writes to the database. The API reads the database
+//! through connections of its own. Integrations with outside services, such as Kafka, use the driver and the database
+//! in the same way as the API.
 
-// Parts of the store, the driver and the API serve only integrations.
+// Parts of the store, the driver and the API serve only integrations, so they are unused if a feature is off.
 #![cfg_attr(not(all(feature = "advice", feature = "ftp", feature = "kafka", feature = "redis")), allow(dead_code))]
 
 mod address;
@@ -19,7 +20,7 @@ mod driver;
 mod feed;
 mod files;
 mod follower;
-// Each of them uses only some of what they share.
+// Each integration uses only part of the shared code, so some of that code is unused if a feature is off.
 #[cfg_attr(not(all(feature = "advice", feature = "ftp", feature = "kafka", feature = "redis")), allow(unused))]
 #[cfg_attr(not(feature = "kafka"), allow(unreachable_pub))]
 mod integrations;
@@ -66,7 +67,7 @@ use transfers::Transfers;
 /// File in the data folder with the certificate that agents trust, and its key.
 const IDENTITY: &str = "identity.pem";
 
-/// Reason why the server cannot start, with the remedy.
+/// The reason why the server cannot start, as a message for the user that includes the remedy.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Error(String);
@@ -77,43 +78,45 @@ impl From<server_base::Error> for Error {
     }
 }
 
-/// Places that a server uses.
+/// The folders, files and addresses that a server uses.
 #[derive(Debug, Clone)]
 pub struct Config {
     /// Folder for the database, logs and keys. No other server may use it.
     pub data: PathBuf,
-    /// URL of a database of PostgreSQL, in place of the one in the folder.
+    /// The URL of a PostgreSQL database, which replaces the SQLite database in the data folder.
     pub database: Option<String>,
     /// Address of the API.
     pub http: SocketAddr,
     /// Address for agents: TCP for their sessions, UDP for gossip.
     pub listen: SocketAddr,
-    /// Files with the certificate of the API and with its key, both PEM. Without them other machines get the certificate of the server.
+    /// The PEM files with the API's certificate and its key. Without them, an API that is not on loopback uses the
+    /// server's self-signed certificate.
     pub certificate: Option<(PathBuf, PathBuf)>,
-    /// Members of the gossip network that the hosts have already. Without any, the server begins one.
+    /// Members of an existing gossip network of the hosts, which the server joins. Without any, the server starts a
+    /// network of its own.
     pub join: Vec<String>,
     /// File with the keys of that network, if it has keys.
     pub keyring: Option<PathBuf>,
 }
 
-/// Settings beside [`Config`].
+/// Optional settings, in addition to [`Config`].
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Options {
-    /// `NAME` or `NAME:PORT` at which hosts reach [`Config::listen`], for join tokens and gossip. Without it, that is
-    /// an address of this machine.
+    /// The `NAME` or `NAME:PORT` at which hosts reach [`Config::listen`], for join tokens and gossip. The default is an
+    /// address of this machine.
     pub advertise: Option<String>,
     /// Serves the API without encryption on any address, for a proxy on another machine.
     pub plain_http: bool,
-    /// A drop folder. It needs the feature `ftp`.
+    /// A drop folder, from which the server takes jobs as files. It needs the feature `ftp`.
     pub drop: Option<Source>,
-    /// Brokers of Kafka, as `kafka://HOST:PORT,…`. They need the feature `kafka`.
+    /// The Kafka brokers from which the server takes jobs, as `kafka://HOST:PORT,…`. They need the feature `kafka`.
     pub kafka: Option<Source>,
-    /// Redis, as `redis://HOST:PORT`. It needs the feature `redis`.
+    /// The Redis server from which the server takes jobs, as `redis://HOST:PORT`. It needs the feature `redis`.
     pub redis: Option<Source>,
-    /// Age from which a message of these sources is refused. Without a value: 10 minutes.
+    /// The age from which a message from the drop folder, Kafka or Redis is refused. The default is 10 minutes.
     pub inbox_max_age: Option<Duration>,
-    /// The model of the adviser. It needs the feature `advice`.
+    /// The language model behind `hearsay ask`. It needs the feature `advice`.
     pub llm: Option<Model>,
     /// Erases the rows whose encryption key is missing from the data folder.
     pub erase_unreadable: bool,
@@ -122,7 +125,7 @@ pub struct Options {
 /// Checks the files of a certificate and its key, as [`Server::reload`] does. Returns the fingerprint.
 ///
 /// # Errors
-/// A file cannot be read, they do not belong together, or the certificate is not valid now.
+/// A file cannot be read, the key does not belong to the certificate, or the certificate is not valid now.
 pub fn check_certificate(certificate: &Path, key: &Path) -> Result<String, Error> {
     Ok(Certificate::open_valid(certificate, key)?.fingerprint())
 }
@@ -136,15 +139,19 @@ pub struct Server {
     files: Option<(PathBuf, PathBuf)>,
     /// The certificate for new connections to the API.
     tls: Option<watch::Sender<Certificate>>,
+    /// The address at which agents reach the server, as join tokens name it.
     agents: String,
     driver: mpsc::Sender<Message>,
+    /// The driver's thread.
     thread: JoinHandle<()>,
+    /// The server's own member of the gossip network.
     gossip: Agent,
+    /// The listeners and background tasks. None of them ends while the server works.
     servers: JoinSet<()>,
 }
 
 impl Server {
-    /// Starts a server. It must be called on a runtime of tokio.
+    /// Starts a server. It must be called within a Tokio runtime.
     ///
     /// # Errors
     /// A folder, file or address cannot be used.
@@ -162,13 +169,16 @@ impl Server {
         let sources = Sources::new(&options)?;
         #[cfg(feature = "advice")]
         let adviser = options.llm.as_ref().map(integrations::advice::Adviser::new).transpose()?;
+
         let lock = lock(&data)?;
         backup::check_complete(&data)?;
+
         let host = advertised.as_ref().map(|it| it.host.as_str());
         let is_new_identity = base::stored::is_missing(&data.join(IDENTITY));
         let identity = Identity::open(&data.join(IDENTITY), host, "enrol all hosts again")?;
         let tls = Certificate::choose(http, files.as_ref(), options.plain_http, &identity.certificate)?;
         let (fingerprint, tls) = (tls.as_ref().map(Certificate::fingerprint), tls.map(watch::Sender::new));
+
         let place = Place::new(database, &data)?;
         let start = opening::Start { is_new_identity, erase_unreadable: options.erase_unreadable };
         let (store, saved, reader) = opening::open(place.clone(), start).await?;
@@ -178,6 +188,7 @@ impl Server {
         let gossip = presence::join(&data, listen, advertised.as_ref(), join, keyring.clone()).await?;
         let (agents_listener, listen) = bind(listen).await?;
         let agents = address::for_tokens(listen, advertised.as_ref());
+
         let (driver, inputs) = mpsc::channel(driver::BATCH);
         let shared = Arc::new(Shared::default());
         let app = Arc::new(App {
@@ -197,6 +208,7 @@ impl Server {
             #[cfg(feature = "advice")]
             adviser,
         });
+
         let sessions = Sessions::new(driver.clone(), keyring);
         let sessions = sessions.serve(agents_listener, &identity.pem, Transfers::new(Arc::clone(&app)))?;
 
@@ -204,27 +216,32 @@ impl Server {
         let engine = Driver::new(store, saved, data, inputs, finished, Arc::clone(&shared));
         let saver = driver.clone();
         let thread = start_threads(engine, lock, move || driver::save_logs(logs, &saver))?;
+
         let mut servers = start_own_work(&app);
         servers.spawn(sessions);
         let router = api::router(Arc::clone(&app));
         servers.spawn(listener::serve(http_listener, tls.as_ref().map(watch::Sender::subscribe), router));
         servers.spawn(presence::watch(gossip.clone(), driver.clone(), shared));
+
         let mut server = Self { http, fingerprint, files, tls, agents, driver, thread, gossip, servers };
         if let Err(error) = sources.start(&app, &mut server.servers).await {
             server.end().await;
             return Err(error);
         }
+
         Ok(server)
     }
 
-    /// Reads the files of [`Config::certificate`] again, for new connections. Returns false if there are none.
+    /// Reads the files of [`Config::certificate`] again, and uses the certificate for new connections. Returns false if
+    /// no such files are configured.
     ///
     /// # Errors
-    /// Those of [`check_certificate`]. The server keeps its certificate.
+    /// Fails in the same cases as [`check_certificate`]. The server then keeps its old certificate.
     pub async fn reload(&mut self) -> Result<bool, Error> {
         let (Some((certificate, key)), Some(tls)) = (self.files.clone(), &self.tls) else { return Ok(false) };
         let read = spawn_blocking(move || Certificate::open_valid(&certificate, &key)).await;
         let certificate = read.map_err(|error| Error(format!("cannot read the certificate: {error}")))??;
+
         self.fingerprint = Some(certificate.fingerprint());
         tls.send_replace(certificate);
         Ok(true)
@@ -242,29 +259,31 @@ impl Server {
         self.fingerprint.as_deref()
     }
 
-    /// Returns the address for agents.
+    /// Returns the address at which agents reach the server, as join tokens name it.
     #[must_use]
     pub fn agents(&self) -> &str {
         &self.agents
     }
 
-    /// Waits until the server cannot go on.
+    /// Waits until a listener or a background task has ended, which means that the server cannot go on.
     pub async fn failed(&mut self) {
         self.servers.join_next().await;
     }
 
-    /// Ends the server. Commands on hosts go on.
+    /// Stops the server. Commands that are running on hosts continue.
     pub async fn end(mut self) {
         let _ = self.driver.send(Message::End).await;
         let thread = self.thread;
         let _ = tokio::task::spawn_blocking(move || thread.join()).await;
+
         self.servers.shutdown().await;
-        // Without a goodbye: the members know a server that returns soon.
+        // Stop without announcing a leave, so that the other members still know the server if it returns soon.
         let _ = self.gossip.stop().await;
     }
 }
 
-/// Starts the tasks that nobody asks for, and that never end.
+/// Starts the background tasks that run for as long as the server: cleaning up files, starting scheduled runs, and
+/// posting to webhooks.
 fn start_own_work(app: &Arc<App>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(files::clean(Arc::clone(app)));
@@ -273,12 +292,15 @@ fn start_own_work(app: &Arc<App>) -> JoinSet<()> {
     tasks
 }
 
-/// Starts the thread that saves logs, and that of the driver, which holds the lock and is returned.
+/// Starts the thread that saves logs, and the driver's thread. Returns the driver's thread, which holds the lock on the
+/// data folder until it ends.
 fn start_threads(driver: Driver, lock: Lock, save: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, Error> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     let runtime = runtime.map_err(|error| Error(format!("cannot start a runtime: {error}")))?;
+
     let no_thread = |error| Error(format!("cannot start a thread: {error}"));
     thread::Builder::new().name("logs".to_owned()).spawn(save).map_err(no_thread)?;
+
     let work = move || {
         driver.run(&runtime);
         drop(lock);

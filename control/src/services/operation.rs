@@ -1,4 +1,5 @@
-//! Operations: what the fleet does to a service.
+//! The saved form of an operation, which is one command that acts on a service, such as `add`, `set` or `restart`. The
+//! fleet (the server's state machine) runs each operation as one exclusive job.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ use crate::model::update::State;
 pub enum Kind {
     /// Installs, initialises and starts a new service.
     Add,
-    /// Starts the members that do not run.
+    /// Starts the members that are not running.
     Start,
     /// Stops all members.
     Stop,
@@ -30,18 +31,18 @@ pub enum Kind {
     Revert,
     /// Adds members.
     Grow,
-    /// Stops all members, and deletes all but their storage.
+    /// Stops all members, and deletes everything except their storage.
     Remove,
     /// Takes members out of the service.
     Shrink,
-    /// Adds members on one host, and takes out those of another.
+    /// Adds members on one host, and takes out the members of another host.
     Replace,
     /// Exchanges the roles of a primary and its successor.
     Promote,
 }
 
 impl Kind {
-    /// Returns its name in the API.
+    /// Returns the name of the kind in the API.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -59,12 +60,12 @@ impl Kind {
         }
     }
 
-    /// Returns whether it restarts members one at a time, and is rolled back after a failure.
+    /// Returns whether such an operation restarts members one at a time, and is rolled back after a failure.
     pub(crate) fn is_rolling(self) -> bool {
         matches!(self, Self::Restart | Self::Set | Self::Revert)
     }
 
-    /// Returns whether it adds members or takes some out.
+    /// Returns whether such an operation adds members or takes members out.
     pub(crate) fn resizes(self) -> bool {
         matches!(self, Self::Grow | Self::Shrink | Self::Replace)
     }
@@ -80,41 +81,42 @@ pub struct Operation {
     pub cluster: String,
     /// Name of the service.
     pub service: String,
-    /// Kind.
+    /// The kind of the operation.
     pub kind: Kind,
-    /// State, as of an update.
+    /// The state of the operation. Operations have the same states as updates.
     pub state: State,
-    /// Cause of its failure.
+    /// The reason why the operation failed, if it did.
     pub reason: Option<String>,
-    /// Account that started it.
+    /// The account that started the operation.
     pub author: String,
-    /// Its name on the hosts.
+    /// The ticket by which the hosts identify the operation.
     pub ticket: Ticket,
-    /// Its limits.
+    /// The time limits and flags of the operation.
     pub manner: Manner,
-    /// The deployment that the members shall have after it.
+    /// The deployment that the members should have after the operation.
     pub target: Deployment,
-    /// The differences between the settings version before it and its own.
+    /// The differences that the operation makes to the service's settings version and members.
     pub changes: Changes,
-    /// Hosts that it leaves out, because they were absent or removed.
+    /// The hosts that the operation leaves out, because they were absent or removed.
     pub skipped: Vec<String>,
-    /// The members that it may have changed and has not restored.
+    /// The members that the operation may have changed, and has not restored.
     pub debts: Vec<Debt>,
-    /// True if its rollback cannot be expected to end soon.
+    /// True if the rollback cannot be expected to end soon, because a host is absent or a member cannot be spared.
     pub deferred: bool,
-    /// Its latest rollback jobs, the oldest first.
+    /// The latest rollback jobs, the oldest first.
     pub rollbacks: Vec<JobId>,
-    /// Time at which it was accepted.
+    /// The time at which the operation was accepted.
     pub created_at: Time,
-    /// Time at which it ended.
+    /// The time at which the operation ended.
     pub ended_at: Option<Time>,
-    /// Remarks for its user, such as the writes that a promotion may have lost.
+    /// Remarks for the user, such as the writes that a promotion may have lost.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
-    /// By role and host: the folders that have the name of another role.
+    /// The folder name of each member whose folder is named after another role than its present one, by role and then
+    /// by host.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) folders: BTreeMap<String, BTreeMap<String, String>>,
-    /// The hosts whose agents run no optional scripts.
+    /// The hosts whose agents are too old to run optional scripts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) outdated: Vec<String>,
     /// The change of members that has not taken effect yet.
@@ -122,12 +124,14 @@ pub struct Operation {
     pub(crate) switch: Option<Switch>,
 }
 
-/// The point from which a service has other members or roles, whatever happens later.
+/// The point in an operation at which the service gets its new members or roles. Nothing is rolled back after this
+/// point, whatever happens later.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Switch {
-    /// Number of the stage whose success it is, from 1.
+    /// The number of the job's stage, from 1, whose success triggers the switch. With 0, the switch happens as soon as
+    /// the operation is accepted.
     pub(crate) stage: u32,
-    /// The members that leave, by `id`.
+    /// The ids of the members that leave.
     pub(crate) leaving: Vec<u32>,
     /// The members that get another role.
     pub(crate) moved: Vec<Member>,
@@ -137,9 +141,9 @@ pub(crate) struct Switch {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Debt {
-    /// The host.
+    /// The member's host.
     pub host: String,
-    /// The role.
+    /// The member's role.
     pub role: String,
     /// Number of restores that reported a failure.
     pub failures: u32,
@@ -148,7 +152,7 @@ pub struct Debt {
 }
 
 impl Operation {
-    /// Returns its step for the members of a role.
+    /// Builds the step that does `verb` on the members of `role` within this operation.
     pub(crate) fn step(&self, verb: Verb, role: &str) -> ServiceStep {
         let recipe = &self.target.version.recipe;
         ServiceStep {
@@ -169,7 +173,7 @@ impl Operation {
         }
     }
 
-    /// Returns whether it has ended, or only waits for members that cannot be restored now.
+    /// Returns whether the operation has ended, or is only waiting for members that cannot be restored now.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         !self.state.is_open() || self.deferred

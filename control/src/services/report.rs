@@ -1,17 +1,18 @@
-//! An agent's reports about the members on its host.
+//! An agent's reports about the members of services on its host. They travel to the server as part of the
+//! host's *facts*, the JSON object in which an agent describes its host.
 
 use serde::{Deserialize, Serialize};
 
 use crate::model::host::Host;
 use crate::model::text;
 
-/// Level of service steps that this version implements. An agent reports it as `stacks` in its facts.
+/// The level of support for service steps that this version implements. An agent reports it as `stacks` in its facts.
 pub const LEVEL: u64 = 1;
 
-/// Most members on one host. Their reports must fit into its facts.
+/// The largest number of members on one host. There is a limit because their reports must fit into the host's facts.
 pub const MEMBERS_PER_HOST_MAX: usize = 32;
 
-/// Longest detail, in bytes.
+/// The largest length of a report's `detail`, in bytes.
 pub(super) const DETAIL_MAX: usize = 200;
 
 /// State of a member.
@@ -19,21 +20,21 @@ pub(super) const DETAIL_MAX: usize = 200;
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum State {
-    /// It runs, and at least one of its last two checks passed.
+    /// The member is running, and at least one of its last two checks passed.
     Healthy,
-    /// It has exited, or its last two checks failed.
+    /// The member has exited, or its last two checks failed.
     Unhealthy,
-    /// Its initialisation did not finish, or its record is unreadable.
+    /// The member's initialisation did not finish, or its record is unreadable.
     Inconsistent,
-    /// It was stopped, or never started.
+    /// The member was stopped, or has never started.
     Stopped,
-    /// It has not been checked since it started, or its host is not connected.
+    /// The member has not yet passed a check since it started, or its host is not connected.
     #[serde(other)]
     Unknown,
 }
 
 impl State {
-    /// Returns its name in the API.
+    /// Returns the name of the state in the API.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -46,7 +47,7 @@ impl State {
     }
 }
 
-/// A member, as its host sees it.
+/// The state of a member, as its host sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Report {
@@ -54,13 +55,13 @@ pub struct Report {
     pub service: String,
     /// The role in which the member joined, which names its folder.
     pub role: String,
-    /// State.
+    /// The member's state.
     pub state: State,
     /// The first line of a check that passed, or the cause of another state.
     pub detail: String,
-    /// The settings version with which it was started.
+    /// The settings version with which the member was started.
     pub settings_version: Option<u32>,
-    /// The hash of all that it was started with. Empty if it never was.
+    /// A hash of the files and software with which the member was started. It is empty if the member has never started.
     pub fingerprint: String,
 }
 
@@ -69,31 +70,33 @@ pub struct Report {
 #[serde(default)]
 #[non_exhaustive]
 pub struct Facts {
-    /// The [`LEVEL`] that its agent implements.
+    /// The [`LEVEL`] that the host's agent implements.
     pub stacks: u64,
-    /// True if its agent compares the data of members.
+    /// True if the agent can compare the data of members.
     #[doc(hidden)]
     pub compares: bool,
-    /// True if its agent runs the optional scripts of stacks, and the steps that change membership.
+    /// True if the agent runs the optional scripts of stacks, and the steps that change membership.
     #[doc(hidden)]
     pub membership: bool,
-    /// Its members.
+    /// A report for each member on the host.
     pub services: Vec<Report>,
 }
 
 impl Report {
-    /// Returns a report without a version.
+    /// Returns a report that has no settings version and no fingerprint.
     #[must_use]
     pub fn new(service: &str, role: &str, state: State, detail: &str) -> Self {
         let (service, role, detail) = (service.to_owned(), role.to_owned(), text::clean(detail, DETAIL_MAX));
         Self { service, role, state, detail, settings_version: None, fingerprint: String::new() }
     }
 
-    /// Returns what is known of a member. `host` is its host, if that is still in the service's cluster.
+    /// Returns what the server knows about a member from its host's facts. `host` is `None` if the member's host is no
+    /// longer in the service's cluster.
     #[must_use]
     pub fn of(host: Option<&Host>, is_connected: bool, service: &str, role: &str) -> Self {
         let unknown = |detail| Self::new(service, role, State::Unknown, detail);
         let Some(facts) = host.map(Facts::of) else { return unknown("the host was removed") };
+
         let found = facts.services.into_iter().find(|report| report.service == service && report.role == role);
         match found {
             Some(report) if is_connected => report,
@@ -106,7 +109,8 @@ impl Report {
 }
 
 impl Facts {
-    /// Reads those of a host, within their limits.
+    /// Parses the facts of a host, and truncates the list of reports and each detail to their size limits. Facts that
+    /// cannot be parsed count as empty.
     #[must_use]
     pub fn of(host: &Host) -> Self {
         let mut facts: Self = serde_json::from_str(&host.facts).unwrap_or_default();

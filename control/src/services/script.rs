@@ -1,4 +1,5 @@
-//! The optional scripts that stacks of format 2 may have.
+//! The optional scripts that a role may have in a stack (a folder that describes how to run some software as a
+//! service). They run only if the stack's `stack.toml` says `format = 2`.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,17 +8,17 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Script {
-    /// Succeeds if the member shall change after all others.
+    /// Succeeds if the member should change after all other members.
     Leader,
-    /// Lets a member accept the old and the new secrets, and at the end only its own.
+    /// Makes a member accept both the old and the new secrets, and at the end of the change only its own.
     Rotate,
     /// Runs on a new member before its first start.
     Join,
     /// Runs on a new member after its first start, until it succeeds.
     Admit,
-    /// Runs on a remaining member, and removes another one from the service.
+    /// Runs on a member that stays, and removes another member from the service.
     Leave,
-    /// Tells a running member that others have come, gone, moved or changed their role.
+    /// Tells a running member that other members have come, gone, moved or changed their role.
     Reload,
     /// Makes a running member take over this role.
     Promote,
@@ -26,11 +27,11 @@ pub enum Script {
 }
 
 impl Script {
-    /// All of them.
+    /// All optional scripts.
     pub const ALL: &[Self] =
         &[Self::Leader, Self::Rotate, Self::Join, Self::Admit, Self::Leave, Self::Reload, Self::Promote, Self::Guard];
 
-    /// Returns the name of its file.
+    /// Returns the script's file name.
     #[must_use]
     pub fn file(self) -> &'static str {
         match self {

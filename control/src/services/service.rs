@@ -1,4 +1,8 @@
-//! A service, and the versions of its settings.
+//! The data that the server saves about a service: its members, the versions of its settings, and its rendered
+//! deployment.
+//!
+//! A service is an installation of a *stack* in one cluster. The stack describes the software's roles, settings,
+//! scripts and templates.
 
 use std::collections::BTreeMap;
 
@@ -11,44 +15,45 @@ use crate::model::digest::Digest;
 use crate::model::job::JobId;
 use crate::model::time::Time;
 
-/// The state that users last asked of a service.
+/// The state that users last requested for a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Wanted {
-    /// Its members shall run.
+    /// The members should be running.
     Running,
-    /// They shall not.
+    /// The members should be stopped.
     Stopped,
 }
 
-/// A stack at work in one cluster: one row of the table `service`.
+/// An installation of a stack in one cluster: one row of the table `service`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Service {
-    /// The cluster of all its hosts.
+    /// The cluster that all the service's hosts are in.
     pub cluster: String,
-    /// Its name within the cluster.
+    /// The name of the service within the cluster.
     pub name: String,
-    /// The state that users last asked of it.
+    /// The state that users last requested.
     pub wanted: Wanted,
-    /// Its members, ordered by `id`.
+    /// The members, ordered by `id`.
     pub members: Vec<Member>,
-    /// The service that it uses for each stack that its own needs.
+    /// The names of the services that this service uses, by the name of their stack.
     pub uses: BTreeMap<String, String>,
-    /// The files and software that its members shall run.
+    /// The files and software that the members should run.
     pub deployment: Deployment,
-    /// The highest number of a settings version, also of one that was rolled back.
+    /// The highest number that a settings version has had, including versions that were rolled back.
     pub last_version: u32,
-    /// Number of the operation that last changed what other services see of it.
+    /// The number of the last operation that changed what dependent services see of this service.
     pub revision: JobId,
-    /// Number of its first operation. Earlier ones belong to a removed service of the same name.
+    /// The number of the service's first operation. Earlier operations belong to a removed service of the same name.
     pub first_operation: JobId,
-    /// Number of its latest operation.
+    /// The number of the service's latest operation.
     pub operation: JobId,
-    /// True once all its members have been healthy.
+    /// True once all members have been healthy, which means that the service was added completely.
     pub established: bool,
-    /// The highest `id` that a member has had, if that member is gone.
+    /// The highest `id` that a member had up to the last change of members. It keeps the id of a member that has left
+    /// from being reused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) last_member: Option<u32>,
     /// Former members that may still run, because their hosts were absent when they left.
@@ -60,26 +65,27 @@ pub struct Service {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Member {
-    /// The host.
+    /// The name of the member's host.
     pub host: String,
-    /// The role.
+    /// The name of the member's present role.
     pub role: String,
     /// A permanent number within the service, from 1.
     pub id: u32,
-    /// The address that its host had when the templates were last rendered.
+    /// The address that the host had when the templates were last rendered.
     pub address: String,
-    /// True once its storage is initialised.
+    /// True once the member's storage (its data folder) is initialised.
     pub initialised: bool,
-    /// The number that templates add to its ports. Members of 0.1.2 have none until their next operation.
+    /// The number that templates add to the member's ports. A member that release 0.1.2 saved has none until the
+    /// service's next operation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) offset: Option<u32>,
-    /// The role in which it joined, if a promotion has given it another.
+    /// The role in which the member joined, if a promotion has since given it another role. Its folder keeps this name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) folder: Option<String>,
-    /// True from the beginning of its `grow` until the service has accepted it.
+    /// True from the beginning of the `grow` that adds the member until the service has accepted it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub joining: bool,
-    /// True until the member that it replaces has left.
+    /// True if this member replaces another member that has not left yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) replacing: bool,
     /// True from a promotion until the member has learnt of it.
@@ -88,41 +94,43 @@ pub struct Member {
 }
 
 impl Member {
-    /// Returns the name of its folder on the host, which a promotion does not change.
+    /// Returns the name of the member's folder on its host, which a promotion does not change.
     #[must_use]
     pub fn folder(&self) -> &str {
         self.folder.as_ref().unwrap_or(&self.role)
     }
 
-    /// Returns its [`member_key`].
+    /// Returns the member's [`member_key`], which a promotion does not change.
     #[must_use]
     pub fn key(&self) -> String {
         member_key(&self.host, self.folder())
     }
 
-    /// One that has no offset saved counts the earlier members with its address.
+    /// Returns the member's offset. If none is saved, the offset is the number of `members` with the same address and a
+    /// lower id.
     pub(crate) fn offset_among(&self, members: &[Self]) -> u32 {
         let earlier = members.iter().filter(|other| other.id < self.id && other.address == self.address);
         self.offset.unwrap_or_else(|| earlier.map(|_| 1).sum())
     }
 
+    /// Gives the member another role, and keeps the name of its folder.
     pub(crate) fn set_role(&mut self, role: &str) {
         self.folder = Some(self.folder().to_owned()).filter(|folder| folder != role);
         role.clone_into(&mut self.role);
     }
 }
 
-/// All that users choose about the software of a service.
+/// Everything that users choose about the software of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Recipe {
-    /// The stack.
+    /// The stack, in the version that the service runs.
     pub stack: Stack,
     /// The archive with the software.
     pub package: Option<Digest>,
-    /// The file with secrets on each host.
+    /// The path of the file with secrets on each host.
     pub env_file: Option<String>,
-    /// The settings that users have set. The others follow the stack's defaults.
+    /// The settings that users have set. All other settings follow the stack's defaults.
     pub chosen: Settings,
 }
 
@@ -132,11 +140,11 @@ pub struct Recipe {
 pub struct Version {
     /// Number within the service, from 1.
     pub number: u32,
-    /// Its content.
+    /// The stack, package and settings of this version.
     pub recipe: Recipe,
-    /// Account that made it.
+    /// The account that created this version.
     pub author: String,
-    /// Time at which it was made.
+    /// The time at which this version was created.
     pub created_at: Time,
 }
 
@@ -146,16 +154,19 @@ pub struct Version {
 pub struct Deployment {
     /// The settings version.
     pub version: Version,
-    /// The artifact with the files of all members.
+    /// The artifact (a file stored at the server) with the rendered files of all members.
     pub config: Digest,
-    /// By [`member_key`]: a hash of all that the member runs with.
+    /// A hash of the files and software that each member should run, by [`member_key`].
     pub fingerprints: BTreeMap<String, String>,
-    /// By name: the [revision](Service::revision) that each service in use had.
+    /// The [revision](Service::revision) that each used service had when the files were rendered, by the service's
+    /// name.
     pub revisions: BTreeMap<String, JobId>,
 }
 
-/// The old and the new value by name. `stack.version`, `stack.package` and `stack.env_file` are no settings, nor is
-/// `member.HOST`, which has the roles of a host.
+/// The old and the new value of each setting that has changed, by name.
+///
+/// Some keys are not settings: `stack.version`, `stack.package` and `stack.env_file` describe the recipe, and
+/// `member.HOST` has the roles of a host.
 pub type Changes = BTreeMap<String, [Value; 2]>;
 
 /// Returns the name of a member within its service, such as `h1/server`.
@@ -165,13 +176,13 @@ pub fn member_key(host: &str, role: &str) -> String {
 }
 
 impl Recipe {
-    /// Returns all settings.
+    /// Returns all settings: the stack's defaults, overridden by the values that users have chosen.
     #[must_use]
     pub fn settings(&self) -> Settings {
         self.stack.manifest.settings.clone().into_iter().chain(self.chosen.clone()).collect()
     }
 
-    /// Returns what differs in a later recipe.
+    /// Returns the differences between this recipe and a later one. A value that one of them lacks is `null`.
     #[must_use]
     pub fn changes(&self, later: &Self) -> Changes {
         let [old, new] = [self, later].map(|recipe| {
@@ -180,6 +191,7 @@ impl Recipe {
             let more = more.into_iter().chain([("env_file", json!(env_file))]);
             more.map(|(name, value)| (format!("stack.{name}"), value)).chain(recipe.settings()).collect::<Settings>()
         });
+
         let values = |name: &String| [&old, &new].map(|all| all.get(name).cloned().unwrap_or_default());
         old.keys().chain(new.keys()).map(|name| (name.clone(), values(name))).filter(|(_, [a, b])| a != b).collect()
     }
@@ -192,7 +204,7 @@ impl Service {
         &self.deployment.version
     }
 
-    /// Returns the name of its stack.
+    /// Returns the name of the service's stack.
     #[must_use]
     pub fn stack(&self) -> &str {
         &self.version().recipe.stack.manifest.name
@@ -204,14 +216,16 @@ impl Service {
         member.offset_among(&self.members)
     }
 
-    /// Returns whether a member runs something else than the service's deployment.
+    /// Returns whether, according to `report`, a member runs other files or software than the service's deployment has
+    /// for it. A stopped member never differs.
     #[must_use]
     pub fn differs(&self, member: &Member, report: &Report) -> bool {
         let expected = self.deployment.fingerprints.get(&member.key());
         report.state != State::Stopped && !report.fingerprint.is_empty() && expected != Some(&report.fingerprint)
     }
 
-    /// Returns whether a service that this one uses has changed since this one's files were rendered.
+    /// Returns whether `used` is a service that this service uses, and has changed since this service's files were
+    /// rendered.
     #[must_use]
     pub fn is_behind(&self, used: &Self) -> bool {
         used.cluster == self.cluster && self.deployment.revisions.get(&used.name).is_some_and(|&it| it != used.revision)

@@ -1,4 +1,7 @@
-//! The file `stack.toml`, and the settings that it defines.
+//! Defines and validates the file `stack.toml`, and the settings that it declares.
+//!
+//! A *stack* is a folder that describes how to run some software as a service. `stack.toml` is its manifest, which
+//! lists its roles and the defaults of its settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,23 +15,25 @@ use crate::model::step::service::check_role;
 use crate::model::text::{self, check_identifier};
 use crate::model::{duration, select};
 
-/// Most roles and most settings of a stack.
+/// The largest number of roles in a stack.
 const ROLES_MAX: usize = 16;
+
+/// The largest number of settings in a stack, and of pass-through settings in a service.
 pub(super) const SETTINGS_MAX: usize = 256;
 
-/// Longest text of a setting or description, in bytes.
+/// The largest length of a setting's value or of a description, in bytes.
 const TEXT_MAX: usize = 4096;
 
-/// Longest `check_timeout`.
+/// The longest `check_timeout` that a role may have.
 const CHECK_TIMEOUT_MAX: Duration = Duration::from_secs(300);
 
 /// The newest format of `stack.toml`.
 pub const FORMAT: u32 = 2;
 
-/// The beginning of the name of a setting that is passed to the software as it is.
+/// The prefix in the name of a pass-through setting, which the templates pass to the software unchanged.
 pub const CONF: &str = "conf.";
 
-/// Values by name. Each is a string, a number or a boolean.
+/// The values of settings, by name. Each value is a string, a number or a boolean.
 pub type Settings = BTreeMap<String, Value>;
 
 /// The content of `stack.toml`.
@@ -38,21 +43,22 @@ pub type Settings = BTreeMap<String, Value>;
 pub struct Manifest {
     /// Name of the stack.
     pub name: String,
-    /// Its version. Changed content needs a new one.
+    /// The version of the stack. Any change to the stack's content needs a new version.
     pub version: String,
-    /// With 2, the optional [`Script`]s of the roles run. Earlier stacks may use their names for other files.
+    /// The format of this file. The roles' optional [`Script`]s run only with format 2, because older stacks may use
+    /// the same file names for other purposes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub format: Option<u32>,
-    /// One line for people.
+    /// A description for users, in one line.
     #[serde(default)]
     pub description: String,
-    /// Stacks of which a service must exist first.
+    /// The stacks that this stack depends on. A service of each must exist first.
     #[serde(default)]
     pub needs: Vec<String>,
     /// True if a service needs a package: an archive with the software.
     #[serde(default)]
     pub package: bool,
-    /// True if its scripts have never run the real software.
+    /// True if the stack's scripts have never run the real software.
     #[serde(default)]
     pub untested: bool,
     /// The defaults, which fix the names and types of settings.
@@ -66,12 +72,13 @@ pub struct Manifest {
     pub roles: Vec<Role>,
 }
 
-/// The limits of pass-through settings.
+/// The restrictions on pass-through settings, whose names begin with `conf.`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Conf {
-    /// Names that the stack sets itself. Letter case is ignored, and `*` stands for any characters.
+    /// The names that users cannot set, because the stack sets them itself. Letter case is ignored, and `*` stands for
+    /// any characters.
     #[serde(default)]
     pub reserved: Vec<String>,
 }
@@ -83,16 +90,16 @@ pub struct Conf {
 pub struct Role {
     /// Name of the role and of its folder.
     pub name: String,
-    /// Fewest hosts.
+    /// The smallest number of hosts in this role.
     #[serde(default = "one")]
     pub min: usize,
-    /// Most hosts.
+    /// The largest number of hosts in this role, if there is a limit.
     #[serde(default)]
     pub max: Option<usize>,
     /// True if a running service can get more hosts in this role.
     #[serde(default)]
     pub grow: bool,
-    /// The user that runs all scripts but `install.sh`.
+    /// The user that runs all scripts except `install.sh`.
     #[serde(default)]
     pub user: Option<String>,
     /// True if members can leave this role.
@@ -104,40 +111,41 @@ pub struct Role {
     /// Time limit for `check.sh`.
     #[serde(default, with = "duration::option", skip_serializing_if = "Option::is_none")]
     pub check_timeout: Option<Duration>,
-    /// The optional scripts in its folder. The server fills this in.
+    /// The optional scripts in the role's folder. The server fills this in.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scripts: Vec<Script>,
 }
 
 impl Role {
-    /// Returns whether it has an optional script.
+    /// Returns whether the role has the given optional script.
     #[must_use]
     pub fn has(&self, script: Script) -> bool {
         self.scripts.contains(&script)
     }
 
-    /// Returns whether a new member has to be made known to the others.
+    /// Returns whether a new member has to be introduced to the other members, by `join.sh` or `admit.sh`.
     pub(crate) fn has_admission(&self) -> bool {
         self.has(Script::Join) || self.has(Script::Admit)
     }
 }
 
-/// A stack that the server has.
+/// One version of a stack that is stored at the server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Stack {
-    /// Its description.
+    /// The content of the stack's `stack.toml`.
     pub manifest: Manifest,
-    /// Its folder, as a tar archive.
+    /// The digest of the stack's folder, which is stored as a tar archive.
     pub artifact: Digest,
 }
 
+/// Returns the default of `Role::min`.
 fn one() -> usize {
     1
 }
 
 impl Stack {
-    /// Returns a stack.
+    /// Returns the stack with this manifest and archive.
     #[must_use]
     pub fn new(manifest: Manifest, artifact: Digest) -> Self {
         Self { manifest, artifact }
@@ -145,10 +153,10 @@ impl Stack {
 }
 
 impl Manifest {
-    /// Checks a manifest that somebody sent.
+    /// Validates the manifest of a stack that a user has sent.
     ///
     /// # Errors
-    /// The text names the key that is wrong.
+    /// The manifest is not valid. The message names the key that is wrong.
     pub fn check(&self) -> Result<(), String> {
         check_identifier("`name`", &self.name)?;
         text::check_name("`version`", &self.version)?;
@@ -157,12 +165,14 @@ impl Manifest {
         if self.needs.contains(&self.name) {
             return Err("`needs` names the stack itself: remove it".to_owned());
         }
+
         if !(1..=ROLES_MAX).contains(&self.roles.len()) || self.settings.len() > SETTINGS_MAX {
             return Err(format!("a stack has 1 to {ROLES_MAX} `[[role]]` tables, and up to {SETTINGS_MAX} settings"));
         }
         if self.format.is_some_and(|format| !(1..=FORMAT).contains(&format)) {
             return Err(format!("`format` must be 1 or {FORMAT}: a later one needs a newer server"));
         }
+
         let mut names = BTreeSet::new();
         for role @ Role { name, min, max, user, .. } in &self.roles {
             check_role(name)?;
@@ -175,12 +185,14 @@ impl Manifest {
                 return Err(format!("role {name}: `max` must be at least 1, and at least `min`"));
             }
         }
+
         self.settings.iter().try_for_each(|(name, default)| {
             check_identifier("the setting", name)?;
             convert(name, default, default).map(drop)
         })
     }
 
+    /// Validates a role's `check_timeout`, `shrink` and `successor`.
     fn check_options(&self, role: &Role) -> Result<(), String> {
         if role.check_timeout.is_some_and(|time| time < Duration::from_secs(1) || time > CHECK_TIMEOUT_MAX) {
             return Err(format!("`check_timeout` must be 1s to {}", duration::format(CHECK_TIMEOUT_MAX)));
@@ -188,6 +200,7 @@ impl Manifest {
         if (role.shrink || role.successor.is_some()) && self.format < Some(2) {
             return Err("`shrink` and `successor` need `format = 2` at the top of the file".to_owned());
         }
+
         let Some(successor) = role.successor.as_ref().map(|name| self.role(name)).transpose()? else { return Ok(()) };
         if (role.min, role.max) != (1, Some(1)) || successor.name == role.name || !role.has(Script::Promote) {
             return Err("`successor` names another role, and needs `max = 1` and promote.sh".to_owned());
@@ -195,18 +208,19 @@ impl Manifest {
         if successor.user != role.user {
             return Err(format!("a promoted member keeps running, so {} needs the same `user`", successor.name));
         }
+
         Ok(())
     }
 
-    /// Returns whether a role exists and has an optional script.
+    /// Returns whether the stack has this role, and the role has the given optional script.
     pub(crate) fn has(&self, role: &str, script: Script) -> bool {
         self.role(role).is_ok_and(|role| role.has(script))
     }
 
-    /// Returns a role.
+    /// Returns the role with the given name.
     ///
     /// # Errors
-    /// There is none of this name.
+    /// The stack has no such role. The message lists the roles that it has.
     pub fn role(&self, name: &str) -> Result<&Role, String> {
         self.roles.iter().find(|role| role.name == name).ok_or_else(|| {
             let known: Vec<&str> = self.roles.iter().map(|role| role.name.as_str()).collect();
@@ -214,7 +228,8 @@ impl Manifest {
         })
     }
 
-    /// Returns the value of a setting in the type of its default. A string may spell a number or a boolean.
+    /// Validates the value of a setting, and converts it to the type of the setting's default. A string may spell a
+    /// number or a boolean.
     ///
     /// # Errors
     /// The setting is unknown, or the value does not fit.
@@ -222,6 +237,7 @@ impl Manifest {
         if let Some((key, conf)) = name.strip_prefix(CONF).zip(self.conf.as_ref()) {
             return conf.setting(key, value);
         }
+
         let Some(default) = self.settings.get(name) else {
             let known: Vec<&str> = self.settings.keys().map(String::as_str).collect();
             let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
@@ -233,12 +249,13 @@ impl Manifest {
             };
             return Err(format!("{stack} {version} has no setting {name:?}. Its settings: {known}{other}"));
         };
+
         convert(name, default, value)
     }
 }
 
 impl Conf {
-    /// Returns the text of a pass-through setting.
+    /// Validates a pass-through setting, and returns its value as a string. `key` is its name without `conf.`.
     fn setting(&self, key: &str, value: &Value) -> Result<Value, String> {
         let name = format!("{CONF}{}", text::clean(key, text::NAME_MAX * 2));
         let is_plain = key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
@@ -248,11 +265,13 @@ impl Conf {
         if self.reserved.iter().any(|it| select::fits(&it.to_ascii_lowercase(), &key.to_ascii_lowercase())) {
             return Err(format!("{name} is managed by the stack: `hearsay stack show` lists the settings for it"));
         }
+
         let text = if value.is_number() || value.is_boolean() { value.to_string().into() } else { value.clone() };
         convert(&name, &Value::from(""), &text)
     }
 }
 
+/// Converts `value` to the type of `default`, parsing a string if necessary. `name` names the setting in errors.
 fn convert(name: &str, default: &Value, value: &Value) -> Result<Value, String> {
     let spelled = value.as_str().map(str::trim);
     let (converted, kind) = match default {
@@ -268,13 +287,16 @@ fn convert(name: &str, default: &Value, value: &Value) -> Result<Value, String> 
         Value::Number(_) => (value.as_i64().or_else(|| spelled?.parse().ok()).map(Value::from), "an integer"),
         _ => (None, "a string, a number or a boolean"),
     };
+
     let wrong = || format!("the setting {name} must be {kind}, not {}", text::clean(&value.to_string(), 80));
     let converted = converted.ok_or_else(wrong)?;
-    // A line break would begin another key of a configuration file.
+
+    // A line break is refused, because it would begin another key in a configuration file.
     converted.as_str().map_or(Ok(()), |line| check_line(&format!("the setting {name}"), line))?;
     Ok(converted)
 }
 
+/// Checks that a text has at most `TEXT_MAX` bytes and no control characters. `what` names the text in errors.
 fn check_line(what: &str, line: &str) -> Result<(), String> {
     text::check(what, line, TEXT_MAX)?;
     if line.contains(char::is_control) {

@@ -1,4 +1,5 @@
-//! The messages as gRPC carries them, with client and server.
+//! The gRPC form of the messages between the control server and its agents. This module has the generated client and
+//! server, and the conversions between the generated types and the plain types of `session`.
 //!
 //! An agent that enrols or opens a session may get these statuses:
 //!
@@ -10,22 +11,22 @@
 
 use super::{FromHost, Hello, Log, LogSaved, Order, Outcome, TaskResult, ToHost, Welcome};
 
-/// Name of the metadata with the agent's key, for `Session`.
+/// The name of the gRPC metadata entry in which an agent sends its key when it calls `Session`.
 pub const KEY: &str = "hearsay-key";
 
-/// Code that `tests/generated.rs` makes from `proto/session.proto`.
+/// The code that `tests/generated.rs` generates from `proto/session.proto`.
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "the generator has its own style")]
 pub mod proto {
     include!("generated.rs");
 }
 
-/// Code that `tests/generated.rs` makes from `proto/transfer.proto`. Each call has [`KEY`] in its metadata.
+/// The code that `tests/generated.rs` generates from `proto/transfer.proto`. Each call has [`KEY`] in its metadata.
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "the generator has its own style")]
 pub mod transfer {
     include!("generated_transfer.rs");
 }
 
-/// A message without content, or with one that this version does not know.
+/// The error for a message that has no body, or has content that this version does not know.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Unknown;
 
@@ -150,6 +151,7 @@ mod tests {
         ] {
             assert_eq!(ToHost::try_from(proto::ToHost::from(message.clone())), Ok(message));
         }
+
         let hello = Hello { version: 1, last_order: 7, open_orders: vec![6, 7], gossip_address: "a:1".to_owned() };
         let mut messages = vec![
             FromHost::Hello(hello),
@@ -168,6 +170,7 @@ mod tests {
     #[test]
     fn unknown_messages_are_recognised() {
         assert_eq!(ToHost::try_from(proto::ToHost { body: None }), Err(Unknown));
+
         let result = proto::Result { order: 7, outcome: 99, ..proto::Result::default() };
         let body = Some(proto::from_host::Body::Result(result));
         assert_eq!(FromHost::try_from(proto::FromHost { body }), Err(Unknown));

@@ -1,4 +1,5 @@
-//! Join tokens: all that a machine needs to become a host.
+//! Formats and parses join tokens. A join token is the text that `hearsay host add` prints, with everything that a
+//! machine needs to enrol at the control server as a host.
 //!
 //! ```text
 //! hearsay1:10.0.0.1:7481:SECRET.CERTIFICATE.7482
@@ -11,24 +12,24 @@ use std::str::FromStr;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 
-/// Name in the certificate of every server. An agent asks for it, whatever the address is.
+/// The name in the certificate of every server. An agent expects this name, whichever address it connects to.
 pub const SERVER_NAME: &str = "hearsay";
 
 /// A join token.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
-    /// Address of the server: `HOST:PORT`. The host of an IPv6 address stands in brackets.
+    /// The address of the server, as `HOST:PORT`. An IPv6 address is in brackets.
     pub server: String,
     /// Proof that the machine may become a host.
     pub secret: Vec<u8>,
     /// The only certificate that the agent accepts, as DER.
     pub certificate: Vec<u8>,
-    /// Port at which the server is a member of the gossip network.
+    /// The server's port in the gossip network, if the server is a member of that network.
     pub gossip_port: Option<u16>,
 }
 
 impl JoinToken {
-    /// Returns the secret as text, for the request to enrol.
+    /// Returns the secret in base64url, as the enrolment request carries it.
     #[must_use]
     pub fn secret_text(&self) -> String {
         URL_SAFE_NO_PAD.encode(&self.secret)
@@ -40,26 +41,30 @@ impl JoinToken {
         format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", STANDARD.encode(&self.certificate))
     }
 
-    /// Returns the address of the server in the gossip network.
+    /// Returns the server's address in the gossip network, or `None` if the token has no gossip port.
     #[must_use]
     pub fn gossip_address(&self) -> Option<String> {
         let (host, _) = self.server.rsplit_once(':')?;
         self.gossip_port.map(|port| format!("{host}:{port}"))
     }
 
-    /// Returns this token as the successor of the one with which a host enrolled, or `None` if it is for another
-    /// enrolment. Only secret and certificate count, so that the server can move.
+    /// Returns the token that a host should use if it enrolled with `enrolled` and is now given this token. Returns
+    /// `None` if this token is for another enrolment. Only the secret and the certificate are compared, so that the
+    /// server can move to another address.
     ///
-    /// A server that had one port for sessions and gossip is assumed to have one still, unless the token names another.
+    /// If the server used the same port for sessions and gossip, it is assumed to do so at its new address too, unless
+    /// this token names a new gossip port.
     #[must_use]
     pub fn succeeding(&self, enrolled: &Self) -> Option<Self> {
         let had_one_port = enrolled.gossip_port.is_some() && enrolled.gossip_port == enrolled.port();
         let follows = had_one_port && self.gossip_port == enrolled.gossip_port;
         let gossip_port = if follows { self.port() } else { self.gossip_port };
+
         (self.secret == enrolled.secret && self.certificate == enrolled.certificate)
             .then(|| Self { gossip_port, ..self.clone() })
     }
 
+    /// Returns the port for sessions, which is part of `server`.
     fn port(&self) -> Option<u16> {
         self.server.rsplit_once(':')?.1.parse().ok()
     }
@@ -73,7 +78,7 @@ impl fmt::Display for JoinToken {
 }
 
 impl fmt::Debug for JoinToken {
-    /// Leaves out the secret.
+    /// Shows only the server's address, so that the secret is never logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("JoinToken").field("server", &self.server).finish_non_exhaustive()
     }
@@ -93,11 +98,13 @@ impl FromStr for JoinToken {
 fn parse(text: &str) -> Option<JoinToken> {
     let (server, rest) = text.strip_prefix("hearsay1:")?.rsplit_once(':')?;
     let (host, port) = server.rsplit_once(':')?;
+
     let is_host =
         !host.is_empty() && !host.contains(|c: char| c.is_whitespace() || c.is_control() || "/@?#".contains(c));
     if !is_host || port.parse::<u16>().is_err() {
         return None;
     }
+
     let mut parts = rest.split('.');
     let secret = URL_SAFE_NO_PAD.decode(parts.next()?).ok().filter(|secret| !secret.is_empty())?;
     let certificate = URL_SAFE_NO_PAD.decode(parts.next()?).ok().filter(|certificate| !certificate.is_empty())?;
@@ -143,6 +150,7 @@ mod tests {
     fn parts_of_tokens_are_refused() {
         let token = "hearsay1:10.0.0.1:7481:AQID.MIIB.7482";
         assert!(token.parse::<JoinToken>().is_ok());
+
         for wrong in [
             "",
             "10.0.0.1:7481:AQID.MIIB",

@@ -1,33 +1,37 @@
-//! URLs of outside services. They may hold a password, so no error repeats one.
+//! Parses the URLs of outside services such as Kafka, Redis and NATS, for the control server and the smart home. A URL
+//! may contain a password, so no error message repeats the URL.
 
 use std::collections::BTreeMap;
 
 use percent_encoding::percent_decode_str;
 
-/// `SCHEME[s]://[USER:PASSWORD@]HOST[:PORT][,HOST[:PORT]…][/PATH][?NAME=VALUE&…]`, or several with commas.
+/// A parsed URL of the form `SCHEME[s]://[USER:PASSWORD@]HOST[:PORT][,HOST[:PORT]…][/PATH][?NAME=VALUE&…]`, or a list
+/// of such URLs that are separated by commas.
 #[non_exhaustive]
 pub struct Address {
-    /// True if the scheme has the `s`.
+    /// True if the scheme ends in the `s` that asks for TLS.
     pub is_tls: bool,
-    /// The user may be empty.
+    /// The user name and the password. The user name may be empty.
     pub login: Option<(String, String)>,
-    /// `HOST:PORT` of at least one server.
+    /// The `HOST:PORT` of each server. There is at least one.
     pub servers: Vec<String>,
-    /// Empty, or with a slash at its beginning and none at its end.
+    /// The path, which is either empty, or begins with a slash and does not end with one.
     pub path: String,
     /// The parameters after the `?`.
     pub options: BTreeMap<String, String>,
 }
 
 impl Address {
-    /// `ports` are the usual ones without and with TLS, and `known` the names of the options.
+    /// Parses a URL or a list of URLs. `scheme` is the expected scheme without the `s`, `ports` are the default ports
+    /// without and with TLS, and `known` has the names of the allowed options.
     pub fn parse(url: &str, scheme: &str, ports: [u16; 2], known: &[&str]) -> Result<Self, String> {
         let mut all = split(url).into_iter().map(|url| Self::parse_one(url, scheme, ports, known));
         let first = all.next().ok_or("the URL is empty")??;
         all.try_fold(first, |all, next| all.join(next?))
     }
 
-    /// Adds the next URL of a list. A login, a path or an option in any of them holds for all.
+    /// Merges the next URL of a list into this address. A login, a path or an option in any of the URLs applies to all
+    /// servers, so the URLs must not contradict each other.
     fn join(mut self, next: Self) -> Result<Self, String> {
         let differences = [
             ("scheme", self.is_tls != next.is_tls),
@@ -38,6 +42,7 @@ impl Address {
         if let Some((part, _)) = differences.into_iter().find(|&(_, differs)| differs) {
             return Err(format!("all servers of a list need the same {part}"));
         }
+
         self.servers.extend(next.servers);
         self.options.extend(next.options);
         Ok(Self { login: self.login.or(next.login), path: self.path.max(next.path), ..self })
@@ -51,21 +56,26 @@ impl Address {
             Some("s") => true,
             _ => return Err(wrong_scheme()),
         };
-        // Each server may repeat the login.
+
+        // Each server of a list may repeat the first server's login. Remove these repetitions.
         let rest =
             rest.split_once('@').map_or_else(|| rest.to_owned(), |(login, _)| rest.replace(&format!(",{login}@"), ","));
         let rest = rest.as_str();
-        // First, since a password that was not encoded may have any other separator.
+
+        // Split off the login before anything else, because a password that is not percent-encoded may contain any of
+        // the other separators.
         let (login, rest) = rest.rsplit_once('@').map_or((None, rest), |(login, rest)| (Some(login), rest));
         let login = login.map(|login| {
             let (user, password) = login.split_once(':').ok_or("write the login as USER:PASSWORD@")?;
             Ok::<_, String>((decode(user)?, decode(password)?))
         });
+
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (servers, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         let servers = servers.split(',').map(|text| server(text, ports[usize::from(is_tls)]));
         let servers =
             servers.collect::<Option<_>>().ok_or("write each server as HOST:PORT, with a port up to 65535")?;
+
         let mut options = BTreeMap::new();
         for option in query.split('&').filter(|option| !option.is_empty()) {
             let unknown = || format!("the URL has an unknown option: those after `?` are {}=", known.join("=, "));
@@ -75,14 +85,16 @@ impl Address {
         if let Some(name) = ["ca", "cert", "key"].into_iter().find(|&name| !is_tls && options.contains_key(name)) {
             return Err(format!("`{name}=` needs TLS: begin the URL with {scheme}s://"));
         }
+
         Ok(Self { is_tls, login: login.transpose()?, servers, path: path.trim_end_matches('/').to_owned(), options })
     }
 }
 
-/// Divides a list of URLs at each comma that a scheme follows.
+/// Splits a list of URLs at each comma that is followed by a scheme.
 pub fn split(list: &str) -> Vec<&str> {
     let is_scheme =
         |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'+');
+
     let (mut urls, mut start) = (Vec::new(), 0);
     for (comma, _) in list.match_indices(',') {
         if list[comma + 1..].trim_start().split_once("://").is_some_and(|(scheme, _)| is_scheme(scheme)) {
@@ -90,6 +102,7 @@ pub fn split(list: &str) -> Vec<&str> {
             start = comma + 1;
         }
     }
+
     urls.push(list[start..].trim());
     urls
 }
@@ -99,11 +112,14 @@ fn decode(text: &str) -> Result<String, String> {
     decoded.map(Into::into).map_err(|_| "the URL has a `%` that does not encode UTF-8: write `%` as %25".to_owned())
 }
 
+/// Validates one server, and returns it as `HOST:PORT`, with the port `usual` if it names none. Returns `None` if the
+/// server is not valid.
 fn server(text: &str, usual: u16) -> Option<String> {
     let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
         Some((host, port)) => (host, port.parse().ok().filter(|&port: &u16| port > 0)?),
         None => (text, usual),
     };
+
     let is_host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
         Some(ip) => ip.parse::<std::net::Ipv6Addr>().is_ok(),
         None => !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte)),

@@ -1,4 +1,4 @@
-//! The certificate of the API, with its key.
+//! Loads and checks the TLS certificate and private key with which the control server or the smart home serves its API.
 
 use std::fmt::{self, Debug, Display, Formatter};
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ use tracing::warn;
 
 use crate::Error;
 
-/// A certificate that is ready for connections.
+/// A certificate with its private key, ready to accept TLS connections.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Certificate {
@@ -27,7 +27,10 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    /// Returns the certificate for an API at an address, or `None` for plain HTTP. `own` is that of the identity.
+    /// Chooses the certificate for an API that listens at `http`. Returns `None` if the API should use plain HTTP.
+    ///
+    /// `files` are the paths of a certificate and a key that the user has given. `own` is the server's self-signed
+    /// certificate, which is the default on any address except loopback.
     pub fn choose(
         http: SocketAddr,
         files: Option<&(PathBuf, PathBuf)>,
@@ -38,7 +41,8 @@ impl Certificate {
             Some(_) if plain_http => Err(Error("--plain-http and --certificate exclude each other: omit one".into())),
             Some((file, key)) => {
                 let certificate = Self::open(file, key)?;
-                // Hosts do not use it, so their jobs can go on.
+                // An expired or not yet valid certificate causes only a warning, because hosts do not use it, and their
+                // jobs can go on.
                 if let Err(problem) = certificate.check_period(file) {
                     warn!("{problem}");
                 }
@@ -53,11 +57,12 @@ impl Certificate {
         }
     }
 
-    /// Reads certificates and a key from texts in the format PEM. `place` names them in errors.
+    /// Parses a certificate chain and its key from PEM. `place` says in error messages where they came from.
     pub fn new(certificates: &[u8], key: &[u8], place: &str) -> Result<Self, Error> {
         let wrong = |error: &dyn Display| Error(format!("{place}: {error}. Both must be PEM, and belong together"));
         let chain = base::pem::certificates(certificates).map_err(|error| wrong(&error))?;
         let (der, key) = (chain[0].clone(), base::pem::key(key).map_err(|error| wrong(&error))?);
+
         let config = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
         let config = config.and_then(|config| config.with_no_client_auth().with_single_cert(chain, key));
         Ok(Self { acceptor: Arc::new(config.map_err(|error| wrong(&error))?).into(), der })
@@ -71,17 +76,20 @@ impl Certificate {
         Self::new(&read(certificate)?, &read(key)?, &place)
     }
 
-    /// Reads the files of a certificate and its key. Fails outside of its period of validity.
+    /// Reads the files of a certificate and its key. Fails if the certificate has expired, or is not valid yet.
     pub fn open_valid(file: &Path, key: &Path) -> Result<Self, Error> {
         let certificate = Self::open(file, key)?;
         certificate.check_period(file).map(|()| certificate)
     }
 
+    /// Fails if the certificate has expired, or is not valid yet. `file` names it in the error message.
     fn check_period(&self, file: &Path) -> Result<(), Error> {
-        // The period is checked before an issuer is looked for.
+        // rustls checks the period of validity before it looks for an issuer, so an empty store of roots is enough. All
+        // other errors are ignored below.
         let verified = ParsedCertificate::try_from(&self.der).and_then(|parsed| {
             verify_server_cert_signed_by_trust_anchor(&parsed, &RootCertStore::empty(), &[], UnixTime::now(), &[])
         });
+
         let date = |time: UnixTime| {
             let time = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(time.as_secs()));
             time.to_string().replace('T', " ").replace('Z', " UTC")
@@ -103,7 +111,7 @@ impl Certificate {
         self.acceptor.clone()
     }
 
-    /// Returns an acceptor that offers HTTP/2, which clients of gRPC insist on.
+    /// Returns an acceptor that offers HTTP/2 through ALPN, which gRPC clients require.
     pub fn http2_acceptor(&self) -> TlsAcceptor {
         let mut config = ServerConfig::clone(self.acceptor.config());
         config.alpn_protocols = vec![b"h2".to_vec()];
@@ -122,7 +130,7 @@ impl Debug for Certificate {
     }
 }
 
-/// Returns the cryptography for TLS.
+/// Returns the provider of cryptography for all TLS connections.
 #[allow(deprecated, reason = "gRPC brings ring, and a second library of this kind would take long to compile")]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())

@@ -1,4 +1,5 @@
-//! A server's data folder.
+//! Locks the data folder of a server, so that only one process uses it, and writes secret files into it. Both the
+//! control server and the smart home use this module.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read as _, Seek as _, Write as _};
@@ -9,21 +10,24 @@ use rustix::fs::{FlockOperation, flock};
 
 use crate::Error;
 
-/// A data folder that this process has taken.
+/// The exclusive lock on a data folder. Dropping it releases the folder.
 #[derive(Debug)]
 pub struct Lock(File);
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        // Closing is not enough while a child that another thread starts still has the descriptor.
+        // Closing the file does not release the lock while a child process, which another thread is just starting,
+        // still has a copy of the descriptor.
         let _ = flock(&self.0, FlockOperation::Unlock);
     }
 }
 
-/// Takes the data folder for this process, and creates it if it is missing.
+/// Locks the data folder for this process, and creates the folder if it is missing. Fails if another process holds the
+/// lock.
 pub fn lock(data: &Path) -> Result<Lock, Error> {
     let folder = fs::DirBuilder::new().recursive(true).mode(0o700).create(data);
     folder.map_err(|error| Error(format!("cannot make the folder {}: {error}", data.display())))?;
+
     let path = data.join("lock");
     let wrong = |error: std::io::Error| Error(format!("cannot use {}: {error}", path.display()));
     let mut file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path).map_err(wrong)?;
@@ -35,6 +39,8 @@ pub fn lock(data: &Path) -> Result<Lock, Error> {
             "another server uses {data}, with process number {owner}: stop it, or name another folder with --data"
         )));
     }
+
+    // Store this process's id, which a second server shows in its error message.
     let mut write = || {
         file.set_len(0)?;
         file.rewind()?;
@@ -44,7 +50,7 @@ pub fn lock(data: &Path) -> Result<Lock, Error> {
     Ok(Lock(file))
 }
 
-/// Writes a file that only its owner may read. It is there as a whole, or not at all.
+/// Writes a file that only its owner may read. The write is atomic, so nobody sees a partial file.
 pub fn write_secret(path: &Path, text: &str) -> Result<(), Error> {
     let written = base::atomic::write(path, text.as_bytes());
     written.map_err(|error| Error(format!("cannot write {}: {error}", path.display())))

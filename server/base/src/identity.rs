@@ -1,4 +1,5 @@
-//! Key and certificate of the server. Agents trust this certificate only, so it stays for ever.
+//! Creates and loads a server's identity, which is its private key and its self-signed certificate. The control server
+//! and the smart home each have one. The agents on hosts trust only this certificate, so it is never renewed.
 
 use std::fs;
 use std::path::Path;
@@ -11,39 +12,43 @@ use crate::Error;
 use crate::certificate::Certificate;
 use crate::folder::write_secret;
 
-/// Name in every certificate that a server makes for itself.
+/// The name in every certificate that a server creates for itself.
 pub const SERVER_NAME: &str = "hearsay";
 
-/// Key and certificate.
+/// A server's private key and its self-signed certificate.
 #[non_exhaustive]
 pub struct Identity {
-    /// Both as PEM.
+    /// The key and the certificate as PEM.
     pub pem: String,
-    /// Both, ready for connections.
+    /// The key and the certificate, ready to accept TLS connections.
     pub certificate: Certificate,
 }
 
 impl Identity {
-    /// Reads the identity from its file, or makes it if there is no file. A new certificate is also valid for
-    /// `host`. `after_loss` says what to do after deleting a damaged file.
+    /// Reads the identity from its file, and first creates that file if it is missing. A new certificate is also valid
+    /// for the name `host`.
+    ///
+    /// `after_loss` completes the error message for a damaged file: it tells the user what to do after deleting the
+    /// file.
     pub fn open(path: &Path, host: Option<&str>, after_loss: &str) -> Result<Self, Error> {
         let wrong = |problem: String| Error(format!("{}: {problem}", path.display()));
         if is_missing(path) {
             let pem = new(host).map_err(|error| wrong(format!("cannot make a certificate: {error}")))?;
             write_secret(path, &pem)?;
         }
+
         let unreadable =
             |problem: &str| wrong(format!("{problem}: restore it from a backup, or delete it and {after_loss}"));
         let pem = fs::read(path).map_err(|error| unreadable(&error.to_string()))?;
         Self::from_pem(base::pem::normalise(&pem)).map_err(|error| unreadable(&error.0))
     }
 
-    /// Makes a new identity, which is also valid for `host`.
+    /// Creates a new identity without saving it. The certificate is also valid for the name `host`.
     pub fn generate(host: Option<&str>) -> Result<Self, Error> {
         Self::from_pem(new(host).map_err(|error| Error(format!("cannot make a certificate: {error}")))?)
     }
 
-    /// Reads a key and its certificate.
+    /// Parses a PEM text that has both the key and its certificate.
     pub fn from_pem(pem: String) -> Result<Self, Error> {
         let certificate = Certificate::new(pem.as_bytes(), pem.as_bytes(), "key and certificate")?;
         Ok(Self { pem, certificate })
@@ -56,6 +61,7 @@ impl Identity {
     }
 }
 
+/// Generates a key and a self-signed certificate for `SERVER_NAME` and `host`, and returns both as PEM.
 fn new(host: Option<&str>) -> Result<String, rcgen::Error> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let names: Vec<_> = [SERVER_NAME].into_iter().chain(host).map(str::to_owned).collect();
@@ -63,6 +69,7 @@ fn new(host: Option<&str>) -> Result<String, rcgen::Error> {
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, SERVER_NAME);
     let certificate = params.self_signed(&key)?;
+
     let sections = [Pem::new("PRIVATE KEY", key.serialized_der()), Pem::new("CERTIFICATE", certificate.der().to_vec())];
     Ok(pem::encode_many_config(&sections, EncodeConfig::new().set_line_ending(LineEnding::LF)))
 }

@@ -13,7 +13,7 @@ pub mod secret;
 #[cfg(feature = "clients")]
 pub mod tls;
 
-/// Reason why a server cannot start, with the remedy.
+/// The reason why a server cannot start, as a message for the user that includes the remedy.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Error(String);

@@ -1,4 +1,5 @@
-//! Connections of the API: a bounded number, of which idle ones end.
+//! Accepts and serves the HTTP and HTTPS connections of an API, for the control server and the smart home. It limits
+//! the number of connections and the size of request bodies, and closes idle connections.
 
 use std::future::pending;
 use std::net::SocketAddr;
@@ -28,22 +29,25 @@ use tracing::warn;
 use crate::Error;
 use crate::certificate::Certificate;
 
-/// Most connections at a time. Further ones wait.
+/// The largest number of simultaneous connections. Further connections wait.
 pub const CONNECTIONS_MAX: usize = 2048;
 
-/// Time for a request that is on its way when the listener closes.
+/// The time for which a connection stays open after the listener has closed, so that a request that is on its way still
+/// arrives.
 const CLOSING_GRACE: Duration = Duration::from_millis(250);
 
-/// Time for a caller to begin an encrypted connection.
+/// The time limit for a client's TLS handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 
-/// Time after which a connection without a request ends, and time for the rest of a request.
+/// The time after which a connection without a request is closed. It is also the time limit for receiving the body of a
+/// request.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// Time after which a caller that takes no more bytes loses its connection. Somebody may read a log page by page.
+/// The time after which a client that has stopped reading loses its connection. It is long because a person may be
+/// reading a log page by page.
 const STUCK_MAX: Duration = Duration::from_secs(600);
 
-/// Longest body of a request, bytes.
+/// The largest size of a request's body, in bytes.
 const BODY_MAX: usize = 1 << 20;
 
 /// The address from which a request came. Every request has it as an extension.
@@ -51,24 +55,26 @@ const BODY_MAX: usize = 1 << 20;
 #[non_exhaustive]
 pub struct Peer(pub SocketAddr);
 
-/// Listens at an address. Returns the address with the port that the system chose.
+/// Listens at an address. Also returns the actual address, which has the port that the system chose if the given port
+/// was 0.
 pub async fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), Error> {
     let bind = async {
         let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?;
         Ok((listener, address))
     };
+
     let wrong = |error: std::io::Error| Error(format!("cannot listen at {address}: {error}. Name another address"));
     bind.await.map_err(wrong)
 }
 
-/// Serves the API, encrypted with the certificate that is current when a connection begins. All connections end with
-/// this task.
+/// Serves `router` for ever. With `tls`, each connection is encrypted with the certificate that is current when it
+/// begins. Dropping the future closes all connections.
 pub async fn serve(listener: TcpListener, tls: Option<watch::Receiver<Certificate>>, router: Router) {
     serve_with_fallback(listener, tls, router, None).await;
 }
 
-/// Like [`serve`], but `plain` responds to callers that use plain HTTP on an encrypted listener.
+/// Like [`serve`], but the router `plain` responds to clients that use plain HTTP on an encrypted listener.
 pub async fn serve_with_fallback(
     listener: TcpListener,
     tls: Option<watch::Receiver<Certificate>>,
@@ -78,7 +84,8 @@ pub async fn serve_with_fallback(
     serve_until(listener, tls, router, plain, CONNECTIONS_MAX, pending()).await;
 }
 
-/// Like [`serve_with_fallback`], with at most `capacity` connections. After `stop`, it finishes the open requests.
+/// Like [`serve_with_fallback`], but with at most `capacity` connections. When `stop` completes, it accepts no more
+/// connections, finishes the open requests, and returns.
 pub async fn serve_until(
     listener: TcpListener,
     tls: Option<watch::Receiver<Certificate>>,
@@ -88,27 +95,32 @@ pub async fn serve_until(
     stop: impl Future<Output = ()>,
 ) {
     let (room, mut connections) = (Arc::new(Semaphore::new(capacity)), JoinSet::new());
+    // Nothing is ever sent on `open`. Dropping it tells all connections to close.
     let (open, mut stop, mut warned) = (watch::Sender::new(()), pin!(stop), None::<Instant>);
+
     loop {
         if room.available_permits() == 0 && warned.is_none_or(|at| at.elapsed() >= IDLE_MAX) {
             warn!("the API has {capacity} connections: further ones wait until one ends");
             warned = Some(Instant::now());
         }
+
         let (place, accepted) = tokio::select! {
             biased;
             next = async { (Arc::clone(&room).acquire_owned().await, listener.accept().await) } => next,
             () = &mut stop => break,
         };
         let Ok((stream, peer)) = accepted else {
-            // This process may have too many open files.
+            // This process may have too many open files, so wait a moment before accepting again.
             sleep(Duration::from_millis(100)).await;
             continue;
         };
+
         let socket = SockRef::from(&stream);
-        // A failure means that the connection is gone already.
+        // Errors are ignored, because they mean that the connection is gone already.
         let _ = socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(IDLE_MAX));
         let _ = socket.set_tcp_user_timeout(Some(STUCK_MAX));
         let _ = socket.set_tcp_nodelay(true);
+
         let (tls, router) = (tls.as_ref().map(|current| current.borrow().acceptor.clone()), router.clone());
         let (plain, open) = (plain.clone().filter(|_| tls.is_some()), open.subscribe());
         connections.spawn(async move {
@@ -116,10 +128,12 @@ pub async fn serve_until(
             if let Some(plain) = plain {
                 let mut first = [0];
                 let Ok(Ok(1)) = timeout(HANDSHAKE_MAX, stream.peek(&mut first)).await else { return };
+                // An HTTP request begins with a capital letter, and a TLS handshake does not.
                 if first[0].is_ascii_uppercase() {
                     return answer(stream, peer, plain, HANDSHAKE_MAX, open).await;
                 }
             }
+
             match tls {
                 None => answer(stream, peer, router, IDLE_MAX, open).await,
                 Some(tls) => {
@@ -129,13 +143,17 @@ pub async fn serve_until(
                 }
             }
         });
+
+        // Free the tasks of the connections that have ended.
         while connections.try_join_next().is_some() {}
     }
+
     drop((listener, open));
     while connections.join_next().await.is_some() {}
 }
 
-/// Answers the requests of a connection, until none comes for a while or the sender of `open` is gone.
+/// Answers the requests of one connection, until no request arrives for the time `idle`, or the sender of `open` is
+/// dropped.
 async fn answer(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     peer: SocketAddr,
@@ -150,12 +168,14 @@ async fn answer(
         request.extensions_mut().insert(Peer(peer));
         router.call(request)
     });
+
     let mut connection = pin!(server.serve_connection(TokioIo::new(stream), service));
     let closing = async {
         let _ = open.changed().await;
         sleep(CLOSING_GRACE).await;
     };
-    // An error means that the caller is gone, or does not speak HTTP.
+
+    // The connection's result is ignored, because an error means that the client is gone, or does not speak HTTP.
     tokio::select! {
         _ = &mut connection => return,
         () = closing => connection.as_mut().graceful_shutdown(),
@@ -163,7 +183,8 @@ async fn answer(
     let _ = connection.await;
 }
 
-/// Reads a whole body before anything else sees the request, so that nobody waits for the rest of it.
+/// A middleware that reads the whole body before any handler sees the request, so that no handler waits for a slow
+/// client. It refuses a body that is too long or too slow.
 pub async fn read_body(request: Request, next: Next) -> Response {
     let (parts, body) = request.into_parts();
     let problem = match timeout(IDLE_MAX, to_bytes(body, BODY_MAX)).await {
@@ -188,12 +209,15 @@ mod tests {
             Body::from_stream(futures_util::StreamExt::chain(first, futures_util::stream::once(pending())))
         });
         let router = Router::new().route("/", get(async || "ok")).route("/silent", silent);
+
         for (path, ends) in [("/", true), ("/silent", false)] {
             let (mut client, server) = duplex(1024);
             let ((_listener, open), idle) = (watch::channel(()), Duration::from_millis(100));
             let server = tokio::spawn(answer(server, ([127, 0, 0, 1], 1).into(), router.clone(), idle, open));
+
             client.write_all(format!("GET {path} HTTP/1.1\r\nhost: h\r\n\r\n").as_bytes()).await.unwrap();
             client.read_buf(&mut Vec::new()).await.unwrap();
+
             let patience = Duration::from_secs(if ends { 20 } else { 1 });
             assert_eq!(timeout(patience, server).await.is_ok(), ends, "{path}");
         }

@@ -1,4 +1,5 @@
-//! Secrets that a machine draws, and their hashes.
+//! Generates random secrets such as tokens, and hashes them for storage. The control server and the smart home both use
+//! this module.
 
 use std::fmt::Write as _;
 
@@ -10,19 +11,19 @@ use sha2::{Digest as _, Sha256};
 
 use crate::Error;
 
-/// Draws the bytes of a secret.
+/// Generates the bytes of a new secret with the system's random number generator.
 pub fn draw() -> Result<[u8; 16], Error> {
     let mut bytes = [0; 16];
     SysRng.try_fill_bytes(&mut bytes).map_err(|error| Error(format!("the system gives no random numbers: {error}")))?;
     Ok(bytes)
 }
 
-/// Returns a secret as text.
+/// Encodes a secret as base64url.
 pub fn text(secret: &[u8]) -> String {
     URL_SAFE_NO_PAD.encode(secret)
 }
 
-/// Returns the hash of a text. For drawn secrets, which nobody can guess, it needs no salt.
+/// Returns the SHA-256 of a text, in hexadecimal. Random secrets need no salt, because nobody can guess them.
 pub fn hash(text: &str) -> String {
     Sha256::digest(text).iter().fold(String::new(), |mut hex, byte| {
         let _ = write!(hex, "{byte:02x}");

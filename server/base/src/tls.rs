@@ -1,4 +1,5 @@
-//! Connections to outside services, with or without TLS.
+//! Opens TCP connections to outside services, with or without TLS, and builds the TLS settings that their URLs ask for.
+//! The control server and the smart home both use this module.
 
 use std::fmt::Display;
 use std::io;
@@ -16,20 +17,22 @@ use tokio_rustls::rustls::{ClientConfig, InconsistentKeys, RootCertStore};
 use super::address::Address;
 use crate::certificate::provider;
 
-/// Time for the name server, TCP and TLS together.
+/// The time limit for name resolution, TCP and TLS together.
 const CONNECT_MAX: Duration = Duration::from_secs(10);
 
-/// A connection.
+/// A connection, which may be encrypted or not.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// Returns the settings of TLS if an address wants it. They trust the authorities in `ca=`, or those of the system.
-/// `cert=` and `key=` name the client's certificate.
+/// Returns the TLS settings for an address, or `None` if it does not use TLS. The settings trust the authorities in the
+/// file that the option `ca=` names, or else those of the system. The options `cert=` and `key=` name the client's
+/// certificate and key.
 pub fn config(address: &Address) -> Result<Option<Arc<ClientConfig>>, String> {
     if !address.is_tls {
         return Ok(None);
     }
+
     let mut roots = RootCertStore::empty();
     if let Some(path) = address.options.get("ca") {
         let wrong =
@@ -41,6 +44,7 @@ pub fn config(address: &Address) -> Result<Option<Arc<ClientConfig>>, String> {
     } else if roots.add_parsable_certificates(base::pem::system_authorities()).0 == 0 {
         return Err("this system has no certificate authorities: install ca-certificates, or add ?ca=FILE".to_owned());
     }
+
     let mut config = with_roots(roots)?;
     match (address.options.get("cert"), address.options.get("key")) {
         (Some(certificate), Some(key)) => {
@@ -49,6 +53,7 @@ pub fn config(address: &Address) -> Result<Option<Arc<ClientConfig>>, String> {
         (None, None) => {}
         _ => return Err("give both cert=FILE and key=FILE, which may be the same file".to_owned()),
     }
+
     Ok(Some(config))
 }
 
@@ -56,18 +61,22 @@ pub fn config(address: &Address) -> Result<Option<Arc<ClientConfig>>, String> {
 pub(crate) fn identity(certificate: &str, key: &str) -> Result<Arc<SingleCertAndKey>, String> {
     let chain = base::pem::read_certificates(certificate.as_ref());
     let chain = chain.map_err(|error| format!("client certificate {certificate}: {error}. Name a PEM file"))?;
+
     let wrong = |problem: &dyn Display| format!("client key {key}: {problem}. Name a PEM file without a passphrase");
     let secret = std::fs::read(key).and_then(|bytes| base::pem::key(&bytes)).map_err(|error| wrong(&error))?;
     let pair =
         CertifiedKey::new(chain, provider().key_provider.load_private_key(secret).map_err(|error| wrong(&error))?);
-    // Other errors are left to the server: rustls cannot read X.509 version 1, which `openssl x509 -req` makes.
+
+    // Only a definite mismatch is refused here. Other errors are left to the server, because rustls cannot read X.509
+    // version 1, which `openssl x509 -req` creates.
     if pair.keys_match() == Err(InconsistentKeys::KeyMismatch.into()) {
         return Err(format!("the client key {key} does not belong to the certificate {certificate}"));
     }
+
     Ok(Arc::new(pair.into()))
 }
 
-/// Returns settings of TLS that trust the authorities in a PEM text.
+/// Returns TLS settings that trust only the authorities in a PEM text.
 pub fn trusting(pem: &[u8]) -> Result<Arc<ClientConfig>, String> {
     let mut roots = RootCertStore::empty();
     if roots.add_parsable_certificates(base::pem::certificates(pem).map_err(|error| error.to_string())?).0 == 0 {
@@ -82,16 +91,18 @@ fn with_roots(roots: RootCertStore) -> Result<Arc<ClientConfig>, String> {
     Ok(Arc::new(config.with_root_certificates(roots).with_no_client_auth()))
 }
 
-/// Connects to `HOST:PORT`.
+/// Connects to a server at `HOST:PORT`, with TLS if `tls` has settings.
 pub async fn connect(server: &str, tls: Option<&Arc<ClientConfig>>) -> io::Result<Box<dyn Stream>> {
     let connect = async {
         let stream = TcpStream::connect(server).await?;
         stream.set_nodelay(true)?;
+
         let Some(tls) = tls else { return Ok(Box::new(stream) as Box<dyn Stream>) };
         let host = server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         Ok(Box::new(TlsConnector::from(Arc::clone(tls)).connect(name, stream).await?))
     };
+
     let too_slow = |_| Err(io::Error::other(format!("no connection within {} s", CONNECT_MAX.as_secs())));
     timeout(CONNECT_MAX, connect).await.unwrap_or_else(too_slow)
 }

@@ -1,4 +1,7 @@
-//! Who sent a request, and what they may do.
+//! Authenticates the requests to the control server's API by their tokens, and checks what an account may do.
+//!
+//! An account has a role (viewer, operator or admin) in each of some clusters, which are named groups of hosts. If it
+//! may not view a host or a job, it gets the same response as if that host or job did not exist.
 
 use std::sync::Arc;
 
@@ -18,38 +21,41 @@ use crate::driver::{no_job, wall};
 use crate::secret;
 use crate::store::{Purpose, Store, Token};
 
-/// Account that sent a request.
+/// The account that sent a request.
 #[derive(Debug, Clone)]
 pub(crate) struct Account {
     pub(crate) name: String,
     roles: Roles,
-    /// Hash of its token.
+    /// The hash of the request's token.
     token: String,
-    /// True if a person logged in. A program has a token of `POST /api/tokens`.
+    /// True if the token comes from a login with a password, and false for a program's token from `POST /api/tokens`.
     is_login: bool,
 }
 
-/// The part of a job that an account may see.
+/// How much of a job an account may see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sight {
-    /// Neither scripts nor the diffs of files.
+    /// The account sees neither scripts nor the diffs of files.
     Viewer,
+    /// The account also sees scripts and diffs, because it may operate all the job's hosts.
     Operator,
 }
 
 impl Sight {
-    /// Returns whether the output of an action is hidden. A dry run prints the content of files.
+    /// Returns whether the output of an action is hidden. Viewers may not see the output of a dry run that writes a
+    /// file, because it prints the file's content.
     pub(crate) fn hides_output(self, action: &Action) -> bool {
         self == Self::Viewer && action.view().file().is_some_and(|file| file.dry_run)
     }
 }
 
-/// Lets a request with a valid token pass.
+/// A middleware that refuses a request without a valid token, and otherwise adds the `Account` to the request.
 pub(super) async fn check(State(app): Shares, mut request: Request, next: Next) -> Response {
     let account = match token(request.headers()) {
         Some(token) => app.account(secret::hash(token)).await,
         None => Err(no_token()),
     };
+
     match account {
         Ok(account) => {
             request.extensions_mut().insert(account);
@@ -60,6 +66,7 @@ pub(super) async fn check(State(app): Shares, mut request: Request, next: Next) 
     }
 }
 
+/// Returns the bearer token in the header `Authorization`.
 fn token(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
@@ -72,11 +79,12 @@ fn no_token() -> Problem {
 }
 
 impl Account {
-    /// Refuses an account that does not have a role in a cluster.
+    /// Fails with status 403 unless the account has `role` in `cluster`.
     pub(crate) fn need(&self, role: Role, cluster: &str) -> Result<(), Problem> {
         if self.roles.have(role, cluster) {
             return Ok(());
         }
+
         let (name, role) = (&self.name, role.name());
         let (place, flag) = match cluster {
             ALL => ("all clusters".to_owned(), String::new()),
@@ -87,7 +95,7 @@ impl Account {
         Err(Problem::new(403, "not allowed", detail))
     }
 
-    /// Refuses an account that has a role in no cluster.
+    /// Fails with status 403 unless the account has `role` in at least one cluster.
     pub(crate) fn need_somewhere(&self, role: Role) -> Result<(), Problem> {
         if self.roles.clusters(role).is_some_and(|clusters| clusters.is_empty()) {
             self.need(role, ALL)
@@ -96,19 +104,22 @@ impl Account {
         }
     }
 
-    /// Refuses a program. If its token could make others, removing it would not lock out who has stolen it.
+    /// Fails with status 403 if the request has a program's token. If such a token could create other tokens, removing
+    /// it would not lock out somebody who has stolen it.
     pub(super) fn need_login(&self) -> Result<(), Problem> {
         let detail = "the token of a program cannot do this: log in with a password";
         if self.is_login { Ok(()) } else { Err(Problem::new(403, "not allowed", detail)) }
     }
 
+    /// Returns whether the account may view the host.
     pub(crate) fn sees(&self, host: &Host) -> bool {
         self.roles.have(Role::Viewer, &host.cluster)
     }
 }
 
 impl App {
-    /// Returns the account of a token, from its hash.
+    /// Returns the account that owns the token with this hash. Fails with status 401 if the token is unknown or has
+    /// expired.
     pub(super) async fn account(self: &Arc<Self>, hash: String) -> Result<Account, Problem> {
         let find = move |store: &Store| {
             let (name, is_login) = match store.token(&hash)?.filter(|token| token.expires_at > wall()) {
@@ -118,32 +129,38 @@ impl App {
             };
             Ok(Some(Account { roles: store.roles(&name)?, name, token: hash, is_login }))
         };
+
         self.read(find).await?.ok_or_else(no_token)
     }
 
-    /// Returns the account of an integration, which has no token. One that does not exist has no roles.
+    /// Returns the account with this name, for an integration, which has no token. An account that does not exist has
+    /// no roles.
     pub(crate) async fn account_named(self: &Arc<Self>, name: String) -> Result<Account, Problem> {
         self.read(move |store| Ok(Account { roles: store.roles(&name)?, name, token: String::new(), is_login: false }))
             .await
     }
 
-    /// Returns an account with its present roles. Refuses one whose token has ended since its request began.
+    /// Reads an account again during a long request, with its present roles. Fails if its token has expired or was
+    /// revoked since the request began.
     pub(super) async fn check_again(self: &Arc<Self>, account: &Account) -> Result<Account, Problem> {
         self.account(account.token.clone()).await
     }
 
-    /// Returns a host on which the account has a role. One that it does not see is not there.
+    /// Returns the named host if the account has `role` in its cluster. A host that the account may not view counts as
+    /// missing.
     pub(super) async fn host(self: &Arc<Self>, account: &Account, name: &str, role: Role) -> Result<Host, Problem> {
         let hosts = self.read(Store::hosts).await?;
         let host = hosts.into_iter().find(|host| host.name == name && account.sees(host));
         let missing =
             || Problem::new(404, "not found", format!("there is no host {name}: `hearsay host ls` lists the hosts"));
         let host = host.ok_or_else(missing)?;
+
         account.need(role, &host.cluster)?;
         Ok(host)
     }
 
-    /// Refuses a job unless the account has a role on all its hosts. One that it does not see is not there.
+    /// Checks that the account has `role` on all hosts of a job, and returns how much of the job it may see. A job that
+    /// the account may not view counts as missing.
     pub(crate) async fn check_job(
         self: &Arc<Self>,
         account: &Account,
@@ -154,14 +171,18 @@ impl App {
         if clusters.is_empty() || !clusters.iter().all(|cluster| account.roles.have(Role::Viewer, cluster)) {
             return Err(problem(no_job(id)));
         }
+
         clusters.iter().try_for_each(|cluster| account.need(role, cluster))?;
         let operates = clusters.iter().all(|cluster| account.roles.have(Role::Operator, cluster));
         Ok(if operates { Sight::Operator } else { Sight::Viewer })
     }
 
-    /// Lets the choices of a new job or update have only hosts that the account may operate.
+    /// Restricts the choices of hosts in a new job or update to the clusters that the account may operate. Fails with
+    /// status 403 if that makes a valid choice invalid, or if the account may operate no cluster.
     pub(crate) async fn narrow(self: &Arc<Self>, account: &Account, choices: Vec<&mut Select>) -> Result<(), Problem> {
+        // `None` means that the account may operate all clusters.
         let Some(clusters) = account.roles.clusters(Role::Operator) else { return Ok(()) };
+
         let hosts = self.read(Store::hosts).await?;
         let seen = hosts.iter().filter(|host| account.sees(host));
         for on in choices {
@@ -170,11 +191,13 @@ impl App {
             if let Ok(chosen) = chosen
                 && on.choose(seen.clone()).is_err()
             {
-                // At least one of them is in a cluster where the role is missing.
+                // At least one of the chosen hosts is in a cluster that the account may not operate. Name that cluster
+                // in the error.
                 let chosen = hosts.iter().filter(|host| chosen.contains(&host.name));
                 chosen.clone().try_for_each(|host| account.need(Role::Operator, &host.cluster))?;
             }
         }
+
         if clusters.is_empty() { account.need(Role::Operator, ALL) } else { Ok(()) }
     }
 }

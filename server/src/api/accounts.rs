@@ -1,4 +1,5 @@
-//! Accounts, and tokens for programs.
+//! The API routes that manage the control server's accounts, and the tokens with which people and programs
+//! authenticate. Every change needs a login with a password, so a program's token cannot make one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,17 +23,22 @@ use crate::secret;
 use crate::store::Purpose;
 use crate::store::accounts::{self, Change, TokenRow};
 
-/// Length of a password in bytes.
+/// The smallest length of a password, in bytes.
 const PASSWORD_MIN: usize = 8;
+
+/// The largest length of a password, in bytes.
 const PASSWORD_MAX: usize = 1024;
 
 type Changed = Result<Json<accounts::Account>, Problem>;
 
 impl App {
+    /// Has the driver (the thread that writes to the database) save a change that `account` has made to accounts or
+    /// tokens.
     async fn change(&self, account: Account, change: Change) -> Result<(), Problem> {
         self.ask(|reply| Message::Access(account.name, change, reply)).await.map(drop)
     }
 
+    /// Reads an account that was just added or changed, for the response.
     async fn shown(self: &Arc<Self>, name: String) -> Changed {
         let mut found = self.read(move |store| store.accounts(Some(&name))).await?;
         let gone = || Problem::new(404, "not found", "somebody has just removed the account");
@@ -40,22 +46,26 @@ impl App {
     }
 }
 
-/// Checks a new password, and returns its hash.
+/// Validates a new password, if one is given, and returns its hash.
 async fn hash(password: Option<String>) -> Result<Option<String>, Problem> {
     let Some(password) = password else { return Ok(None) };
+
     let wrong = |detail: String| Problem::new(400, "not valid", detail).at("password");
     if password.len() < PASSWORD_MIN {
         return Err(wrong(format!("the password is too short: take {PASSWORD_MIN} characters or more")));
     }
     text::check("the password", &password, PASSWORD_MAX).map_err(wrong)?;
+
     spawn_blocking(move || secret::hash_password(&password)).await.map_err(broken)?.map(Some).map_err(broken)
 }
 
+/// Checks that each cluster in a request's `roles` is a valid name, or stands for all clusters.
 fn check_clusters<'a>(mut clusters: impl Iterator<Item = &'a String>) -> Result<(), Problem> {
     let check = |cluster: &String| if cluster == ALL { Ok(()) } else { text::check_name("the cluster", cluster) };
     clusters.try_for_each(check).map_err(|detail| Problem::new(400, "not valid", detail).at("roles"))
 }
 
+/// The query parameters that select a page of accounts.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Names {
@@ -69,9 +79,10 @@ pub(super) async fn list(
     Extension(account): Extension<Account>,
     Parameters(Names { after, limit }): Parameters<Names>,
 ) -> Result<Json<Vec<accounts::Account>>, Problem> {
-    // Others see themselves.
+    // Only an admin of all clusters sees all accounts. Everybody else sees only their own.
     let own = account.need(Role::Admin, ALL).is_err().then_some(account.name);
     let mut found = app.read(move |store| store.accounts(own.as_deref())).await?;
+
     found.retain(|account| after.as_ref().is_none_or(|after| account.name > *after));
     found.truncate(limit.map_or(usize::MAX, |limit| limit as usize));
     Ok(Json(found))
@@ -94,19 +105,23 @@ pub(super) async fn add(
 ) -> Result<(StatusCode, Json<accounts::Account>), Problem> {
     account.need_login()?;
     account.need(Role::Admin, ALL)?;
+
     let NewAccount { name, password, roles } = new;
     let wrong = |detail| Problem::new(400, "not valid", detail).at("name");
     text::check_name("the account", &name).map_err(wrong)?;
     check_clusters(roles.0.keys())?;
+
     let change = Change::AddAccount { name: name.clone(), password: hash(password).await?, roles, at: wall() };
     app.change(account, change).await?;
     Ok((StatusCode::CREATED, app.shown(name).await?))
 }
 
+/// The body of a request that changes an account.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Changes {
     password: Option<String>,
+    /// The new role in each cluster. `null` removes the role, and clusters that are not named stay as they are.
     #[serde(default)]
     roles: BTreeMap<String, Option<Role>>,
 }
@@ -123,14 +138,18 @@ pub(super) async fn change(
     if account.name != name || !roles.is_empty() {
         account.need(Role::Admin, ALL)?;
     }
+
     check_clusters(roles.keys())?;
     let password = hash(password).await?;
     let has_password = password.is_some();
     app.change(account, Change::EditAccount { name: name.clone(), password, roles }).await?;
+
     if has_password && name == "admin" {
-        // That password is no longer right.
+        // The file with the first password is out of date now. It may have been deleted before, so a failure is
+        // ignored.
         let _ = tokio::fs::remove_file(app.data.join(FIRST_PASSWORD)).await;
     }
+
     app.shown(name).await
 }
 
@@ -146,6 +165,7 @@ pub(super) async fn remove(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// The query parameters that select a page of tokens.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Numbers {
@@ -163,11 +183,14 @@ pub(super) async fn tokens(
     app.read(move |store| store.tokens(&account.name, filter.after, limit, wall())).await.map(Json)
 }
 
+/// The body of a request for a program's token.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct TokenWish {
+    /// The time for which the token is valid.
     #[serde(with = "duration")]
     valid: Duration,
+    /// The account that will own the token. The default is the caller's account.
     account: Option<String>,
 }
 
@@ -182,6 +205,7 @@ pub(super) async fn add_token(
     if owner != account.name {
         account.need(Role::Admin, ALL)?;
     }
+
     let (token, new) = NewToken::draw(Purpose::Api { account: owner }, valid)?;
     app.change(account, Change::AddToken(token)).await?;
     Ok((StatusCode::CREATED, Json(new)))
@@ -194,15 +218,19 @@ pub(super) async fn remove_token(
     Segment(text): Segment,
 ) -> Result<StatusCode, Problem> {
     account.need_login()?;
+
     let missing =
         || Problem::new(404, "not found", format!("there is no token {text}: `hearsay token ls` lists the tokens"));
     let id: u64 = text.parse().map_err(|_| missing())?;
+
     let name = account.name.clone();
-    // The first one that the account sees from this number on.
+    // The list has the tokens that the account may remove, the newest first. So if the account may remove this token,
+    // it is the first one below `id + 1`.
     let found = app.read(move |store| store.tokens(&name, id.checked_add(1), 1, wall())).await?;
     if !found.iter().any(|token| token.id == id) {
         return Err(missing());
     }
+
     app.change(account, Change::RemoveToken(id)).await?;
     Ok(StatusCode::NO_CONTENT)
 }

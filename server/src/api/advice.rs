@@ -1,4 +1,5 @@
-//! The adviser.
+//! The API route of the adviser, the optional language model behind `hearsay ask`. It responds with status 501 if the
+//! server has no model.
 
 use axum::extract::State;
 use axum::routing::post;
@@ -16,6 +17,7 @@ use super::{Routes, Shares};
 #[serde(deny_unknown_fields)]
 struct Question {
     question: String,
+    /// The job that the question is about, if any.
     job: Option<JobId>,
 }
 
@@ -35,6 +37,7 @@ async fn ask(
     if let Some(adviser) = &app.adviser {
         return adviser.ask(&app, &account, &question, job, dry_run).await.map(Json);
     }
+
     let detail = "the server has no language model: start it with --llm URL/v1 --llm-model NAME";
     Err(Problem::new(501, "no adviser", detail))
 }

@@ -1,4 +1,5 @@
-//! Artifacts: who may use them, and the routes that list and remove them. `upload` has the route that adds one.
+//! Decides who may use an artifact, and has the API routes that list, show and remove artifacts. An artifact is a file
+//! that is stored at the control server and named by its SHA-256. The module `upload` has the route that adds one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use crate::store::Store;
 use crate::store::artifacts::Artifact;
 use crate::store::readers::Lane;
 
-/// The state of an upload. The artifact can be used once all is received.
+/// The state of an upload. The artifact can be used once `received` equals `size`.
 #[derive(Serialize)]
 pub(super) struct Status {
     pub(super) sha256: Digest,
@@ -37,13 +38,14 @@ pub(super) struct Page {
     limit: Option<u64>,
 }
 
-/// Reads the name of an artifact in a path, for an operator.
+/// Parses the SHA-256 that names an artifact in a path. Fails if the account is not an operator of any cluster.
 pub(super) fn name(account: &Account, text: &str) -> Result<Digest, Problem> {
     account.need_somewhere(Role::Operator)?;
     text.parse().map_err(|detail| Problem::new(400, "not valid", detail).at("sha256"))
 }
 
-/// Returns the uploader whose artifacts an account may use. An admin of all clusters may use those of all.
+/// Returns the name of the uploader whose artifacts an account may use, which is its own name. Returns `None` for an
+/// admin of all clusters, who may use all artifacts.
 fn uploader(account: &Account) -> Option<String> {
     account.need(Role::Admin, ALL).is_err().then(|| account.name.clone())
 }
@@ -53,7 +55,8 @@ fn unknown(account: &Account, sha256: &Digest) -> String {
 }
 
 impl App {
-    /// Returns the size of an artifact that an account may use. A database may have been restored without the files.
+    /// Returns the size of an artifact, or `None` if the account cannot use it. The file is checked as well as the row,
+    /// because a database may have been restored without the files.
     pub(super) async fn usable(self: &Arc<Self>, account: &Account, sha256: &Digest) -> Result<Option<u64>, Problem> {
         let (name, uploader, path) = (sha256.clone(), uploader(account), self.artifacts.path(sha256));
         let row = self.read(move |store| store.artifact(&name, uploader.as_deref())).await?;
@@ -61,7 +64,8 @@ impl App {
         Ok(row.map(|row| row.size).filter(|&size| length == Some(size)))
     }
 
-    /// Refuses an artifact that is unknown or not the account's. `field` is its place in the request.
+    /// Fails if an artifact is unknown, or the account may not use it. `field` is the request's field that names the
+    /// artifact.
     pub(super) async fn check_artifact(
         self: &Arc<Self>,
         account: &Account,
@@ -72,7 +76,7 @@ impl App {
         size.map(drop).ok_or_else(|| Problem::new(400, "not valid", unknown(account, sha256)).at(field))
     }
 
-    /// Checks the artifacts of all stages.
+    /// Checks that the account may use every artifact in the stages of a new job.
     pub(super) async fn check_artifacts(self: &Arc<Self>, account: &Account, job: &NewJob) -> Result<(), Problem> {
         for (i, stage) in job.stage.iter().enumerate() {
             let Some(step) = stage.action.view().into_step() else { continue };
@@ -92,16 +96,20 @@ pub(super) async fn list(
     Parameters(page): Parameters<Page>,
 ) -> Result<Json<Vec<Artifact>>, Problem> {
     account.need_somewhere(Role::Operator)?;
+
     let (uploader, limit) = (uploader(&account), limit(page.limit));
     let read = move |store: &Store| {
         let mut rows = store.artifacts(uploader.as_deref(), page.after.as_ref(), limit)?;
+
         let own =
             store.releases(false)?.into_iter().filter(|it| uploader.as_ref().is_none_or(|name| it.author == *name));
         let titles: BTreeMap<_, _> =
             own.filter_map(|it| Some((it.release.artifact.clone()?, it.release.title()))).collect();
         rows.iter_mut().for_each(|row| row.release = titles.get(&row.sha256).cloned());
+
         Ok(rows)
     };
+
     app.read_in(Lane::List, read).await.map(Json)
 }
 
@@ -126,6 +134,8 @@ pub(super) async fn show(
     if let Some(size) = app.usable(&account, &sha256).await? {
         return Ok(Json(Status { sha256, size, received: size }));
     }
+
+    // The artifact is not complete, but the account may have uploaded a part of it.
     let path = app.artifacts.parts.path(&sha256, &account.name);
     let extent = blocking(move || Ok(parts::extent(&path))).await.map_err(|error| disk_problem(&error))?;
     let Extent { size, received } = extent.ok_or_else(|| missing(&account, &sha256))?;
@@ -139,9 +149,12 @@ pub(super) async fn remove(
     Segment(text): Segment,
 ) -> Result<StatusCode, Problem> {
     let sha256 = name(&account, &text)?;
+
+    // Discard a partial upload first. Claiming it fails while an upload of this file is running.
     let claim = app.claim_upload(&account, &sha256)?;
     let discard = move || Ok((claim.extent().is_some(), claim.discard()?).0);
     let had_part = blocking(discard).await.map_err(|error| disk_problem(&error))?;
+
     let (name, owner) = (sha256.clone(), uploader(&account));
     if app.read(move |store| store.artifact(&name, owner.as_deref())).await?.is_some() {
         app.remove_artifact(sha256.clone(), uploader(&account)).await?;
@@ -149,6 +162,7 @@ pub(super) async fn remove(
     } else if !had_part {
         return Err(missing(&account, &sha256));
     }
+
     Ok(StatusCode::NO_CONTENT)
 }
 

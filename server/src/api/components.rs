@@ -1,4 +1,5 @@
-//! The components of hosts, and their health.
+//! The API route that lists the components on hosts, with their health. A component is a named piece of software that
+//! `hearsay update` has installed.
 
 use std::collections::BTreeSet;
 use std::sync::PoisonError;
@@ -32,11 +33,13 @@ pub(super) async fn list(
     let (hosts, mut rows) = app.read_in(Lane::List, |store| Ok((store.hosts()?, store.components()?))).await?;
     let chosen = choose(&account, &hosts, on.as_ref())?;
     rows.retain(|row| chosen.contains(&row.host) && name.as_ref().is_none_or(|name| row.component.name == *name));
+
     app.mark_absent(&mut rows);
     Ok(Json(rows))
 }
 
-/// Returns the names of the selected hosts that an account sees, or of all that it sees.
+/// Returns the names of the hosts that `on` selects among those that the account may view. Without `on`, it returns all
+/// hosts that the account may view.
 pub(crate) fn choose(account: &Account, hosts: &[Host], on: Option<&Select>) -> Result<BTreeSet<String>, Problem> {
     let seen = hosts.iter().filter(|host| account.sees(host));
     let Some(on) = on else { return Ok(seen.map(|host| host.name.clone()).collect()) };
@@ -44,7 +47,8 @@ pub(crate) fn choose(account: &Account, hosts: &[Host], on: Option<&Select>) -> 
 }
 
 impl App {
-    /// Replaces the last health that a host without a session has reported. An inconsistent component stays so.
+    /// Sets the health to unknown for each component whose host is not connected. A component that an update has left
+    /// inconsistent keeps that state.
     pub(crate) fn mark_absent(&self, rows: &mut [HostComponent]) {
         let connected = self.shared.connected.lock().unwrap_or_else(PoisonError::into_inner);
         for row in rows.iter_mut().filter(|row| row.update.is_none() && !connected.contains(&row.host)) {

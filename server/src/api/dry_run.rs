@@ -1,4 +1,5 @@
-//! Refuses a dry run of a route that has none. The route would ignore the parameter, and act.
+//! A middleware of the control server's API that refuses `dry_run` on a route that does not support it. Such a route
+//! would otherwise ignore the parameter, and really act.
 
 use std::sync::LazyLock;
 
@@ -9,7 +10,7 @@ use gossip_node::http::Problem;
 
 use super::openapi;
 
-/// The methods and paths that have the parameter.
+/// The method and path of each route that has the parameter `dry_run`, according to the OpenAPI document.
 static ROUTES: LazyLock<Vec<(String, String)>> = LazyLock::new(|| {
     let (document, mut routes) = (openapi::document(), Vec::new());
     for (path, methods) in document["paths"].as_object().into_iter().flatten() {
@@ -22,15 +23,19 @@ static ROUTES: LazyLock<Vec<(String, String)>> = LazyLock::new(|| {
     routes
 });
 
+/// Responds with status 400 if a request that may change something asks for a dry run that its route lacks.
 pub(super) async fn check(request: Request, next: Next) -> Response {
     let (method, uri) = (request.method(), request.uri());
     let mut parameters = uri.query().unwrap_or_default().split('&');
     let is_wanted = parameters.any(|parameter| parameter.starts_with("dry_run") && parameter != "dry_run=false");
+
     let is_it = |(known, path): &(String, String)| {
         let (wanted, given) = (path.split('/'), uri.path().split('/'));
+        // A segment in braces, such as `{id}`, matches anything.
         let fits = |(wanted, given): (&str, &str)| wanted == given || wanted.starts_with('{');
         known == method.as_str() && wanted.clone().count() == given.clone().count() && wanted.zip(given).all(fits)
     };
+
     if is_wanted && !method.is_safe() && !ROUTES.iter().any(is_it) {
         let detail = "this route has no dry run, and nothing was done: leave the parameter out to act";
         return Problem::new(400, "not valid", detail).at("dry_run").into_response();

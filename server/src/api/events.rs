@@ -1,4 +1,5 @@
-//! The history.
+//! The API route for the control server's history, which is the list of events such as `job.ended`. With `follow`, the
+//! response is an endless stream of JSON lines.
 
 use std::io;
 use std::sync::Arc;
@@ -19,17 +20,21 @@ use super::{App, LIST_MAX, Shares, limit};
 use crate::store::readers::Lane;
 use crate::store::{EventFilter, Store};
 
-/// Shortest time between two reads of one follower, so that a burst of events is read in batches.
+/// The shortest time between two reads of the database for one client, so that a burst of events is read in batches.
 const STEP: Duration = Duration::from_millis(50);
 
+/// The state of one response that follows the history.
 struct Reader {
     app: Arc<App>,
     account: Account,
-    /// Its `after` is the last event that was told or passed over.
+    /// The client's filter. Its `after` is the last event that has been read or skipped.
     filter: EventFilter,
+    /// Signals that there may be new events.
     changed: watch::Receiver<()>,
+    /// The events that have been read but not yet sent.
     unsent: Vec<Event>,
     read_at: Instant,
+    /// The permit that counts this response against the limit on streams.
     _permit: OwnedSemaphorePermit,
 }
 
@@ -45,24 +50,31 @@ pub(super) async fn list(
     if !filter.follow {
         return Ok(Json(unsent).into_response());
     }
+
     filter.after = Some(unsent.last().map_or(filter.after.unwrap_or(0), |event| event.id));
     let mut changed = app.shared.feed.events.subscribe();
+    // Read once more at the start, because events may have arrived between the query and the subscription.
     changed.mark_changed();
+
     let _permit = app.admit_stream()?;
     let reader = Reader { app, account, filter, changed, unsent, read_at: Instant::now(), _permit };
     Ok(respond(NDJSON, try_unfold(reader, Reader::next)))
 }
 
 impl Reader {
+    /// Waits for the next piece of the response: new events, or an empty line as a heartbeat. Fails if the client's
+    /// token is no longer valid.
     async fn next(mut self) -> io::Result<Option<(Vec<u8>, Self)>> {
         let mut heartbeat = Instant::now() + HEARTBEAT;
         while self.unsent.is_empty() {
             let has_changed = timeout_at(heartbeat, self.changed.changed()).await.is_ok();
             sleep_until(self.read_at + STEP).await;
+
             self.app.check_again(&self.account).await.map_err(abort)?;
             if has_changed {
                 self.read().await.map_err(abort)?;
             }
+
             if self.unsent.is_empty() && Instant::now() >= heartbeat {
                 if self.filter.heartbeat {
                     return Ok(Some((b"\n".to_vec(), self)));
@@ -70,6 +82,7 @@ impl Reader {
                 heartbeat = Instant::now() + HEARTBEAT;
             }
         }
+
         let mut lines = Vec::new();
         for event in self.unsent.drain(..) {
             serde_json::to_writer(&mut lines, &event)?;
@@ -78,17 +91,20 @@ impl Reader {
         Ok(Some((lines, self)))
     }
 
+    /// Reads the next events into `unsent`, and moves the filter past them.
     async fn read(&mut self) -> Result<(), Problem> {
         let (wanted, name) = (self.filter.clone(), self.account.name.clone());
         let read = move |store: &Store| Ok((store.last_event()?, store.events(&wanted, LIST_MAX, &name)?));
         let newest;
         (newest, self.unsent) = self.app.read_in(Lane::List, read).await?;
         self.read_at = Instant::now();
+
         self.filter.after = self.filter.after.max(self.unsent.last().map(|event| event.id));
         if self.unsent.len() as u64 == LIST_MAX {
+            // The page was full, so more events may be waiting.
             self.changed.mark_changed();
         } else {
-            // The next read passes over what this account does not see.
+            // Let the next read skip the events that this account may not see, or that the filter excludes.
             self.filter.after = self.filter.after.max(Some(newest));
         }
         Ok(())

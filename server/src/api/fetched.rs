@@ -1,4 +1,5 @@
-//! The file that a host sent in a `get` task.
+//! The API routes that download and delete a fetched file. That is a file which a host has sent to the control server
+//! in a task with the action `get`.
 
 use std::io::{self, Seek as _, SeekFrom};
 use std::path::PathBuf;
@@ -20,6 +21,7 @@ use super::{App, Shares, streams};
 use crate::files::{blocking, disk_problem, fetched, read_chunk};
 use crate::store::Store;
 
+/// The query parameters that select a task of the job, and the byte at which a download begins.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Choice {
@@ -30,10 +32,12 @@ pub(super) struct Choice {
 }
 
 impl App {
-    /// Returns the folder of a successful `get`, for an operator of all hosts of its job.
+    /// Returns the folder with the file of a successful `get` task. The account must be an operator of all hosts of the
+    /// job.
     async fn fetched(self: &Arc<Self>, account: &Account, id: &str, choice: Choice) -> Result<PathBuf, Problem> {
         let id = job_id(id)?;
         self.check_job(account, id, Role::Operator).await?;
+
         let find = move |store: &Store| match store.task(id, choice.host.as_deref(), choice.stage)? {
             Some(task) if task.state == job::State::Successful && store.is_get(&task)? => Ok(Some(task)),
             _ => Ok(None),
@@ -54,6 +58,7 @@ pub(super) async fn download(
     let offset = choice.offset;
     let folder = app.fetched(&account, &id, choice).await?;
     let permit = app.admit_stream()?;
+
     let open = move || {
         let (mut file, about) = fetched::open(&folder)?;
         let offset = file.seek(SeekFrom::Start(offset.min(about.size)))?;
@@ -63,10 +68,12 @@ pub(super) async fn download(
         io::ErrorKind::NotFound => Problem::new(404, "not found", "the server has deleted this file: get it again"),
         _ => disk_problem(&error),
     })?;
+
     let chunks = try_unfold((file, permit), async |(file, permit)| {
         let (file, chunk) = read_chunk(file).await?;
         Ok((!chunk.is_empty()).then_some((chunk, (file, permit))))
     });
+
     let headers = [
         (header::CONTENT_LENGTH, (about.size - offset).to_string()),
         (header::CONTENT_DISPOSITION, "attachment".to_owned()),

@@ -1,4 +1,5 @@
-//! Hosts and join tokens.
+//! The API routes that list, label, move and remove the control server's hosts, and the route that creates join tokens,
+//! with which machines enrol as hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};
@@ -30,9 +31,11 @@ use crate::store::{self, Purpose, Store, Token};
 pub(super) struct View {
     #[serde(flatten)]
     host: Host,
+    /// What the host's agent reports about its machine.
     facts: Value,
+    /// True if the host's agent has a session with the server.
     connected: bool,
-    /// Opinion of the gossip network, if it knows the host.
+    /// Whether the gossip network considers the host alive, or `None` if it does not know the host.
     alive: Option<bool>,
 }
 
@@ -45,7 +48,7 @@ pub(super) struct Filter {
     limit: Option<usize>,
 }
 
-/// Returns the facts of a host without the long lists that have routes of their own.
+/// Returns the facts that a host's agent has reported, without the long lists that have routes of their own.
 pub(crate) fn shown_facts(host: &Host) -> Value {
     let mut facts: Value = serde_json::from_str(&host.facts).unwrap_or_default();
     facts.as_object_mut().into_iter().for_each(|facts| facts.retain(|key, _| !matches!(&**key, "pending" | "report")));
@@ -65,6 +68,7 @@ pub(super) async fn list(
         let chosen = BTreeSet::from_iter(chosen);
         hosts.retain(|host| chosen.contains(&host.name));
     }
+
     hosts.retain(|host| after.as_ref().is_none_or(|after| host.name > *after));
     hosts.truncate(limit.unwrap_or(usize::MAX));
     Ok(Json(hosts.into_iter().map(|host| app.view(host)).collect()))
@@ -96,12 +100,14 @@ pub(super) async fn label(
     Body(Labels { labels, merge }): Body<Labels>,
 ) -> Result<Json<View>, Problem> {
     app.host(&account, &host, Role::Operator).await?;
+
     let (who, name) = (account.name.clone(), host.clone());
     match (labels, merge) {
         (Some(labels), None) => app.ask(|reply| Message::Request(Request::Label { who, host, labels }, reply)).await?,
         (None, Some(changes)) => app.ask(|reply| Message::Call(Call::Relabel { who, host, changes }, reply)).await?,
         _ => return Err(Problem::new(400, "not valid", "send either `labels` or `merge`").at("labels")),
     };
+
     show(State(app), Extension(account), Segment(name)).await
 }
 
@@ -133,7 +139,7 @@ pub(super) async fn move_to_cluster(
     show(State(app), Extension(account), Segment(name)).await
 }
 
-/// Names a service or an open batch of its present cluster that would lose the host.
+/// Returns the reason why a host cannot leave its cluster, if a service or an open batch of that cluster would lose it.
 fn obstacle_to_move(store: &Store, Host { name, cluster, .. }: &Host) -> store::Result<Option<String>> {
     let services = store.services()?;
     let mut services = services.iter().filter(|service| service.cluster == *cluster);
@@ -161,11 +167,15 @@ pub(super) async fn remove(
 #[derive(Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct NewJoinToken {
-    /// Without one it is that of the host that the token replaces, or `default`.
+    /// The cluster that new hosts join. The default is the cluster of the host that the token replaces, or else
+    /// `default`.
     cluster: Option<String>,
+    /// The number of machines that may enrol with the token.
     uses: u64,
+    /// The time for which the token is valid.
     #[serde(with = "duration")]
     valid: Duration,
+    /// The only host name for which the token works. An existing host of this name is replaced.
     host: Option<String>,
 }
 
@@ -182,6 +192,7 @@ pub(super) async fn add_token(
     Body(new): Body<NewJoinToken>,
 ) -> Result<(StatusCode, Json<NewToken>), Problem> {
     account.need_login()?;
+
     let NewJoinToken { cluster, uses, valid, host } = new;
     let wrong = |field: &'static str| move |detail: String| Problem::new(400, "not valid", detail).at(field);
     if let Some(host) = &host {
@@ -200,7 +211,8 @@ pub(super) async fn add_token(
     text::check_name("the cluster", &cluster).map_err(wrong("cluster"))?;
     account.need(Role::Admin, &cluster)?;
 
-    // The host's agent would restart with the token, be refused, and stay down.
+    // A token cannot replace a host of another cluster. That host's agent would restart with the token, be refused, and
+    // stay down.
     if let Some(Host { name, .. }) = old.filter(|old| old.cluster != cluster) {
         let detail = match visible_cluster {
             Some(own) => format!(

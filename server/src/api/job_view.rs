@@ -1,4 +1,5 @@
-//! A job as the API shows it: without the content of files, standard input and the values of variables.
+//! The JSON form in which the control server's API shows a job, with its stages and tasks. It leaves out what may be
+//! secret: the content of files, standard input, and the values of environment variables.
 
 use control::engine::SavedJob;
 use control::model::action::Action;
@@ -9,17 +10,19 @@ use serde::Serialize;
 
 use super::access::Sight;
 
+/// A job as the API shows it.
 #[derive(Serialize)]
 pub(crate) struct View {
     #[serde(flatten)]
     job: Job,
+    /// True if a failure stops only its own host, and the other hosts go on.
     keep_going: bool,
-    /// The update that it installs or restores.
+    /// The update that the job installs or restores, if any.
     update: Option<JobId>,
-    /// The patch that it installs or restores.
+    /// The patch that the job installs or restores, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     patch: Option<JobId>,
-    /// True in the response to a submission whose key had this job already.
+    /// True if the submission repeated an idempotency key, and so got the existing job.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) replayed: bool,
     stages: Vec<StageWithTasks>,
@@ -36,8 +39,10 @@ struct StageWithTasks {
 pub(super) struct TaskView {
     #[serde(flatten)]
     task: Task,
+    /// True if the task never ran, because its host failed in an earlier stage of a job with `keep_going`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     skipped: bool,
+    /// The task's reason without the host's name, by which clients can group hosts.
     #[serde(skip_serializing_if = "Option::is_none")]
     common_reason: Option<String>,
 }
@@ -47,14 +52,19 @@ pub(super) struct StageView {
     #[serde(flatten)]
     stage: Stage,
     name: Option<String>,
-    /// The meaning of an action that is a step. People see it in place of the command.
+    /// A description such as `install web 2.0`, if the stage runs the agent's own program. Clients show it in place of
+    /// the command.
     #[serde(skip_serializing_if = "Option::is_none")]
     step: Option<String>,
-    /// Beside the action, which earlier command lines parse strictly.
+    /// The action's options. They are not part of the action, because earlier versions of the command line parse the
+    /// action strictly.
     options: OptionsView,
+    /// True if the account may not see the stage's output.
     output_hidden: bool,
 }
 
+/// The options of an action. Variables appear only by name and standard input only by size, and only operators get the
+/// script.
 #[derive(Serialize)]
 pub(super) struct OptionsView {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -71,15 +81,20 @@ pub(super) struct OptionsView {
     script_bytes: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     script: Option<String>,
+    /// True if the log of a successful command has only its standard output.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     stdout_only: bool,
+    /// True if the missing folders above a written file are created.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     parents: bool,
 }
 
 impl View {
+    /// Builds the view of a job. `update` is the update or patch that the job belongs to, and `sight` says how much the
+    /// account may see.
     pub(super) fn new(saved: SavedJob, options: &JobOptions, update: Option<&Update>, sight: Sight) -> Self {
         let SavedJob { job, stages, tasks } = saved;
+        // This relies on the tasks being ordered by stage.
         let mut tasks = tasks.into_iter().peekable();
         let view = |stage: Stage| {
             let tasks =
@@ -87,6 +102,7 @@ impl View {
             StageWithTasks { stage: StageView::new(stage, options, sight), tasks }
         };
         let stages = stages.into_iter().map(view).collect();
+
         let [update, patch] = [false, true].map(|is| update.filter(|it| it.release.is_patch() == is).map(|it| it.id));
         Self { job, keep_going: options.keep_going, update, patch, replayed: false, stages }
     }
@@ -120,6 +136,7 @@ impl StageView {
         if let Action::File(file) = &mut stage.action {
             file.content = None;
         }
+
         let options = options.stage((stage.number as usize).saturating_sub(1));
         let step = stage.action.view().into_step().map(|step| step.to_string());
         Self {

@@ -1,4 +1,5 @@
-//! Jobs.
+//! The API routes that submit, list, show, cancel, retry and remove jobs. A job is work that the control server runs on
+//! chosen hosts. Changes go to the *driver*, the thread that decides about jobs and saves them.
 
 use std::sync::Arc;
 
@@ -26,41 +27,46 @@ use crate::store::{JobFilter, Store};
 pub(super) struct Row {
     #[serde(flatten)]
     job: Job,
-    /// In the list of one host: the state of that host's part of the job.
+    /// The state of one host's part of the job, if the list is filtered by that host.
     #[serde(skip_serializing_if = "Option::is_none")]
     host_state: Option<job::State>,
 }
 
 type Accepted = Result<(StatusCode, Json<View>), Problem>;
 
-/// Reads the number of a job.
+/// Parses the number of a job in a path. Text that is not a number causes status 404.
 pub(super) fn job_id(text: &str) -> Result<JobId, Problem> {
     text.parse().map_err(|_| Problem::new(404, "not found", format!("`{text}` is not the number of a job")))
 }
 
 impl App {
+    /// Reads a job, and returns as much of it as `sight` allows. The caller must have checked the account's access.
     pub(crate) async fn job(self: &Arc<Self>, id: JobId, sight: Sight) -> Result<Json<View>, Problem> {
         let read = move |store: &Store| {
             let Some(saved) = store.job(id)? else { return Ok(None) };
             let (options, update) = (store.options(id)?, store.update_of(&saved)?);
             Ok(Some((saved, options, update)))
         };
+
         let Some((saved, options, update)) = self.read(read).await? else {
-            // Only the key of its request still leads here.
+            // A removed job can only be reached by repeating the idempotency key of its request.
             let is_removed = self.read(move |store| store.is_removed(id)).await?;
             let detail = format!("this request has run as job {id}, which was removed: use a new key to run it again");
             return Err(if is_removed { Problem::new(409, "conflict", detail) } else { problem(no_job(id)) });
         };
+
         Ok(Json(View::new(saved, &options, update.as_ref(), sight)))
     }
 
-    /// Refuses a new job that the account may not start, and narrows its hosts to those that it may operate.
+    /// Fails if the account may not start a new job, and otherwise restricts the job to the hosts that the account may
+    /// operate.
     pub(crate) async fn admit(self: &Arc<Self>, account: &Account, job: &mut NewJob) -> Result<(), Problem> {
         self.narrow(account, job.stage.iter_mut().map(|stage| &mut stage.on).collect()).await?;
         self.check_artifacts(account, job).await
     }
 
-    /// Submits a job of an account, or tells what it would do. Also returns whether its key had a job already.
+    /// Submits a job on behalf of an account, or with `dry_run` returns what the job would do. The returned flag is
+    /// true if the idempotency key `key` already had a job.
     pub(crate) async fn submit_job(
         self: &Arc<Self>,
         account: Account,
@@ -71,10 +77,13 @@ impl App {
         let key = key.map(|key| (key.to_owned(), secret::hash_request(&spec)));
         let JobSpec { mut job, options, .. } = spec;
         self.narrow(&account, job.stage.iter_mut().map(|stage| &mut stage.on).collect()).await?;
+
+        // A repeated request gets its job even if its artifacts have been deleted since.
         let earlier = self.earlier(&account, key.as_ref()).await?;
         if earlier.is_none() {
             self.check_artifacts(&account, &job).await?;
         }
+
         let call = if dry_run {
             Call::Plan(job, options)
         } else {
@@ -83,7 +92,8 @@ impl App {
         Ok((self.ask(|reply| Message::Call(call, reply)).await?, earlier.is_some()))
     }
 
-    /// Returns the job of an answer.
+    /// Responds with status 202 and the job that the driver's answer names, or with the job `asked` if the answer names
+    /// none.
     async fn accepted(self: &Arc<Self>, answer: Answer, asked: JobId) -> Accepted {
         let id = if let Answer::Job(id) = answer { id } else { asked };
         Ok((StatusCode::ACCEPTED, self.job(id, Sight::Operator).await?))
@@ -104,10 +114,11 @@ pub(super) async fn list(
         };
         store.jobs(&filter, limit, &account.name)?.into_iter().map(row).collect()
     };
+
     app.read_in(Lane::List, read).await.map(Json)
 }
 
-/// Returns one state for the tasks of a host.
+/// Combines the states of a host's tasks into one state. It is successful only if all tasks are.
 fn combine(states: &[job::State]) -> job::State {
     use job::State::{Canceled, Failed, Pending, Running, Successful};
     [Failed, Running, Pending, Canceled].into_iter().find(|state| states.contains(state)).unwrap_or(Successful)
@@ -124,6 +135,7 @@ pub(super) async fn show(
     app.job(id, sight).await
 }
 
+/// The query parameters of a route that supports a dry run.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Options {
@@ -131,7 +143,7 @@ pub(super) struct Options {
     pub(super) dry_run: bool,
 }
 
-/// Returns the key that makes a request safe to repeat.
+/// Returns the request's header `Idempotency-Key`, which makes the request safe to repeat.
 pub(super) fn request_key(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
     let key = headers.get("idempotency-key").map(|key| key.to_str());
     key.transpose().ok().filter(|key| *key != Some("")).ok_or_else(|| {
@@ -178,8 +190,11 @@ pub(super) async fn retry(
 ) -> Accepted {
     let job = job_id(&id)?;
     app.check_job(&account, job, Role::Operator).await?;
-    // This names a missing key.
+
+    // Read the job first, so that a missing encryption key is reported as such.
     app.read(move |store| store.job(job).and(store.options(job))).await?;
+
+    // Holding this lock keeps schedules from starting a run until the retry has been submitted.
     let _schedules = app.admit_retry(job).await?;
     let answer = app.ask(|reply| Message::Retry(account.name, job, reply)).await?;
     app.accepted(answer, job).await
@@ -196,7 +211,9 @@ pub(super) async fn remove(
     if let Some(refusal) = app.read(move |store| store.refuse_removal(job)).await? {
         return Err(problem(refusal));
     }
-    // The files go first, so that the request can be repeated after a failure, and again for output that came since.
+
+    // The files are deleted before the job, so that the request can be repeated after a failure. They are deleted again
+    // afterwards, because more output may have arrived in between.
     app.remove_job_files(job).await?;
     app.ask(|reply| Message::RemoveJob(account.name, job, reply)).await?;
     app.remove_job_files(job).await.map(|()| StatusCode::NO_CONTENT)

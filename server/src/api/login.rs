@@ -1,4 +1,5 @@
-//! Logins: a token for a password.
+//! The API route that logs a person in to the control server: it exchanges a password for a token, and limits the rate
+//! of wrong passwords.
 
 use std::sync::PoisonError;
 use std::time::{Duration, Instant};
@@ -19,8 +20,10 @@ use crate::store::{Purpose, Token};
 /// Time for which a login is valid.
 const VALID: Duration = Duration::from_secs(30 * 86_400);
 
-/// Most wrong passwords of an account in this time.
+/// The largest number of wrong passwords for one name within `FAILURES_TIME`. Further attempts are refused.
 const FAILURES_MAX: usize = 5;
+
+/// The time for which a wrong password counts against its name.
 const FAILURES_TIME: Duration = Duration::from_secs(60);
 
 #[derive(Deserialize)]
@@ -30,7 +33,7 @@ pub(super) struct Login {
     password: String,
 }
 
-/// A new secret, which is shown once.
+/// A new token as its owner gets it. The secret is shown only this once.
 #[derive(Serialize)]
 pub(super) struct NewToken {
     pub(super) token: String,
@@ -38,7 +41,7 @@ pub(super) struct NewToken {
 }
 
 impl NewToken {
-    /// Draws a token. Returns what the database keeps, and what its owner gets.
+    /// Generates a token. Returns the row for the database, which has only the hash, and the response for the owner.
     pub(super) fn draw(purpose: Purpose, valid: Duration) -> Result<(Token, Self), Problem> {
         let token = secret::text(&secret::draw().map_err(broken)?);
         let expires_at = wall().after(valid);
@@ -55,7 +58,9 @@ pub(super) async fn login(
     let Login { name, password } = login;
     let account = name.clone();
     let hash = app.read(move |store| store.password(&account)).await?;
+
     let counted = secret::hash(&name);
+    // An unknown name is not recorded, because it may be a password that was typed into the wrong field.
     let record_failure = async || {
         let _ = app.driver.send(Message::FailedLogin(hash.as_ref().map(|_| name.clone()), peer.0.ip())).await;
     };
@@ -63,6 +68,7 @@ pub(super) async fn login(
         record_failure().await;
         return Err(problem);
     }
+
     let known = hash.clone();
     let is_right = spawn_blocking(move || secret::is_password(&password, known.as_deref())).await.map_err(broken)?;
     if !is_right {
@@ -71,20 +77,24 @@ pub(super) async fn login(
             "name or password is wrong. The first password is in the file first-password of the server's data folder";
         return Err(Problem::new(401, "wrong password", detail));
     }
+
     app.failures.lock().unwrap_or_else(PoisonError::into_inner).remove(&counted);
     let (token, new) = NewToken::draw(Purpose::Login { account: name.clone() }, VALID)?;
+    // The driver refuses the login if the password has changed since its hash was read.
     app.ask(|reply| Message::Access(name, Change::LogIn { token, password: hash }, reply)).await?;
     Ok(Json(new))
 }
 
 impl App {
-    /// Counts a password as wrong until it proves right. Refuses it if there were too many. Accounts that do not exist are treated alike.
+    /// Counts an attempt to log in as a failure, until the caller finds the password right and clears the count. Fails
+    /// with status 429 if there have been too many failures. Names without an account are treated in the same way.
     fn count_failure(&self, name: &str) -> Result<(), Problem> {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         failures.retain(|_, times| {
             times.retain(|time| time.elapsed() < FAILURES_TIME);
             !times.is_empty()
         });
+
         let times = failures.entry(name.to_owned()).or_default();
         if times.len() >= FAILURES_MAX {
             return Err(Problem::new(429, "too many wrong passwords", "wait for a minute"));

@@ -1,4 +1,8 @@
-//! The API for people and programs: `openapi.json` describes it.
+//! The control server's HTTP API for people and programs, which `openapi.json` describes. This file has the table of
+//! routes, and the state that all handlers share.
+//!
+//! Handlers read the database directly, and send changes to the *driver*, the one thread that decides about jobs and
+//! writes to the database.
 
 pub(crate) mod access;
 mod accounts;
@@ -45,40 +49,49 @@ use crate::store::readers::{Lane, Readers};
 use crate::store::{self, Store};
 pub(crate) use streams::stream_permits;
 
-/// Most elements of a list, and how many there are without a limit.
+/// The largest number of elements that a request may ask for in a list.
 const LIST_MAX: u64 = 1000;
+
+/// The number of elements in a list if the request gives no `limit`.
 const LIST: u64 = 100;
 
-/// State of the routes.
+/// The state that all handlers share.
 pub(crate) struct App {
     pub(crate) driver: mpsc::Sender<Message>,
+    /// The connections with which handlers read the database.
     pub(crate) readers: Readers,
-    /// One for each response that follows something.
+    /// Limits the number of streaming responses, each of which holds one permit.
     pub(crate) streams: Arc<Semaphore>,
+    /// The state in memory that the API shares with the driver, such as which hosts are connected.
     pub(crate) shared: Arc<Shared>,
+    /// The server's data folder.
     pub(crate) data: PathBuf,
     pub(crate) artifacts: Artifacts,
-    /// Address for agents.
+    /// The address at which agents reach the server, for join tokens.
     pub(crate) agents: String,
     /// Port of the server in the gossip network.
     pub(crate) gossip_port: u16,
-    /// The certificate that agents trust.
+    /// The certificate that agents trust, as DER.
     pub(crate) certificate: Vec<u8>,
-    /// Times of wrong passwords by account. All unknown names share one.
+    /// The times of recent wrong passwords, by the hash of the name that was given, whether or not such an account
+    /// exists.
     pub(crate) failures: Mutex<HashMap<String, Vec<Instant>>>,
     pub(crate) scheduler: crate::schedules::Scheduler,
+    /// The health of the sources of jobs: Kafka, Redis and the drop folder.
     pub(crate) sources: crate::integrations::health::Health,
+    /// The health of the webhooks.
     pub(crate) webhooks: crate::integrations::health::Health,
     #[cfg(feature = "advice")]
     pub(crate) adviser: Option<crate::integrations::advice::Adviser>,
 }
 
+/// The extractor with which a handler gets the shared `App`.
 type Shares = axum::extract::State<Arc<App>>;
 
 /// Paths with their handlers.
 type Routes = Vec<(&'static str, MethodRouter<Arc<App>>)>;
 
-/// The routes that need a token.
+/// Returns the routes that need a token.
 fn table() -> Routes {
     let document = async || ([(CONTENT_TYPE, "application/json")], openapi::document().to_string());
     let routes = [
@@ -111,6 +124,7 @@ fn table() -> Routes {
         ("/api/updates/{id}/rollback", post(updates::roll_back)),
         ("/metrics", get(statistics::metrics)),
     ];
+
     let more = [
         advice::routes(),
         batches::routes(),
@@ -123,8 +137,10 @@ fn table() -> Routes {
     routes.into_iter().chain(more.into_iter().flatten()).collect()
 }
 
+/// Builds the router of the API and the web UI.
 pub(crate) fn router(app: Arc<App>) -> Router {
     let guarded = table().into_iter().fold(Router::new(), |router, (path, methods)| router.route(path, methods));
+    // A layer applies only to the routes above it, so the routes after `access::check` need no token.
     guarded
         .fallback(async || Problem::new(404, "no such route", "GET /api/openapi.json lists them"))
         .layer(middleware::from_fn(dry_run::check))
@@ -140,7 +156,7 @@ pub(crate) fn router(app: Arc<App>) -> Router {
 }
 
 impl App {
-    /// Asks the database.
+    /// Runs a short query, such as a lookup by key, on a read connection to the database.
     pub(crate) async fn read<T: Send + 'static>(
         self: &Arc<Self>,
         question: impl FnOnce(&Store) -> store::Result<T> + Send + 'static,
@@ -148,7 +164,8 @@ impl App {
         self.read_in(Lane::Lookup, question).await
     }
 
-    /// Asks the database something that may take longer.
+    /// Runs a query on one of the connections of `lane`, so that slow queries do not delay lookups. A row whose
+    /// encryption key is missing causes status 409.
     pub(crate) async fn read_in<T: Send + 'static>(
         &self,
         lane: Lane,
@@ -159,19 +176,22 @@ impl App {
         })
     }
 
-    /// Lets the driver do something.
+    /// Sends a request to the driver, and waits for its answer.
     pub(crate) async fn ask<T>(&self, message: impl FnOnce(Reply<T>) -> Message) -> Result<T, Problem> {
         let (reply, answer) = oneshot::channel();
+        // A failure to send drops `reply`, which causes the error below.
         let _ = self.driver.send(message(reply)).await;
         let unsaved = |_| Problem::new(503, "not saved", "the server cannot save, or ends: see its log, and try again");
         answer.await.map_err(unsaved)?.map_err(problem)
     }
 }
 
+/// Returns the response with status 503 for an internal failure, usually of the database.
 pub(crate) fn broken(error: impl std::fmt::Display) -> Problem {
     Problem::new(503, "no database", format!("the server cannot read its database: {error}"))
 }
 
+/// Converts a refusal by the driver into an error response.
 pub(crate) fn problem(refusal: Refusal) -> Problem {
     let (status, title) = match refusal.problem {
         Kind::Invalid => (400, "not valid"),
@@ -182,14 +202,15 @@ pub(crate) fn problem(refusal: Refusal) -> Problem {
     Problem::new(status, title, refusal.detail)
 }
 
+/// Returns the number of elements in a list, given the request's `limit`.
 fn limit(wanted: Option<u64>) -> u64 {
     wanted.unwrap_or(LIST).min(LIST_MAX)
 }
 
-/// Reads the whole body of every request but an upload.
+/// A middleware that reads the whole body of a request before its handler runs, except for the upload of an artifact.
 async fn read_body(request: axum::extract::Request, next: middleware::Next) -> axum::response::Response {
     if request.method() == axum::http::Method::PUT && request.uri().path().starts_with("/api/artifacts/") {
-        // An artifact is streamed, after its token has been checked.
+        // An artifact is streamed instead, and only after the request's token has been checked.
         return next.run(request).await;
     }
     server_base::listener::read_body(request, next).await
@@ -205,6 +226,7 @@ mod tests {
         let described = document["paths"].as_object().unwrap().keys().map(String::as_str);
         let mut routes: Vec<&str> = table().iter().map(|&(path, _)| path).chain(["/api/login", "/healthz"]).collect();
         routes.sort_unstable();
+
         assert_eq!(described.collect::<Vec<_>>(), routes);
         assert_eq!(document["info"]["version"], env!("CARGO_PKG_VERSION"));
     }

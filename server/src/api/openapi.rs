@@ -1,8 +1,9 @@
-//! The description of the API, from `openapi.json` and the parts in `openapi/`.
+//! Assembles the OpenAPI document of the control server's API from `openapi.json` and the parts in the folder
+//! `openapi/`.
 
 use serde_json::Value;
 
-/// Each has `paths` and `schemas`.
+/// The parts that are merged into the main document. Each has the keys `paths` and `schemas`.
 const PARTS: &[&str] = &[
     include_str!("openapi/advice.json"),
     include_str!("openapi/batches.json"),

@@ -1,4 +1,7 @@
-//! The output of jobs: one stream for a whole job, and the plain log of one task.
+//! The API routes for the output of jobs: a stream of JSON lines with the states and output of a whole job, and the
+//! plain log of one task (one stage of a job on one host). Both can follow a running job.
+//!
+//! A `Follower` decides what to send next. This file checks the account's access, and formats the response.
 
 use std::io::{self, Write as _};
 use std::sync::Arc;
@@ -30,7 +33,7 @@ use crate::driver::no_job;
 use crate::feed::Subscriber;
 use crate::follower::{Follower, Item, Until};
 
-/// Header with the offset of the first byte of a log.
+/// The response header with the offset in the log at which the response begins.
 const OFFSET: HeaderName = HeaderName::from_static("log-offset");
 
 #[derive(Deserialize)]
@@ -38,10 +41,10 @@ const OFFSET: HeaderName = HeaderName::from_static("log-offset");
 pub(super) struct StreamFilter {
     host: Option<String>,
     stage: Option<u32>,
-    /// First stage, for a client that resumes.
+    /// The first stage to send, for a client that resumes.
     #[serde(default)]
     from_stage: u32,
-    /// Most bytes of each task's output.
+    /// The largest number of bytes to send of each task's output.
     max_bytes: Option<u64>,
     #[serde(default)]
     follow: bool,
@@ -52,7 +55,7 @@ pub(super) struct StreamFilter {
 pub(super) struct LogFilter {
     host: Option<String>,
     stage: Option<u32>,
-    /// First byte. A negative number counts from the end.
+    /// The offset of the first byte to send. A negative number counts from the end.
     #[serde(default)]
     offset: i64,
     #[serde(default)]
@@ -77,15 +80,18 @@ enum Frame {
         #[serde(flatten)]
         data: Data,
     },
+    /// A range of a task's output that the server does not have.
     Gap {
         stage: u32,
         host: String,
         offset: u64,
         bytes: u64,
     },
+    /// The last line of a complete response.
     End {},
 }
 
+/// Output as text if it is valid UTF-8, and as base64 otherwise.
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Data {
@@ -93,22 +99,29 @@ enum Data {
     Base64(String),
 }
 
+/// The format of a response.
 enum Format {
+    /// JSON lines, for which the job's options are needed to describe its stages.
     Frames(JobOptions),
+    /// Only the bytes of the log.
     Plain,
 }
 
-/// One client of either route.
+/// The state of one response of either route.
 struct Reader {
     app: Arc<App>,
     account: Account,
     sight: Sight,
     job: JobId,
+    /// Collects the job's changes since the last poll.
     subscriber: Arc<Subscriber>,
-    /// Absent after the end, and while it reads the disk.
+    /// The source of the response's items. It is `None` before `open`, while `next` is using it, and after the response
+    /// has ended.
     follower: Option<Follower>,
     format: Format,
+    /// The time at which the account's access was last checked.
     checked_at: Instant,
+    /// The permit that counts this response against the limit on streams.
     _permit: OwnedSemaphorePermit,
 }
 
@@ -121,8 +134,10 @@ pub(super) async fn stream(
 ) -> Result<Response, Problem> {
     let (job, StreamFilter { host, stage, from_stage, max_bytes, follow }) = (job_id(&id)?, filter);
     let mut reader = Reader::new(app, account, job, host.clone()).await?;
+
     let (saved, options) = reader.app.read(move |store| Ok((store.job(job)?, store.options(job)?))).await?;
     let mut saved = saved.ok_or_else(|| problem(no_job(job)))?;
+
     saved
         .tasks
         .retain(|task| host.as_ref().is_none_or(|it| *it == task.host) && stage.is_none_or(|it| it == task.stage));
@@ -130,11 +145,13 @@ pub(super) async fn stream(
         return Err(no_task(job, host.as_deref(), stage));
     }
     saved.tasks.retain(|task| task.stage >= from_stage);
+
     let until = match (follow, host.is_some() || stage.is_some()) {
         (false, _) => Until::Now,
         (true, true) => Until::TasksEnd,
         (true, false) => Until::JobEnds,
     };
+
     reader.open(saved, until, max_bytes.unwrap_or(u64::MAX)).await?;
     reader.format = Format::Frames(options);
     Ok(respond(NDJSON, try_unfold(reader, Reader::next)))
@@ -149,6 +166,7 @@ pub(super) async fn log(
 ) -> Result<Response, Problem> {
     let (job, LogFilter { host, stage, offset, follow }) = (job_id(&id)?, filter);
     let mut reader = Reader::new(app, account, job, host.clone()).await?;
+
     let named = host.clone();
     let saved = reader
         .app
@@ -159,10 +177,12 @@ pub(super) async fn log(
             Problem::new(400, "no such task", format!("job {job} has several hosts: name one with `host`")).at("host")
         }
     })?;
+
     if saved.stages.iter().any(|stage| reader.sight.hides_output(&stage.action)) {
         let detail = "the output of a dry run shows the content of files, so it needs the role operator";
         return Err(Problem::new(403, "not allowed", detail));
     }
+
     let offset = reader.open(saved, if follow { Until::TasksEnd } else { Until::Now }, u64::MAX).await?.seek(offset);
     let response = respond("text/plain; charset=utf-8", try_unfold(reader, Reader::next));
     Ok(([(OFFSET, offset.to_string())], response).into_response())
@@ -178,6 +198,8 @@ fn no_task(job: JobId, host: Option<&str>, stage: Option<u32>) -> Problem {
 }
 
 impl Reader {
+    /// Checks that the account may view the job, and subscribes to its changes. The caller must read the job only
+    /// afterwards, so that no change is missed.
     async fn new(app: Arc<App>, account: Account, job: JobId, host: Option<String>) -> Result<Self, Problem> {
         let subscriber = app.shared.feed.subscribe(job, host);
         let sight = app.check_job(&account, job, Role::Viewer).await?;
@@ -185,16 +207,19 @@ impl Reader {
         Ok(Self { app, account, sight, job, subscriber, follower: None, format: Format::Plain, checked_at, _permit })
     }
 
+    /// Creates the follower for a job that was read from the database. `limit` is the largest number of bytes of each
+    /// task's output.
     async fn open(&mut self, saved: SavedJob, until: Until, limit: u64) -> Result<&mut Follower, Problem> {
         let data = self.app.data.clone();
         let opened = spawn_blocking(move || Follower::open(&data, saved, until, limit)).await.map_err(broken)?;
         let unreadable = |error| Problem::new(500, "no logs", format!("the server cannot read the logs: {error}"));
         let mut follower = opened.map_err(unreadable)?;
+
         follower.hide(|stage| self.sight.hides_output(&stage.action));
         Ok(self.follower.insert(follower))
     }
 
-    /// Refuses an account that has lost a right that it had when its request began.
+    /// Fails if the account has lost a right that it had when its request began.
     async fn check_access(&mut self) -> Result<(), Problem> {
         let account = self.app.check_again(&self.account).await?;
         let role = if self.sight == Sight::Operator { Role::Operator } else { Role::Viewer };
@@ -202,24 +227,29 @@ impl Reader {
         self.app.check_job(&account, self.job, role).await.map(drop)
     }
 
-    /// Waits for the next bytes of the response.
+    /// Waits for the next bytes of the response, and returns `None` after its end.
     async fn next(mut self) -> io::Result<Option<(Vec<u8>, Self)>> {
         let Some(mut follower) = self.follower.take() else { return Ok(None) };
+
         let (mut bytes, mut heartbeat) = (Vec::new(), Instant::now() + HEARTBEAT);
         while bytes.is_empty() {
             let changes = self.subscriber.take();
             if changes.access || self.checked_at.elapsed() >= HEARTBEAT {
                 self.check_access().await.map_err(abort)?;
             }
+
             follower.apply(changes, Instant::now());
             let items;
             (items, follower) = spawn_blocking(move || (follower.poll(Instant::now()), follower)).await?;
             let items = items?;
+
             let (is_idle, has_ended) = (items.is_empty(), matches!(items.last(), Some(Item::End)));
             items.into_iter().try_for_each(|item| self.write(item, &mut bytes))?;
             if has_ended {
+                // The follower is not put back, so the next call ends the response.
                 return Ok(Some((bytes, self)));
             }
+
             if Instant::now() >= heartbeat {
                 heartbeat = Instant::now() + HEARTBEAT;
                 if matches!(self.format, Format::Frames(_)) {
@@ -230,10 +260,12 @@ impl Reader {
                 let _ = timeout_at(deadline.into(), self.subscriber.changed()).await;
             }
         }
+
         self.follower = Some(follower);
         Ok(Some((bytes, self)))
     }
 
+    /// Appends an item to the response, in the response's format.
     fn write(&self, item: Item, out: &mut Vec<u8>) -> io::Result<()> {
         let Format::Frames(options) = &self.format else {
             return match item {
@@ -242,6 +274,7 @@ impl Reader {
                 _ => Ok(()),
             };
         };
+
         let frame = match item {
             Item::Job(job) => Frame::Job(job),
             Item::Stage(stage, hosts) => {
@@ -255,6 +288,7 @@ impl Reader {
             Item::Gap { stage, host, offset, bytes } => Frame::Gap { stage, host, offset, bytes },
             Item::End => Frame::End {},
         };
+
         serde_json::to_writer(&mut *out, &frame)?;
         out.write_all(b"\n")
     }

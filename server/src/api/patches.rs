@@ -1,4 +1,7 @@
-//! Patches, and the updates that hosts have pending.
+//! The API routes for patches, and for the package upgrades that are pending on hosts.
+//!
+//! A patch upgrades the packages that hosts already have. The control server rolls it out and back like an update, so
+//! most routes here call the code for updates.
 
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
@@ -30,10 +33,11 @@ use crate::store::Store;
 use crate::store::readers::Lane;
 use crate::store::updates::UpdateFilter;
 
-/// Most hosts that search at once. They all read the repositories.
+/// The largest number of hosts that search for upgrades at once. There is a limit because they all read the package
+/// repositories.
 const SCANNING_MAX: u32 = 32;
 
-/// Time that a search waits for a host that is not connected.
+/// The time that a search for upgrades waits for a host that is not connected.
 const SCAN_WAIT: Duration = Duration::from_secs(5);
 
 type Accepted = Result<(StatusCode, Json<Value>), Problem>;
@@ -48,7 +52,8 @@ pub(super) fn routes() -> Routes {
     ]
 }
 
-/// Returns a patch whose packages name their hosts. Its rows have positions in that list instead.
+/// Converts a patch to JSON in which each package lists the names of its hosts. In the saved form, each host instead
+/// has indices into the list of packages.
 fn shown(mut view: View) -> Value {
     let packages = std::mem::take(&mut view.saved.update.packages);
     let mut hosts = vec![Vec::new(); packages.len()];
@@ -57,13 +62,16 @@ fn shown(mut view: View) -> Value {
             hosts.get_mut(index).into_iter().for_each(|hosts| hosts.push(row.host.clone()));
         }
     }
+
     let mut packages = Vec::from_iter(packages.into_iter().zip(hosts));
     packages.sort_by(|(a, _), (b, _)| a.upgrade.cmp(&b.upgrade));
+
     let mut json = json!(view);
     json["packages"] = packages.into_iter().map(|(change, hosts)| json!(WithHosts { change, hosts })).collect();
     json
 }
 
+/// A change of a package, together with the hosts that it concerns.
 #[derive(Serialize)]
 struct WithHosts<T> {
     #[serde(flatten)]
@@ -126,7 +134,7 @@ struct Hosts {
     on: Option<Select>,
 }
 
-/// `GET /api/patches/pending`
+/// `GET /api/patches/pending`. It returns the upgrades that the hosts have last reported, and contacts no host.
 async fn pending(
     State(app): Shares,
     Extension(account): Extension<Account>,
@@ -135,11 +143,13 @@ async fn pending(
     let rows = app.read_in(Lane::List, Store::hosts).await?;
     let chosen = choose(&account, &rows, on.as_ref())?;
     let connected = app.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).clone();
+
     let (mut hosts, mut packages) = (Vec::new(), BTreeMap::<Upgrade, Vec<String>>::new());
     for row in rows.iter().filter(|row| chosen.contains(&row.name)) {
         let found = serde_json::from_str::<Facts>(&row.facts).ok().and_then(|facts| facts.pending);
         let checked_at = found.as_ref().map(|found| found.checked_at);
         let Pending { outdated, problem, packages: own, staleness, .. } = found.unwrap_or_default();
+
         hosts.push(json!({
             "host": row.name,
             "connected": connected.contains(&row.name),
@@ -153,20 +163,24 @@ async fn pending(
         }));
         own.into_iter().for_each(|upgrade| packages.entry(upgrade).or_default().push(row.name.clone()));
     }
+
     let packages = Vec::from_iter(packages.into_iter().map(|(change, hosts)| WithHosts { change, hosts }));
     Ok(Json(json!({ "packages": packages, "hosts": hosts })))
 }
 
+/// The body of a request that makes hosts search for pending upgrades.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Search {
     on: Select,
+    /// True if the hosts use their package lists as they are.
     #[serde(default)]
     no_refresh: bool,
+    /// The package manager. By default each host uses the one of its system.
     manager: Option<Manager>,
 }
 
-/// `POST /api/patches/pending`
+/// `POST /api/patches/pending`. It starts a job in which the hosts search for pending upgrades.
 async fn scan(
     state: Shares,
     account: Extension<Account>,
@@ -176,8 +190,10 @@ async fn scan(
 ) -> Result<Response, Problem> {
     let (mut scan, mut job_options) = (Scan::default(), JobOptions::default());
     (scan.no_refresh, scan.manager, job_options.keep_going) = (no_refresh, manager, true);
+
     let usual = NewStage::new(on, Step::Scan(scan).to_action());
     let stage = NewStage { parallel: SCANNING_MAX, wait: Some(SCAN_WAIT), timeout: Scan::TIMEOUT, ..usual };
     let job = NewJob { name: "search for patches".to_owned(), exclusive: Some(false), stage: vec![stage] };
+
     jobs::submit(state, account, options, headers, Body(JobSpec::new(job, job_options))).await
 }

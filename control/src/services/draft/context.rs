@@ -1,4 +1,5 @@
-//! The variables of templates.
+//! Builds the variables with which the server renders a stack's templates into the configuration files of a service's
+//! members.
 
 use std::collections::BTreeMap;
 
@@ -15,31 +16,38 @@ impl Draft {
         let used = self.uses.iter().map(|(stack, it)| (stack, describe(&it.name, &it.version().recipe, &it.members)));
         let mut variables = describe(&self.name, &self.version.recipe, &self.members);
         variables["service"]["cluster"] = json!(self.cluster);
+
         variables["uses"] = json!(used.collect::<BTreeMap<_, _>>());
         variables
     }
 
-    /// Returns each member with its variable `host`.
+    /// Returns each member, together with the value of the template variable `host` in that member's files.
     pub fn member_variables(&self) -> impl Iterator<Item = (&Member, Value)> {
         with_offsets(&self.members)
     }
 }
 
+/// Describes a service for the templates, as an object with the keys `service`, `settings`, `conf` and `roles`.
 fn describe(name: &str, recipe: &Recipe, members: &[Member]) -> Value {
     let mut roles: BTreeMap<&str, Vec<Value>> =
         recipe.stack.manifest.roles.iter().map(|role| (role.name.as_str(), Vec::new())).collect();
     with_offsets(members).for_each(|(member, entry)| roles.entry(&member.role).or_default().push(entry));
+
     let (conf, settings): (BTreeMap<_, _>, BTreeMap<_, _>) =
         recipe.settings().into_iter().partition(|(name, _)| name.starts_with(CONF));
     let conf: BTreeMap<&str, &Value> = conf.iter().map(|(name, value)| (&name[CONF.len()..], value)).collect();
+
     json!({ "service": { "name": name }, "settings": settings, "conf": conf, "roles": roles })
 }
 
+/// Pairs each member with its description for the templates. The description includes the member's offset, which
+/// templates add to its ports.
 fn with_offsets(members: &[Member]) -> impl Iterator<Item = (&Member, Value)> {
     members.iter().map(|member| {
         let offset = member.offset_among(members);
         let Member { host, role, id, address, .. } = member;
         let uri_host = if address.contains(':') { format!("[{address}]") } else { address.clone() };
+
         let entry = json!({
             "name": host, "role": role, "id": id, "address": address, "uri_host": uri_host, "offset": offset,
         });

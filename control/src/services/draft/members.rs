@@ -1,4 +1,7 @@
-//! The assignment of hosts to roles.
+//! Assigns hosts to the roles of a service, when the server drafts an operation from a user's request.
+//!
+//! Each role on a host is a *member*. A member gets a permanent id, an address, and an *offset*: a number that
+//! templates add to its ports, so that members with the same address do not collide.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -8,17 +11,18 @@ use crate::model::select::Select;
 use crate::services::stack::{Manifest, Role};
 use crate::services::{Member, Service};
 
-/// Most members of a service. The files of each may list all others.
+/// The largest number of members in a service. There is a limit because each member's files may list all the other
+/// members.
 const MEMBERS_MAX: usize = 1000;
 
-/// The hosts that a user names.
+/// The hosts that a user has chosen for the roles of a service.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Placement {
-    /// Hosts for the roles that `roles` does not name. A role with a `max` takes the first ones for itself, and each
-    /// other role gets all that remain.
+    /// The hosts for the roles that `roles` does not name. A role with a `max` takes the first of these hosts for
+    /// itself, and each other role gets all the remaining hosts.
     pub on: Option<Select>,
-    /// Hosts by role.
+    /// The hosts that the user has chosen for particular roles, by the role's name.
     pub roles: BTreeMap<String, Select>,
 }
 
@@ -29,21 +33,26 @@ impl Placement {
         if let Some(on) = &self.on {
             let mut rest = on.choose(hosts.iter()).map_err(|detail| format!("`on`: {detail}"))?;
             let open: Vec<&Role> = manifest.roles.iter().filter(|role| !chosen.contains_key(&role.name)).collect();
-            // The only role takes all, so that no host is dropped silently.
+
+            // If only one role is left to fill, it gets all hosts despite its `max`, so that no host is dropped
+            // silently.
             for role in open.iter().filter(|_| open.len() > 1) {
                 let taken = role.max.map(|max| rest.drain(..max.min(rest.len())).collect());
                 chosen.extend(taken.map(|taken| (role.name.clone(), taken)));
             }
+
             let last: Vec<&&Role> = open.iter().filter(|role| !chosen.contains_key(&role.name)).collect();
             if last.is_empty() && !rest.is_empty() {
                 return Err(format!("`on`: no role is left for {}: leave them out", rest.join(", ")));
             }
             chosen.extend(last.into_iter().map(|role| (role.name.clone(), rest.clone())));
         }
+
         let mut roster = Roster::default();
         roster.extend(manifest, &chosen, hosts)?;
         let members = roster.members;
         check_roles(manifest, &members)?;
+
         let is_member = |host: &&Host| members.iter().any(|member| member.host == host.name);
         let clusters: BTreeSet<&str> = hosts.iter().filter(is_member).map(|host| host.cluster.as_str()).collect();
         match Vec::from_iter(clusters).as_slice() {
@@ -53,6 +62,8 @@ impl Placement {
         }
     }
 
+    /// Resolves the choice of each role in `roles` to host names. Fails if the stack has no such role, or if a choice
+    /// is not valid for `hosts`.
     pub(super) fn by_role(&self, manifest: &Manifest, hosts: &[Host]) -> Result<Chosen, String> {
         let choose = |(role, on): (&String, &Select)| {
             manifest.role(role).map_err(|detail| format!("`roles`: {detail}"))?;
@@ -62,19 +73,22 @@ impl Placement {
     }
 }
 
-/// Hosts by role.
+/// The names of the chosen hosts, by role.
 pub(super) type Chosen = BTreeMap<String, Vec<String>>;
 
-/// The members of a service, while they get their ids, addresses and offsets.
+/// A working list of a service's members, which assigns ids, addresses and offsets.
 #[derive(Default)]
 pub(super) struct Roster {
     pub(super) members: Vec<Member>,
-    /// Former members that may still use their ports.
+    /// Former members that may still be running, so their offsets are not free.
     departed: Vec<Member>,
+    /// The highest id that any member has had. Ids are never reused.
     last_id: u32,
 }
 
 impl Roster {
+    /// Returns the roster of an existing service. It stores each member's present offset, so that the offset stays the
+    /// same when other members come or go.
     pub(super) fn of(service: &Service) -> Self {
         let pin = |member: &Member| Member { offset: Some(service.offset(member)), ..member.clone() };
         let members: Vec<Member> = service.members.iter().map(pin).collect();
@@ -82,7 +96,7 @@ impl Roster {
         Self { members, departed: service.departed.clone(), last_id }
     }
 
-    /// Adds the chosen members that do not exist. Returns the ids of all that are chosen.
+    /// Adds each chosen member that does not exist yet. Returns the ids of all chosen members, both existing and new.
     pub(super) fn extend(&mut self, manifest: &Manifest, chosen: &Chosen, hosts: &[Host]) -> Result<Vec<u32>, String> {
         let mut named = Vec::new();
         for Role { name: role, .. } in &manifest.roles {
@@ -93,12 +107,15 @@ impl Roster {
                     named.push(member.id);
                     continue;
                 }
+
+                // A promotion does not rename a member's folder, so the folder for this role may be in use.
                 if let Some(Member { host, role: now, .. }) = own().find(|member| member.folder() == role) {
                     return Err(format!("`roles`: the {now} on {host} began as {role} there: choose another host"));
                 }
                 if self.members.len() == MEMBERS_MAX {
                     return Err(format!("`roles`: a service may have {MEMBERS_MAX} members: split it"));
                 }
+
                 let address = address(host)?;
                 self.last_id += 1;
                 named.push(self.last_id);
@@ -116,11 +133,12 @@ impl Roster {
                 });
             }
         }
+
         Ok(named)
     }
 
-    /// Gives members the present addresses of their hosts, and returns whether any has moved. One whose host has none
-    /// keeps its old address.
+    /// Gives each member for which `may_move` is true the present address of its host, and returns whether any address
+    /// has changed. A member whose host has no usable address keeps its old address.
     pub(super) fn refresh(&mut self, hosts: &[Host], may_move: impl Fn(&Member, &Host) -> bool) -> bool {
         let mut has_moved = false;
         for at in 0..self.members.len() {
@@ -131,9 +149,11 @@ impl Roster {
                 (self.members[at].address, has_moved) = (new, true);
             }
         }
+
         has_moved
     }
 
+    /// Returns the lowest offset that no present or departed member uses at `address`.
     fn free_offset(&self, address: &str) -> u32 {
         let neighbours = self.members.iter().chain(&self.departed).filter(|member| member.address == address);
         let taken: BTreeSet<u32> = neighbours.filter_map(|member| member.offset).collect();
@@ -141,9 +161,11 @@ impl Roster {
     }
 }
 
-/// Checks that all members have a role of the stack, and each role enough members.
+/// Checks that each member's role exists in the stack, and that each role's number of members is within its `min` and
+/// `max`.
 pub(super) fn check_roles(manifest: &Manifest, members: &[Member]) -> Result<(), String> {
     members.iter().try_for_each(|it| manifest.role(&it.role).map(drop).map_err(|it| format!("`stack`: {it}")))?;
+
     for Role { name, min, max, .. } in &manifest.roles {
         let count = members.iter().filter(|member| member.role == *name).count();
         let limit = match max {
@@ -155,22 +177,26 @@ pub(super) fn check_roles(manifest: &Manifest, members: &[Member]) -> Result<(),
             "`roles`: {name} has {count} hosts, and needs {limit}: name them with --role {name}=HOSTS"
         ));
     }
+
     Ok(())
 }
 
-/// Returns the label `address` of a host, or else the IP address of its gossip.
+/// Returns the address of a host's members: the host's label `address`, or else the IP address with which it gossips.
 fn address(host: &Host) -> Result<String, String> {
     let name = &host.name;
     let remedy = format!("give it an IP address or DNS name with `hearsay host label {name} address=ADDRESS`");
+
     let Some(label) = host.labels.get("address") else {
         let gossip = host.gossip_address.parse::<SocketAddr>().ok().map(|address| address.ip().to_canonical());
         let gossip = gossip.filter(|ip| !ip.is_unspecified());
         return gossip.map(|ip| ip.to_string()).ok_or_else(|| format!("the address of {name} is unknown: {remedy}"));
     };
+
     let is_name = label.starts_with(char::is_alphanumeric)
         && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
     if is_name || label.parse::<IpAddr>().is_ok() {
         return Ok(label.clone());
     }
+
     Err(format!("the label `address` of {name} is {label:?}: {remedy}"))
 }

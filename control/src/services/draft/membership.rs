@@ -1,4 +1,8 @@
-//! The requests that name members of an existing service: `grow`, `shrink`, `replace`, `promote` and `restart`.
+//! Validates the requests that name members of an existing service, and applies them to its list of members. These
+//! requests are `grow`, `shrink`, `replace`, `promote` and `restart`.
+//!
+//! The result is only a draft of the operation: nothing here contacts a host. An error is a message for the user, and
+//! usually begins with the request's field that is wrong.
 
 use std::collections::BTreeSet;
 
@@ -10,19 +14,22 @@ use crate::model::time::Time;
 use crate::services::stack::Manifest;
 use crate::services::{Kind, Member, Report, Script, Service, State, Wanted};
 
-/// A service's members, and a request about them.
+/// A change to a service's list of members, while it is being worked out from a request.
 pub(super) struct Edit<'a> {
     pub(super) service: &'a Service,
     pub(super) request: &'a Request,
     /// The hosts of the service's cluster.
     pub(super) hosts: &'a [Host],
+    /// The members as they will be after the operation.
     pub(super) roster: Roster,
-    /// The members that are added, promoted or restarted, by `id`.
+    /// The ids of the members that are added, promoted or restarted.
     pub(super) named: Vec<u32>,
+    /// The members that the request takes out of the service.
     pub(super) leaving: Vec<Member>,
 }
 
 impl<'a> Edit<'a> {
+    /// Applies the request as an operation of the given kind. Does nothing for a kind that names no members.
     pub(super) fn apply(&mut self, kind: Kind) -> Result<(), String> {
         match kind {
             Kind::Grow => self.grow(&self.request.placement.by_role(self.manifest(), self.hosts)?),
@@ -38,7 +45,8 @@ impl<'a> Edit<'a> {
         &self.service.version().recipe.stack.manifest
     }
 
-    /// Refuses what the stack's version cannot do.
+    /// Returns the error message for a request that this version of the stack does not support. For a stack older than
+    /// format 2, the message suggests a later version.
     fn cannot(&self, field: &str, what: &str) -> String {
         let Manifest { name, version, format, .. } = self.manifest();
         let service = &self.service.name;
@@ -46,6 +54,7 @@ impl<'a> Edit<'a> {
         format!("`{field}`: in {name} {version}, {what}{}", if *format < Some(2) { &later } else { "" })
     }
 
+    /// Adds the chosen members, and marks the new ones as joining. Fails if one of their roles cannot grow.
     fn grow(&mut self, chosen: &Chosen) -> Result<(), String> {
         let manifest = self.manifest();
         if chosen.is_empty() {
@@ -54,22 +63,26 @@ impl<'a> Edit<'a> {
         if let Some(role) = manifest.roles.iter().find(|role| chosen.contains_key(&role.name) && !role.grow) {
             return Err(self.cannot("roles", &format!("the role {} cannot grow", role.name)));
         }
+
         let known = self.roster.members.len();
         self.named = self.roster.extend(manifest, chosen, self.hosts)?;
         self.roster.members[known..].iter_mut().for_each(|member| member.joining = true);
         Ok(())
     }
 
-    /// Returns the members that the request's placement names. Their hosts may have been removed.
+    /// Returns the ids of the members that the request's placement names. It also finds members whose hosts have been
+    /// removed from the server.
     fn choose(&self) -> Result<Vec<u32>, String> {
         let (placement, members) = (&self.request.placement, &self.roster.members);
         if placement.on.is_none() && placement.roles.is_empty() {
             return Err("`on` is missing: name the hosts with --on".to_owned());
         }
+
         let on = placement.on.iter().map(|on| ("on", None, on));
         let mut ids = BTreeSet::new();
         for (field, role, on) in on.chain(placement.roles.iter().map(|(role, on)| ("roles", Some(role), on))) {
             role.map(|role| self.manifest().role(role)).transpose().map_err(|detail| format!("`roles`: {detail}"))?;
+
             let own = || members.iter().filter(|member| role.is_none_or(|role| member.role == *role));
             let names: BTreeSet<&str> = own().map(|member| member.host.as_str()).collect();
             let rows: Vec<Host> = names.iter().map(|name| self.host_or_stand_in(name)).collect();
@@ -77,11 +90,15 @@ impl<'a> Edit<'a> {
                 let (on, name) = (text::clean(&on.to_string(), 200), &self.service.name);
                 format!("`{field}`: `{on}` does not fit the members of {name}: see `hearsay service status {name}`")
             })?;
+
             ids.extend(own().filter(|member| hosts.contains(&member.host)).map(|member| member.id));
         }
+
         Ok(ids.into_iter().collect())
     }
 
+    /// Returns the host of this name. For a host that is no longer in the cluster, it returns a placeholder without
+    /// labels, so that the member can still be chosen by name.
     fn host_or_stand_in(&self, name: &str) -> Host {
         self.hosts.iter().find(|host| host.name == name).cloned().unwrap_or_else(|| Host {
             name: name.to_owned(),
@@ -98,34 +115,42 @@ impl<'a> Edit<'a> {
         })
     }
 
+    /// Moves the members with these ids from the roster to `leaving`. Fails if one of them may not leave.
     fn shrink(&mut self, ids: &[u32]) -> Result<(), String> {
         let (manifest, name) = (self.manifest(), &self.service.name);
         self.leaving = self.roster.members.extract_if(.., |member| ids.contains(&member.id)).collect();
+
         for member in &self.leaving {
             let (host, role) = (&member.host, manifest.role(&member.role)?);
             if let Some(successor) = &role.successor {
                 let remedy = format!("first give its role to a {successor} with `hearsay service promote {name} HOST`");
                 return Err(format!("`on`: {host} is the {}: {remedy}", role.name));
             }
+
             let row = self.hosts.iter().find(|row| row.name == *host);
+            // A member whose `grow` has failed may leave even a role that cannot shrink.
             let is_unused = member.joining && Report::of(row, true, name, member.folder()).state != State::Healthy;
             if !role.shrink && !is_unused {
                 return Err(self.cannot("on", &format!("the role {} cannot shrink safely", role.name)));
             }
+
             let left = self.roster.members.iter().filter(|it| it.role == role.name && !it.joining).count();
             let coming = self.roster.members.iter().filter(|it| it.role == role.name && self.named.contains(&it.id));
             if left + coming.count() < role.min || self.roster.members.is_empty() {
                 let least = role.min.max(1);
                 return Err(format!("`on`: the role {} needs at least {least}: grow it first, or use rm", role.name));
             }
+
             if role.has(Script::Leave) && self.service.wanted == Wanted::Stopped {
                 return Err(format!("the others must agree that {host} leaves: run `hearsay service start {name}`"));
             }
         }
+
         Ok(())
     }
 
-    /// Returns the members on a host that the request names.
+    /// Returns the members on `host`, which is the value of the request's field `field`. Fails if the field is missing,
+    /// or if the host has no member.
     fn on_host(&self, field: &str, host: Option<&String>) -> Result<Vec<Member>, String> {
         let (host, name) = (host.ok_or_else(|| format!("`{field}` is missing"))?, &self.service.name);
         let own: Vec<Member> = self.roster.members.iter().filter(|member| member.host == *host).cloned().collect();
@@ -136,6 +161,7 @@ impl<'a> Edit<'a> {
         Ok(own)
     }
 
+    /// Adds members on the request's new host in the roles of its old host, and takes out the old host's members.
     fn replace(&mut self) -> Result<(), String> {
         let (old, name) = (self.on_host("old", self.request.old.as_ref())?, &self.service.name);
         let new = self.request.host.as_ref().ok_or("`new` is missing")?;
@@ -147,40 +173,52 @@ impl<'a> Edit<'a> {
             let remedy = format!("for a new machine of the same name, run `hearsay service start {name} --force`");
             return Err(format!("`new`: {new} cannot replace itself: {remedy}"));
         }
+
+        // A primary is not added on the new host. `shrink` refuses it below, and tells the user to promote first.
         let is_primary = |member: &&Member| self.manifest().role(&member.role).is_ok_and(|it| it.successor.is_some());
         let growing: Chosen =
             old.iter().filter(|it| !is_primary(it)).map(|it| (it.role.clone(), vec![new.clone()])).collect();
+        // The errors of `grow` and `shrink` name fields that this request calls `new` and `old`.
         let as_old = |detail: String| detail.replacen("`on`", "`old`", 1).replacen("`roles`", "`new`", 1);
         if !growing.is_empty() {
             self.grow(&growing).map_err(as_old)?;
         }
-        // Otherwise the service would only shrink.
+
+        // The new host must not have the role already, because the service would then only shrink.
         let is_known = |it: &&Member| self.named.contains(&it.id) && !it.joining && !it.replacing;
         if let Some(Member { role, .. }) = self.roster.members.iter().find(is_known) {
             return Err(format!("`new`: {new} is a {role} of {name} already: choose another host, or use shrink"));
         }
+
         self.roster.members.iter_mut().filter(|it| self.named.contains(&it.id)).for_each(|it| it.replacing = true);
         self.shrink(&old.iter().map(|member| member.id).collect::<Vec<_>>()).map_err(as_old)
     }
 
+    /// Swaps the roles of the member on the request's host and the primary, which is the member whose role names a
+    /// `successor`.
     fn promote(&mut self) -> Result<(), String> {
         let (own, name) = (self.on_host("host", self.request.host.as_ref())?, &self.service.name);
+
+        // Each pair is the name of a primary's role (`first`) and the name of its successor role (`second`).
         let mut pairs = self.manifest().roles.iter().filter_map(|role| Some((&role.name, role.successor.as_ref()?)));
         let found = pairs.find(|(first, second)| own.iter().any(|it| it.role == **first || it.role == **second));
         let Some((first, second)) = found else {
             return Err(self.cannot("host", &format!("a {} cannot be promoted", own[0].role)));
         };
-        // A repeated request completes the first one.
+
+        // If the host is the primary already, the request repeats an earlier promotion, and only completes it.
         if let Some(member) = own.iter().find(|member| member.role == *first) {
             self.named = vec![member.id];
             return Ok(());
         }
+
         let members = &mut self.roster.members;
         let [old, new] = [
             members.iter().position(|member| member.role == *first),
             members.iter().position(|member| member.role == *second && member.host == own[0].host),
         ];
         let Some((old, new)) = old.zip(new) else { return Err(format!("{name} has no {first}")) };
+
         let Member { host, joining, behind, id, .. } = members[new].clone();
         if joining || behind {
             return Err(format!("`host`: {host} has not caught up with {name}: choose another {second}"));
@@ -189,6 +227,7 @@ impl<'a> Edit<'a> {
             let host = &members[old].host;
             return Err(format!("`host`: {host} would have two of {second}: first shrink --role {second}={host}"));
         }
+
         members[old].set_role(second);
         members[new].set_role(first);
         self.named = vec![id];

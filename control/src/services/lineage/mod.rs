@@ -1,7 +1,10 @@
-//! Checks that a Redis primary has all the data of a replica, which a full resynchronisation would erase.
+//! Checks that a Redis primary has all the data of a replica, because a full resynchronisation would erase whatever the
+//! primary lacks. The agent on each member's host reads the files and queries the server, and this module only judges
+//! the results.
 //!
-//! Redis names each replication stream by an id, and a place in it by an offset. Its append-only file has neither, so
-//! the agent keeps them in a [`Note`] within the storage, where they follow each copy and restore of the files.
+//! Redis names each replication stream by an id, and a place in a stream by an offset. Its append-only file, called
+//! the *log* here, records neither. So the agent keeps both in a [`Note`] inside the member's *storage* (its data
+//! folder), where they follow each copy and restore of the files.
 
 #[cfg(test)]
 mod tests;
@@ -11,39 +14,46 @@ use serde::{Deserialize, Serialize};
 /// Format version of a [`Note`].
 pub const FORMAT: u32 = 1;
 
-/// The variable in which the steps after a survey get its result: the primary's [`Extent`].
+/// The environment variable in which later steps get the result of a survey. A survey is the step in which the primary
+/// reports its [`Extent`].
 pub const VARIABLE: &str = "HEARSAY_SURVEY";
 
-/// Most streams and writes of an [`Extent`], which must fit into the result of a task.
+/// The largest number of streams in an [`Extent`], which must fit into the result of a task.
 const STREAMS_MAX: usize = 12;
+
+/// The largest number of write hashes in an `Extent`, which is limited for the same reason.
 pub const WRITES_MAX: usize = 4;
 
-/// Length of the `PING` that a stream has every ten seconds. Each write is longer.
+/// The length in bytes of the `PING` that Redis adds to a stream every ten seconds. Every write is longer, so a gap of
+/// this size between two offsets holds no data.
 const PING: u64 = 14;
 
-/// The beginning of a stream's id, and an offset.
+/// A place in a replication stream: the first 8 hexadecimal digits of the stream's id, and an offset.
 pub type Position = (u32, u64);
 
-/// The end of the append-only file.
+/// The place at which the append-only file ends. A later state of the file compares as greater.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Log {
-    /// It grows with each rewrite.
+    /// A number that grows with each rewrite of the file.
     pub generation: u64,
+    /// The length in bytes of the file's newest part.
     pub length: u64,
 }
 
-/// The file `dump.rdb`.
+/// A summary of Redis's snapshot, the file `dump.rdb`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Snapshot {
-    /// Seconds since 1970, as its content says.
+    /// The creation time in the file's header, in seconds since 1970.
     pub made_at: u64,
     pub length: u64,
+    /// The replication position in the file's header, if it has one.
     pub position: Option<Position>,
 }
 
-/// A storage.
+/// A summary of Redis's files in a member's storage.
 #[derive(Debug, Clone, Default)]
 pub struct Files {
+    /// True if the log or the snapshot contains any data.
     pub has_data: bool,
     pub log: Option<Log>,
     /// Number of bytes that the log has gained since its last rewrite, or 0 if that is unknown.
@@ -55,20 +65,24 @@ pub struct Files {
     pub is_snapshot_late: bool,
 }
 
-/// The response of a running server.
+/// The replication state that a running Redis server reports in its response to `INFO`.
 #[derive(Debug, Clone, Default)]
 pub struct Live {
+    /// True if Redis itself acts as a master, whichever role the member has in the service.
     pub is_master: bool,
+    /// True if the append-only file is switched on.
     pub is_logging: bool,
     pub position: Option<Position>,
 }
 
-/// One look at a member.
+/// One observation of a member: its files, and the state of its server.
 #[derive(Debug, Clone, Default)]
 pub struct Look {
+    /// True if the member's role in the service is that of the primary.
     pub is_primary: bool,
     pub is_running: bool,
     pub files: Files,
+    /// The server's response, or `None` if it is not running or gave no usable response.
     pub live: Option<Live>,
 }
 
@@ -76,44 +90,53 @@ pub struct Look {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Since {
-    /// Writes of a stream that is not known yet.
+    /// There may have been writes from a stream that is not known yet.
     #[default]
     Unknown,
-    /// Writes of the last stream.
+    /// There may have been writes from the last stream in the note's history.
     Streaming,
-    /// Writes that the log lacks, because it was switched off.
+    /// There may have been writes that the log lacks, because it was switched off.
     Unlogged,
-    /// Nothing.
+    /// There have been no writes, because the note was saved after the server had stopped.
     Stopped,
 }
 
-/// The origin of a storage's data.
+/// The replication history of the data in a storage, which the agent saves as a file beside that data.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Note {
     pub format: u32,
-    /// The streams that led to the data, the newest last.
+    /// The streams that led to the data, each with the offset that the data has reached in it. The newest stream is
+    /// last.
     pub history: Vec<Position>,
+    /// The end of the log when the note was saved.
     pub log: Option<Log>,
+    /// The latest snapshot that is known to belong to this data.
     pub snapshot: Option<Snapshot>,
     pub since: Since,
 }
 
-/// The replication offsets and last writes of a member's data.
+/// How far a member's data goes: its replication offsets and its last writes. Members are compared by their extents.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extent {
     pub has_data: bool,
+    /// The offset that the data has reached in each stream, with the newest stream last.
     pub history: Vec<Position>,
+    /// Hashes of the log's last commands, the newest first. Empty if only the offsets may be compared.
     pub writes: Vec<u32>,
 }
 
 /// A member's high-water mark since an operation started it. It is kept outside the storage, so no restore changes it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mark {
+    /// The furthest that a primary's log has reached. It is `None` for a replica.
     pub log: Option<Log>,
+    /// True if the member is a replica whose Redis was last seen acting as a master, as after a promotion by hand.
     pub is_promoted: bool,
 }
 
 impl Note {
+    /// Returns whether the note still describes the observed files. The log may have grown since the note was saved,
+    /// unless the server has stayed stopped.
     fn is_about(&self, look: &Look) -> bool {
         let is_still = self.since == Since::Stopped && !look.is_running;
         if is_still { look.files.log == self.log } else { look.files.log >= self.log }
@@ -131,21 +154,27 @@ impl Note {
                 && (look.files.is_snapshot_late || matches!(self.since, Since::Stopped | Since::Unlogged))
     }
 
-    /// Returns the note for the files as they are now.
+    /// Returns the note, updated to describe the files as `look` found them.
     #[must_use]
     pub fn after(&self, look: &Look) -> Self {
         let Look { is_primary, files, live, .. } = look;
         let mut note = Self { format: FORMAT, log: files.log, ..self.clone() };
+
+        // The files have been replaced or restored, so the recorded history does not apply to them.
         if !self.is_about(look) {
             (note.history, note.since) = (Vec::new(), Since::Unknown);
             note.snapshot = files.snapshot.filter(|_| files.log.is_some());
         }
+
+        // Estimate the new offset from the growth of the log. A running server's exact offset replaces the estimate
+        // below.
         if let (Some((_, offset)), Some(old), Some(new)) = (note.history.last_mut(), self.log, files.log)
             && (self.since == Since::Streaming || !is_primary)
         {
             let growth = if old.generation == new.generation { new.length - old.length } else { files.appended };
             *offset = offset.saturating_add(growth);
         }
+
         note.since = match live {
             Some(Live { is_logging: false, .. }) if *is_primary => Since::Unlogged,
             Some(Live { position: Some(_), .. }) => Since::Streaming,
@@ -155,9 +184,12 @@ impl Note {
         if note.since == Since::Unlogged {
             return note;
         }
+
         let saved = files.snapshot.filter(|it| Some(*it) != note.snapshot && !self.has_foreign_snapshot(look));
         note.snapshot = saved.or(note.snapshot);
-        // A replica's offset stays at its last write, since pings and published messages are no data.
+
+        // The offset of a replica with an unchanged log stays at its last write, because pings and published messages
+        // advance the stream without changing the data.
         let is_idle = !is_primary && self.log == files.log;
         let live = live.as_ref().and_then(|live| live.position);
         for (position, is_exact) in [(saved.and_then(|it| it.position), false), (live, true)] {
@@ -167,22 +199,26 @@ impl Note {
                 (position, _) => note.history.extend(position),
             }
         }
+
         note.history.drain(..note.history.len().saturating_sub(STREAMS_MAX));
         note
     }
 
-    /// Returns how far the files go now.
+    /// Returns how far the data in the member's files goes now.
     #[must_use]
     pub fn extent(&self, look: &Look, mark: &Mark) -> Extent {
         let is_rewound = mark.is_rewound(look);
-        // The next start has only the files, whatever the process still holds.
+        // If the files are rewound, the running server is ignored, because the next start will have only the files.
         let Self { mut history, since, .. } =
             self.after(&Look { live: look.live.clone().filter(|_| !is_rewound), ..look.clone() });
+
+        // A running primary is the source of its stream, so no replica can be ahead of it in that stream.
         let is_source = look.is_primary && look.is_running && look.live.as_ref().is_none_or(|live| live.is_master);
         if let Some(last) = history.last_mut().filter(|_| is_source && since == Since::Streaming && !is_rewound) {
             last.1 = u64::MAX;
         }
-        // Equal writes prove less than offsets, so they count only where those may be inexact.
+
+        // Equal last writes are weaker evidence than offsets, so they are reported only if the offsets may be inexact.
         let is_certain = is_rewound || mark.after(look).is_promoted || look.is_primary && since == Since::Stopped;
         let writes = if is_certain { Vec::new() } else { look.files.writes.clone() };
         Extent { has_data: look.files.has_data, history, writes }
@@ -190,15 +226,20 @@ impl Note {
 }
 
 impl Extent {
-    /// Returns whether a replica loses nothing when it copies this primary. In doubt it does.
+    /// Returns whether `replica` loses no data when it copies the primary that `self` describes. In doubt, it returns
+    /// false.
     #[must_use]
     pub fn covers(&self, replica: &Self) -> bool {
         let has_reached = |(stream, offset): &Position| {
             self.history.iter().any(|(id, reached)| id == stream && reached.saturating_add(PING) >= *offset)
         };
-        // After a crash an offset is an estimate. A command that is repeated, as for a counter, marks no place.
+
+        // After a crash an offset is only an estimate, so it is also enough that both logs end with the same commands.
+        // The last command must differ from those before it, because a repeated command, such as the increment of a
+        // counter, does not identify a place in the log.
         let marks_end = |it: &Self| it.writes.split_first().is_some_and(|(last, earlier)| !earlier.contains(last));
         let ends_alike = self.writes.iter().zip(&replica.writes).all(|(own, other)| own == other);
+
         !replica.has_data
             || replica.history.last().is_some_and(has_reached)
             || ends_alike && marks_end(self) && marks_end(replica)
@@ -206,12 +247,14 @@ impl Extent {
 }
 
 impl Mark {
-    /// Returns whether the primary's files are behind what it has written.
+    /// Returns whether the member is a primary whose files are older than what it has written: its log is behind the
+    /// mark, or is missing while its server responds.
     #[must_use]
     pub fn is_rewound(&self, look: &Look) -> bool {
         look.is_primary && (look.files.log < self.log || look.files.log.is_none() && look.live.is_some())
     }
 
+    /// Returns the mark, updated with a new observation of the member.
     #[must_use]
     pub fn after(&self, look: &Look) -> Self {
         let is_promoted = !look.is_primary && look.live.as_ref().map_or(self.is_promoted, |live| live.is_master);

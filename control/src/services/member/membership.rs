@@ -1,6 +1,7 @@
-//! The steps in which a member joins, leaves, or learns that others have.
+//! The steps in which a member joins or leaves its service, takes part in a promotion, or learns that other members
+//! have changed. They run on the member's host. A *release* is the set of files and software with which a member runs.
 //!
-//! None of them deletes data, and each can be repeated after it was killed.
+//! None of these steps deletes data, and each can be repeated after it was killed.
 
 use std::time::Duration;
 
@@ -10,20 +11,21 @@ use super::{INTERVAL, Member, Release, Site};
 use crate::services::Script;
 
 impl<S: Site> Member<'_, S> {
-    /// Runs a script if the release has it.
+    /// Runs an optional script, and returns its last line. Returns an empty string if the release lacks the script.
     fn script(&mut self, script: Script, release: &Release) -> Result<String, String> {
         let limit = self.step.manner.timeout;
         if release.has(script) { self.site.script(script, release, limit) } else { Ok(String::new()) }
     }
 
-    /// Returns the prepared release with the secrets that the member has.
+    /// Returns the prepared release, but with the secrets of the member's current release, if there is one.
     fn prepared_in_place(&self) -> Result<Release, String> {
         let release = self.prepared()?;
         let secrets = self.record.current.as_ref().unwrap_or(&release).secrets.clone();
         Ok(Release { secrets, ..release })
     }
 
-    /// Returns whether a release differs from the current one only in other members and in its role.
+    /// Returns whether the member can take `release` without a restart. This is so if it differs from the current
+    /// release only in the list of other members and in this member's role.
     fn can_adopt(&self, release: &Release) -> bool {
         release.basis.is_some() && self.record.current.as_ref().is_some_and(|current| current.basis == release.basis)
     }
@@ -37,27 +39,33 @@ impl<S: Site> Member<'_, S> {
         })
     }
 
-    /// Stops the member, and gives it the storage of a new one.
+    /// Stops the member, sets its data aside, and prepares its storage as for a new member, with `join.sh` and
+    /// `init.sh`.
     fn renew(&mut self, release: &Release) -> Result<(), String> {
         self.site.stop()?;
         self.save(|record| (record.is_started, record.has_data, record.is_initialised) = (false, false, false))?;
         self.site.set_aside()?;
+
         self.script(Script::Join, release)?;
         if self.site.storage(release)?.0 {
             self.site.init(release, self.step.manner.timeout)?;
         }
+
         self.save(|record| (record.is_initialising, record.is_initialised) = (false, true))
     }
 
+    /// Prepares a new member for its first start. Does nothing if it has already joined under the same id.
     pub(super) fn join(&mut self) -> Result<(), String> {
         let release = self.prepared()?;
         if self.record.joined.is_some() && self.record.joined == release.id {
             return Ok(());
         }
+
         self.renew(&release)?;
         self.save(|record| record.joined = release.id)
     }
 
+    /// Repeats `admit.sh` until it succeeds. Fails if the member exits, or if the operation's `ready` time runs out.
     pub(super) fn admit(&mut self) -> Result<(), String> {
         let (release, end) = (self.prepared_in_place()?, self.site.now() + self.step.manner.ready);
         while let Err(reason) = self.script(Script::Admit, &release) {
@@ -70,53 +78,66 @@ impl<S: Site> Member<'_, S> {
         Ok(())
     }
 
+    /// Waits until the service can spare this member. Returns at once with `--force`, or if the member is unhealthy.
     pub(super) fn spare(&mut self) -> Result<(), String> {
         if self.step.manner.force || self.health() == Health::Unhealthy { Ok(()) } else { self.await_safety(None) }
     }
 
+    /// Runs `leave.sh` on this member, which stays, to take another member out of the service.
     pub(super) fn leave(&mut self) -> Result<(), String> {
         self.pause(Duration::ZERO)?;
         self.script(Script::Leave, &self.prepared_in_place()?).map(drop)
     }
 
+    /// Gives the member the prepared files without a restart. Does nothing if the files are unchanged, if the role has
+    /// no `reload.sh`, or if the change needs a restart.
     pub(super) fn reload(&mut self) -> Result<(), String> {
         let release = self.prepared_in_place()?;
         if self.has_files(&release) || !release.has(Script::Reload) || !self.can_adopt(&release) {
             return Ok(());
         }
+
         if self.is_running() {
             self.script(Script::Reload, &release)?;
         }
+
         self.site.say("has the new members");
         self.adopt(release)
     }
 
+    /// Records that a promotion is under way, so that only an operation may start the member until its role is certain.
     pub(super) fn hold(&mut self) -> Result<(), String> {
         self.check_not_undone()?;
         let hold = Hold { ticket: self.step.ticket.clone(), was_healthy: self.check().is_ok() };
         self.save(|record| record.hold = Some(hold))
     }
 
+    /// Makes this running member take over the primary's role with `promote.sh`.
     pub(super) fn promote(&mut self) -> Result<(), String> {
         let release = self.prepared_in_place()?;
         self.pause(Duration::ZERO)?;
         self.site.process().map_err(|reason| format!("only a running member can be promoted: {reason}"))?;
+
         self.hold()?;
         self.script(Script::Promote, &release)?;
         self.take(release)
     }
 
-    /// Gives a running member a release, with a restart only if it was stale.
+    /// Gives a running member a release. The member restarts only if the release differs in more than the other members
+    /// and its own role.
     fn take(&mut self, release: Release) -> Result<(), String> {
         if self.can_adopt(&release) { self.adopt(release) } else { self.switch(&self.prepared()?) }
     }
 
+    /// Makes the member follow a newly promoted primary with `reload.sh`. If that is not possible, the member stops and
+    /// sets its data aside, so that its next start is that of a new member.
     pub(super) fn follow(&mut self) -> Result<(), String> {
         let release = self.prepared_in_place()?;
         let is_running = self.is_running();
         if self.has_files(&release) && self.record.hold.is_none() && self.record.is_initialised {
             return Ok(());
         }
+
         if is_running && release.has(Script::Reload) {
             match self.script(Script::Reload, &release) {
                 Ok(_) => {
@@ -126,11 +147,13 @@ impl<S: Site> Member<'_, S> {
                 Err(reason) => self.site.say(&format!("joins anew: {reason}")),
             }
         }
+
         self.renew(&release)?;
         self.save(|record| (record.current, record.launched, record.hold) = (Some(release), None, None))
     }
 
-    /// Takes back [`hold`](Self::hold), unless the roles have changed.
+    /// Undoes [`hold`](Self::hold) when a promotion is rolled back. Fails if the member's role seems to have changed
+    /// already.
     pub(super) fn release_hold(&mut self) -> Result<(), String> {
         let hold = self.record.hold.clone().filter(|hold| hold.ticket == self.step.ticket);
         let has_changed = match &hold {
@@ -140,6 +163,7 @@ impl<S: Site> Member<'_, S> {
         if has_changed {
             return Err("its role has changed already: repeat the promotion".to_owned());
         }
+
         if hold.is_some() { self.save(|record| record.hold = None) } else { Ok(()) }
     }
 }

@@ -1,10 +1,13 @@
-//! The steps of an operation on one member. All IO is behind [`Site`].
+//! Decides what each step of a service's operation does to one member, which is one role of the service on one host.
+//! The agent on that host runs the steps, and all IO is behind [`Site`]. A *release* is the set of files and software
+//! with which a member runs, and its *storage* is its data folder.
 //!
-//! Two rules hold whenever a step is killed. A healthy member stops for a change or a rollback only after `safe.sh` has
-//! passed. The [`Record`] names the way back before anything stops.
+//! Two rules hold even if a step is killed at any moment. A healthy member stops for a change or a rollback only after
+//! the stack's `safe.sh` has confirmed that the service can spare it. The [`Record`] names the release to roll back to
+//! before anything stops.
 //!
-//! This file starts and stops a member. `rolling` changes and restores it, and `membership` lets it join, leave and
-//! take another role.
+//! This file starts and stops a member. The module `rolling` changes and restores it, and `membership` lets it join,
+//! leave and take another role.
 
 mod membership;
 mod record;
@@ -20,17 +23,22 @@ use crate::installer::Failure;
 use crate::model::step::service::{ServiceStep, Verb};
 use crate::services::Script;
 
-/// Time between two checks. While a member starts, it begins at `FIRST_INTERVAL` and doubles.
+/// The time between two health checks within a step.
 const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The first interval between the checks of a starting member. The interval then doubles until it reaches `INTERVAL`.
 const FIRST_INTERVAL: Duration = Duration::from_millis(50);
 
+/// The time limit for `guard.sh`.
 const GUARD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Runs a step. The caller holds the member's lock, and has the files for [`Verb::Prepare`] and [`Verb::Remove`].
-/// [`Verb::Survey`] and [`Verb::Compare`] are its work too.
+/// Runs one step on a member. The caller must hold the member's lock.
+///
+/// The caller itself stores the files for [`Verb::Prepare`] and deletes them for [`Verb::Remove`]. It also does all the
+/// work of [`Verb::Survey`] and [`Verb::Compare`].
 ///
 /// # Errors
-/// It failed, or is a rollback that the service cannot afford now.
+/// The step failed, or it is a rollback that must wait because the service cannot spare the member now.
 pub fn run(site: &mut impl Site, record: Record, step: &ServiceStep) -> Result<(), Failure> {
     let mut member = Member { site, record, step };
     match step.verb {
@@ -56,32 +64,37 @@ pub fn run(site: &mut impl Site, record: Record, step: &ServiceStep) -> Result<(
     }
 }
 
-/// Refuses a start that no operation has prepared, as by a rollback or by systemd, if it could erase data.
+/// Fails if starting the member could erase data. It protects the starts that no operation has prepared, such as a
+/// start by a rollback or by systemd.
 #[doc(hidden)]
 pub fn guard(site: &mut impl Site, record: &Record, release: &Release, service: &str) -> Result<(), String> {
     if record.hold.is_some() {
         return Err(format!("a promotion may have changed its role: see `hearsay service status {service}`"));
     }
+
     if record.has_data && site.storage(release)?.1 { Err(lost(service)) } else { site.guard(release) }
 }
 
-/// Like [`guard`], for a start by systemd. `guard.sh` may refuse it too, unless a step has asked for it.
+/// Like [`guard`], but for a start by systemd. The stack's `guard.sh` may also refuse the start, unless `is_asked` says
+/// that a step has requested it.
 #[doc(hidden)]
 pub fn guard_restart(site: &mut impl Site, record: &Record, service: &str, is_asked: bool) -> Result<(), String> {
     let Some(release) = &record.current else { return Ok(()) };
     guard(site, record, release, service)?;
+
     if is_asked || !release.has(Script::Guard) {
         return Ok(());
     }
     site.script(Script::Guard, release, GUARD_TIMEOUT).map(drop)
 }
 
+/// Returns the error message for a member whose storage is unexpectedly empty.
 fn lost(service: &str) -> String {
     let remedy = format!("restore or mount it, or start empty with `hearsay service start {service} --force`");
     format!("the storage of this member is lost: {remedy}")
 }
 
-/// Checks a member between steps. Returns the new verdict.
+/// Checks a member's health while no step is running, and returns the verdict that follows the previous `verdict`.
 pub fn track(site: &mut impl Site, record: &Record, verdict: &Verdict) -> Verdict {
     match (site.process(), &record.current) {
         (Ok(()), Some(release)) => verdict.after(record, &site.check(release)),
@@ -89,6 +102,7 @@ pub fn track(site: &mut impl Site, record: &Record, verdict: &Verdict) -> Verdic
     }
 }
 
+/// A member while one step runs on it.
 struct Member<'a, S> {
     site: &'a mut S,
     record: Record,
@@ -96,21 +110,25 @@ struct Member<'a, S> {
 }
 
 impl<S: Site> Member<'_, S> {
+    /// Applies `change` to the record, and writes the record to disk.
     fn save(&mut self, change: impl FnOnce(&mut Record)) -> Result<(), String> {
         change(&mut self.record);
         self.site.write(&self.record)
     }
 
+    /// Returns the release that was prepared for this step's operation. Fails if the operation's files are not on this
+    /// host.
     fn prepared(&self) -> Result<Release, String> {
         let prepared = self.record.prepared.clone().filter(|(config, _)| *config == self.step.config);
         prepared.map(|(_, release)| release).ok_or_else(|| "this operation was not prepared here: repeat it".to_owned())
     }
 
+    /// Returns whether the member's current release has the same files and software as `release`, whatever its secrets.
     fn has_files(&self, release: &Release) -> bool {
         self.record.current.as_ref().is_some_and(|current| current.fingerprint == release.fingerprint)
     }
 
-    /// Returns whether the member was started with a release and its secrets.
+    /// Returns whether the member's current release has the same files, software and secrets as `release`.
     fn has(&self, release: &Release) -> bool {
         self.has_files(release) && self.record.current.as_ref().is_some_and(|it| it.secrets == release.secrets)
     }
@@ -119,13 +137,17 @@ impl<S: Site> Member<'_, S> {
         self.record.is_started && self.site.process().is_ok()
     }
 
+    /// Returns the change that this step's operation has begun on the member, if any.
     fn own_change(&self) -> Option<Change> {
         self.record.change.clone().filter(|change| change.ticket == self.step.ticket)
     }
 
+    /// Marks the storage as initialised. If it is empty and the member is not running, the role's `init.sh` runs first.
+    /// Existing data is kept.
     fn init(&mut self) -> Result<(), String> {
         let release = self.prepared()?;
         let (has_script, is_empty) = self.site.storage(&release)?;
+
         if !is_empty {
             self.check_storage(&release)?;
             self.site.say("the storage has data, which stays");
@@ -138,25 +160,29 @@ impl<S: Site> Member<'_, S> {
             }
             ended?;
         }
+
         self.save(|record| (record.is_initialising, record.is_initialised) = (false, true))?;
         self.note_data(&release)
     }
 
-    /// Saves whether the storage has data, so that its loss is noticed.
+    /// Records whether the storage has data, so that a later loss of the data is noticed.
     fn note_data(&mut self, release: &Release) -> Result<(), String> {
         let has_data = !self.site.storage(release)?.1;
         if has_data == self.record.has_data { Ok(()) } else { self.save(|record| record.has_data = has_data) }
     }
 
+    /// Like `note_data`, but only if no data was recorded so far, so that a loss is never forgotten.
     fn note_new_data(&mut self) -> Result<(), String> {
         let release = self.record.current.clone().filter(|_| !self.record.has_data);
         release.map_or(Ok(()), |release| self.note_data(&release))
     }
 
-    /// Refuses to start on storage that is half formatted or lost. Empty members could outvote those with the data.
+    /// Fails if the storage is half formatted or lost. A member must not start on such storage, because empty members
+    /// could outvote the members that have the data.
     fn check_storage(&mut self, release: &Release) -> Result<(), String> {
         let (_, is_empty) = self.site.storage(release)?;
         let ServiceStep { service, role, .. } = self.step;
+
         if self.record.is_initialising {
             let folder = format!("services/{service}/{role}/storage");
             return Err(format!("init.sh did not finish: inspect {folder} in the agent's folder, empty it, and retry"));
@@ -164,15 +190,19 @@ impl<S: Site> Member<'_, S> {
         if is_empty && (self.record.has_data || !self.record.is_initialised) {
             return Err(lost(service));
         }
+
         Ok(())
     }
 
+    /// Starts the member with the prepared release. A running member is left alone, except that `Verb::Replace`
+    /// restarts a member that runs another release.
     fn start(&mut self) -> Result<(), String> {
         let release = self.prepared()?;
         if (self.step.verb == Verb::Start || self.has(&release)) && self.is_running() {
             self.site.say("running already");
             return Ok(());
         }
+
         self.check_storage(&release)?;
         self.switch(&release)
     }
@@ -185,27 +215,32 @@ impl<S: Site> Member<'_, S> {
         Ok(())
     }
 
+    /// Stops the member, records `release` as its current release, and starts it with that release.
     fn switch(&mut self, release: &Release) -> Result<(), String> {
         self.site.stop()?;
+
         self.save(|record| {
             (record.current, record.is_started) = (Some(release.clone()), true);
             (record.launched, record.hold) = (None, None);
             record.starts += 1;
         })?;
+
         self.site.say(&format!("starting with settings version {}", release.settings_version));
         self.site.start(release).inspect_err(|reason| self.conclude(&Err(reason.clone())))
     }
 
+    /// Saves the result of a check as the member's verdict, without waiting for a second check to confirm it.
     fn conclude(&mut self, health: &Result<String, String>) {
         self.site.conclude(&Verdict::certain(&self.record, health));
     }
 
+    /// Checks once that the member is running and healthy. Returns the first line that `check.sh` printed.
     fn check(&mut self) -> Result<String, String> {
         let release = self.record.current.as_ref().filter(|_| self.record.is_started).ok_or("it is stopped")?;
         self.site.process().and_then(|()| self.site.check(release))
     }
 
-    /// Requires a check to pass within `ready`. It gives up at once if `run.sh` exits.
+    /// Waits until a health check passes, for up to the operation's `ready` time. Fails at once if `run.sh` exits.
     fn await_health(&mut self) -> Result<(), String> {
         let (end, mut interval) = (self.site.now() + self.step.manner.ready, FIRST_INTERVAL);
         let health = loop {
@@ -214,19 +249,24 @@ impl<S: Site> Member<'_, S> {
                 break health;
             }
             if !self.is_running() {
+                // Check once more, so that the reason describes the exit rather than the earlier failure.
                 break self.check();
             }
+
             self.pause(interval)?;
             interval = INTERVAL.min(interval * 2);
         };
+
         self.conclude(&health);
         let detail = health.map_err(|reason| format!("not healthy: {reason}"))?;
+
         self.note_new_data()?;
         self.site.say(format!("healthy: {detail}").trim_end_matches([':', ' ']));
         Ok(())
     }
 
-    /// Waits, unless the order is cancelled.
+    /// Sleeps for `time`, or fails at once if the step has been cancelled. With a time of zero, it only checks for a
+    /// cancellation.
     fn pause(&mut self, time: Duration) -> Result<(), String> {
         if self.site.is_cancelled() {
             return Err("cancelled".to_owned());
@@ -235,6 +275,7 @@ impl<S: Site> Member<'_, S> {
         Ok(())
     }
 
+    /// Checks the member repeatedly for the operation's `soak` time, and fails as soon as one check fails.
     fn soak(&mut self) -> Result<(), String> {
         let end = self.site.now() + self.step.manner.soak;
         while self.site.now() < end {

@@ -1,4 +1,6 @@
-//! A host's data about a member.
+//! The data that an agent keeps about each member of a service on its host: the releases that the member runs with, its
+//! record, and the verdict of its health checks. The server also uses these types to pack the rendered files for the
+//! hosts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,32 +19,36 @@ pub const FORMAT: u32 = 1;
 /// Number of consecutive failed checks after which a running member is unhealthy.
 const FAILURES: u32 = 2;
 
-/// The same for one that has passed no check since its start.
+/// The number of consecutive failed checks after which a member is unhealthy, if it has passed no check since its
+/// start.
 const FAILURES_AT_START: u32 = 12;
 
-/// Limits of the time between two checks.
+/// The shortest time between two regular health checks.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
+
+/// The longest time between two regular health checks.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// All that a member runs with.
+/// Everything that a member runs with: its rendered files, its software and its secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Release {
-    /// A hash of the rendered files and of the other fields but `settings_version`.
+    /// A hash of the rendered files, the stack, the package, the path of the env file, and `role`. It does not cover
+    /// `settings_version` or the content of the secrets.
     pub fingerprint: Digest,
     /// Number of the settings version.
     pub settings_version: u32,
-    /// The stack's artifact.
+    /// The artifact (a file stored at the server) with the stack's folder.
     pub stack: Digest,
     /// The stack's version.
     pub stack_version: String,
-    /// The package.
+    /// The artifact with the software, if the service has a package.
     pub package: Option<Digest>,
-    /// The file with secrets.
+    /// The path of the file with secrets on the host.
     pub env_file: Option<String>,
-    /// The user of the role.
+    /// The user that runs the role's scripts.
     pub user: Option<String>,
-    /// The role, if the member's folder has the name of another.
+    /// The member's role, if its folder is named after another role, as after a promotion.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
     /// The optional scripts of the role.
@@ -51,47 +57,50 @@ pub struct Release {
     /// Time limit for `check.sh`.
     #[serde(default, with = "duration::option", skip_serializing_if = "Option::is_none")]
     pub check_timeout: Option<Duration>,
-    /// Number of the member, in a stack of format 2.
+    /// The member's id within its service. Only stacks of format 2 set it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) id: Option<u32>,
-    /// In such a stack: a hash of all that the files depend on, but the other members and this one's role.
+    /// A hash of everything that the files depend on, except the other members and this member's role. Releases with
+    /// the same basis can replace each other without a restart. Only stacks of format 2 set it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) basis: Option<Digest>,
-    /// On the host: the name of its copy of the secrets.
+    /// The name of the host's copy of the secrets for this release. The host sets it, not the server.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secrets: Option<String>,
 }
 
-/// The files of all members: the content of a deployment's artifact.
+/// The rendered files of all members of a service. The server stores a bundle as one artifact, which the hosts
+/// download.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Bundle {
-    /// [`FORMAT`].
+    /// The format version, [`FORMAT`].
     pub format: u32,
     /// The members, ordered by id.
     pub members: Vec<Rendered>,
 }
 
-/// The files of one member.
+/// The rendered files of one member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Rendered {
-    /// The host.
+    /// The name of the member's host.
     pub host: String,
-    /// The role in which it joined, which names its folder.
+    /// The role in which the member joined, which is also the name of its folder.
     pub role: String,
-    /// All else that it runs with.
+    /// The rest of what the member runs with.
     pub release: Release,
-    /// Content by relative path.
+    /// The content of each file, by its relative path.
     pub files: BTreeMap<String, String>,
 }
 
-/// A member on its host. A running process always runs `current`, or has reloaded it.
+/// The saved state of a member on its host. If the member's process is running, it was started with `current` or has
+/// reloaded it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Record {
-    /// [`FORMAT`].
+    /// The format version, [`FORMAT`].
     pub format: u32,
     /// The release that was prepared last, with the artifact that it came from.
     pub prepared: Option<(Digest, Release)>,
@@ -109,21 +118,21 @@ pub struct Record {
     pub has_data: bool,
     /// The last change that has begun.
     pub change: Option<Change>,
-    /// The last operation that was rolled back. A late step of it must change nothing.
+    /// The last operation that was rolled back. A step of that operation which arrives late must change nothing.
     pub undone: Option<Ticket>,
-    /// The release with which the process was started, if it has reloaded another.
+    /// The release with which the process was started, if it has since reloaded another release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) launched: Option<Release>,
-    /// The last operation in which its checks timed out.
+    /// The last operation in which the member's health checks timed out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) slow: Option<Ticket>,
-    /// True while it may accept other secrets than its own.
+    /// True while the member may accept other secrets besides its own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_rotating: bool,
-    /// The number of the member as which it has passed `join.sh`.
+    /// The id under which the member has passed `join.sh`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) joined: Option<u32>,
-    /// A promotion that may have changed its role. Only an operation may start it then.
+    /// A promotion that may have changed the member's role. While this is set, only an operation may start the member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) hold: Option<Hold>,
 }
@@ -131,19 +140,21 @@ pub struct Record {
 /// A member's part in a promotion that is under way.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Hold {
+    /// The ticket that identifies the promotion's operation.
     pub(super) ticket: Ticket,
+    /// True if the member passed a health check when the hold began.
     pub(super) was_healthy: bool,
 }
 
-/// The way back from a change.
+/// A change of release that has begun on a member, with what is needed to roll it back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Change {
-    /// Ticket of the operation.
+    /// The ticket that identifies the operation.
     pub ticket: Ticket,
-    /// The release before it.
+    /// The release before the change, or `None` if the member had never started.
     pub from: Option<Release>,
-    /// True if that was healthy. Then it has to be after a rollback.
+    /// True if the member was healthy before the change. If so, a rollback must make it healthy again.
     pub was_healthy: bool,
     /// True once the new release has stayed healthy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -154,16 +165,18 @@ pub struct Change {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Verdict {
-    /// The start that it is about.
+    /// The value of `Record::starts` at the time of the checks. A verdict about an earlier start does not count.
     start: u64,
     /// True until a check has passed, or the member counts as unhealthy.
     is_starting: bool,
+    /// The number of consecutive failed checks.
     failures: u32,
+    /// The first line of a check that passed, or the reason why the member is unhealthy.
     detail: String,
 }
 
 impl Rendered {
-    /// Returns the files of a member. `hash` is SHA-256.
+    /// Combines a member's rendered files with the release that describes them. `hash` must compute SHA-256.
     #[must_use]
     pub fn new(
         (host, role): (&str, &str),
@@ -173,7 +186,8 @@ impl Rendered {
     ) -> Self {
         let (recipe, manifest) = (&version.recipe, &version.recipe.stack.manifest);
         let own = manifest.role(role).ok();
-        // The stack's artifact covers its version and the user.
+
+        // The stack's version and the role's user need not be hashed, because the stack's artifact contains them.
         let inputs = serde_json::json!([recipe.stack.artifact, recipe.package, recipe.env_file, files]);
         let release = Release {
             fingerprint: hash(inputs.to_string().as_bytes()),
@@ -190,10 +204,12 @@ impl Rendered {
             basis: None,
             secrets: None,
         };
+
         Self { host: host.to_owned(), role: role.to_owned(), release, files }
     }
 
-    /// Like [`new`](Self::new), for a member that may reload its files. `uses` is that variable of the templates.
+    /// Like [`new`](Self::new), but also sets the fields that a member needs to reload its files or to change its role.
+    /// `uses` is the value of the template variable `uses`.
     #[must_use]
     pub fn of(
         member: &Member,
@@ -204,15 +220,18 @@ impl Rendered {
     ) -> Self {
         let mut rendered = Self::new((&member.host, &member.role), version, files, &hash);
         let (release, recipe) = (&mut rendered.release, &version.recipe);
+
         if member.folder() != member.role {
             release.fingerprint = hash(format!("{} {}", release.fingerprint, member.role).as_bytes());
             (release.role, rendered.role) = (Some(member.role.clone()), member.folder().to_owned());
         }
+
         if recipe.stack.manifest.format >= Some(2) {
             let software = (&recipe.stack.artifact, &recipe.package, &recipe.env_file);
             let inputs = serde_json::json!([software, recipe.settings(), uses, member.address, member.offset]);
             (release.id, release.basis) = (Some(member.id), Some(hash(inputs.to_string().as_bytes())));
         }
+
         rendered
     }
 }
@@ -224,13 +243,13 @@ impl Release {
 }
 
 impl Record {
-    /// Returns the releases whose files must stay.
+    /// Returns the releases that are still in use, so the host must keep their files.
     pub fn releases(&self) -> impl Iterator<Item = &Release> {
         let from = self.change.iter().flat_map(|change| &change.from);
         self.prepared.iter().map(|(_, release)| release).chain(&self.current).chain(from).chain(&self.launched)
     }
 
-    /// Notes a release whose files are stored. `config` is the artifact that it came from.
+    /// Records that the files of `release` are stored on the host. `config` is the artifact that they came from.
     #[doc(hidden)]
     pub fn prepare(&mut self, config: &Digest, release: Release) {
         if let Some(current) = self.current.as_mut().filter(|current| current.fingerprint == release.fingerprint) {
@@ -239,7 +258,7 @@ impl Record {
         self.prepared = Some((config.clone(), release));
     }
 
-    /// Returns the member as the facts list it.
+    /// Returns the member's state in the form in which the agent reports it to the server.
     #[must_use]
     pub fn report(&self, service: &str, role: &str, verdict: &Verdict) -> Report {
         let (state, detail) = match verdict {
@@ -249,6 +268,7 @@ impl Record {
             Verdict { failures: FAILURES.., detail, .. } => (State::Unhealthy, detail.as_str()),
             Verdict { detail, .. } => (State::Healthy, detail.as_str()),
         };
+
         Report {
             settings_version: self.current.as_ref().map(|release| release.settings_version),
             fingerprint: self.current.as_ref().map(|release| release.fingerprint.to_string()).unwrap_or_default(),
@@ -258,7 +278,8 @@ impl Record {
 }
 
 impl Verdict {
-    /// Returns a verdict that needs no second check.
+    /// Returns the verdict for a result that counts at once: a failure makes the member unhealthy without a second
+    /// check.
     #[must_use]
     pub fn certain(record: &Record, health: &Result<String, String>) -> Self {
         let (Ok(detail) | Err(detail)) = health;
@@ -266,20 +287,24 @@ impl Verdict {
         Self { start: record.starts, is_starting: false, failures, detail: text::clean(detail, DETAIL_MAX) }
     }
 
-    /// Returns the time until the next check. One that passes takes a tenth of the time at most, up to a limit.
+    /// Returns the time until the next check, given that the last one took `check`. While checks pass, the pause is ten
+    /// times as long as a check, between `PAUSE_MIN` and `PAUSE_MAX`. After a failure it is `PAUSE_MIN`.
     #[must_use]
     pub fn pause_after(&self, check: Duration) -> Duration {
         if self.failures > 0 { PAUSE_MIN } else { (check * 10).clamp(PAUSE_MIN, PAUSE_MAX) }
     }
 
-    /// Returns the verdict after one more check. A healthy member may fail one, and a starting one some more.
+    /// Returns the verdict after one more check. A member becomes unhealthy only after `FAILURES` failed checks in a
+    /// row, or `FAILURES_AT_START` while it is starting.
     #[must_use]
     pub fn after(&self, record: &Record, health: &Result<String, String>) -> Self {
         let new = Self { start: record.starts, is_starting: true, ..Self::default() };
         let before = if self.start == record.starts { self } else { &new };
+
         if health.is_err() && before.failures + 1 < if before.is_starting { FAILURES_AT_START } else { FAILURES } {
             return Self { failures: before.failures + 1, ..before.clone() };
         }
+
         Self::certain(record, health)
     }
 }
@@ -295,9 +320,12 @@ mod tests {
             verdict = verdict.after(&record, &if passes { Ok("up".to_owned()) } else { Err("down".to_owned()) });
             record.report("zk", "server", &verdict).state
         };
+
         assert_eq!([false; 12].map(&mut check)[10..], [State::Unknown, State::Unhealthy]);
+
         let (healthy, unhealthy) = (State::Healthy, State::Unhealthy);
         assert_eq!([true, false, true, false, false].map(check), [healthy, healthy, healthy, healthy, unhealthy]);
+
         let slow = Duration::from_secs(10);
         assert_eq!([&verdict, &Verdict::default()].map(|it| it.pause_after(slow)), [PAUSE_MIN, PAUSE_MAX]);
     }

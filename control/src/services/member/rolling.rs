@@ -1,4 +1,8 @@
-//! Changing a member while its service runs, and taking that back.
+//! The steps that change one member while the rest of its service keeps running, and that roll such a change back. They
+//! run on the member's host.
+//!
+//! A change restarts the member with another *release*, which is a set of files, software and secrets. Before a member
+//! that may still be serving stops, the stack's `safe.sh` must confirm that the service can spare it.
 
 use std::time::Duration;
 
@@ -7,14 +11,17 @@ use crate::installer::Failure;
 use crate::model::step::service::{Pass, Verb};
 use crate::services::{Kind, Script};
 
-/// Number of failed checks after which a running member may stop without `safe.sh`. An election fails a few.
+/// The number of failed checks in a row after which a running member counts as unhealthy, and may stop without
+/// `safe.sh`. It is this high because a few checks fail during an election.
 const DOUBTS: u32 = 5;
 
-/// Number of checks that may time out before a member counts as slow.
+/// The number of timed-out checks after which a member counts as slow without further checks.
 const TIMEOUTS: u32 = 2;
 
+/// The time limit for `leader.sh`.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// A member's health, as a step judges it before stopping the member.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Health {
     Healthy,
@@ -24,27 +31,32 @@ pub(super) enum Health {
 }
 
 impl<S: Site> Member<'_, S> {
+    /// Judges the member's health with up to `DOUBTS` checks. One check that passes is enough to count as healthy.
     pub(super) fn health(&mut self) -> Health {
         let mut timeouts = 0;
         for doubt in 0..DOUBTS {
             if doubt > 0 {
                 self.site.sleep(INTERVAL);
             }
+
             if !self.is_running() {
                 return Health::Unhealthy;
             }
             if self.check().is_ok() {
                 return Health::Healthy;
             }
+
             timeouts += u32::from(self.site.has_timed_out());
             if timeouts == TIMEOUTS {
                 break;
             }
         }
+
         if timeouts > 0 { Health::Slow } else { Health::Unhealthy }
     }
 
-    /// Asks `leader.sh` of the running release, or else that of the next one.
+    /// Returns whether the member is running and `leader.sh` says that it leads. The script comes from the current
+    /// release, or from `next` if the current release lacks it.
     fn leads(&mut self, next: &Release) -> bool {
         let Some(current) = self.record.current.clone().filter(|_| self.is_running()) else { return false };
         let next = Release { secrets: current.secrets.clone(), ..next.clone() };
@@ -52,19 +64,23 @@ impl<S: Site> Member<'_, S> {
         release.is_some_and(|release| self.site.script(Script::Leader, &release, LEADER_TIMEOUT).is_ok())
     }
 
-    /// Lets the member accept the secrets before and after the operation.
+    /// Makes the member accept both its old secrets and the operation's new secrets, if they differ and the role has
+    /// `rotate.sh`.
     pub(super) fn rotate(&mut self) -> Result<(), String> {
         let (Ok(new), Some(current)) = (self.prepared(), self.record.current.clone()) else { return Ok(()) };
         let old = self.own_change().and_then(|change| change.from).unwrap_or_else(|| current.clone());
         if old.secrets == new.secrets || !new.has(Script::Rotate) {
             return Ok(());
         }
+
         self.save(|record| record.is_rotating = true)?;
         self.site.rotate(&Release { secrets: current.secrets, ..new.clone() }, Some([&old, &new]))?;
         self.site.say("accepts the old and the new secrets until all members have restarted");
         Ok(())
     }
 
+    /// Ends a rotation of secrets, so that the member accepts only its own. Does nothing while the member has yet to be
+    /// rolled back.
     pub(super) fn settle(&mut self) -> Result<(), String> {
         let (Ok(new), Some(current)) = (self.prepared(), self.record.current.clone()) else { return Ok(()) };
         let from = self.own_change().and_then(|change| change.from);
@@ -72,14 +88,17 @@ impl<S: Site> Member<'_, S> {
         if !self.record.is_rotating || owes || !new.has(Script::Rotate) {
             return Ok(());
         }
+
         self.site.rotate(&Release { secrets: current.secrets, ..new }, None)?;
         self.site.say("accepts only its own secrets");
         self.save(|record| record.is_rotating = false)
     }
 
-    /// Requires `safe.sh` to pass within `ready`.
+    /// Waits until `safe.sh` passes, for up to the operation's `ready` time. `next` is the release that the member is
+    /// about to get. With `--force`, it returns at once.
     pub(super) fn await_safety(&mut self, next: Option<&Release>) -> Result<(), String> {
         let Some(release) = self.record.current.clone().filter(|_| !self.step.manner.force) else { return Ok(()) };
+
         let (end, mut is_first) = (self.site.now() + self.step.manner.ready, true);
         while let Err(reason) = self.site.safe(&release, next.unwrap_or(&release)) {
             if self.site.now() >= end {
@@ -90,14 +109,16 @@ impl<S: Site> Member<'_, S> {
             }
             self.pause(INTERVAL)?;
         }
+
         Ok(())
     }
 
+    /// Returns whether the rollback of this step's operation has reached this member.
     fn is_undone(&self) -> bool {
         self.record.undone.as_ref() == Some(&self.step.ticket)
     }
 
-    /// Refuses a step that comes after its rollback.
+    /// Fails if the step arrives after its operation has been rolled back on this member.
     pub(super) fn check_not_undone(&self) -> Result<(), String> {
         if self.is_undone() {
             Err("this operation was rolled back here: nothing was changed".to_owned())
@@ -106,7 +127,10 @@ impl<S: Site> Member<'_, S> {
         }
     }
 
-    /// Returns the member's health, if it has to change in this step's pass.
+    /// Returns the member's health if it is its turn to change in this step, and `None` otherwise.
+    ///
+    /// An operation changes members in several passes: first the unhealthy members, then the slow ones, then those that
+    /// do not lead, and then the rest.
     fn turn(&mut self, release: &Release) -> Result<Option<Health>, String> {
         let ticket = Some(self.step.ticket.clone());
         Ok(match (self.step.verb, self.step.pass) {
@@ -114,6 +138,7 @@ impl<S: Site> Member<'_, S> {
             (_, Pass::Followers) if self.leads(release) => None,
             (Verb::Repair, _) => match self.health() {
                 Health::Healthy => None,
+                // Remember that the member is slow, so that it changes in the pass for slow members.
                 Health::Slow => self.save(|record| record.slow = ticket).map(|()| None)?,
                 Health::Unhealthy => Some(Health::Unhealthy),
             },
@@ -121,9 +146,13 @@ impl<S: Site> Member<'_, S> {
         })
     }
 
+    /// Restarts the member with the prepared release if it is its turn, and waits until it has stayed healthy. If that
+    /// fails, the member rolls itself back.
     pub(super) fn change(&mut self) -> Result<(), String> {
         self.check_not_undone()?;
         let (release, is_repair) = (self.prepared()?, self.step.verb == Verb::Repair);
+
+        // An earlier pass of this operation has already changed the member.
         if self.own_change().is_some() {
             return Ok(());
         }
@@ -131,20 +160,25 @@ impl<S: Site> Member<'_, S> {
             (!is_repair && self.step.pass == Pass::All).then(|| self.site.say("unchanged"));
             return Ok(());
         }
+
         let Some(health) = self.turn(&release)? else { return Ok(()) };
         self.check_storage(&release)?;
         if health != Health::Unhealthy {
             self.await_safety(Some(&release))?;
         }
+
+        // This is the last check for a cancellation before the member stops.
         self.pause(Duration::ZERO)?;
         let (ticket, from) = (self.step.ticket.clone(), self.record.current.clone());
         let change = Change { ticket, from, was_healthy: health == Health::Healthy, has_passed: false };
         self.save(|record| record.change = Some(change.clone()))?;
+
         let changed = self.switch(&release).and_then(|()| self.await_health()).and_then(|()| self.soak());
         let passed = Some(Change { has_passed: true, ..change });
         let changed = changed.and_then(|()| self.save(|record| record.change = passed));
+
         changed.inspect_err(|reason| {
-            // The server's rollback follows, but the server may be down.
+            // Roll back at once. The server will order a rollback too, but it may be down.
             if !self.site.is_cancelled() {
                 self.site.say(reason);
                 if let Err(Failure::Failed(error)) = self.undo() {
@@ -154,28 +188,41 @@ impl<S: Site> Member<'_, S> {
         })
     }
 
+    /// Requires a member that this operation has changed to be healthy. For any other member, it only refreshes the
+    /// verdict.
     pub(super) fn verify(&mut self) -> Result<(), String> {
         if self.own_change().is_some() {
             return self.await_health();
         }
-        // Its health is not this operation's doing, but its detail may have changed.
+
+        // This operation did not change the member, so a failed check is not its failure. The detail of a passing check
+        // may have changed, however.
         if let health @ Ok(_) = self.check() {
             self.conclude(&health);
         }
         Ok(())
     }
 
+    /// Rolls back this operation's change of the member. Returns `Failure::Later` if the service cannot spare the
+    /// member yet.
+    ///
+    /// Only `Verb::Undo`, the last pass, stops a member that may still be serving, and waits for the restored member to
+    /// become healthy.
     pub(super) fn undo(&mut self) -> Result<(), Failure> {
         let ticket = self.step.ticket.clone();
         self.save(|record| record.undone = Some(ticket))?;
+
         let is_last_pass = self.step.verb == Verb::Undo;
         if self.step.operation == Kind::Promote.name() {
             return Ok(if is_last_pass { self.release_hold() } else { Ok(()) }?);
         }
+
         let Some(Change { from, was_healthy, has_passed, .. }) = self.own_change() else {
             is_last_pass.then(|| self.site.say("this operation changed nothing here"));
             return Ok(());
         };
+
+        // Nothing needs to restart if the member is already running its former release.
         if !(from.as_ref().is_some_and(|from| self.has(from)) && self.is_running()) {
             let health = self.health();
             if health == Health::Healthy || health == Health::Slow && has_passed {
@@ -187,6 +234,7 @@ impl<S: Site> Member<'_, S> {
                     return Err(Failure::Later);
                 }
             }
+
             from.iter().try_for_each(|from| guard(self.site, &self.record, from, &self.step.service))?;
             self.site.say("rolling back");
             match &from {
@@ -194,6 +242,7 @@ impl<S: Site> Member<'_, S> {
                 None => self.stop()?,
             }
         }
+
         Ok(if was_healthy && is_last_pass { self.await_health() } else { Ok(()) }?)
     }
 }

@@ -1,31 +1,34 @@
-//! All IO of a member's steps.
+//! The trait behind which all IO of a member's steps happens. The agent implements it with real files and processes.
+//!
+//! A member is one role of a service on one host, its *storage* is its data folder, and a *release* is the set of files
+//! and software with which it runs.
 
 use std::time::Duration;
 
 use super::{Record, Release, Verdict};
 use crate::services::Script;
 
-/// A member's files and processes. Errors are one line for people, with the remedy if there is one.
+/// Access to a member's files and processes. Each error is one line for the user, with the remedy if there is one.
 pub trait Site {
-    /// Returns the time on a steady clock.
+    /// Returns the time on a monotonic clock.
     fn now(&self) -> Duration;
 
-    /// Waits.
+    /// Blocks for the given time.
     fn sleep(&mut self, time: Duration);
 
     /// Appends a line to the step's log.
     fn say(&mut self, line: &str);
 
-    /// Returns whether the step's order is cancelled.
+    /// Returns whether the server has cancelled the step.
     fn is_cancelled(&self) -> bool;
 
-    /// Replaces the record, atomically and durably.
+    /// Replaces the member's saved record, atomically and durably.
     ///
     /// # Errors
-    /// The old record stays.
+    /// The record could not be written. The old record stays in place.
     fn write(&mut self, record: &Record) -> Result<(), String>;
 
-    /// Saves a verdict for the facts.
+    /// Saves a verdict about the member's health, which the agent then reports to the server.
     fn conclude(&mut self, verdict: &Verdict);
 
     /// Returns whether the role has `init.sh`, and whether the storage is empty.
@@ -37,31 +40,31 @@ pub trait Site {
     /// Runs `init.sh`, and makes its work durable.
     ///
     /// # Errors
-    /// It failed.
+    /// The script failed.
     fn init(&mut self, release: &Release, limit: Duration) -> Result<(), String>;
 
     /// Starts `run.sh`.
     ///
     /// # Errors
-    /// It could not be started.
+    /// The script could not be started.
     fn start(&mut self, release: &Release) -> Result<(), String>;
 
-    /// Ends all processes of the member, if there are any. It stays stopped after a reboot.
+    /// Stops all processes of the member, if there are any. The member stays stopped after a reboot.
     ///
     /// # Errors
-    /// Some may still run.
+    /// Some processes may still be running.
     fn stop(&mut self) -> Result<(), String>;
 
-    /// Looks whether `run.sh` is running.
+    /// Checks that `run.sh` is running.
     ///
     /// # Errors
-    /// It is not.
+    /// The script is not running.
     fn process(&mut self) -> Result<(), String>;
 
-    /// Runs `check.sh`, and returns its first line.
+    /// Runs `check.sh`, and returns the first line of its output.
     ///
     /// # Errors
-    /// It failed.
+    /// The check failed.
     fn check(&mut self, release: &Release) -> Result<String, String>;
 
     /// Runs `safe.sh` of the running release, if the role has it. `next` is the release that would follow.
@@ -70,10 +73,10 @@ pub trait Site {
     /// The service cannot spare the member.
     fn safe(&mut self, release: &Release, next: &Release) -> Result<(), String>;
 
-    /// Looks whether the member may start again although its data was not compared with that of the others.
+    /// Checks that the member may start again although its data has not been compared with that of the other members.
     ///
     /// # Errors
-    /// Data would be erased.
+    /// The start would erase data.
     fn guard(&mut self, _release: &Release) -> Result<(), String> {
         Ok(())
     }
@@ -83,34 +86,35 @@ pub trait Site {
         false
     }
 
-    /// Runs an optional script that the release has, and returns its last line.
+    /// Runs an optional script that the release has, and returns the last line of its output.
     ///
     /// # Errors
-    /// It failed.
+    /// The script failed.
     fn script(&mut self, script: Script, _release: &Release, _limit: Duration) -> Result<String, String> {
         Err(format!("this host cannot run {}", script.file()))
     }
 
-    /// Runs `rotate.sh`. `secrets` are the releases with the old and the new ones, until the rotation ends.
+    /// Runs `rotate.sh`. To begin a rotation, `secrets` has the releases with the old and with the new secrets. `None`
+    /// ends the rotation.
     ///
     /// # Errors
-    /// It failed.
+    /// The script failed.
     fn rotate(&mut self, _release: &Release, _secrets: Option<[&Release; 2]>) -> Result<(), String> {
         Err("this host cannot run rotate.sh".to_owned())
     }
 
-    /// Makes a release the one with which the member restarts by itself.
+    /// Makes later automatic restarts of the member use this release, without restarting it now.
     ///
     /// # Errors
-    /// The old one may stay.
+    /// The change failed, so an automatic restart may still use the old release.
     fn adopt(&mut self, _release: &Release) -> Result<(), String> {
         Ok(())
     }
 
-    /// Moves the data of the stopped member to a place where it stays.
+    /// Moves the data of the stopped member into a folder in which it is kept.
     ///
     /// # Errors
-    /// Some may not have moved.
+    /// Some of the data may not have been moved.
     fn set_aside(&mut self) -> Result<(), String> {
         Err("this host cannot set data aside".to_owned())
     }

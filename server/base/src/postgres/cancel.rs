@@ -1,7 +1,7 @@
-//! The request that cancels a statement.
+//! Sends the request that cancels a running PostgreSQL statement, over a connection of its own.
 //!
-//! libpq waits for the server to close its connection. The driver closes first, upon which PgBouncer 1.18 drops the
-//! request or crashes.
+//! libpq waits for the server to close that connection. The driver (`tokio-postgres`) closes it first, which makes
+//! PgBouncer 1.18 drop the request or crash. So this module gives the driver a socket that waits like libpq.
 
 use std::io;
 use std::pin::Pin;
@@ -17,11 +17,13 @@ use super::tls::Connector;
 use super::url::Host;
 use crate::tls::Stream;
 
-/// A connection whose shutdown waits for the other end.
+/// A connection whose shutdown waits until the other end has closed it.
 struct Lingering(Box<dyn Stream>);
 
+/// Starts TLS on a `Lingering` connection, and makes the encrypted connection linger too.
 struct Tls(Connector);
 
+/// Asks the server at `host` to cancel the running statement of the connection that `token` belongs to.
 pub(super) async fn send(token: &CancelToken, host: &Host, connector: &Connector) -> io::Result<()> {
     let socket: Box<dyn Stream> = match host.address {
         Some(address) => Box::new(TcpStream::connect((address, host.port)).await?),
@@ -61,7 +63,7 @@ impl AsyncWrite for Lingering {
         Pin::new(&mut self.0).poll_flush(context)
     }
 
-    /// The request has no response, so a read ends with the connection.
+    /// Waits for the server to close the connection. The request has no response, so a read returns only then.
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.poll_read(context, &mut ReadBuf::new(&mut [0]))
     }

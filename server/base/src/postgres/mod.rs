@@ -1,7 +1,9 @@
-//! From the URL of a database to a connection with the right one of its servers.
+//! Connects to PostgreSQL from a URL, which may name several servers, and chooses the server that fits best. The
+//! control server and the smart home both use this module. *The driver* is the crate `tokio-postgres`.
 //!
-//! `url`, `security` and `role` give the parameters libpq's meaning. `session` is a connection to one address. `tls` is
-//! rustls as a transport for the driver. `verify` judges the server's certificate as libpq does.
+//! The modules `url`, `security` and `role` interpret the URL's parameters as libpq does. `session` has a connection to
+//! one address. `tls` makes rustls a transport for the driver, and `verify` checks the server's certificate by libpq's
+//! rules.
 
 mod cancel;
 mod role;
@@ -27,7 +29,7 @@ pub use role::Fit;
 pub use session::{Server, Session};
 use url::{Host, Url};
 
-/// Reason why PostgreSQL cannot be used.
+/// The reason why PostgreSQL cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Failure(String);
@@ -36,65 +38,74 @@ type Result<T> = std::result::Result<T, Failure>;
 
 impl From<tokio_postgres::Error> for Failure {
     fn from(error: tokio_postgres::Error) -> Self {
-        // The error alone says only what kind it is.
+        // The driver's error names only its kind, and the details are in its source.
         Self(error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {source}")))
     }
 }
 
-/// Time for TCP, TLS, the login and the first answer together, for each address, unless `connect_timeout` sets it.
+/// The time limit for TCP, TLS, the login and the first response together. It applies to each address, unless the URL
+/// sets `connect_timeout`.
 pub const HANDSHAKE: Duration = Duration::from_secs(10);
 
-/// Time after which the next server is tried beside one that has not answered.
+/// The time after which the next server is tried in parallel with a server that has not responded yet.
 const HEAD_START: Duration = Duration::from_millis(500);
 
-/// A database, and the ways to it.
+/// A database, and the servers at which it can be reached.
 pub struct Target {
     url: Url,
-    /// The last server that was found, which is tried first.
+    /// The server that the last successful search found. The next search tries it first.
     good: Mutex<Option<Host>>,
 }
 
 impl Target {
-    /// Reads a URL.
+    /// Parses the URL of a database, without connecting to it.
     pub fn parse(url: &str) -> Result<Self> {
         Ok(Self { url: Url::parse(url)?, good: Mutex::default() })
     }
 
-    /// Names the servers and the database, without the login.
+    /// Returns a text that names the servers and the database, without the login. It does not depend on the order of
+    /// the servers, or on the letter case of their host names.
     pub fn location(&self) -> String {
         let server = |Host { name, port, .. }: &Host| {
             format!("{}:{port}", if name.starts_with('/') { name.clone() } else { name.to_lowercase() })
         };
+
         let mut servers: Vec<_> = self.url.hosts.iter().map(server).collect();
         servers.sort();
         format!("{}/{}", servers.join(","), self.url.database())
     }
 
-    /// Connects. The connection runs as a task of the current runtime.
+    /// Connects to the server that fits best, and returns the driver's client. The connection runs as a task of the
+    /// current runtime.
     pub async fn connect(&self) -> Result<Client> {
         self.search().await.map(|(session, _)| session.into_client())
     }
 
-    /// Connects to the server that fits best.
+    /// Connects to the server that fits the URL's `target_session_attrs` best. Also returns how well it fits.
     pub async fn search(&self) -> Result<(Session, Fit)> {
         let good = self.good.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let mut hosts = self.url.hosts.clone();
         if self.url.is_shuffled {
             hosts.sort_by_cached_key(|_| SysRng.try_next_u32().ok());
         }
+        // Move the server of the last search to the front. The sort is stable, so the other servers keep their order.
         hosts.sort_by_key(|host| good.as_ref().is_none_or(|good| (&good.name, good.port) != (&host.name, host.port)));
+
         let attempt = |host: Host| (Server(host.clone()).to_string(), self.search_host(host, good.as_ref()));
         let (session, fit) = race(hosts.into_iter().map(attempt).collect()).await?;
+
         *self.good.lock().unwrap_or_else(PoisonError::into_inner) = Some(session.server().0.clone());
         Ok((session, fit))
     }
 
-    /// Connects to a server that was found before. The inner error says why the URL no longer allows it.
+    /// Connects to a server that an earlier search has found. The outer error means that the connection failed. The
+    /// inner error says why the URL no longer allows this server in its present role.
     pub async fn open(&self, server: &Server) -> Result<(Session, Result<Fit>)> {
         let handshake = timeout(self.url.connect_timeout, Session::open(&self.url, server)).await;
         handshake.map_err(|_| self.silence("its host and port, and that a pooler has free sessions"))?
     }
 
+    /// Resolves the name of one host, and connects to the address that fits best. The address of `good` is tried first.
     async fn search_host(&self, host: Host, good: Option<&Host>) -> Result<(Session, Fit)> {
         let mut addresses = vec![host.address];
         if host.address.is_none() && !host.is_socket() {
@@ -104,6 +115,7 @@ impl Target {
             addresses = found.map(|address| Some(address.ip())).collect();
         }
         addresses.sort_by_key(|&address| good.is_none_or(|good| good.address != address));
+
         let attempt = |address: Option<std::net::IpAddr>| {
             let server = Server(Host { address, ..host.clone() });
             let open = async move { self.open(&server).await.and_then(|(session, fit)| Ok((session, fit?))) };
@@ -112,19 +124,25 @@ impl Target {
         race(addresses.into_iter().map(attempt).collect()).await
     }
 
+    /// Returns the error for a timeout. `suspects` tells the user what to check.
     fn silence(&self, suspects: &str) -> Failure {
         Failure(format!("no answer within {} s: check {suspects}", self.url.connect_timeout.as_secs()))
     }
 }
 
-/// Starts named attempts in turn, and returns the first with the best fit. A fallback waits for all others.
+/// Runs connection attempts, and returns the first result with `Fit::Best`. Each attempt has a name for error messages.
+///
+/// The next attempt starts when one ends, or after `HEAD_START`. A result with `Fit::Fallback` is returned only after
+/// all other attempts have ended.
 async fn race<T>(attempts: Vec<(String, impl Future<Output = Result<(T, Fit)>>)>) -> Result<(T, Fit)> {
     let (is_alone, mut waiting) = (attempts.len() == 1, attempts.into_iter());
     let (mut running, mut fallback, mut reasons) = (FuturesUnordered::new(), None, Vec::new());
+
     loop {
         if let Some((name, attempt)) = waiting.next() {
             running.push(async move { (name, attempt.await) });
         }
+
         match timeout(HEAD_START, running.next()).await {
             Ok(Some((_, Ok(found @ (_, Fit::Best))))) => return Ok(found),
             Ok(Some((_, Ok(found)))) => fallback = fallback.or(Some(found)),
@@ -168,6 +186,7 @@ mod tests {
             _ => Err(Failure("refused".to_owned())),
         };
         let among = |names: &[&'static str]| race(names.iter().map(|&name| (name.to_owned(), attempt(name))).collect());
+
         assert_eq!(among(&["silent", "standby", "a", "primary"]).await.unwrap().0, "primary");
         assert_eq!(among(&["standby", "a"]).await.unwrap().0, "standby");
         assert_eq!(among(&["a", "b"]).await.unwrap_err().0, "a: refused; b: refused");

@@ -1,4 +1,5 @@
-//! The choice among servers by `target_session_attrs`.
+//! Ranks the PostgreSQL servers of a URL by their role, such as primary or standby, as the URL's parameter
+//! `target_session_attrs` asks.
 
 /// Values of `target_session_attrs`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -14,9 +15,9 @@ pub(super) enum Wanted {
 /// The rank of a server that a URL allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fit {
-    /// It serves only while there is no better one.
+    /// The server is used only while no better server is available.
     Fallback,
-    /// No other would be preferred.
+    /// No other server would be preferred to this one.
     Best,
 }
 
@@ -30,7 +31,9 @@ impl Wanted {
         ("prefer-standby", Self::PreferStandby),
     ];
 
-    /// Unlike in libpq, `any` prefers a server that takes writes, since all of our programs write.
+    /// Ranks a server, or returns a description of the state that excludes it.
+    ///
+    /// Unlike in libpq, `any` prefers a server that accepts writes, because all of Hearsay's programs write.
     pub(super) fn judge(self, is_standby: bool, is_read_only: bool) -> Result<Fit, &'static str> {
         match self {
             Self::Primary | Self::ReadWrite if is_standby => Err("a standby"),

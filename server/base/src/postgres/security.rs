@@ -1,4 +1,5 @@
-//! The parameters of a URL for TLS, with libpq's meaning.
+//! Reads the TLS parameters of a PostgreSQL URL, such as `sslmode` and `sslrootcert`, with the meaning that they have
+//! in libpq, and builds a TLS connector from them.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use super::verify::Verifier;
 use super::{Failure, Result};
 use crate::certificate::provider;
 
-/// Value of `sslrootcert` for the system's authorities.
+/// The value of `sslrootcert` that selects the system's certificate authorities.
 const SYSTEM: &str = "system";
 
 /// Values of `sslmode`.
@@ -36,10 +37,13 @@ const MODES: [(&str, Mode); 6] = [
     ("verify-full", Mode::VerifyFull),
 ];
 
+/// The names of the TLS versions, each with its minor version.
 const VERSIONS: [(&str, u8); 4] = [("TLSv1", 0), ("TLSv1.1", 1), ("TLSv1.2", 2), ("TLSv1.3", 3)];
 
+/// The values of a parameter that is off or on.
 const SWITCH: [(&str, bool); 2] = [("0", false), ("1", true)];
 
+/// The TLS settings of a URL.
 #[derive(Clone)]
 pub(super) struct Security {
     pub(super) mode: Mode,
@@ -49,10 +53,12 @@ pub(super) struct Security {
     identity: Option<(String, String)>,
     /// The allowed minor versions of TLS 1.
     versions: std::ops::RangeInclusive<u8>,
+    /// True if the handshake sends the server's name (SNI), as `sslsni` asks.
     sends_name: bool,
 }
 
 impl Security {
+    /// Takes the TLS parameters out of `given`, and checks that they fit together.
     pub(super) fn read(given: &mut Parameters) -> Result<Self> {
         let roots = given.take("sslrootcert");
         let is_system = roots.as_deref() == Some(SYSTEM);
@@ -60,34 +66,40 @@ impl Security {
         if is_system && mode != Mode::VerifyFull {
             return Err(Failure("sslrootcert=system needs sslmode=verify-full".to_owned()));
         }
+
         let (certificate, key) = (given.take("sslcert"), given.take("sslkey"));
         if certificate.is_some() != key.is_some() {
             return Err(Failure("give both sslcert=FILE and sslkey=FILE, which may be the same file".to_owned()));
         }
-        // Servers no longer compress.
+
+        // This parameter is accepted and ignored, because PostgreSQL servers no longer compress.
         given.choose("sslcompression", &SWITCH)?;
         let oldest = given.choose("ssl_min_protocol_version", &VERSIONS)?.unwrap_or(2);
         let versions = oldest..=given.choose("ssl_max_protocol_version", &VERSIONS[2..])?.unwrap_or(3);
         let sends_name = given.choose("sslsni", &SWITCH)?.unwrap_or(true);
+
         Ok(Self { mode, roots, identity: certificate.zip(key), versions, sends_name })
     }
 
-    /// Reads the files anew, so that they can be renewed without a restart.
+    /// Builds the TLS connector. It reads the certificate files on each call, so that they can be renewed without a
+    /// restart.
     pub(super) fn connector(&self) -> Result<Connector> {
         let versions = [(2, &TLS12), (3, &TLS13)].into_iter().filter(|(minor, _)| self.versions.contains(minor));
         let versions: Vec<_> = versions.map(|(_, version)| version).collect();
         let config = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&versions);
         let config = config.map_err(|error| Failure(format!("cannot set up TLS: {error}")))?;
+
         let verifier = Arc::new(Verifier::new(self.authorities()?, self.mode == Mode::VerifyFull));
         let mut config = config.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
         if let Some((certificate, key)) = self.identity.as_ref().filter(|_| self.mode != Mode::Disable) {
             config.client_auth_cert_resolver = crate::tls::identity(certificate, key).map_err(Failure)?;
         }
+
         (config.alpn_protocols, config.enable_sni) = (vec![b"postgresql".to_vec()], self.sends_name);
         Ok(Connector::new(config))
     }
 
-    /// Without authorities, the certificate is not checked.
+    /// Loads the trusted certificate authorities. `None` means that the server's certificate is not checked.
     fn authorities(&self) -> Result<Option<Vec<CertificateDer<'static>>>> {
         let default = || Some(std::env::home_dir()?.join(".postgresql/root.crt")).filter(|file| file.exists());
         let file = match self.roots.as_deref() {
@@ -95,6 +107,7 @@ impl Security {
             Some(SYSTEM) => return Ok(Some(base::pem::system_authorities())),
             named => named.map(PathBuf::from).or_else(default),
         };
+
         if file.is_none() && self.mode >= Mode::VerifyCa {
             return Err(Failure("this sslmode needs an authority: add sslrootcert=FILE or sslrootcert=system".into()));
         }

@@ -1,4 +1,5 @@
-//! A connection to one address.
+//! Opens and closes a connection to one address of a PostgreSQL server, and asks the server whether it is a primary or
+//! a standby. *The driver* is the crate `tokio-postgres`.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -14,13 +15,15 @@ use super::tls::{Connector, Stream};
 use super::url::{Host, Url, find_password};
 use super::{Failure, HANDSHAKE, Result, cancel};
 
-/// Time for a connection to end by itself. The driver would wait for a silent server without limit.
+/// The time that a connection gets to end by itself. Without this limit, the driver would wait for a silent server for
+/// ever.
 const LINGER: Duration = Duration::from_millis(20);
 
-/// Time until a cancellation is repeated. One that arrives before its statement has no effect.
+/// The time after which a cancellation is repeated. It has to be repeated because a cancellation that arrives before
+/// its statement has no effect.
 const CANCEL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// One address of a host.
+/// One address of a host that the URL names.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Server(pub(super) Host);
 
@@ -31,20 +34,26 @@ impl fmt::Display for Server {
     }
 }
 
-/// A connection. Dropping it closes the socket, but only [`Self::close`] ends a statement at the server.
+/// A connection to one server. Dropping it closes the socket, but only [`Self::close`] stops a statement that is
+/// running at the server.
 pub struct Session {
     client: Client,
     server: Server,
+    /// The URL's `target_session_attrs`.
     wanted: Wanted,
     connector: Connector,
+    /// The time that it took to connect.
     handshake: Duration,
-    /// Dropping it ends the connection's task. Sending on it lets the task run on.
+    /// Dropping this sender stops the task that drives the connection. Sending on it lets that task outlive the
+    /// session.
     detach: oneshot::Sender<()>,
-    /// Closes when the connection's task ends, since that holds the only receiver.
+    /// A channel that closes when the connection's task ends, because that task holds the only receiver.
     running: watch::Sender<()>,
 }
 
 impl Session {
+    /// Connects to a server, and asks for its role. The inner result says how well the server fits the URL, or why the
+    /// URL excludes it.
     pub(super) async fn open(url: &Url, server: &Server) -> Result<(Self, Result<Fit>)> {
         let (start, mut security) = (Instant::now(), url.security.clone());
         if server.0.is_socket() {
@@ -52,6 +61,7 @@ impl Session {
         }
         let connector = security.connector()?;
         let (client, connection) = negotiate(configure(url, &server.0)?, security.mode, &connector).await?;
+
         let ((detach, detached), (running, receiver)) = (oneshot::channel(), watch::channel(()));
         tokio::spawn(async move {
             let mut connection = std::pin::pin!(connection);
@@ -61,23 +71,26 @@ impl Session {
             }
             drop(receiver);
         });
-        // A pooler accepts a login at once, and lets this first statement wait for a free session.
+
+        // This first statement is part of the handshake, because a connection pooler accepts a login at once, and only
+        // then lets the statement wait for a free session.
         let fit = judge(&client, url.wanted).await?;
         let (server, handshake) = (server.clone(), start.elapsed());
         Ok((Self { client, server, wanted: url.wanted, connector, handshake, detach, running }, fit))
     }
 
+    /// Returns the driver's client, and lets the connection run on without the session.
     pub(super) fn into_client(self) -> Client {
         let _ = self.detach.send(());
         self.client
     }
 
-    /// Returns the driver's handle.
+    /// Returns the driver's client.
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// Returns the other end.
+    /// Returns the server at the other end of the connection.
     pub fn server(&self) -> &Server {
         &self.server
     }
@@ -87,7 +100,8 @@ impl Session {
         self.handshake
     }
 
-    /// Asks the server for its role. Fails if the URL no longer allows it.
+    /// Asks the server for its present role, and returns how well that fits the URL. Fails if the URL no longer allows
+    /// the server.
     pub async fn fit(&self) -> Result<Fit> {
         judge(&self.client, self.wanted).await?
     }
@@ -97,11 +111,13 @@ impl Session {
         self.running.closed().await;
     }
 
-    /// Cancels any statement, and waits until the server has ended it. An open transaction is rolled back.
+    /// Closes the connection. It cancels a running statement, and waits until the server has stopped it. An open
+    /// transaction is rolled back.
     pub async fn close(self) {
         let token = self.client.cancel_token();
         // Without a client, the driver disconnects after the last response.
         drop(self.client);
+
         let mut wait = LINGER;
         while timeout(wait, self.running.closed()).await.is_err() {
             let _ = timeout(HANDSHAKE, cancel::send(&token, &self.server.0, &self.connector)).await;
@@ -110,6 +126,8 @@ impl Session {
     }
 }
 
+/// Asks a server whether it is a standby or read-only, and ranks it. The outer error means that the query failed, and
+/// the inner error that `wanted` excludes the server.
 async fn judge(client: &Client, wanted: Wanted) -> Result<Result<Fit>> {
     let ask = "SELECT pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('transaction_read_only')::bool";
     let messages = client.simple_query(ask).await?;
@@ -118,16 +136,19 @@ async fn judge(client: &Client, wanted: Wanted) -> Result<Result<Fit>> {
             .iter()
             .any(|it| matches!(it, SimpleQueryMessage::Row(row) if matches!(row.try_get(column), Ok(Some("t")))))
     });
+
     let refuse = |state| Failure(format!("it is {state}, which target_session_attrs excludes"));
     Ok(wanted.judge(is_standby, is_read_only).map_err(refuse))
 }
 
+/// Returns the driver's settings for one host. If the URL has no password, it is looked up in the URL's `passfile`.
 fn configure(url: &Url, host: &Host) -> Result<Config> {
     let mut config = url.config.clone();
     config.host(&host.name).port(host.port);
     if let Some(address) = host.address {
         config.hostaddr(address);
     }
+
     if let Some(file) = url.passfile.as_ref().filter(|_| config.get_password().is_none()) {
         let text = std::fs::read_to_string(file).map_err(|error| Failure(format!("passfile {file}: {error}")))?;
         let (port, user) = (host.port.to_string(), url.config.get_user().unwrap_or_default());
@@ -136,9 +157,12 @@ fn configure(url: &Url, host: &Host) -> Result<Config> {
             config.password(password);
         }
     }
+
     Ok(config)
 }
 
+/// Connects with or without TLS, as `sslmode` asks. With `allow` and `prefer`, a failed attempt may be repeated the
+/// other way, as in libpq.
 async fn negotiate(
     mut config: Config,
     mode: Mode,
@@ -153,6 +177,7 @@ async fn negotiate(
         Ok(connected) => return Ok(connected),
         Err(error) => error,
     };
+
     let (second, how) = match mode {
         Mode::Allow if error.as_db_error().is_some() => (SslMode::Require, "with"),
         Mode::Prefer if connector.was_used() => (SslMode::Disable, "without"),

@@ -1,4 +1,5 @@
-//! rustls as a transport for the driver. The crate tokio-postgres-rustls would bring a second version of const-oid.
+//! Adapts rustls as the TLS transport of the PostgreSQL driver, `tokio-postgres`. The crate `tokio-postgres-rustls`
+//! does the same, but would add a second version of `const-oid` to the dependencies.
 
 use std::convert::Infallible;
 use std::io;
@@ -19,10 +20,11 @@ use x509_cert::Certificate;
 use x509_cert::der::Decode as _;
 use x509_cert::der::oid::db::rfc5912 as oid;
 
-/// Begins TLS on the driver's sockets.
+/// Starts TLS on the driver's sockets.
 #[derive(Clone)]
 pub(super) struct Connector {
     connector: TlsConnector,
+    /// The server's name for the handshake. It is empty until `to` sets it.
     host: String,
     was_used: Arc<AtomicBool>,
 }
@@ -35,16 +37,19 @@ impl Connector {
         Self { connector: Arc::new(config).into(), host: String::new(), was_used: Arc::default() }
     }
 
+    /// Returns a copy of this connector for the server with the name `host`.
     pub(super) fn to(&self, host: &str) -> Self {
         Self { host: host.to_owned(), ..self.clone() }
     }
 
+    /// Performs the TLS handshake on a socket.
     pub(super) async fn encrypt<S: AsyncRead + AsyncWrite + Unpin>(
         self,
         socket: S,
     ) -> io::Result<client::TlsStream<S>> {
         let name = ServerName::try_from(self.host).map_err(io::Error::other)?;
         self.connector.connect(name, socket).await.map_err(|error| {
+            // The verifier's reasons are complete messages, so they are taken out of rustls's generic error.
             match error.get_ref().and_then(|inner| inner.downcast_ref()) {
                 Some(rustls::Error::General(reason)) => io::Error::other(reason.clone()),
                 _ => error,
@@ -80,7 +85,8 @@ impl TlsConnect<Socket> for Connector {
 }
 
 impl TlsStream for Stream {
-    /// Returns `tls-server-end-point` of RFC 5929, with which SCRAM ties the login to this connection.
+    /// Returns the channel binding `tls-server-end-point` of RFC 5929, with which SCRAM ties the login to this
+    /// connection. It is a hash of the server's certificate.
     fn channel_binding(&self) -> ChannelBinding {
         let hash = || {
             let der = self.0.get_ref().1.peer_certificates()?.first()?;
@@ -93,6 +99,7 @@ impl TlsStream for Stream {
                 _ => return None,
             })
         };
+
         hash().map_or_else(ChannelBinding::none, ChannelBinding::tls_server_end_point)
     }
 }

@@ -1,4 +1,5 @@
-//! The URL of a database, as libpq reads it.
+//! Parses the URL of a PostgreSQL database by the rules of libpq. Parameters that need no special handling are passed
+//! on to the driver, `tokio-postgres`.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -11,20 +12,21 @@ use super::role::Wanted;
 use super::security::Security;
 use super::{Failure, HANDSHAKE, Result};
 
-/// Parameters whose repeats add up.
+/// The parameters that take a list. If one of them is repeated, its values are appended to the list.
 const LISTS: [&str; 3] = ["host", "hostaddr", "port"];
 
-/// Parameters of libpq that cannot be honoured.
+/// The parameters of libpq that are not supported, and are therefore refused.
 const UNSUPPORTED: [&str; 6] = ["require_auth", "requirepeer", "service", "sslcrl", "sslcrldir", "sslpassword"];
 
-/// The folder of the socket in Debian and Red Hat.
+/// The default folder of the server's Unix socket, as in Debian and Red Hat.
 const SOCKETS: &str = "/var/run/postgresql";
 
-/// A server of a URL.
+/// One of the servers that a URL names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Host {
-    /// A name, an address, or the folder of a Unix socket.
+    /// A host name, an IP address, or the folder of a Unix socket.
     pub(super) name: String,
+    /// The IP address to connect to, once it is known from `hostaddr` or from resolving the name.
     pub(super) address: Option<IpAddr>,
     pub(super) port: u16,
 }
@@ -35,19 +37,24 @@ impl Host {
     }
 }
 
+/// A parsed URL of a database.
 pub(super) struct Url {
     pub(super) hosts: Vec<Host>,
     /// The settings that all hosts share.
     pub(super) config: Config,
     pub(super) security: Security,
+    /// The value of `target_session_attrs`.
     pub(super) wanted: Wanted,
-    /// Time for the handshake with one address.
+    /// The time limit for the handshake with one address.
     pub(super) connect_timeout: Duration,
+    /// True if the hosts are tried in random order, as `load_balance_hosts=random` asks.
     pub(super) is_shuffled: bool,
+    /// The path of a file with passwords, in the format of `.pgpass`.
     pub(super) passfile: Option<String>,
 }
 
-/// The parts of a URL, under the names that they have as parameters.
+/// The decoded parts of a URL, by the names that they have as parameters, such as `user` and `dbname`. Reading a
+/// parameter removes it, and the driver gets the rest.
 pub(super) struct Parameters(BTreeMap<String, Vec<u8>>);
 
 impl Url {
@@ -56,13 +63,17 @@ impl Url {
         if let Some(name) = UNSUPPORTED.into_iter().find(|name| given.take(name).is_some()) {
             return Err(Failure(format!("the parameter {name} is not supported: omit it")));
         }
+
+        // These two parameters are only validated, since none of the accepted values changes anything.
         given.choose("gssencmode", &[("disable", ()), ("prefer", ())])?;
         given.choose("client_encoding", &[("UTF8", ()), ("UTF-8", ()), ("auto", ())])?;
+
         let connect_timeout = match given.number("connect_timeout")? {
             None => HANDSHAKE,
             Some(0) => Duration::MAX,
             Some(seconds) => Duration::from_secs(seconds),
         };
+
         Ok(Self {
             hosts: given.hosts()?,
             security: Security::read(&mut given)?,
@@ -70,16 +81,19 @@ impl Url {
             connect_timeout,
             is_shuffled: given.choose("load_balance_hosts", &[("disable", false), ("random", true)])? == Some(true),
             passfile: given.take("passfile"),
+            // This field must come last, because it takes all parameters that are left.
             config: given.into_config()?,
         })
     }
 
+    /// Returns the name of the database, which defaults to the name of the user.
     pub(super) fn database(&self) -> &str {
         self.config.get_dbname().or(self.config.get_user()).unwrap_or_default()
     }
 }
 
 impl Parameters {
+    /// Splits a URL into its parameters. A parameter in the query takes precedence over the same part before the query.
     fn split(url: &str) -> Result<Self> {
         let rest = ["postgres://", "postgresql://"].into_iter().find_map(|scheme| url.strip_prefix(scheme));
         let rest = rest.ok_or_else(|| Failure("use a URL such as postgres://USER:PASSWORD@HOST/NAME".to_owned()))?;
@@ -87,14 +101,17 @@ impl Parameters {
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (servers, database) = rest.split_once('/').unwrap_or((rest, ""));
+
         if servers.contains('@') {
             return Err(Failure("write the login once, before the first host, and an `@` in it as %40".to_owned()));
         }
         if rest.contains("://") {
             return Err(Failure("write the scheme once: postgres://USER:PASSWORD@HOST,HOST/NAME".to_owned()));
         }
+
         let (hosts, ports): (Vec<_>, Vec<_>) = servers.split(',').map(split_port).unzip();
         let (hosts, ports) = (hosts.join(","), ports.join(","));
+
         let mut all = BTreeMap::<_, Vec<u8>>::new();
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
             let pair = parameter.split_once('=').filter(|(name, _)| is_name(name));
@@ -104,7 +121,9 @@ impl Parameters {
             let earlier = earlier.into_iter().flat_map(|list| list.into_iter().chain(*b","));
             all.insert(name.to_owned(), earlier.chain(percent_decode_str(value)).collect());
         }
-        // libpq would drop the hosts before the query, but released versions try them first.
+
+        // If the query has `host`, libpq would drop the hosts before the query. Released versions of Hearsay try those
+        // hosts first, so they are kept.
         if !hosts.is_empty() && all.contains_key("host") {
             for (name, first) in [("host", &hosts), ("port", &ports)] {
                 if let Some(list) = all.get_mut(name) {
@@ -112,19 +131,25 @@ impl Parameters {
                 }
             }
         }
+
         let parts = [("user", user), ("password", password), ("dbname", database), ("host", &hosts), ("port", &ports)];
         for (name, value) in parts {
             all.entry(name.to_owned()).or_insert_with(|| percent_decode_str(value).collect());
         }
-        // An unset variable must not turn the check of certificates off.
+
+        // An empty value counts as missing, except for `sslmode`, where it is an error. Otherwise an unset variable in
+        // `sslmode=$MODE` would turn off the check of certificates.
         all.retain(|name, value| !value.is_empty() || name == "sslmode");
         Ok(Self(all))
     }
 
+    /// Removes a parameter, and returns its value.
     pub(super) fn take(&mut self, name: &str) -> Option<String> {
         self.0.remove(name).map(|value| String::from_utf8_lossy(&value).into_owned())
     }
 
+    /// Removes a parameter whose value must be one of the words in `choices`, in any letter case. Returns the value
+    /// that belongs to the word, or `None` if the parameter is missing.
     pub(super) fn choose<T: Copy>(&mut self, name: &str, choices: &[(&str, T)]) -> Result<Option<T>> {
         let Some(given) = self.take(name) else { return Ok(None) };
         let chosen = choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(&given));
@@ -134,17 +159,19 @@ impl Parameters {
         })
     }
 
-    /// A negative number counts as 0.
+    /// Removes a parameter whose value must be a whole number, and returns the number. A negative number counts as 0.
     fn number(&mut self, name: &str) -> Result<Option<u64>> {
         let number = self.take(name).map(|text| text.trim().parse::<i32>()).transpose();
         let number = number.map_err(|_| Failure(format!("{name} must be a whole number, without a unit")))?;
         Ok(number.map(|number| number.try_into().unwrap_or(0)))
     }
 
+    /// Removes the parameters `host`, `hostaddr` and `port`, and combines their lists into servers.
     fn hosts(&mut self) -> Result<Vec<Host>> {
         let lists = LISTS.map(|name| self.take(name));
         let [names, addresses, ports] =
             lists.each_ref().map(|it| Vec::from_iter(it.iter().flat_map(|it| it.split(','))));
+
         let count = names.len().max(addresses.len()).max(1);
         if [names.len(), addresses.len()].iter().any(|it| ![0, count].contains(it)) {
             return Err(Failure("give one hostaddr for each host".to_owned()));
@@ -152,6 +179,7 @@ impl Parameters {
         if ![0, 1, count].contains(&ports.len()) {
             return Err(Failure("give one port for all hosts, or one for each".to_owned()));
         }
+
         let host = |index: usize| {
             let [name, address, port] =
                 [&names, &addresses, &ports].map(|list| list.get(index).or(list.first()).filter(|it| !it.is_empty()));
@@ -162,22 +190,26 @@ impl Parameters {
             let name = name.map(|&name| name.to_owned()).or_else(|| address.map(|address| address.to_string()));
             Ok(Host { name: name.unwrap_or_else(|| SOCKETS.to_owned()), address, port })
         };
+
         (0..count).map(host).collect()
     }
 
-    /// Leaves the remaining parameters to the driver, which refuses unknown ones.
+    /// Converts the remaining parameters into the driver's settings. The driver refuses unknown parameters.
     fn into_config(mut self) -> Result<Config> {
         let own =
             || format!("process {} on {}", std::process::id(), rustix::system::uname().nodename().to_string_lossy());
         let name = self.take("application_name").or(self.take("fallback_application_name")).unwrap_or_else(own);
-        // The driver has another unit for the first, and another name for the second.
+
+        // The driver has another unit for `tcp_user_timeout`, and calls `keepalives_count` `keepalives_retries`.
         let unacknowledged = Duration::from_millis(self.number("tcp_user_timeout")?.unwrap_or(10_000));
         let probes = self.number("keepalives_count")?.filter(|&count| count > 0).unwrap_or(3);
         let password = self.0.remove("password");
+
         let mut text = format!("keepalives_idle=10 keepalives_interval=5 keepalives_retries={probes}");
         for (name, value) in &self.0 {
             text += &format!(" {name}='{}'", String::from_utf8_lossy(value).replace('\\', r"\\").replace('\'', r"\'"));
         }
+
         let mut config: Config = text.parse()?;
         config.application_name(name).tcp_user_timeout(unacknowledged);
         if let Some(password) = password {
@@ -187,16 +219,19 @@ impl Parameters {
     }
 }
 
+/// Returns whether a text could be the name of a parameter.
 fn is_name(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'_')
 }
 
-/// Tells an `@` in a parameter from one after a password, which may have a slash or a question mark.
+/// Returns whether the text before the URL's first `@` already contains a query, so that the `@` belongs to a parameter
+/// and does not end a login. A password may also have a slash or a question mark, so a query must look like `/…?NAME=`.
 fn has_query(text: &str) -> bool {
     let query = text.split_once('/').and_then(|(_, path)| path.split_once('?'));
     query.and_then(|(_, query)| query.split_once('=')).is_some_and(|(name, _)| is_name(name))
 }
 
+/// Splits `HOST:PORT` or `[ADDRESS]:PORT` into the host and the port. A missing port is an empty string.
 fn split_port(server: &str) -> (&str, &str) {
     match server.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         Some((address, port)) => (address, port.strip_prefix(':').unwrap_or(port)),
@@ -204,7 +239,8 @@ fn split_port(server: &str) -> (&str, &str) {
     }
 }
 
-/// Returns the first password in the text of a `passfile` that is for a host, a port, a database and a user.
+/// Returns the password from the first matching line in the text of a `passfile`. `wanted` has the host, the port, the
+/// database and the user, in this order.
 pub(super) fn find_password(text: &str, wanted: [&str; 4]) -> Option<String> {
     text.lines().find_map(|line| {
         let (mut fields, mut characters) = (vec![String::new()], line.chars());
@@ -215,6 +251,7 @@ pub(super) fn find_password(text: &str, wanted: [&str; 4]) -> Option<String> {
                 other => fields.last_mut()?.push(other),
             }
         }
+
         let matches = fields.iter().zip(wanted).all(|(field, wanted)| field == "*" || field == wanted);
         fields.into_iter().nth(4).filter(|_| matches)
     })

@@ -1,7 +1,8 @@
-//! The check of a database's certificate, by libpq's rules.
+//! Verifies the TLS certificate of a PostgreSQL server by libpq's rules.
 //!
-//! They are wider than those of the web, and the recipes in PostgreSQL's manual need that: they make certificates of
-//! X.509 version 1, certificates that are their own authority, and certificates with only a common name.
+//! These rules accept more than those of the web. The recipes in PostgreSQL's manual depend on that, because they
+//! create certificates of X.509 version 1, certificates that are their own authority, and certificates with only a
+//! common name.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -22,11 +23,12 @@ use x509_cert::{Certificate, Version};
 
 use crate::certificate::provider;
 
-/// Judges the certificate of a database.
+/// A verifier for the certificate of a PostgreSQL server.
 #[derive(Debug)]
 pub(super) struct Verifier {
-    /// Without authorities every certificate is accepted.
+    /// The trusted certificate authorities. With `None`, every certificate is accepted.
     authorities: Option<Vec<CertificateDer<'static>>>,
+    /// True if the certificate must also be valid for the host's name, as with `sslmode=verify-full`.
     checks_name: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -36,13 +38,14 @@ impl Verifier {
         Self { authorities, checks_name, algorithms: provider().signature_verification_algorithms }
     }
 
-    /// Returns true if an authority has signed a certificate itself.
+    /// Returns whether `authority` has signed `certificate` directly, without an intermediate certificate.
     fn has_signed(&self, authority: &Certificate, certificate: &Certificate) -> bool {
         let (issuer, signed) = (authority.tbs_certificate(), certificate.tbs_certificate());
         let key = issuer.subject_public_key_info();
         let is = |known: &[u8], named: &AlgorithmIdentifierOwned| {
             named.to_der().is_ok_and(|named| AnyRef::from_der(&named).is_ok_and(|named| named.value() == known))
         };
+
         let Ok(message) = signed.to_der() else { return false };
         let (public, signature) = (key.subject_public_key.raw_bytes(), certificate.signature().raw_bytes());
         issuer.subject() == signed.issuer()
@@ -64,19 +67,23 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let Some(authorities) = &self.authorities else { return Ok(ServerCertVerified::assertion()) };
+
         let refuse = |problem: String| Err(Error::General(format!("its certificate {problem}")));
         let own = match Certificate::from_der(der) {
             Ok(own) => own,
             Err(error) => return refuse(format!("cannot be read: {error}")),
         };
+
         if !is_valid(&own, now) {
             let (from, to) = (own.tbs_certificate().validity().not_before, own.tbs_certificate().validity().not_after);
             return refuse(format!("is valid only from {from} to {to}"));
         }
+
         let issuer = own.tbs_certificate().issuer();
         if authorities.iter().any(|authority| authority == der) {
-            // It is trusted as it is.
+            // The certificate is itself one of the authorities, so it is trusted as it is.
         } else if own.tbs_certificate().version() == Version::V1 {
+            // rustls cannot read X.509 version 1, so the signature is checked here.
             let mut authorities = authorities.iter().filter_map(|authority| Certificate::from_der(authority).ok());
             if !authorities.any(|authority| is_valid(&authority, now) && self.has_signed(&authority, &own)) {
                 return refuse(format!("is not from an authority in sslrootcert: add its issuer, {issuer}"));
@@ -91,12 +98,14 @@ impl ServerCertVerifier for Verifier {
                 return refuse(format!("is not from an authority in sslrootcert, but from {issuer} ({error})"));
             }
         }
+
         let host = name.to_str();
         let names = names(&own, &host);
         if self.checks_name && !names.iter().any(|name| matches(name, &host)) {
             let names = Vec::from_iter(names).join(", ");
             return refuse(format!("is not for {host}, but for {names:?}: use such a host, or sslmode=verify-ca"));
         }
+
         Ok(ServerCertVerified::assertion())
     }
 
@@ -115,6 +124,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        // Pass only the public key if possible, because rustls cannot read a certificate of X.509 version 1.
         match Certificate::from_der(certificate).and_then(|it| it.tbs_certificate().subject_public_key_info().to_der())
         {
             Ok(key) => verify_tls13_signature_with_raw_key(message, &key.into(), signature, &self.algorithms),
@@ -127,16 +137,19 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
+/// Returns whether `now` is within the certificate's period of validity.
 fn is_valid(certificate: &Certificate, now: UnixTime) -> bool {
     let validity = certificate.tbs_certificate().validity();
     let [from, to] = [validity.not_before, validity.not_after].map(|time| time.to_unix_duration().as_secs());
     (from..=to).contains(&now.as_secs())
 }
 
-/// Returns the names that count for a host: the alternative ones, and the common name if none of them is of its kind.
+/// Returns the names in a certificate against which `host` is matched. These are the subject alternative names, and
+/// also the common name if no alternative name is of the same kind as `host` (DNS name or IP address).
 fn names(certificate: &Certificate, host: &str) -> BTreeSet<String> {
     let signed = certificate.tbs_certificate();
     let Ok(alternatives) = signed.get_extension::<SubjectAltName>() else { return BTreeSet::new() };
+
     let (mut dns, mut ips) = (Vec::new(), Vec::new());
     for name in alternatives.into_iter().flat_map(|(_, names)| names.0) {
         match name {
@@ -149,6 +162,7 @@ fn names(certificate: &Certificate, host: &str) -> BTreeSet<String> {
             _ => {}
         }
     }
+
     let of_its_kind = if host.parse::<IpAddr>().is_ok() { &ips } else { &dns };
     if of_its_kind.is_empty() {
         dns.extend(signed.subject().common_name().ok().flatten().map(|name| name.value().into_owned()));
@@ -156,7 +170,7 @@ fn names(certificate: &Certificate, host: &str) -> BTreeSet<String> {
     dns.into_iter().chain(ips).collect()
 }
 
-/// An asterisk stands for the first label.
+/// Returns whether a name in a certificate matches the host. A leading `*` stands for exactly one label.
 fn matches(name: &str, host: &str) -> bool {
     match (name.strip_prefix("*."), host.split_once('.')) {
         (Some(domain), Some((_, rest))) => domain.eq_ignore_ascii_case(rest),
@@ -191,6 +205,7 @@ mod tests {
     fn names_are_matched_as_by_libpq() {
         let (root, issuer) = authority();
         let verifier = Verifier::new(Some(vec![root]), true);
+
         for (names, host, expected) in [
             (&["db.example.org"][..], "DB.example.org", true),
             (&["db.example.org"], "common", false),
@@ -211,9 +226,11 @@ mod tests {
         let ((root, issuer), (other, _)) = (authority(), authority());
         let (valid, expired) = (issue(&issuer, &["db"], 3000), issue(&issuer, &["db"], 2020));
         let [right, wrong] = [&root, &other].map(|root| Verifier::new(Some(vec![root.clone()]), false));
+
         assert!(accepts(&right, &valid, "any") && accepts(&right, &root, "any"));
         assert!(!accepts(&right, &expired, "db") && !accepts(&wrong, &valid, "db"));
         assert!(accepts(&Verifier::new(None, false), &expired, "any"));
+
         let [root, other, valid] = [root, other, valid].map(|der| Certificate::from_der(&der).unwrap());
         assert!(right.has_signed(&root, &valid) && !right.has_signed(&other, &valid));
     }

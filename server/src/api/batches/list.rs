@@ -1,4 +1,8 @@
-//! Saves the items of a new batch. A long list takes many short transactions, and is never in memory as a whole.
+//! Saves the items of a new batch in the database, for `POST /api/batches`. A batch runs one command once for each
+//! item.
+//!
+//! The items are saved in chunks. A long list takes many short transactions, and a list from a file is never in memory
+//! as a whole.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _};
@@ -15,44 +19,50 @@ use crate::files::{blocking, disk_problem};
 use crate::secret;
 use crate::store::batches::{CHUNK, Chunk};
 
-/// Bytes of items from which on a chunk is full.
+/// The total size of its items, in bytes, at which a chunk is full.
 const CHUNK_BYTES: usize = 32 << 10;
 
-/// Most chunks of one transaction.
+/// The largest number of chunks in one transaction.
 const CHUNKS_MAX: usize = 16;
 
-/// Longest line with an item: with a byte order mark, CR and LF.
+/// The length of the longest valid line: the longest item with a byte order mark, CR and LF.
 const LINE_MAX: usize = ITEM_BYTES_MAX + 5;
 
-/// The items of a file.
+/// An iterator over the items in a file, which has one item on each line that is not blank.
 struct Lines {
     file: BufReader<File>,
+    /// The number of lines read so far.
     line: usize,
+    /// The number of items read so far.
     count: usize,
 }
 
-/// Returns the name and the length of the list.
+/// Saves the items that a request contains. Returns the name of the list in the database, and the number of items.
 pub(super) async fn save_items(app: &App, items: Vec<String>) -> Result<(String, u32), Problem> {
     let name = secret::hash(&serde_json::to_string(&items).unwrap_or_default());
     save(app, format!("items {name}"), items.into_iter().map(Ok)).await
 }
 
-/// Like [`save_items`], for the lines of an artifact.
+/// Like [`save_items`], but takes the items from the lines of an artifact, which is a file that the account has
+/// uploaded.
 pub(super) async fn save_artifact(
     app: &Arc<App>,
     account: &Account,
     sha256: &Digest,
 ) -> Result<(String, u32), Problem> {
     app.check_artifact(account, sha256, "artifact").await?;
+
     let path = app.artifacts.path(sha256);
     let opened = blocking(move || File::open(path).and_then(|file| Ok((file.metadata()?.len(), file)))).await;
     let (size, file) = opened.map_err(|error| disk_problem(&error))?;
     if size > LIST_BYTES_MAX as u64 {
         return Err(invalid(format!("the list has more than {} MiB: split the batch", LIST_BYTES_MAX >> 20)));
     }
+
     save(app, format!("lines {sha256}"), Lines { file: BufReader::new(file), line: 0, count: 0 }).await
 }
 
+/// Saves the items under the name `list`, one transaction after another. Returns that name and the number of items.
 async fn save<I>(app: &App, list: String, mut items: I) -> Result<(String, u32), Problem>
 where
     I: Iterator<Item = Result<String, Problem>> + Send + 'static,
@@ -64,15 +74,18 @@ where
         let chunks;
         (chunks, items) = read.map_err(|error| disk_problem(&error))?;
         let chunks = chunks?;
+
         let Some(last) = chunks.last() else { break };
         count = last.start + last.items.len() as u32;
         app.ask(|reply| Message::Batch(batches::Message::List(chunks), reply)).await?;
     }
+
     batch::check_count("the list", count as usize).map_err(invalid)?;
     Ok((list, count))
 }
 
-/// Takes the items for one transaction. The first one has the number `start`.
+/// Takes the items for one transaction from the iterator. The first item gets the number `start`. The result is empty
+/// if no items are left.
 fn next_chunks(
     items: &mut impl Iterator<Item = Result<String, Problem>>,
     list: &str,
@@ -88,6 +101,7 @@ fn next_chunks(
             (start, bytes) = (start + 1, bytes + item.len());
             chunk.items.push(item);
         }
+
         if chunk.items.is_empty() {
             break;
         }
@@ -97,6 +111,7 @@ fn next_chunks(
 }
 
 impl Lines {
+    /// Reads and validates the next item. Returns `None` at the end of the file.
     fn read(&mut self) -> Result<Option<String>, Problem> {
         loop {
             let mut bytes = Vec::new();
@@ -104,11 +119,13 @@ impl Lines {
             if read.map_err(|error| disk_problem(&error))? == 0 {
                 return Ok(None);
             }
+
             self.line += 1;
             let at_line = |detail: &str| invalid(format!("line {} of the list: {detail}", self.line));
             if bytes.len() > LINE_MAX {
                 return Err(at_line(&format!("the item has more than {ITEM_BYTES_MAX} bytes")));
             }
+
             let text = str::from_utf8(&bytes).map_err(|_| at_line("this is not UTF-8: save it as such"))?;
             if let Some(item) = batch::item_of_line(text) {
                 batch::check_item(item).map_err(|detail| at_line(&detail))?;

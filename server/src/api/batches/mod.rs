@@ -1,4 +1,6 @@
-//! Batches. `list` saves their items, and `output` reads what those printed.
+//! The API routes for batches. A batch runs one command once for each of many items, on whichever host has room.
+//!
+//! The module `list` saves the items of a new batch, and `output` reads what their commands printed.
 
 mod list;
 mod output;
@@ -29,7 +31,7 @@ use crate::secret;
 use crate::store::batches::ItemFilter;
 use crate::store::readers::Lane;
 
-/// Most batches of one response. Each has all its hosts.
+/// The largest number of batches in one response. It is low because each batch lists all its hosts.
 const LIST_MAX: u64 = 100;
 
 /// A batch as the API shows it.
@@ -51,13 +53,16 @@ struct View {
     #[serde(with = "control::model::duration")]
     timeout: Duration,
     options: OptionsView,
+    /// The path of a file with secrets on each host.
     env_file: Option<String>,
+    /// The text in the command that stands for the item.
     placeholder: String,
+    /// True if GNU parallel's other replacement strings, such as `{.}`, are replaced too.
     expand: bool,
     max_failures: Option<u32>,
     created_at: Time,
     ended_at: Option<Time>,
-    /// True in the response to a request whose key had this batch already.
+    /// True if the request repeated an idempotency key, and so got the existing batch.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     replayed: bool,
 }
@@ -101,6 +106,7 @@ impl From<SavedBatch> for View {
             ..
         } = saved.batch;
         let Progress { state, reason, pending, running, successful, failed, canceled, ended_at, .. } = saved.progress;
+
         Self {
             id,
             state,
@@ -116,7 +122,7 @@ impl From<SavedBatch> for View {
             hosts: hosts.into_keys().collect(),
             retries,
             timeout,
-            // An operator finds the script in the job of an item.
+            // The script is left out for everybody. An operator finds it in the job of an item.
             options: OptionsView::new(&options, Sight::Viewer),
             env_file,
             placeholder: placeholder.unwrap_or_else(|| PLACEHOLDER.to_owned()),
@@ -134,16 +140,19 @@ impl App {
         self.read(move |store| store.batch(id)).await?.ok_or_else(|| problem(no_batch(id)))
     }
 
-    /// Reads a batch in all of whose clusters the account has a role. One that it does not see is not there.
+    /// Reads the batch whose number is `text`, and checks that the account has `role` in all its clusters. A batch that
+    /// the account may not view counts as missing.
     async fn check_batch(self: &Arc<Self>, account: &Account, text: &str, role: Role) -> Result<SavedBatch, Problem> {
         let wrong = |_| Problem::new(404, "not found", format!("`{text}` is not the number of a batch"));
         let saved = self.batch(text.parse().map_err(wrong)?).await?;
+
         let need = |role| saved.batch.hosts.values().try_for_each(|cluster| account.need(role, cluster));
         need(Role::Viewer).map_err(|_| problem(no_batch(saved.batch.id)))?;
         need(role).map(|()| saved)
     }
 
-    /// Returns the number of the batch that the driver has changed.
+    /// Sends a request about a batch to the driver (the thread that decides about jobs), and returns the batch's
+    /// number.
     async fn change_batch(&self, message: batches::Message) -> Result<BatchId, Problem> {
         match self.ask(|reply| Message::Batch(message, reply)).await? {
             Answer::Job(id) => Ok(id),
@@ -151,6 +160,7 @@ impl App {
         }
     }
 
+    /// Sends a request about a batch to the driver, and responds with status 202 and the batch.
     async fn accept_batch(self: &Arc<Self>, message: batches::Message) -> Accepted {
         let id = self.change_batch(message).await?;
         Ok((StatusCode::ACCEPTED, Json(self.batch(id).await?.into())))
@@ -187,6 +197,8 @@ async fn items(
     let SavedBatch { batch, progress, .. } = app.check_batch(&account, &id, Role::Viewer).await?;
     let (next, limit) = (progress.next, limit(filter.limit));
     let mut items = app.read_in(Lane::List, move |store| store.items(batch.id, &filter, next, limit)).await?;
+
+    // Cancelling or retrying a batch does not rewrite its items' rows, so their states are corrected here.
     for item in &mut items {
         item.state = progress.state_of(item.number, Some(item.state));
     }
@@ -202,18 +214,21 @@ async fn start(
 ) -> Accepted {
     let hash = || secret::hash(&serde_json::to_string(&batch).unwrap_or_default());
     let key = request_key(&headers)?.map(|key| (key.to_owned(), hash()));
+
     app.narrow(&account, vec![&mut batch.on]).await?;
-    // The first name in the text is that of the field.
+    // The first name in backticks in the error message is the field that is wrong.
     batch.check().map_err(|it| Problem::new(400, "not valid", &it).at(it.split('`').nth(1).unwrap_or_default()))?;
+
     let request = key.clone().map(|(key, _)| (account.name.clone(), key));
     let earlier = app.read(move |store| request.map_or(Ok(None), |(who, key)| store.batch_request(&who, &key))).await?;
     let list = match (batch.items.take(), batch.artifact.take()) {
-        // A repeated request gets its batch although the artifact has been deleted since.
+        // A repeated request needs no list, so it gets its batch even if the artifact has been deleted since.
         _ if earlier.is_some() => None,
         (Some(items), _) => Some(list::save_items(&app, items).await?),
         (_, Some(artifact)) => Some(list::save_artifact(&app, &account, &artifact).await?),
         (None, None) => None,
     };
+
     let mut start = Start::new(account.name, batch);
     (start.list, start.key) = (list, key);
     let (status, mut view) = app.accept_batch(batches::Message::Request(Request::Start(Box::new(start)))).await?;
@@ -233,7 +248,7 @@ async fn retry(State(app): Shares, Extension(account): Extension<Account>, Segme
     app.accept_batch(batches::Message::Retry(account.name, batch)).await
 }
 
-/// `DELETE /api/batches/{id}`. It deletes the record of what ran, so it needs an admin.
+/// `DELETE /api/batches/{id}`. This deletes the record of what ran, so it needs the role admin.
 async fn remove(
     State(app): Shares,
     Extension(account): Extension<Account>,

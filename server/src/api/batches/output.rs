@@ -1,4 +1,5 @@
-//! The output of a batch in the order of its items. It comes in pages, so a client goes on after any interruption.
+//! The API route that returns the output of a batch, in the order of its items. A batch runs one command once for each
+//! item. The output comes in pages, so that a client can resume after any interruption.
 
 use std::io;
 use std::path::Path;
@@ -20,11 +21,13 @@ use crate::files::{blocking, disk_problem};
 use crate::logs::Log;
 use crate::store::readers::Lane;
 
-/// Most items and bytes of output on a page.
+/// The largest number of items on a page.
 const ITEMS_MAX: u32 = 256;
+
+/// The largest number of bytes of output on a page.
 const BYTES_MAX: usize = 512 << 10;
 
-/// A place in the output.
+/// A place in the batch's output: the number of an item, and a byte offset in that item's output.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Position {
@@ -32,11 +35,13 @@ pub(super) struct Position {
     offset: u64,
 }
 
+/// One page of a batch's output.
 #[derive(Serialize)]
 pub(super) struct Page {
     batch: View,
     parts: Vec<Part>,
-    /// Absent after the last item. A page ends before an item that is still open.
+    /// The position at which the next page begins, or `None` after the last item. A page ends before the first item
+    /// that has not ended yet.
     next: Option<Position>,
 }
 
@@ -49,13 +54,15 @@ struct Part {
     reason: Option<String>,
     job: JobId,
     host: String,
-    /// Bytes before these that the server does not have.
+    /// The number of bytes before this part that the server does not have.
     lost: u64,
     #[serde(flatten)]
     data: Data,
+    /// True if this is the item's last part.
     last: bool,
 }
 
+/// Output as text if it is valid UTF-8, and as base64 otherwise.
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Data {
@@ -71,15 +78,19 @@ pub(super) async fn page(
     Parameters(from): Parameters<Position>,
 ) -> Result<Json<Page>, Problem> {
     let saved = app.check_batch(&account, &id, Role::Viewer).await?;
+
     let (id, progress, data) = (saved.batch.id, saved.progress.clone(), app.data.clone());
     let items = app.read_in(Lane::List, move |store| store.items_with_tasks(id, from.number, ITEMS_MAX)).await?;
     let read = blocking(move || read(&data, &progress, items, from)).await;
     let (parts, next) = read.map_err(|error| disk_problem(&error))?;
+
+    // Items from the number `fresh` on have never started, so they have no output.
     let has_more = next.number < saved.progress.fresh || saved.progress.state.is_open();
     Ok(Json(Page { batch: saved.into(), parts, next: has_more.then_some(next) }))
 }
 
-/// Returns the parts from a position on, and the position behind them.
+/// Reads the items' logs from position `at` until the page is full, or an item has not ended. Returns the parts, and
+/// the position after them. `data` is the server's data folder.
 fn read(
     data: &Path,
     progress: &Progress,
@@ -92,16 +103,20 @@ fn read(
         if state.is_open() {
             break;
         }
+
         let log = Log::open(data, &task)?;
         let end = log.end().max(task.log_bytes);
         loop {
             if room == 0 {
                 return Ok((parts, at));
             }
+
             let found = log.read(at.offset, room)?;
+            // If nothing more can be read, the rest of the log counts as lost.
             let offset = if found.data.is_empty() { end.max(at.offset) } else { found.offset };
             let (lost, length) = (offset - at.offset, found.data.len());
             (at.offset, room) = (offset + length as u64, room - length);
+
             let data = String::from_utf8(found.data)
                 .map_or_else(|error| Data::Base64(STANDARD.encode(error.as_bytes())), Data::Text);
             let (Item { number, item, reason, job, host, .. }, last) = (row.clone(), at.offset >= end);

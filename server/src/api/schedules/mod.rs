@@ -1,4 +1,5 @@
-//! Schedules: saved work, which runs on request or at the times of a cron expression.
+//! The API routes for schedules. A schedule is a saved job, patch or sync, which the control server runs on request or
+//! at the times of a cron expression. The module `save` adds and replaces schedules, and `view` builds the responses.
 
 mod save;
 mod view;
@@ -34,13 +35,14 @@ pub(super) fn routes() -> Routes {
     ]
 }
 
-/// Refuses an account that lacks a role in a cluster of the schedule.
+/// Fails with status 403 unless the account has `role` in all clusters of the schedule.
 fn need(account: &Account, role: Role, schedule: &Schedule) -> Result<(), Problem> {
     schedule.clusters.iter().try_for_each(|cluster| account.need(role, cluster))
 }
 
 impl App {
-    /// Returns a schedule on which the account has a role. One that it does not see is not there.
+    /// Returns the named schedule if the account has `role` in all its clusters. A schedule that the account may not
+    /// view counts as missing.
     async fn check_schedule(self: &Arc<Self>, account: &Account, name: &str, role: Role) -> Result<Schedule, Problem> {
         let schedule = self.schedule(name).await?.filter(|it| need(account, Role::Viewer, it).is_ok());
         let schedule = schedule.ok_or_else(|| {
@@ -50,8 +52,8 @@ impl App {
         need(account, role, &schedule).map(|()| schedule)
     }
 
-    /// Makes a change under the scheduler's lock. It continues if the client leaves, so that the lock is never free
-    /// while a write is on its way.
+    /// Runs `change` while holding the scheduler's lock, and then wakes the scheduler. It runs as a task of its own,
+    /// which continues if the client disconnects, so that the lock is never released during a write.
     async fn change_schedules<T: Send + 'static>(
         self: Arc<Self>,
         change: impl Future<Output = Result<T, Problem>> + Send + 'static,
@@ -116,12 +118,15 @@ async fn set_paused(
                 format!("{name} has no cron expression, so it runs only on request"),
             ));
         }
+
         if schedule.paused != paused {
             schedule.paused = paused;
+            // Due times before this moment are skipped without being reported.
             schedule.progress.begin(wall());
             let (what, detail) = if paused { ("schedule.paused", "paused") } else { ("schedule.resumed", "resumed") };
             app.save_schedule(&schedule, Change::Progress, vec![Note::new(&account.name, what, detail)]).await?;
         }
+
         app.read(move |store| View::read(store, schedule, 1)).await
     });
     change.await.map(Json)
@@ -134,10 +139,12 @@ async fn run(
     Segment(name): Segment,
     headers: HeaderMap,
 ) -> Result<(StatusCode, Json<Started>), Problem> {
+    // A run always needs an idempotency key, so a request without one gets a random key.
     let key = match request_key(&headers)? {
         Some(key) => secret::hash_request(&(&account.name, key)),
         None => secret::text(&secret::draw().map_err(broken)?),
     };
+
     let change = Arc::clone(&app).change_schedules(async move {
         let schedule = app.check_schedule(&account, &name, Role::Operator).await?;
         let key = format!("schedule-{}-run-{key}", schedule.id);

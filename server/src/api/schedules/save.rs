@@ -1,4 +1,5 @@
-//! Adds and replaces schedules.
+//! The API route that adds or replaces a schedule. A schedule's *work* is a saved job, patch or sync, which the control
+//! server runs on request or at the times of a cron expression.
 
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ use crate::secret;
 use crate::store::Store;
 use crate::store::schedules::Change;
 
-/// Most schedules of a server.
+/// The largest number of schedules on a server.
 const SCHEDULES_MAX: u64 = 1000;
 
 #[derive(Deserialize)]
@@ -61,15 +62,18 @@ fn invalid(field: &str, detail: impl Into<String>) -> Problem {
 }
 
 impl NewSchedule {
+    /// Validates the request, and returns the schedule's name, its times if it has any, and its work.
     fn check(self) -> Result<(String, Option<Timing>, Work), Problem> {
         let Self { name, cron, zone, job, patch, sync } = self;
         text::check_name("the schedule", &name).map_err(|detail| invalid("name", detail))?;
+
         let timing = match (cron, zone) {
             (None, None) => None,
             (Some(cron), Some(zone)) => Some(check_timing(&cron, &zone)?),
             (Some(_), None) => return Err(invalid("zone", "`cron` needs `zone`, such as Europe/Berlin or UTC")),
             (None, Some(_)) => return Err(invalid("cron", "`zone` belongs to `cron`, which is missing")),
         };
+
         let work = match (job, patch, sync) {
             (Some(mut spec), None, None) => {
                 if spec.job.name.is_empty() {
@@ -81,10 +85,12 @@ impl NewSchedule {
             (None, None, Some(sync)) => Work::Sync(sync),
             _ => return Err(invalid("job", "a schedule needs exactly one of `job`, `patch` and `sync`")),
         };
+
         Ok((name, timing, work))
     }
 }
 
+/// Validates a cron expression and its time zone, and returns both in their normal form.
 fn check_timing(cron: &str, zone: &str) -> Result<Timing, Problem> {
     let calendar = CronCalendar::new(cron, zone)?;
     if calendar.after(wall()).is_none() {
@@ -94,6 +100,7 @@ fn check_timing(cron: &str, zone: &str) -> Result<Timing, Problem> {
 }
 
 impl App {
+    /// Saves a schedule, unless this is a dry run. The caller must hold the scheduler's lock.
     async fn add_schedule(
         self: &Arc<Self>,
         account: Account,
@@ -103,15 +110,20 @@ impl App {
         Options { replace, dry_run }: Options,
     ) -> Result<(StatusCode, Json<Details>), Problem> {
         let old = self.check_name(&account, &name, replace).await?;
-        // No artifact may go between its check and the row that keeps it.
+
+        // Hold this lock, so that no artifact is deleted between its check and the saving of the schedule that keeps
+        // it.
         let _catalogue = self.artifacts.catalogue.lock().await;
         let clusters = work.clusters(self, &account).await?;
+        // Without an idempotency key, `submit` is a dry run that only validates the work.
         let warning = match work.clone().submit(self, account.clone(), None).await {
             Ok(_) => None,
-            // An absent host or a full queue may be over by the first run.
+            // A conflict such as an absent host, or a full queue, causes only a warning, because it may be over by the
+            // first run.
             Err(problem) if [409, 429].contains(&problem.status) => Some(problem.detail),
             Err(problem) => return Err(problem),
         };
+
         let removed = || Problem::new(403, "not allowed", "the account was removed");
         let (owner_since, now) = (self.account_since(&account.name).await?.ok_or_else(removed)?, wall());
         let mut schedule = Schedule {
@@ -129,9 +141,11 @@ impl App {
             saved_at: now,
             progress: old.as_ref().map_or_else(Progress::default, |old| old.progress.clone()),
         };
+        // With new times, the due times before this moment are skipped without being reported.
         if old.as_ref().is_none_or(|old| old.timing != schedule.timing) {
             schedule.progress.begin(now);
         }
+
         if !dry_run {
             let what = if old.is_some() { "schedule.changed" } else { "schedule.added" };
             let when =
@@ -139,12 +153,14 @@ impl App {
             let note = Note::new(&account.name, what, format!("runs {when} as {}", account.name));
             self.save_schedule(&schedule, Change::Work(work.clone()), vec![note]).await?;
         }
+
         let mut details = Details::read(self, &account, schedule, work).await?;
         details.warning = warning;
         Ok((if dry_run || old.is_some() { StatusCode::OK } else { StatusCode::CREATED }, Json(details)))
     }
 
-    /// Refuses a name that the account cannot have. Returns the schedule that it replaces.
+    /// Checks that the account may save a schedule under this name, and that the server has room for it. Returns the
+    /// existing schedule that would be replaced, if any.
     async fn check_name(
         self: &Arc<Self>,
         account: &Account,
