@@ -1,7 +1,8 @@
-//! Logs of tasks: files in `logs/JOB/STAGE/`.
+//! Stores the output of tasks as files in `logs/JOB/STAGE/` in the control server's data folder.
 //!
-//! A log is a row of pieces. `h4.0` is the first one of host h4, and the number is the offset of its first byte. The first and the last two
-//! pieces stay, so the beginning and the end of an endless log can be read. An empty log has no file.
+//! A log is a sequence of files, called pieces. `h4.0` is the first piece of the host `h4`, and the number is the
+//! offset of the piece's first byte. Only the first piece and the last two are kept, so that both the beginning and the
+//! end of an endless log can be read. An empty log has no file.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -10,31 +11,31 @@ use std::path::{Path, PathBuf};
 
 use control::model::job::{JobId, Task};
 
-/// Length from which on a new piece begins.
+/// The size in bytes at which a piece is full, so that the next write starts a new piece.
 const PIECE: u64 = 8 << 20;
 
-/// Offsets from here on are refused. The database has signed numbers.
+/// The largest offset that is accepted. The limit exists because the database stores signed integers.
 const OFFSET_MAX: u64 = 1 << 62;
 
-/// Log of one task.
+/// The log of one task.
 #[derive(Debug, Clone)]
 pub(crate) struct Log {
     pub(crate) job: JobId,
     pub(crate) stage: u32,
     pub(crate) host: String,
     folder: PathBuf,
-    /// Offsets of its pieces.
+    /// The offsets at which the pieces start, in ascending order.
     pieces: Vec<u64>,
-    /// Offset behind the last byte.
+    /// The offset just past the last byte.
     end: u64,
 }
 
-/// Part of a log.
+/// A range of bytes that was read from a log.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Part {
-    /// Offset of the first byte. Those between the wanted offset and this one are lost.
+    /// The offset of the first byte. If it exceeds the requested offset, the bytes in between are lost.
     pub(crate) offset: u64,
-    /// The bytes. There are none behind the end.
+    /// The bytes, which are empty at or beyond the end of the log.
     pub(crate) data: Vec<u8>,
 }
 
@@ -51,13 +52,15 @@ pub(crate) fn remove(data: &Path, job: JobId) -> io::Result<()> {
     }
 }
 
-/// Renames the logs that are stored under the number of a new job. Returns their new place, if there are any.
+/// Renames any logs that already exist under the number of a new job. Returns their new path, or `None` if there were
+/// none.
 pub(crate) fn set_aside(data: &Path, job: JobId) -> io::Result<Option<PathBuf>> {
     let folder = folder(data, job);
     folder.exists().then(|| gossip_node::keep_replaced(&folder)).transpose()
 }
 
-/// Returns whether a tenth of the disk is free, or 1 GiB.
+/// Returns whether more than a tenth of the disk, or more than 1 GiB, is free. Also returns true if the free space
+/// cannot be determined.
 pub(crate) fn has_room(data: &Path) -> bool {
     let free = |disk: rustix::fs::StatVfs| {
         disk.f_bavail > disk.f_blocks / 10 || disk.f_bavail.saturating_mul(disk.f_frsize) > 1 << 30
@@ -77,7 +80,7 @@ impl Log {
         Ok(Self::open_all(data, std::slice::from_ref(task))?.remove(0))
     }
 
-    /// Finds the logs of tasks of one stage, in their order. It lists their folder once.
+    /// Finds the logs of several tasks of one stage, in the order of `tasks`. The stage's folder is listed only once.
     pub(crate) fn open_all(data: &Path, tasks: &[Task]) -> io::Result<Vec<Self>> {
         let mut logs: Vec<Self> = tasks.iter().map(|task| Self::empty(data, task)).collect();
         let files = match logs.first().map(|log| fs::read_dir(&log.folder)) {
@@ -85,6 +88,7 @@ impl Log {
             Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => return Ok(logs),
         };
+
         let indices: BTreeMap<&str, usize> = tasks.iter().map(|task| task.host.as_str()).zip(0..).collect();
         for file in files {
             let name = file?.file_name();
@@ -94,55 +98,68 @@ impl Log {
                 logs[index].pieces.extend(offset.parse::<u64>());
             }
         }
+
         for log in &mut logs {
             log.pieces.sort_unstable();
             if let Some(&last) = log.pieces.last() {
                 log.end = last + fs::metadata(log.piece(last))?.len();
             }
         }
+
         Ok(logs)
     }
 
+    /// Returns the path of the piece that starts at `offset`.
     fn piece(&self, offset: u64) -> PathBuf {
         self.folder.join(format!("{}.{offset}", self.host))
     }
 
-    /// Returns the offset behind the last byte.
+    /// Returns the offset just past the last byte.
     pub(crate) fn end(&self) -> u64 {
         self.end
     }
 
-    /// Appends what is new of `data`, whose first byte has this offset. A jump leaves a gap, also without data: the host lost the end.
+    /// Appends the part of `data` that the log does not have yet. `offset` is the offset of the first byte of `data`.
+    ///
+    /// An offset beyond the end leaves a gap. It does so even if `data` is empty, which means that the host has lost
+    /// the end of the output.
     pub(crate) fn append(&mut self, offset: u64, data: &[u8]) -> io::Result<()> {
         if offset > OFFSET_MAX {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("offset {offset} is impossible")));
         }
+
         let known = usize::try_from(self.end.saturating_sub(offset)).unwrap_or(usize::MAX);
         let Some(new) = data.get(known..).filter(|new| !new.is_empty() || offset > self.end) else { return Ok(()) };
+
         let start = offset.max(self.end);
+        // A gap or a full piece starts a new piece.
         let last = self.pieces.last().copied().filter(|last| start == self.end && self.end - last < PIECE);
         let piece = last.unwrap_or(start);
         if last.is_none() {
             fs::create_dir_all(&self.folder)?;
         }
+
         let mut file = OpenOptions::new().append(true).create(true).open(self.piece(piece))?;
         if let Err(error) = file.write_all(new) {
-            // Part of it may be there.
+            // Part of the data may have been written.
             self.end = piece + file.metadata()?.len();
             return Err(error);
         }
         self.end = start + new.len() as u64;
+
         if last.is_none() {
             self.pieces.push(piece);
+            // Keep the first piece and the last two.
             if self.pieces.len() > 3 {
                 let middle = self.pieces.remove(1);
                 fs::remove_file(self.piece(middle))?;
             }
         }
+
         Ok(())
     }
 
-    /// Makes sure that the log survives a power failure.
+    /// Flushes the log to disk, so that it survives a power failure.
     pub(crate) fn sync(&self) -> io::Result<()> {
         for &piece in &self.pieces {
             File::open(self.piece(piece))?.sync_all()?;
@@ -150,22 +167,25 @@ impl Log {
         if self.pieces.is_empty() { Ok(()) } else { base::atomic::sync_folder(&self.folder) }
     }
 
-    /// Reads at most `max` bytes from an offset on.
+    /// Reads at most `max` bytes of one piece, starting at `offset` or, after a gap, at the next stored byte.
     pub(crate) fn read(&self, offset: u64, max: usize) -> io::Result<Part> {
         for (i, &piece) in self.pieces.iter().enumerate() {
             if self.pieces.get(i + 1).is_some_and(|&next| next <= offset) {
                 continue;
             }
+
             let mut file = match File::open(self.piece(piece)) {
-                // The log has grown meanwhile, and this piece is gone.
+                // The log has grown since it was opened, and this piece has been deleted.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 file => file?,
             };
+
             let offset = offset.max(piece);
             // The file system refuses to seek far beyond the end.
             if offset - piece >= file.metadata()?.len() {
                 continue;
             }
+
             file.seek(SeekFrom::Start(offset - piece))?;
             let mut data = Vec::new();
             file.take(max as u64).read_to_end(&mut data)?;
@@ -173,6 +193,7 @@ impl Log {
                 return Ok(Part { offset, data });
             }
         }
+
         Ok(Part { offset: offset.max(self.end), data: Vec::new() })
     }
 }
@@ -211,12 +232,14 @@ mod tests {
         let mut log = Log::open(data.path(), &task("h4")).unwrap();
         log.append(0, b"").unwrap();
         assert!(!data.path().join("logs").exists(), "an empty log has no file");
+
         log.append(0, b"abc").unwrap();
         log.append(1, b"bcde").unwrap();
         log.append(2, b"cd").unwrap();
         assert_eq!(text(&log, 1), (1, "bcde".to_owned()));
+
         log.append(10, b"xyz").unwrap();
-        // Another host whose name begins in the same way.
+        // The files of a host whose name has the same prefix must not be taken for pieces of this log.
         Log::open(data.path(), &task("h4.1")).unwrap().append(0, b"other").unwrap();
 
         let mut log = Log::open(data.path(), &task("h4")).unwrap();
@@ -225,6 +248,7 @@ mod tests {
         assert_eq!(text(&log, 5), (10, "xyz".to_owned()));
         assert_eq!(text(&log, 12), (12, "z".to_owned()));
         assert_eq!(text(&log, 13), (13, String::new()));
+
         log.append(13, b"!").unwrap();
         log.sync().unwrap();
         assert_eq!(text(&log, 12), (12, "z!".to_owned()));
@@ -242,6 +266,7 @@ mod tests {
         for i in 0..6 {
             log.append(i * PIECE, &vec![b'0' + u8::try_from(i).unwrap(); usize::try_from(PIECE).unwrap()]).unwrap();
         }
+
         assert_eq!(log.pieces, [0, 4 * PIECE, 5 * PIECE]);
         assert_eq!(log.read(PIECE, 1).unwrap(), Part { offset: 4 * PIECE, data: b"4".to_vec() });
         assert_eq!(Log::open(data.path(), &task("h4")).unwrap().pieces, log.pieces);

@@ -1,4 +1,5 @@
-//! Opens the database at a start, and warns of what does not fit the data folder.
+//! Opens the database when the control server starts, and creates the first account. It warns if the database does not
+//! match the data folder, for example because an encryption key is missing.
 
 use std::path::Path;
 
@@ -10,21 +11,23 @@ use crate::store::encryption::Unreadable;
 use crate::store::{self, Loaded, Place, Store};
 use crate::{Error, driver, files, logs, secret};
 
-/// File in the data folder with the password of the first account.
+/// The name of the file in the data folder that holds the password of the first account.
 pub(crate) const FIRST_PASSWORD: &str = "first-password";
 
-/// Most rows of a kind that a message names.
+/// The maximum number of unreadable rows of each kind that a message names.
 const NAMED_MAX: usize = 20;
 
-/// What is known about a start before the database is open.
+/// The circumstances of the server's start that are known before the database is opened.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Start {
-    /// True if the data folder had no identity.
+    /// True if the data folder had no `identity.pem`, the certificate that hosts trust.
     pub(crate) is_new_identity: bool,
+    /// True if rows whose encryption key is missing are to be erased (`--erase-unreadable`).
     pub(crate) erase_unreadable: bool,
 }
 
-/// Opens the database for the driver, with what the engine needs, and for readers.
+/// Opens the database. Returns the connection for the driver (the thread that does all writing), the saved state that
+/// the driver starts from, and a connection for readers.
 pub(crate) async fn open(place: Place, start: Start) -> Result<(Store, Loaded, Store), Error> {
     let opened = spawn_blocking(move || open_blocking(&place, start)).await;
     opened.map_err(|error| Error(format!("cannot open the database: {error}")))?
@@ -32,11 +35,13 @@ pub(crate) async fn open(place: Place, start: Start) -> Result<(Store, Loaded, S
 
 fn open_blocking(place: &Place, start: Start) -> Result<(Store, Loaded, Store), Error> {
     let data = &place.data;
-    // All of these are written after the tables.
+    // These files are all written after the tables have been created, so any of them shows that a database has existed.
     let was_used = [FIRST_PASSWORD, "keyring", "logs", "snapshot"].iter().any(|name| data.join(name).exists());
     store::preflight::check(place, was_used)?;
+
     let mut store = Store::open(place)?;
     let failed = |error| Error(format!("cannot read the database {place}: {error}"));
+
     let hosts = store.hosts().map_err(|error| Error(format!("{}. Restore it from a backup", failed(error))))?.len();
     if start.is_new_identity && hosts > 0 {
         warn!(
@@ -46,6 +51,7 @@ fn open_blocking(place: &Place, start: Start) -> Result<(Store, Loaded, Store), 
             data.display()
         );
     }
+
     let mut unreadable = store.unreadable().map_err(failed)?;
     if let Some(erased) = unreadable.take_if(|_| start.erase_unreadable) {
         for job in erased.rows.get("job").into_iter().flatten().filter_map(|job| job.parse().ok()) {
@@ -55,17 +61,21 @@ fn open_blocking(place: &Place, start: Start) -> Result<(Store, Loaded, Store), 
         store.erase_unreadable(driver::wall(), &detail).map_err(failed)?;
         warn!("erased {detail}");
     }
+
     let saved = store.load().map_err(|error| match &unreadable {
         Some(unreadable) => Error(format!("some open work cannot go on: {}", describe(unreadable))),
         None => Error(format!("{}. Restore it from a backup", failed(error))),
     })?;
+
     unreadable.iter().for_each(|unreadable| warn!("{}", describe(unreadable)));
     warn_of_copies(data);
+
     crate::backup::note_database(place)?;
     add_first_account(data, &mut store)?;
     Ok((store, saved, Store::open_reader(place).map_err(failed)?))
 }
 
+/// Lists the rows that cannot be decrypted, grouped by their kind.
 fn name_rows(unreadable: &Unreadable) -> String {
     let list = |(noun, names): (&&str, &Vec<String>)| match names.split_at_checked(NAMED_MAX) {
         Some((named, more @ [_, ..])) => format!("{noun} {} and {} more", named.join(", "), more.len()),
@@ -74,6 +84,7 @@ fn name_rows(unreadable: &Unreadable) -> String {
     unreadable.rows.iter().map(list).collect::<Vec<_>>().join("; ")
 }
 
+/// Returns a message that names the missing keys and the affected rows, and says what to do.
 pub(crate) fn describe(unreadable: &Unreadable) -> String {
     let keys: Vec<String> = unreadable.keys.iter().map(|path| path.display().to_string()).collect();
     format!(
@@ -84,7 +95,7 @@ pub(crate) fn describe(unreadable: &Unreadable) -> String {
     )
 }
 
-/// Names the copies that migrations have made of databases without encryption.
+/// Warns about copies that migrations have made of the database before it was encrypted.
 fn warn_of_copies(data: &Path) {
     for path in files::entries(data).unwrap_or_default() {
         let name = path.file_name().and_then(|name| name.to_str()?.strip_prefix("hearsay.db."));
@@ -99,7 +110,7 @@ fn warn_of_copies(data: &Path) {
     }
 }
 
-/// Makes the account `admin` at the first start. Its password is in a file.
+/// Creates the account `admin` if there is no account yet, and writes its random password to a file.
 fn add_first_account(data: &Path, store: &mut Store) -> Result<(), Error> {
     let failed = |error| Error(format!("cannot make the first account: {error}"));
     if !store.has_accounts().map_err(failed)? {

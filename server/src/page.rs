@@ -1,10 +1,12 @@
-//! The page for people. It uses the API like any other client.
+//! Serves the files of the control server's web UI, which are embedded in the program. The UI uses the API like any
+//! other client.
 
 use axum::Router;
 use gossip_node::http::{PageFile, page_routes};
 
 const SCRIPT: &str = "text/javascript";
 
+/// The URL path, the media type and the content of each file.
 const FILES: [PageFile; 46] = [
     ("/", "text/html", include_str!("page/index.html")),
     ("/server.css", "text/css", include_str!("page/server.css")),

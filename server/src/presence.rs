@@ -1,4 +1,4 @@
-//! The server as a member of the hosts' gossip network, which tells it who is alive.
+//! Makes the control server a member of the hosts' gossip network, from which it learns which hosts are alive.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,10 +16,11 @@ use crate::address::{Advertised, reachable};
 use crate::driver::{Message, Shared};
 use crate::{Error, secret};
 
-/// Time between two looks at the members.
+/// The interval at which the list of members is polled.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Returns the file with the keys of the server's own network. It is made if it is missing.
+/// Returns the path of the keyring of the server's own gossip network. Creates the file with a random key if it is
+/// missing.
 pub(crate) fn own_keyring(data: &Path) -> Result<PathBuf, Error> {
     let keyring = data.join("keyring");
     if base::stored::is_missing(&keyring) {
@@ -29,7 +30,7 @@ pub(crate) fn own_keyring(data: &Path) -> Result<PathBuf, Error> {
     Ok(keyring)
 }
 
-/// Joins the network of the hosts that this server knows.
+/// Starts the server's gossip agent at `address`, and joins the network of the hosts.
 pub(crate) async fn join(
     data: &Path,
     address: SocketAddr,
@@ -40,16 +41,19 @@ pub(crate) async fn join(
     let mut config = Config::new(address.to_string());
     (config.join, config.keyring) = (join, keyring);
     config.data = Some(data.to_owned());
+
     let start = async |advertise| {
         let mut config = config.clone();
         config.advertise = advertise;
         Agent::start(config).await
     };
+
     let own = address.ip().is_unspecified().then(|| reachable(address).to_string());
     let joined = match advertised {
         None => start(own).await,
         Some(advertised) => match start(Some(advertised.to_string())).await {
-            // Only the hosts may be able to resolve the name, and jobs do not depend on gossip.
+            // The name may be resolvable only by the hosts. That is no reason to fail, because jobs do not depend on
+            // gossip.
             Err(gossip_node::Error::Config { key: "advertise", reason }) if !advertised.is_ip() => {
                 warn!("gossip announces this machine's own address in place of {advertised}: {reason}");
                 start(own).await
@@ -57,22 +61,27 @@ pub(crate) async fn join(
             joined => joined,
         },
     };
+
     joined.map(|(agent, _)| agent).map_err(|error| Error(format!("cannot join the gossip network: {error}")))
 }
 
-/// Tells the driver who is alive, until the agent or the driver ends.
+/// Reports regularly to the driver, the thread that owns the server's state, which hosts are alive. Returns when the
+/// gossip agent or the driver has stopped.
 pub(crate) async fn watch(agent: Agent, driver: mpsc::Sender<Message>, shared: Arc<Shared>) {
     while let Ok(members) = agent.members().await {
         let mut alive = BTreeMap::new();
-        // An agent that said goodbye left its commands running.
+        // An agent that left gracefully is not reported as dead, because its commands keep running.
         for member in members.into_iter().filter(|member| member.state != State::Left) {
-            // A host that has a new address is also dead at the old one.
+            // A host that has changed its address is also listed as dead at the old address, so one live entry is
+            // enough.
             *alive.entry(member.name).or_insert(false) |= member.state == State::Alive;
         }
+
         shared.alive.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&alive);
         if driver.send(Message::Members(alive)).await.is_err() {
             return;
         }
+
         sleep(PAUSE).await;
     }
 }

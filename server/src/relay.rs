@@ -1,4 +1,5 @@
-//! Updates that an agent requests for its own host.
+//! Passes an agent's gRPC request to update its own host on to the API's handler, and returns the HTTP status and body
+//! to the agent.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use tonic::Status;
 
 use crate::api::{App, updates};
 
-/// Handles a request of the agent of `host`, whose key has been checked.
+/// Handles a request from the agent of `host`. The caller has already checked the host's key.
 pub(crate) async fn update(app: Arc<App>, host: String, request: UpdateRequest) -> Result<UpdateReply, Status> {
     let response = updates::start_on_host(app, host, request).await.into_response();
     let status = response.status().as_u16().into();

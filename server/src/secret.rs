@@ -1,4 +1,5 @@
-//! Secrets: what is drawn, and what the database keeps of it.
+//! Generates the control server's random secrets, and hashes secrets, passwords and requests for storage in the
+//! database.
 
 use argon2::Argon2;
 use argon2::password_hash::phc::PasswordHash;
@@ -7,24 +8,26 @@ pub(crate) use server_base::secret::{draw, hash, text};
 
 use crate::Error;
 
-/// Shortest text of a secret that a machine drew: 16 random bytes.
+/// The minimum length of a generated secret, such as a host's key, in characters. It encodes 16 random bytes.
 pub(crate) const LENGTH: usize = 22;
 
-/// Hash of a password that nobody has. An unknown name takes as long to refuse as a wrong password.
+/// A hash that matches no password. It is checked for unknown accounts, so that refusing an unknown name takes as long
+/// as refusing a wrong password.
 const NOBODY: &str = "$argon2id$v=19$m=19456,t=2,p=1$bm9ib2R5bm9ib2R5$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
 
-/// Returns the hash by which a repeated request is told from another with the same key.
+/// Returns the hash of a request, which distinguishes a repetition from a different request with the same idempotency
+/// key.
 pub(crate) fn hash_request(request: &impl serde::Serialize) -> String {
     hash(&serde_json::to_string(request).unwrap_or_default())
 }
 
-/// Returns the hash of a password. It takes long on purpose.
+/// Hashes a password with Argon2, which is deliberately slow.
 pub(crate) fn hash_password(password: &str) -> Result<String, Error> {
     let hash = Argon2::default().hash_password(password.as_bytes());
     hash.map(|hash| hash.to_string()).map_err(|error| Error(format!("cannot hash a password: {error}")))
 }
 
-/// Returns whether a password fits a hash. Without a hash it never does.
+/// Returns whether `password` matches `hash`. Without a hash, it takes just as long and returns false.
 pub(crate) fn is_password(password: &str, hash: Option<&str>) -> bool {
     let parsed = PasswordHash::new(hash.unwrap_or(NOBODY));
     parsed.is_ok_and(|parsed| Argon2::default().verify_password(password.as_bytes(), &parsed).is_ok()) && hash.is_some()

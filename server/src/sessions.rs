@@ -1,4 +1,7 @@
-//! Agents: they enrol, and keep a session open.
+//! The control server's gRPC endpoint for agents. An agent enrols once, and then keeps a session open, over which it
+//! gets tasks and reports results.
+//!
+//! This module passes the messages on to the driver, the thread that owns the server's state.
 
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -22,25 +25,26 @@ use crate::Error;
 use crate::driver::{Message, Opened, Opening, Outgoing, status};
 use crate::transfers::Transfers;
 
-/// Longest message of an agent, bytes. The longest one that is useful is a Hello with 100,000 orders.
+/// The maximum size of an agent's message, in bytes. The largest useful message is a Hello that lists 100,000 orders
+/// (tasks that were sent to the host).
 const MESSAGE_MAX: usize = 1 << 20;
 
-/// Most calls at a time in a connection. An agent needs one.
+/// The maximum number of concurrent calls on one connection. An agent needs only one.
 const STREAMS_MAX: u32 = 4;
 
-/// Pings go to agents this often, and get as long for their answer.
+/// The interval between keep-alive pings to an agent, and the timeout for its response.
 const PING: Duration = Duration::from_secs(5);
 
-/// Time for an agent to begin an encrypted connection. After a restart of the server all come at once.
+/// The timeout for the TLS handshake. It is generous because all agents connect at once after the server restarts.
 const HANDSHAKE: Duration = Duration::from_secs(20);
 
-/// Time for an agent to say Hello.
+/// The timeout for the Hello, which is the first message of a session.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The gRPC service.
+/// The gRPC service for enrolment and sessions.
 pub(crate) struct Sessions {
     driver: mpsc::Sender<Message>,
-    /// File with the keys of the gossip network, if it has keys.
+    /// The file with the keys of the gossip network, if gossip is encrypted.
     keyring: Option<PathBuf>,
 }
 
@@ -49,7 +53,7 @@ impl Sessions {
         Self { driver, keyring }
     }
 
-    /// Returns a task that serves agents. `identity` has the key and the certificate as PEM.
+    /// Returns a future that serves agents. `identity` is the server's private key and certificate as PEM.
     pub(crate) fn serve(
         self,
         listener: TcpListener,
@@ -59,6 +63,7 @@ impl Sessions {
         let tls = ServerTlsConfig::new().identity(Identity::from_pem(identity, identity)).timeout(HANDSHAKE);
         let server = Server::builder().tls_config(tls);
         let server = server.map_err(|error| Error(format!("cannot use the server's certificate: {error}")))?;
+
         let server = server
             .http2_keepalive_interval(Some(PING))
             .http2_keepalive_timeout(Some(PING))
@@ -66,6 +71,7 @@ impl Sessions {
             .add_service(ControlServer::new(self).max_decoding_message_size(MESSAGE_MAX))
             .add_service(TransferServer::new(transfers).max_decoding_message_size(MESSAGE_MAX))
             .serve_with_incoming(TcpIncoming::from(listener).with_nodelay(Some(true)));
+
         Ok(async {
             if let Err(error) = server.await {
                 error!(%error, "agents cannot connect any more");
@@ -80,16 +86,19 @@ impl Control for Sessions {
 
     async fn enrol(&self, request: Request<proto::EnrolRequest>) -> Result<Response<proto::EnrolReply>, Status> {
         let (reply, answer) = oneshot::channel();
+        // If the driver has stopped, `reply` is dropped, and the next line reports that.
         let _ = self.driver.send(Message::Enrol(request.into_inner(), reply)).await;
         answer.await.map_err(|_| busy())?.map_err(status)?;
+
         let gossip_key = match &self.keyring {
-            // The operator may have changed the keys.
+            // Read the file each time, because the operator may have changed the keys.
             Some(keyring) => tokio::fs::read(keyring)
                 .await
                 .and_then(|bytes| Ok(base::text::decode(&bytes)?))
                 .map_err(|error| Status::unavailable(format!("the server cannot read its keys: {error}")))?,
             None => String::new(),
         };
+
         Ok(Response::new(proto::EnrolReply { gossip_key }))
     }
 
@@ -99,20 +108,24 @@ impl Control for Sessions {
     ) -> Result<Response<Self::SessionStream>, Status> {
         let key = request.metadata().get(grpc::KEY).and_then(|key| key.to_str().ok());
         let key = key.ok_or_else(|| Status::unauthenticated("the metadata has no key of a host"))?.to_owned();
+
         let (answer, opened) = oneshot::channel();
-        // This function may be cancelled. The task always tells the driver how the session ends.
+        // This function may be cancelled, so a separate task runs the session and always reports its end to the driver.
         tokio::spawn(serve(self.driver.clone(), key, request.into_inner(), answer));
+
         let outgoing = opened.await.map_err(|_| busy())??;
         let stream = unfold(outgoing, async |mut outgoing| Some((outgoing.recv().await?, outgoing)));
         Ok(Response::new(Box::pin(stream)))
     }
 }
 
+/// Returns the error for a request that the driver has dropped, because it cannot save or is shutting down.
 fn busy() -> Status {
     Status::unavailable("the server cannot save, or ends: try again later")
 }
 
-/// Opens a session and passes on what the agent says.
+/// Opens a session, and forwards the agent's messages to the driver until either side ends the session. `answer` gets
+/// the stream of messages for the agent, or the refusal.
 async fn serve(
     driver: mpsc::Sender<Message>,
     key: String,
@@ -128,21 +141,24 @@ async fn serve(
         Err(status) => return drop(answer.send(Err(status))),
     };
     let _ = answer.send(Ok(outgoing));
+
     loop {
         let message = tokio::select! {
             message = incoming.message() => message,
             _ = &mut end => break,
         };
         let Ok(Some(message)) = message else { break };
-        // A later version may know more messages.
+        // Ignore unknown messages, which a newer agent may send.
         let Ok(message) = FromHost::try_from(message) else { continue };
         if driver.send(Message::FromHost(id.clone(), message)).await.is_err() {
             return;
         }
     }
+
     let _ = driver.send(Message::Closed(id)).await;
 }
 
+/// Waits for the first message of a session, which must be a Hello.
 async fn hello(incoming: &mut Streaming<proto::FromHost>) -> Result<Hello, Status> {
     let first = timeout(PATIENCE, incoming.message()).await;
     let first = first.map_err(|_| Status::deadline_exceeded("no Hello came within 10 s"))??;
@@ -152,6 +168,7 @@ async fn hello(incoming: &mut Streaming<proto::FromHost>) -> Result<Hello, Statu
     }
 }
 
+/// Asks the driver to open a session for the host that has `key`.
 async fn open(driver: &mpsc::Sender<Message>, key: String, hello: Hello) -> Result<Opened, Status> {
     let (answer, opened) = oneshot::channel();
     let _ = driver.send(Message::Open(Opening { key, hello, answer })).await;

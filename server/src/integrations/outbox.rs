@@ -1,4 +1,6 @@
-//! Follows the table `event` for a source, from a saved position. So each event is published at least once.
+//! Reads new rows of the table `event` for an integration that publishes them, such as Kafka, Redis or a webhook.
+//!
+//! Reading starts at a position that the integration saves after publishing, so each event is published at least once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,31 +18,31 @@ use crate::driver::inbox::{REFUSED, REPEATED};
 use crate::store::inbox::{Outgoing, Position};
 use crate::store::readers::Lane;
 
-/// Most events that are examined at once.
+/// The maximum number of events that one query examines.
 const BATCH: u64 = 256;
 
-/// Time in which a burst of events gathers, so that it costs few transactions.
+/// The delay before new events are read, so that a burst of them needs only a few transactions.
 const GATHER: Duration = Duration::from_millis(25);
 
-/// A message about an event.
+/// A status message, which reports one event to a source of jobs such as Kafka or Redis.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Status {
-    /// Number of the event. A message may come twice.
+    /// The number of the event. The same status message may be delivered twice.
     pub event: u64,
-    /// Key of the message or job, if that is of the source's account.
+    /// The idempotency key of the incoming message or of the job, if the source's account submitted it.
     pub key: Option<String>,
-    /// Job to which it belongs.
+    /// The job to which the event belongs.
     pub job: Option<JobId>,
-    /// Kind of the event, or `refused` or `repeated`.
+    /// The kind of the event, or `refused` or `repeated`.
     pub what: String,
-    /// Host to which it belongs.
+    /// The host to which the event belongs.
     pub host: Option<String>,
-    /// State that the job or task has reached. For `repeated` it is the present state of the job.
+    /// The state that the job or task has reached. For `repeated`, this is the current state of the job.
     pub state: Option<State>,
-    /// Explanation for people. May be empty.
+    /// A human-readable explanation, which may be empty.
     pub detail: String,
-    /// Only for `refused` and `repeated`: the position of the message that this answers.
+    /// The position of the incoming message that this status answers. Only `refused` and `repeated` have it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }
@@ -62,23 +64,27 @@ impl Status {
             }
             what => (what, None, detail),
         };
+
         Self { event: event.id, key, job: event.job, what: what.to_owned(), host: event.host, state, detail, message }
     }
 }
 
+/// A cursor over the server's events.
 pub(super) struct Outbox {
     app: Arc<App>,
     source: &'static str,
-    /// The account whose events it has. Without one it has all.
+    /// Only events that this account may see are returned. `None` means all events.
     account: Option<String>,
-    /// Name of its position.
+    /// The name under which the position is saved.
     name: String,
-    /// The last event that was examined.
+    /// The number of the last event that was examined.
     after: u64,
+    /// Marked as changed while there may be unread events.
     changed: watch::Receiver<()>,
 }
 
 impl Outbox {
+    /// Creates an outbox that starts after the event with the number `after`.
     pub(super) fn new(app: &Arc<App>, source: &'static str, account: Option<String>, name: &str, after: u64) -> Self {
         let mut changed = app.shared.feed.events.subscribe();
         changed.mark_changed();
@@ -90,21 +96,25 @@ impl Outbox {
         !self.changed.has_changed().unwrap_or(false)
     }
 
-    /// Waits until there may be more events. It can be cancelled.
+    /// Waits until there may be more events. This method is cancel-safe.
     pub(super) async fn wait(&mut self) {
-        // The sender lives as long as the app.
+        // This cannot fail, because the sender lives as long as the app.
         let _ = self.changed.changed().await;
+        // `changed` has cleared the mark, which `read_events` still needs.
         self.changed.mark_changed();
     }
 
-    /// Returns the next events that there are now.
+    /// Returns the next batch of events without waiting for new ones. The batch may be empty.
     pub(super) async fn read_events(&mut self) -> Result<Vec<Outgoing>, Problem> {
         if !self.changed.borrow_and_update().has_changed() {
             return Ok(Vec::new());
         }
+
         let (source, account, after) = (self.source, self.account.clone(), self.after);
         let read = self.app.read_in(Lane::List, move |store| store.outgoing(source, account.as_deref(), after, BATCH));
         let (events, last) = read.await?;
+
+        // A full batch may be followed by more events.
         if last - after == BATCH {
             self.changed.mark_changed();
         }
@@ -112,11 +122,12 @@ impl Outbox {
         Ok(events)
     }
 
+    /// Returns the number of the last event that was examined.
     pub(super) fn after(&self) -> u64 {
         self.after
     }
 
-    /// Returns the position after an event. Save it when that is published.
+    /// Returns the position after `event`. The caller saves it once that event is published.
     pub(super) fn position_at(&self, event: u64) -> Position {
         Position { source: self.source, name: self.name.clone(), value: Some(event.to_string()) }
     }
@@ -124,18 +135,21 @@ impl Outbox {
 
 #[cfg(any(feature = "kafka", feature = "redis"))]
 impl Outbox {
+    /// Opens the outbox of a source at the position saved as `name`. If there is none, it starts where the source was
+    /// first configured.
     pub(super) async fn open(inbox: &Arc<Inbox>, name: &str) -> Result<Self, Problem> {
         let positions = inbox.positions().await?;
         let after = positions.get(name).or(positions.get(SINCE_EVENT)).and_then(|number| number.parse().ok());
         Ok(Self::new(&inbox.app, inbox.source, Some(inbox.account.clone()), name, after.unwrap_or(0)))
     }
 
-    /// Like [`read_events`](Self::read_events), as messages.
+    /// Works like [`read_events`](Self::read_events), but converts the events to status messages.
     pub(super) async fn read(&mut self) -> Result<Vec<Status>, Problem> {
         Ok(self.read_events().await?.into_iter().map(Status::new).collect())
     }
 
-    /// Waits for the next events. It is a success of the part that publishes them if there are none.
+    /// Waits for the next events. Whenever all events have been read, it records a success of `part`, which publishes
+    /// them.
     pub(super) async fn next(&mut self, part: &Part) -> Result<Vec<Status>, Problem> {
         loop {
             if self.is_idle() {
@@ -143,6 +157,7 @@ impl Outbox {
                 self.wait().await;
                 sleep(GATHER).await;
             }
+
             let events = self.read().await?;
             if !events.is_empty() {
                 return Ok(events);
@@ -150,7 +165,7 @@ impl Outbox {
         }
     }
 
-    /// Returns the position after the events that were returned.
+    /// Returns the position after the events that have been returned so far.
     pub(super) fn position(&self) -> Position {
         self.position_at(self.after)
     }
@@ -167,12 +182,15 @@ mod tests {
             (row.event.id, row.event.job, row.event.what, row.event.detail) = (12, Some(7), what.into(), detail.into());
             Status::new(row)
         };
+
         assert_eq!(
             serde_json::to_string(&status("job.ended", "SUCCESSFUL")).unwrap(),
             r#"{"event":12,"key":"k1","job":7,"what":"job.ended","host":null,"state":"SUCCESSFUL","detail":""}"#
         );
+
         let failed = status("task.ended", "FAILED: a: b");
         assert_eq!((failed.state, failed.detail.as_str()), (Some(State::Failed), "a: b"));
+
         assert_eq!(status("job.submitted", "FAILED").state, Some(State::Pending));
         assert_eq!(status(REPEATED, "").state, Some(State::Canceled));
     }

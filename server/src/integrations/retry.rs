@@ -1,4 +1,5 @@
-//! Keeps the work with an outside service going through its failures, and reports them as its health.
+//! Retries the control server's work with a source of jobs (Kafka, Redis or the drop folder) after failures. The
+//! failures are logged, and recorded as the source's health.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,16 +12,17 @@ use tracing::{info, warn};
 use super::inbox::Inbox;
 use crate::driver::wall;
 
-/// Pause after a failure.
+/// The pause between a failure and the next attempt.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
 
-/// Time without a failure after which the log calls a service working again. Every call has a shorter limit.
+/// The time for which an attempt must run without failing before the log reports a recovery. Every single call to a
+/// service has a shorter timeout.
 const STEADY: Duration = Duration::from_secs(45);
 
-/// Time between two warnings about the same work.
+/// The minimum interval between two warnings about the same part.
 const REMINDER: Duration = Duration::from_secs(60);
 
-/// A failure that may pass, for the log.
+/// A failure that may be temporary, with its message for the log.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Trouble(pub(super) String);
@@ -43,30 +45,33 @@ impl From<tokio::task::JoinError> for Trouble {
     }
 }
 
-/// A part of the work with a source. A failure of it counts for the source until its next success or its end.
+/// One part of the work with a source, such as reading jobs or writing their status.
+///
+/// After a failure, the source counts as failing until this part succeeds or is dropped.
 pub(super) struct Part {
     inbox: Arc<Inbox>,
     what: String,
 }
 
 impl Part {
-    /// `what` completes "cannot …", and differs from that of the source's other parts.
+    /// Creates a part. `what` completes the message "cannot …", and must be unique among the parts of the source.
     pub(super) fn new(inbox: &Arc<Inbox>, what: String) -> Self {
         Self { inbox: Arc::clone(inbox), what }
     }
 
-    /// Notes that it has done all that there is to do for now.
+    /// Records that this part has done all its current work, which clears its failure.
     pub(super) fn succeed(&self) {
         self.inbox.app.sources.change(self.inbox.source, |source| source.on_success(&self.what));
     }
 
-    /// Repeats some work until it succeeds.
+    /// Repeats `work` until it succeeds, and reports each failure.
     pub(super) async fn retry<T, F: Future<Output = Result<T, Trouble>>>(&self, mut work: impl FnMut() -> F) -> T {
         let (Self { inbox, what }, mut warned_at) = (self, None::<Instant>);
         loop {
             let mut attempt = pin!(work());
             let result = match timeout(STEADY, &mut attempt).await {
                 Ok(result) => result,
+                // The timeout does not cancel the attempt. It only shows that the work is running steadily.
                 Err(_) => {
                     if warned_at.take().is_some() {
                         info!("can {what} again");
@@ -74,16 +79,19 @@ impl Part {
                     attempt.await
                 }
             };
+
             let trouble = match result {
                 Ok(value) => return value,
                 Err(trouble) => trouble,
             };
+
             let detail = format!("cannot {what}: {trouble}");
             inbox.app.sources.change(inbox.source, |source| source.on_failure(wall(), what, &detail));
             if warned_at.is_none_or(|at| at.elapsed() >= REMINDER) {
                 warn!("cannot {what}, and keeps trying: {trouble}");
                 warned_at = Some(Instant::now());
             }
+
             sleep(PAUSE).await;
         }
     }

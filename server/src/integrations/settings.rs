@@ -1,4 +1,5 @@
-//! Settings of outside services. They may hold passwords, so `Debug` leaves out addresses and keys.
+//! The settings of the external services that the control server uses: sources of jobs, and the adviser's language
+//! model. They may contain passwords, so `Debug` omits addresses and keys.
 
 use std::fmt;
 
@@ -6,21 +7,23 @@ use control::model::text;
 
 use crate::Error;
 
-/// A source of jobs, and the account as which they are submitted.
+/// A source of jobs (Kafka, Redis or a drop folder), and the account in whose name its jobs are submitted.
 #[derive(Clone)]
 pub struct Source {
+    /// A URL, or the path of a folder.
     place: String,
     account: String,
 }
 
 impl Source {
-    /// Returns a source at a URL, or in a folder. Anyone who can write there has the account's rights.
+    /// Creates a source from a URL or the path of a folder. Anyone who can write there has the account's rights.
     #[must_use]
     pub fn new(place: String, account: String) -> Self {
         Self { place, account }
     }
 
-    /// Returns the place as `parse` reads it, and the account.
+    /// Validates the settings, and returns the result of `parse` for the place, together with the account's name.
+    /// Errors name the command-line option `flag`.
     pub(super) fn check<T>(&self, flag: &str, parse: fn(&str) -> Result<T, String>) -> Result<(T, String), Error> {
         text::check_name(&format!("{flag}-account"), &self.account).map_err(Error)?;
         Ok((parse(&self.place).map_err(|reason| Error(format!("{flag}: {reason}")))?, self.account.clone()))
@@ -33,7 +36,7 @@ impl fmt::Debug for Source {
     }
 }
 
-/// A language model at a server with OpenAI's API for chat completions.
+/// A language model on a server that offers OpenAI's API for chat completions.
 #[derive(Clone)]
 pub struct Model {
     pub(super) url: String,
@@ -42,7 +45,7 @@ pub struct Model {
 }
 
 impl Model {
-    /// Returns a model. `url` is the base of the API, such as `http://127.0.0.1:8080/v1`.
+    /// Creates the settings of a model. `url` is the base of the API, such as `http://127.0.0.1:8080/v1`.
     #[must_use]
     pub fn new(url: String, name: String, key: Option<String>) -> Self {
         Self { url, name, key }

@@ -1,4 +1,5 @@
-//! Follows the output of a job with the rights of a source's account.
+//! Follows the output of a job for a source of jobs, such as Kafka or the drop folder, with the rights of that source's
+//! account.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -16,28 +17,34 @@ use crate::driver::no_job;
 use crate::feed::Subscriber;
 use crate::follower::{Follower, Item, Until};
 
+/// A reader of one job's progress and output.
 pub(super) struct Tail {
     inbox: Arc<Inbox>,
     job: JobId,
+    /// The account's level of access to the job, which decides whether some output is hidden.
     sight: Sight,
     subscriber: Arc<Subscriber>,
-    /// Absent after the end, and while it reads the disk.
+    /// `None` after the job's last item, and while a blocking task uses the follower to read the logs.
     follower: Option<Follower>,
-    /// True if the last poll had items, so that there may be more.
+    /// True if the last poll returned items, in which case there may be more.
     has_more: bool,
 }
 
 impl Tail {
-    /// Like [`poll`](Self::poll), it fails with 503 for a reason that may pass. Any other status means that the job is
-    /// gone, or not the account's to see.
+    /// Starts to follow `job`.
+    ///
+    /// Like [`poll`](Self::poll), this fails with status 503 for a temporary problem. Any other status means that the
+    /// job is gone, or that the account may not see it.
     pub(super) async fn open(inbox: &Arc<Inbox>, job: JobId) -> Result<Self, Problem> {
         let (app, data) = (&inbox.app, inbox.app.data.clone());
         let subscriber = app.shared.feed.subscribe(job, None);
         let sight = app.check_job(&inbox.account().await?, job, Role::Viewer).await?;
         let saved = app.read(move |store| store.job(job)).await?.ok_or_else(|| problem(no_job(job)))?;
+
         let opened = spawn_blocking(move || Follower::open(&data, saved, Until::JobEnds, u64::MAX)).await;
         let mut follower = opened.map_err(broken)?.map_err(unreadable)?;
         follower.hide(|stage| sight.hides_output(&stage.action));
+
         Ok(Self { inbox: Arc::clone(inbox), job, sight, subscriber, follower: Some(follower), has_more: true })
     }
 
@@ -45,18 +52,21 @@ impl Tail {
         self.follower.is_none()
     }
 
-    /// Returns the items that there are now. Without a change it costs next to nothing.
+    /// Returns the items that are available now. This is very cheap if nothing has changed.
     pub(super) async fn poll(&mut self) -> Result<Vec<Item>, Problem> {
         let (changes, now) = (self.subscriber.take(), Instant::now());
         if changes.access {
             let role = if self.sight == Sight::Operator { Role::Operator } else { Role::Viewer };
             self.inbox.app.check_job(&self.inbox.account().await?, self.job, role).await?;
         }
+
         let is_due = self.has_more || !changes.is_empty() || self.deadline().is_some_and(|at| at <= now);
         let Some(mut follower) = self.follower.take_if(|_| is_due) else { return Ok(Vec::new()) };
+
         follower.apply(changes, now);
         let (items, follower) = spawn_blocking(move || (follower.poll(now), follower)).await.map_err(broken)?;
         let items = items.map_err(unreadable)?;
+
         self.has_more = !items.is_empty();
         self.follower = Some(follower).filter(|_| !matches!(items.last(), Some(Item::End)));
         Ok(items)
@@ -76,6 +86,7 @@ impl Tail {
     }
 }
 
+/// Converts a failure to read the logs into a temporary problem.
 #[allow(clippy::needless_pass_by_value, reason = "so it fits `map_err`")]
 fn unreadable(error: std::io::Error) -> Problem {
     Problem::new(503, "no logs", format!("the server cannot read the logs: {error}"))

@@ -1,4 +1,4 @@
-//! A cron expression in a time zone, with the rules of Debian's cron.
+//! Computes the due times of a schedule from a cron expression and a time zone, following the rules of Debian's cron.
 
 use control::model::text;
 use control::model::time::Time;
@@ -9,9 +9,10 @@ use gossip_node::http::Problem;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{Timestamp, ZonedDateTime};
 
-/// Longest expression, in bytes.
+/// The maximum length of a cron expression, in bytes.
 const CRON_MAX: usize = 512;
 
+/// The advice that ends an error message about a cron expression.
 const FORM: &str = "write minute, hour, day, month and weekday, such as \"30 2 * * mon-fri\", or a word such as @daily";
 
 pub(crate) struct CronCalendar {
@@ -52,10 +53,14 @@ impl Calendar for CronCalendar {
     }
 }
 
+/// Parses a cron expression of five fields, of six with seconds first, or a word such as `@daily`.
 fn parse(expression: &str) -> Result<Cron, String> {
     text::check("`cron`", expression, CRON_MAX)?;
     let wrong = |reason: &dyn std::fmt::Display| format!("the cron expression {expression:?} {reason}: {FORM}");
+
     let fields = Vec::from_iter(expression.split_whitespace());
+    // As in Debian's cron, a time is fixed if neither minute nor hour starts with `*`. A fixed time runs once when the
+    // clocks change. Day and weekday must both match if either starts with `*`.
     let (is_fixed, needs_both_days) = match fields[..] {
         [word] if word.starts_with('@') => (false, false),
         [minute, hour, day, _, weekday] | [_, minute, hour, day, _, weekday] => {
@@ -65,13 +70,16 @@ fn parse(expression: &str) -> Result<Cron, String> {
         [_] => return Err(wrong(&"has one field")),
         _ => return Err(wrong(&format_args!("has {} fields", fields.len()))),
     };
-    // Cron would take `*/90` for the first value alone, and not for every 90 minutes.
+
+    // Refuse a step that exceeds its field's range. Cron would read `*/90` as the first value only, not as every 90
+    // minutes.
     for (field, values) in fields.iter().rev().zip([7, 12, 31, 24, 60, 60]) {
         let mut steps = field.split(',').filter_map(|part| part.split_once('/')?.1.parse::<u32>().ok());
         if let Some(step) = steps.find(|&step| step > values) {
             return Err(wrong(&format_args!("has the step {step} in a field that begins again after {values}")));
         }
     }
+
     let rule = if is_fixed { FixedTimeRule::All } else { FixedTimeRule::NoWildcard };
     let parser =
         CronParser::builder().year(Year::Disallowed).dom_and_dow(needs_both_days).fixed_time_rule(rule).build();
@@ -81,13 +89,14 @@ fn parse(expression: &str) -> Result<Cron, String> {
     })
 }
 
-/// Finds a zone that the program's own database has, so that it also exists on the next machine. The system's rules
-/// come first, since they get updates.
+/// Finds a time zone by name. It must be in the bundled database, so that it still exists if the server moves to
+/// another machine. The system's rules for the zone are preferred, because they receive updates.
 fn find_zone(name: &str) -> Result<TimeZone, String> {
     let bundled = TimeZoneDatabase::bundled();
     if let Some(zone) = bundled.get(name).ok().filter(|zone| !zone.is_unknown()) {
         return Ok(TimeZone::get(name).unwrap_or(zone));
     }
+
     let city = name.rsplit('/').next().unwrap_or(name).trim().replace(' ', "_");
     let similar =
         bundled.available().find(|it| it.as_str().rsplit('/').next().is_some_and(|it| it.eq_ignore_ascii_case(&city)));
@@ -99,7 +108,7 @@ fn find_zone(name: &str) -> Result<TimeZone, String> {
 mod tests {
     use super::*;
 
-    /// Returns the next times after noon UTC of a day, without their year.
+    /// Returns the first `count` due times after noon UTC on `day`, without their year.
     fn next(cron: &str, zone: &str, day: &str, count: usize) -> String {
         let calendar = CronCalendar::new(cron, zone).unwrap();
         let noon = Time(format!("{day}T12:00:00Z").parse::<Timestamp>().unwrap().as_millisecond() as u64);

@@ -1,4 +1,5 @@
-//! Saved and scheduled work. [`control::schedules`] decides when it runs, and `api::schedules` has its routes.
+//! Schedules: saved jobs, patches and syncs that the control server runs on request or at set times.
+//! [`control::schedules`] decides when they run, and `api::schedules` has their HTTP routes.
 
 mod calendar;
 mod runs;
@@ -20,44 +21,46 @@ use gossip_node::http::Problem;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, Notify};
 
-/// Kind of the event for due times that did not start.
+/// The kind of the event that reports due times for which no run started.
 pub(crate) const SKIPPED: &str = "schedule.skipped";
 
-/// What the routes share with the task that starts due runs.
+/// The state that the HTTP routes share with the task that starts due runs.
 pub(crate) struct Scheduler {
-    /// Held from reading a schedule until its change is saved.
+    /// A lock that is held from reading a schedule until its change is saved.
     pub(crate) lock: Mutex<()>,
-    /// Tells the task that due times may have changed.
+    /// Notifies the task that due times may have changed.
     pub(crate) changed: Notify,
+    /// The time of the server's start, from which the steady clock counts.
     started: Instant,
 }
 
-/// A schedule without its work. Its JSON is a stored format.
+/// A schedule, without the `Work` that it runs. Its JSON is a stored format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Schedule {
     pub(crate) name: String,
-    /// Random. It outlasts a replacement, and no later schedule of this name has it.
+    /// A random ID. It is kept when the schedule is replaced, but differs if the schedule is removed and added again.
     pub(crate) id: String,
     pub(crate) kind: Kind,
     pub(crate) owner: String,
-    /// Creation of the owner's account. A later account of that name is somebody else.
+    /// The creation time of the owner's account. A later account with the same name is not the owner.
     pub(crate) owner_since: Time,
-    /// Those of its hosts, when they were last selected. They decide who sees it.
+    /// The clusters of the hosts that the schedule last selected. They decide who may see the schedule.
     pub(crate) clusters: BTreeSet<String>,
-    /// Without one it runs only on request.
+    /// The times at which the schedule runs. With `None`, it runs only on request.
     pub(crate) timing: Option<Timing>,
     pub(crate) paused: bool,
     pub(crate) saved_at: Time,
     pub(crate) progress: Progress,
 }
 
+/// A cron expression, and the time zone in which it applies.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Timing {
     pub(crate) cron: String,
     pub(crate) zone: String,
 }
 
-/// An event about a schedule. Its detail gets the schedule's name in front.
+/// An event about a schedule. When it is saved, the schedule's name is put in front of `detail`.
 #[derive(Debug)]
 pub(crate) struct Note {
     pub(crate) who: String,
@@ -73,12 +76,12 @@ impl Default for Scheduler {
 }
 
 impl Schedule {
-    /// Returns whether this is the request key of one of its runs, whether that was due or asked for.
+    /// Returns whether `key` is the idempotency key of one of this schedule's runs, either a due or a requested run.
     pub(crate) fn has_run_with_key(&self, key: &str) -> bool {
         key.starts_with(&format!("schedule-{}-", self.id))
     }
 
-    /// Returns its calendar, unless it is paused or has none.
+    /// Returns the calendar of due times, or `None` if the schedule is paused or has no timing.
     pub(crate) fn calendar(&self) -> Result<Option<CronCalendar>, Problem> {
         self.timing.as_ref().filter(|_| !self.paused).map(|it| CronCalendar::new(&it.cron, &it.zone)).transpose()
     }

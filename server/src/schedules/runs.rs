@@ -1,4 +1,7 @@
-//! Drives the progress of schedules: starts the runs that are due or asked for, and saves what became of them.
+//! Starts the runs of schedules that are due or requested, and saves their outcome.
+//!
+//! Before its work is submitted, a run is saved as a *claim* with an idempotency key. After a crash, that key shows
+//! whether the job was created, so no run starts twice.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,18 +25,19 @@ use crate::store::Store;
 use crate::store::readers::Lane;
 use crate::store::schedules::Change;
 
-/// Pause after a failure of the database.
+/// The pause before the next poll after a failure of the database.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// Longest reason for a skip, in bytes. A refusal may name a hundred hosts.
+/// The maximum length of the reason for a skipped run, in bytes. A refusal may name a hundred hosts.
 const REASON_MAX: usize = 1000;
 
 /// The response to a request for a run.
 #[derive(Serialize)]
 pub(crate) struct Started {
     kind: Kind,
-    /// There is none if no host of a sync is lagging.
+    /// The job of the run. It is `None` for a sync that found no lagging host.
     job: Option<JobId>,
+    /// True if an earlier request with the same idempotency key had already started the job.
     replayed: bool,
 }
 
@@ -48,7 +52,7 @@ pub(crate) async fn run(app: Arc<App>) {
     }
 }
 
-/// Returns the time until the next poll. There is none while no schedule has due times.
+/// Polls every schedule. Returns the time until the next poll, or `None` if no schedule has due times.
 async fn poll_all(app: &Arc<App>) -> Option<Duration> {
     let schedules = match app.read_in(Lane::List, Store::schedules).await {
         Ok(schedules) => schedules,
@@ -57,6 +61,7 @@ async fn poll_all(app: &Arc<App>) -> Option<Duration> {
             return Some(RETRY_PAUSE);
         }
     };
+
     let mut wake_at = None;
     for schedule in schedules {
         let name = schedule.name.clone();
@@ -66,35 +71,40 @@ async fn poll_all(app: &Arc<App>) -> Option<Duration> {
         });
         wake_at = wake_at.into_iter().chain(pause.map(|pause| app.scheduler.started.elapsed() + pause)).min();
     }
+
     wake_at.map(|at| at.saturating_sub(app.scheduler.started.elapsed()).min(POLL_INTERVAL))
 }
 
+/// Starts the schedule's run if one is due. Returns the time until its next poll, or `None` if it has no due times.
 async fn poll(app: &Arc<App>, mut schedule: Schedule) -> Result<Option<Duration>, Problem> {
     let calendar = schedule.calendar()?;
     let is_due = calendar.as_ref().is_some_and(|calendar| schedule.progress.is_due(wall(), calendar));
     if is_due || schedule.progress.claim().is_some() {
         let _held = app.scheduler.lock.lock().await;
+        // Read the schedule again, because it may have changed before the lock was taken.
         let Some(fresh) = app.schedule(&schedule.name).await? else { return Ok(None) };
         schedule = fresh;
         app.run_if_due(&mut schedule).await?;
     }
+
     Ok(calendar.map(|calendar| schedule.progress.poll_timeout(wall(), &calendar)))
 }
 
-/// The methods that change a schedule need the lock of the [`Scheduler`](super::Scheduler).
+/// Callers of the methods that change a schedule must hold the lock of the [`Scheduler`](super::Scheduler).
 impl App {
     pub(crate) async fn schedule(self: &Arc<Self>, name: &str) -> Result<Option<Schedule>, Problem> {
         let name = name.to_owned();
         self.read(move |store| store.schedule(&name)).await
     }
 
+    /// Reads the job, patch or sync that a schedule runs.
     pub(crate) async fn work(self: &Arc<Self>, schedule: &Schedule) -> Result<Work, Problem> {
         let name = schedule.name.clone();
         let removed = || Problem::new(404, "not found", format!("the schedule {} was removed", schedule.name));
         self.read(move |store| store.work(&name)).await?.ok_or_else(removed)
     }
 
-    /// Saves a change with its events.
+    /// Saves a change of a schedule, together with the events in `notes`.
     pub(crate) async fn save_schedule(
         &self,
         schedule: &Schedule,
@@ -104,7 +114,8 @@ impl App {
         self.ask(|reply| Message::Schedule(Box::new((schedule.clone(), change)), notes, reply)).await.map(drop)
     }
 
-    /// Starts a run for somebody who asks. `key` tells it from other runs.
+    /// Starts a run at the request of `caller`. If the idempotency key `key` already has a job, that job is returned
+    /// instead.
     pub(crate) async fn run_now(
         self: &Arc<Self>,
         mut schedule: Schedule,
@@ -112,18 +123,22 @@ impl App {
         key: String,
     ) -> Result<Started, Problem> {
         self.recover_claim(&mut schedule).await?;
+
         let kind = schedule.kind;
         if let Some(job) = self.job_of_key(&schedule.owner, &key).await? {
             return Ok(Started { kind, job: Some(job), replayed: true });
         }
+
         let (owner, work) = self.select_hosts(&mut schedule).await?;
-        // It runs with the owner's rights, which must not lend the caller any.
+        // The run has the owner's rights, so check that the caller does not gain any rights through it.
         schedule.clusters.iter().try_for_each(|cluster| caller.need(Role::Operator, cluster))?;
+
         let situation = Situation { id: &schedule.id, owner: &schedule.owner, open: self.open_run(&schedule).await? };
         schedule.progress.request(situation, key.clone()).map_err(|job| {
             Problem::new(409, "conflict", format!("job {job} of an earlier run has not ended: wait, or cancel it"))
         })?;
         self.save_schedule(&schedule, Change::Progress, Vec::new()).await?;
+
         let submitted = work.submit(self, owner, Some(&key)).await;
         self.settle_claim(&mut schedule, &caller.name, outcome(&submitted)?).await?;
         submitted.map(|job| Started { kind, job, replayed: false })
@@ -132,10 +147,12 @@ impl App {
     async fn run_if_due(self: &Arc<Self>, schedule: &mut Schedule) -> Result<(), Problem> {
         self.recover_claim(schedule).await?;
         let Some(calendar) = schedule.calendar()? else { return Ok(()) };
+
         let situation = Situation { id: &schedule.id, owner: &schedule.owner, open: self.open_run(schedule).await? };
         let now = Now { wall: wall(), steady: self.scheduler.started.elapsed() };
         let skips = schedule.progress.poll(now, &calendar, situation);
         self.save_schedule(schedule, Change::Progress, skips.into_iter().map(Note::from).collect()).await?;
+
         let Some(Claim { key, .. }) = schedule.progress.claim().cloned() else { return Ok(()) };
         let outcome = match self.select_hosts(schedule).await {
             Ok((owner, work)) => outcome(&work.submit(self, owner, Some(&key)).await)?,
@@ -144,32 +161,38 @@ impl App {
         self.settle_claim(schedule, "server", outcome).await
     }
 
-    /// Returns the owner with the present rights, and the work. Notes the clusters of the hosts that it selects.
+    /// Returns the owner's account with its current rights, and the schedule's work. Sets `schedule.clusters` to the
+    /// clusters of the hosts that the work selects.
     async fn select_hosts(self: &Arc<Self>, schedule: &mut Schedule) -> Result<(Account, Work), Problem> {
         if self.account_since(&schedule.owner).await? != Some(schedule.owner_since) {
             let detail =
                 format!("its owner {} was removed: take it over with `hearsay schedule add --replace`", schedule.owner);
             return Err(Problem::new(409, "conflict", detail));
         }
+
         let (owner, work) = (self.account_named(schedule.owner.clone()).await?, self.work(schedule).await?);
-        // Without any role, the refusal would say that there is no host.
+        // Check this first, because an owner without any role would get the misleading error that there is no host.
         owner.need_somewhere(Role::Operator)?;
+
         schedule.clusters = work.clusters(self, &owner).await?;
         Ok((owner, work))
     }
 
+    /// Returns the creation time of an account, or `None` if the account does not exist.
     pub(crate) async fn account_since(self: &Arc<Self>, name: &str) -> Result<Option<Time>, Problem> {
         let name = name.to_owned();
         self.read(move |store| Ok(store.accounts(Some(&name))?.first().map(|account| account.created_at))).await
     }
 
-    /// Finds out what became of a run that a crash or a failure of the database has interrupted.
+    /// Settles the claim of a run that a crash or a database failure has interrupted, by looking for a job with its
+    /// key.
     async fn recover_claim(self: &Arc<Self>, schedule: &mut Schedule) -> Result<(), Problem> {
         let Some(Claim { author, key, .. }) = schedule.progress.claim() else { return Ok(()) };
         let outcome = self.job_of_key(author, key).await?.map_or(Outcome::Lost, |job| Outcome::Accepted(Some(job)));
         self.settle_claim(schedule, "server", outcome).await
     }
 
+    /// Ends the schedule's claim with `outcome`, and saves that with an event about the start or the skip.
     async fn settle_claim(&self, schedule: &mut Schedule, who: &str, outcome: Outcome) -> Result<(), Problem> {
         let job = if let Outcome::Accepted(job) = outcome { job } else { None };
         let started = job.map(|id| Note { job, ..Note::new(who, "schedule.started", format!("started job {id}")) });
@@ -177,12 +200,13 @@ impl App {
         self.save_schedule(schedule, Change::Progress, started.into_iter().chain(skipped).collect()).await
     }
 
+    /// Returns the job that `author` submitted with the idempotency key `key`, if there is one.
     async fn job_of_key(self: &Arc<Self>, author: &str, key: &str) -> Result<Option<JobId>, Problem> {
         let (author, key) = (author.to_owned(), key.to_owned());
         self.read(move |store| Ok(store.request(&author, &key)?.map(|(job, _)| job))).await
     }
 
-    /// Returns the job of a run that has not ended.
+    /// Returns the job of the schedule's unfinished run, if there is one.
     async fn open_run(self: &Arc<Self>, schedule: &Schedule) -> Result<Option<JobId>, Problem> {
         let schedule = schedule.clone();
         self.read(move |store| store.open_run(&schedule)).await
@@ -194,7 +218,7 @@ impl App {
         let lock = self.scheduler.lock.lock().await;
         let Some(schedule) = self.read(move |store| store.schedule_of_job(job)).await? else { return Ok(lock) };
 
-        // The engine has better words for a job that is open itself, or that has a retry already.
+        // If the open run is this job itself or its retry, let the engine refuse it with a more precise message.
         let latest = self.read(move |store| store.latest_attempt(job)).await?;
         match self.open_run(&schedule).await? {
             Some(open) if open != latest => {
@@ -206,7 +230,10 @@ impl App {
     }
 }
 
-/// Fails if it is unknown whether the work was saved. Its claim then stays for the next poll.
+/// Converts the result of a submission into the outcome of a claim.
+///
+/// Fails after a server error, because it is then unknown whether the work was saved. The claim remains for the next
+/// poll to settle.
 fn outcome(submitted: &Result<Option<JobId>, Problem>) -> Result<Outcome, Problem> {
     match submitted {
         Ok(job) => Ok(Outcome::Accepted(*job)),

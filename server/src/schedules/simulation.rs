@@ -1,7 +1,8 @@
-//! The year 2027 in Berlin, with crashes, restored backups and steps of the clock.
+//! Tests the logic of schedules by simulating the year 2027 in Berlin, with crashes, restored backups and jumps of the
+//! clock.
 //!
-//! The expected due times come from arithmetic, not from the calendar under test. The simulated engine accepts a key
-//! twice, so only the progress prevents a second start.
+//! The expected due times come from arithmetic, not from the calendar under test. The simulated server accepts the same
+//! idempotency key twice, so only the schedule's `Progress` prevents a second start.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,9 +18,11 @@ const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;
 const DAY: u64 = 24 * HOUR;
 
-/// 1 January 2027, and the changes to and from summer time on 28 March and 31 October at 01:00, all in UTC.
+/// The start of 1 January 2027 in UTC, in milliseconds since the Unix epoch.
 const BEGIN: u64 = 1_798_761_600_000;
+/// The start of summer time, on 28 March at 01:00 UTC.
 const SPRING: u64 = BEGIN + 86 * DAY + HOUR;
+/// The end of summer time, on 31 October at 01:00 UTC.
 const AUTUMN: u64 = BEGIN + 303 * DAY + HOUR;
 const END: u64 = BEGIN + 365 * DAY;
 
@@ -29,9 +32,10 @@ fn half_past_two() -> BTreeSet<u64> {
     (BEGIN..END).step_by(30 * MINUTE as usize).filter(|&time| shown(time) == 150 * MINUTE).collect()
 }
 
-/// Returns expressions with their due times: a fixed time, and one that follows the clocks.
+/// Returns two cron expressions with their due times: a fixed time, and a wildcard that follows the local clock.
 fn cases() -> [(&'static str, BTreeSet<u64>); 2] {
     let mut fixed = half_past_two();
+    // A fixed time runs at the change in spring, when 02:30 does not exist, and only at the first 02:30 in autumn.
     assert!(fixed.insert(SPRING) && fixed.remove(&(AUTUMN + 30 * MINUTE)) && fixed.len() == 365);
     [
         ("30 2 * * *", fixed),
@@ -39,28 +43,37 @@ fn cases() -> [(&'static str, BTreeSet<u64>); 2] {
     ]
 }
 
-/// What a backup has. The progress is kept as its JSON.
+/// The simulated database, which a backup copies. The progress is stored as JSON.
 #[derive(Clone, Default)]
 struct Database {
     progress: String,
-    /// The key of each job, and its end on the steady clock.
+    /// The idempotency key of each job, and the time on the steady clock at which the job ends.
     jobs: Vec<(String, u64)>,
 }
 
+/// A simulated server with one schedule, and the record of what has happened. All times are in milliseconds.
 struct World {
     random: TestRng,
     calendar: CronCalendar,
+    /// The due times of the year.
     expected: BTreeSet<u64>,
+    /// True if faults are injected.
     is_faulty: bool,
+    /// The wall clock, which may jump.
     wall: u64,
-    /// Time that has really passed, and its value at the server's start.
+    /// The steady clock: the time that has really passed.
     steady: u64,
+    /// The value of `steady` at the server's latest start.
     booted: u64,
     database: Database,
+    /// The due times for which a job was started.
     started: BTreeSet<u64>,
+    /// The due times that an event reported as skipped.
     reported: BTreeSet<u64>,
-    /// The due times that have had their turn, as far as the database can know.
+    /// The due times that were claimed or skipped for an overlap, as far as the database can know. A restore resets
+    /// this set.
     taken: BTreeSet<u64>,
+    /// The number of occurrences of each kind of fault and event.
     seen: BTreeMap<&'static str, u32>,
 }
 
@@ -84,34 +97,38 @@ impl World {
         }
     }
 
+    /// Returns true with a chance of 1 in `one_in` if faults are enabled, and counts the fault under `what`.
     fn happens(&mut self, what: &'static str, one_in: u32) -> bool {
         let happens = self.is_faulty && self.random.random_ratio(1, one_in);
         *self.seen.entry(what).or_default() += u32::from(happens);
         happens
     }
 
-    /// Draws a time up to `max` in which seconds are as likely as days.
+    /// Draws a random duration up to `max` on a logarithmic scale, so that seconds are as likely as days.
     fn length(&mut self, max: u64) -> u64 {
         (max >> self.random.random_range(0..20)).max(1)
     }
 
+    /// Advances both clocks.
     fn pass(&mut self, time: u64) {
         (self.wall, self.steady) = (self.wall + time, self.steady + time);
     }
 
+    /// Restarts the server after an outage of random length.
     fn restart(&mut self) {
         let outage = self.length(4 * DAY);
         self.pass(outage);
         self.booted = self.steady;
     }
 
-    /// Polls as the server does, and restarts wherever it crashes.
+    /// Polls the schedule as the server does, and restarts after each simulated crash.
     fn poll(&mut self) {
         while self.try_poll().is_none() {
             self.restart();
         }
     }
 
+    /// Polls the schedule once. Returns `None` if the server crashes.
     fn try_poll(&mut self) -> Option<()> {
         let mut progress: Progress = serde_json::from_str(&self.database.progress).unwrap();
         if let Some(claim) = progress.claim() {
@@ -120,14 +137,17 @@ impl World {
                 progress.settle(Time(self.wall), job.map_or(Outcome::Lost, |it| Outcome::Accepted(Some(it as u64))));
             self.save(&progress, skip)?;
         }
+
         let open =
             progress.last_run().and_then(|run| run.job).filter(|&it| self.database.jobs[it as usize].1 > self.steady);
         let now = Now { wall: Time(self.wall), steady: Duration::from_millis(self.steady - self.booted) };
         let skips = progress.poll(now, &self.calendar, Situation { id: "a", owner: "olga", open });
         self.save(&progress, skips)?;
+
         let Some(claim) = progress.claim().cloned() else { return Some(()) };
         let due = claim.due.unwrap().0;
         assert!(self.taken.insert(due) && (due..due + MINUTE).contains(&self.wall) && open.is_none());
+
         (!self.happens("crash before the request", 40)).then_some(())?;
         let outcome = if self.happens("refusal", 40) {
             Outcome::Refused(String::new())
@@ -137,10 +157,12 @@ impl World {
             self.database.jobs.push((claim.key, self.steady + length));
             Outcome::Accepted(Some(self.database.jobs.len() as u64 - 1))
         };
+
         let skip = progress.settle(now.wall, outcome);
         self.save(&progress, skip)
     }
 
+    /// Commits the progress and checks the events about skips. Returns `None` if the server crashes first.
     fn save(&mut self, progress: &Progress, skips: impl IntoIterator<Item = Skip>) -> Option<()> {
         (!self.happens("crash before a commit", 60)).then_some(())?;
         self.database.progress = serde_json::to_string(progress).unwrap();
@@ -148,7 +170,7 @@ impl World {
         Some(())
     }
 
-    /// Checks that an event tells the truth.
+    /// Checks that the event about a skip matches what really happened.
     fn judge(&mut self, skip: &Skip) {
         let due = skip.due.0;
         let what = match skip.cause {
@@ -164,11 +186,12 @@ impl World {
             Cause::Refused(_) => "refused",
             Cause::Interrupted => (!self.started.contains(&due)).then_some("interrupted").expect("it has started"),
         };
+
         self.reported.insert(due);
         *self.seen.entry(what).or_default() += 1;
     }
 
-    /// Sleeps until the next due time. Unless the server crashes, that time must then have had its turn.
+    /// Advances to the next due time and polls. Unless the server crashes, that time must then be in `taken`.
     fn run_to_next(&mut self) {
         let due = self.calendar.after(Time(self.wall)).unwrap().0;
         let (delay, booted) = (self.length(MINUTE - 1), self.booted);
@@ -177,6 +200,7 @@ impl World {
         assert!(self.booted != booted || self.taken.contains(&due), "{} had no turn", Time(due));
     }
 
+    /// Occasionally makes the wall clock jump forwards or backwards.
     fn step_clock(&mut self) {
         if self.happens("step ahead", 40) {
             self.wall += self.length(4 * DAY);
@@ -193,7 +217,7 @@ impl World {
         }
     }
 
-    /// Lets one run pass, and then restores the backup from before it.
+    /// Takes a backup, advances past one due time, and then restores the backup.
     fn restore(&mut self) {
         let backup = (self.database.clone(), self.taken.clone());
         self.run_to_next();
@@ -202,7 +226,10 @@ impl World {
         self.poll();
     }
 
-    /// No database can tell of a run after its backup, so a year has either restores or steps of the clock.
+    /// Simulates the whole year, and checks that each due time was started or reported.
+    ///
+    /// A year has either restores or jumps of the clock, because a restored database cannot know about runs after its
+    /// backup.
     fn run_year(&mut self, has_restores: bool) {
         while self.wall < END {
             self.run_to_next();
@@ -215,6 +242,7 @@ impl World {
                 self.restore();
             }
         }
+
         assert!(self.started.range(..END).all(|due| self.expected.contains(due)));
         let silent =
             Vec::from_iter(self.expected.iter().filter(|it| !self.started.contains(it) && !self.reported.contains(it)));
@@ -244,7 +272,7 @@ fn a_year_of_faults_starts_no_time_twice_and_reports_each_that_does_not_start() 
         }
     }
 
-    // Each kind of fault and of event took place.
+    // Every kind of fault and of event must have occurred.
     let least_count = test_support::size(1, 5);
     assert!(seen.len() == 14 && seen.values().all(|&count| count >= least_count), "{seen:?}");
 }

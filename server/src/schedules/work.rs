@@ -1,4 +1,5 @@
-//! The work that a schedule keeps, and its way through the code of an ordinary request.
+//! The work that a schedule runs: a job, a patch or a sync. Each run submits it through the same code as an ordinary
+//! API request.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use crate::api::sync;
 use crate::store::Store;
 use crate::store::readers::Lane;
 
-/// The body of a request. Its JSON is a stored format.
+/// The body of the request that each run submits. Its JSON is a stored format.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Work {
@@ -29,6 +30,7 @@ pub(crate) enum Work {
     Sync(Sync),
 }
 
+/// The variant of a `Work`, without its content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Kind {
@@ -37,7 +39,7 @@ pub(crate) enum Kind {
     Sync,
 }
 
-/// An `update sync`.
+/// The options of `hearsay update sync`, which installs a component's latest release on new and lagging hosts.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Sync {
@@ -70,7 +72,7 @@ impl Work {
         }
     }
 
-    /// Returns the clusters of the hosts that it would select for an account now.
+    /// Returns the clusters of the hosts that this work would select if `account` submitted it now.
     pub(crate) async fn clusters(&self, app: &Arc<App>, account: &Account) -> Result<BTreeSet<String>, Problem> {
         let mut choices = match self {
             Self::Job(spec) => spec.job.stage.iter().map(|stage| stage.on.clone()).collect(),
@@ -78,16 +80,19 @@ impl Work {
             Self::Sync(sync) => vec![sync.on.clone()],
         };
         app.narrow(account, choices.iter_mut().collect()).await?;
+
         let hosts = app.read_in(Lane::List, Store::hosts).await?;
         let mut chosen = BTreeSet::new();
         for on in &choices {
             let invalid = |problem: Problem| Problem::new(400, "not valid", problem.detail).at("on");
             chosen.extend(choose(account, &hosts, Some(on)).map_err(invalid)?);
         }
+
         Ok(hosts.into_iter().filter(|host| chosen.contains(&host.name)).map(|host| host.cluster).collect())
     }
 
-    /// Submits it as a request of this account would, and returns its job. Without a key it is a dry run.
+    /// Submits the work as a request of `account`, and returns its job, if one was started. Without an idempotency key,
+    /// this is a dry run.
     pub(crate) async fn submit(
         self,
         app: &Arc<App>,

@@ -1,4 +1,5 @@
-//! The stacks in the folder `stacks/`, which are part of the program.
+//! The built-in stacks, which are embedded in the program from the folder `stacks/`. A stack has the scripts and
+//! templates that run some software, such as Kafka, as a service.
 
 use std::io::Read as _;
 use std::sync::LazyLock;
@@ -11,7 +12,7 @@ use tar::{Builder, Header};
 use super::digest;
 use super::folder::Folder;
 
-/// Paths with their content.
+/// The path and the content of each file of a stack.
 type Files = &'static [(&'static str, &'static str)];
 
 macro_rules! files {
@@ -20,7 +21,7 @@ macro_rules! files {
     };
 }
 
-/// A test compares this list with the folder.
+/// The current version of each built-in stack. A test compares this list with the folder.
 pub(super) const STACKS: [Files; 5] = [
     files!("hdfs": "datanode/check.sh", "datanode/install.sh", "datanode/run.sh", "datanode/safe.sh", "hadoop.sh",
         "hdfs.sh", "lib.sh", "namenode/check.sh", "namenode/init.sh", "namenode/install.sh", "namenode/layout.sh",
@@ -43,7 +44,8 @@ pub(super) const STACKS: [Files; 5] = [
         "server/templates/env.j2", "server/templates/zoo.cfg.j2", "stack.toml", "zookeeper.sh"),
 ];
 
-/// The versions of releases 0.1.2 and 0.1.3, which services may still run and users may still name.
+/// The archives of the stack versions in releases 0.1.2 and 0.1.3. Services may still run these versions, and users may
+/// still request them.
 const RELEASED: [&[u8]; 10] = [
     include_bytes!("../../stacks/compat/hdfs-1.tar.gz"),
     include_bytes!("../../stacks/compat/kafka-1.tar.gz"),
@@ -57,7 +59,7 @@ const RELEASED: [&[u8]; 10] = [
     include_bytes!("../../stacks/compat/zookeeper-2.tar.gz"),
 ];
 
-/// Returns the stacks with their archives, the earlier versions first.
+/// Returns all built-in stacks with their tar archives, earlier versions first.
 pub(crate) fn all() -> &'static [(Stack, Vec<u8>)] {
     static ALL: LazyLock<Vec<(Stack, Vec<u8>)>> = LazyLock::new(|| {
         let load = |archive: Vec<u8>| {
@@ -69,17 +71,18 @@ pub(crate) fn all() -> &'static [(Stack, Vec<u8>)] {
             GzDecoder::new(compressed).read_to_end(&mut archive).expect("a test reads the built-in stacks");
             archive
         };
+
         RELEASED.into_iter().map(expand).chain(STACKS.into_iter().map(pack)).map(load).collect()
     });
     &ALL
 }
 
-/// Returns the archive with this name, if it is that of a built-in stack.
+/// Returns the archive with the SHA-256 `artifact`, if it belongs to a built-in stack.
 pub(crate) fn archive(artifact: &Digest) -> Option<&'static [u8]> {
     all().iter().find(|(stack, _)| stack.artifact == *artifact).map(|(_, archive)| archive.as_slice())
 }
 
-/// Equal files give equal archives.
+/// Packs files into a tar archive. The result is reproducible, so the same files always give the same digest.
 pub(super) fn pack(files: &[(&str, &str)]) -> Vec<u8> {
     let mut archive = Builder::new(Vec::new());
     for (path, content) in files {

@@ -1,4 +1,7 @@
-//! Reads and checks the folder of a stack, from its tar archive.
+//! Reads a stack from its tar archive, and validates it.
+//!
+//! A stack describes how to run some software as a service. It has the manifest `stack.toml`, and scripts and templates
+//! for each role, such as `primary` or `replica`.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Read};
@@ -9,18 +12,19 @@ use control::services::stack::Manifest;
 use flate2::bufread::MultiGzDecoder;
 use tar::{Archive, EntryType};
 
-/// Most bytes of an unpacked stack. The software itself belongs in a package.
+/// The maximum size of an uncompressed stack, in bytes. The software itself belongs in a package, not in the stack.
 pub(crate) const BYTES_MAX: u64 = 16 << 20;
 
 const MANIFEST: &str = "stack.toml";
 
-/// The scripts of a role. The first two are required.
+/// The basic scripts of a role, of which the first two are required. A stack that declares `format = 2` may have
+/// further optional scripts.
 const SCRIPTS: [&str; 5] = ["run.sh", "check.sh", "install.sh", "init.sh", "safe.sh"];
 
-/// Content by path. A link has none.
+/// The content of each file by its path. The content of a link is `None`.
 type Files = BTreeMap<String, Option<Vec<u8>>>;
 
-/// The files of a stack.
+/// The manifest and the files of a stack.
 #[derive(Debug)]
 pub(crate) struct Folder {
     pub(crate) manifest: Manifest,
@@ -29,7 +33,7 @@ pub(crate) struct Folder {
 
 /// A template of a role.
 pub(super) struct Template<'a> {
-    /// Its path in the stack.
+    /// The template's path in the stack.
     pub(super) path: &'a str,
     /// The path of the rendered file.
     pub(super) target: &'a str,
@@ -37,17 +41,19 @@ pub(super) struct Template<'a> {
 }
 
 impl Folder {
-    /// Reads a plain or gzipped archive, and checks all but the templates' content.
+    /// Reads a plain or gzipped archive, and validates everything except the content of the templates.
     pub(crate) fn read(archive: impl BufRead) -> Result<Self, String> {
         let files = unpack(archive).map_err(|error| format!("cannot read the stack's archive: {error}"))?;
         if !files.contains_key(MANIFEST) {
             return Err(missing(&files, MANIFEST));
         }
+
         let source = text(MANIFEST, files[MANIFEST].as_deref())?;
         let mut manifest: Manifest = toml::from_str(&source).map_err(|error: toml::de::Error| {
             let line = error.span().map_or(1, |span| source[..span.start].matches('\n').count() + 1);
             format!("{MANIFEST}:{line}: {}", error.message())
         })?;
+
         let optional = if manifest.format >= Some(2) { Script::ALL } else { &[] };
         for role in &mut manifest.roles {
             if !role.scripts.is_empty() {
@@ -55,15 +61,17 @@ impl Folder {
             }
             role.scripts = optional.iter().copied().filter(|it| has(&files, &role.name, *it)).collect();
         }
+
         manifest.check().map_err(|detail| format!("{MANIFEST}: {detail}"))?;
         manifest.roles.iter().try_for_each(|role| check_role(&files, &role.name, optional))?;
         for (path, content) in files.iter().filter(|(path, _)| path.ends_with(".sh")) {
             base::text::check_script(path, content.as_deref().unwrap_or_default())?;
         }
+
         Ok(Self { manifest, files })
     }
 
-    /// Names the files that would be optional scripts in a stack of format 2.
+    /// Returns a warning for each optional script that is ignored because the stack does not declare format 2.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let all = self.manifest.roles.iter().flat_map(|role| Script::ALL.iter().map(move |script| (role, *script)));
         let ignored = all.filter(|(role, script)| has(&self.files, &role.name, *script) && !role.has(*script));
@@ -72,29 +80,33 @@ impl Folder {
             .collect()
     }
 
-    /// Returns the templates of a role: its own, and those that all roles share.
+    /// Returns the templates that all roles share, and those of `role`. A role's template replaces a shared one with
+    /// the same name.
     pub(super) fn templates(&self, role: &str) -> Result<Vec<Template<'_>>, String> {
         let mut templates = BTreeMap::new();
         for folder in ["templates/".to_owned(), format!("{role}/templates/")] {
             for (path, content) in &self.files {
-                // Editors and file managers leave hidden files and backups.
+                // Skip the hidden files and backups that editors and file managers leave behind.
                 let is_litter = |name: &str| name.starts_with('.') && !name.ends_with(".j2") || name.ends_with('~');
                 let Some(name) = path.strip_prefix(&folder).filter(|name| !is_litter(name)) else { continue };
+
                 let target = name.strip_suffix(".j2").filter(|target| !target.is_empty() && !target.ends_with('/'));
                 let target =
                     target.ok_or_else(|| format!("{path} is no template: end its name with `.j2`, or move it"))?;
                 templates.insert(target, Template { path, target, source: text(path, content.as_deref())? });
             }
         }
+
         Ok(templates.into_values().collect())
     }
 }
 
+/// Returns whether the stack has the file of `script` for `role`.
 fn has(files: &Files, role: &str, script: Script) -> bool {
     files.contains_key(&format!("{role}/{}", script.file()))
 }
 
-/// Returns a plain or gzipped archive as a plain one.
+/// Returns the bytes of a tar archive, decompressed if it is gzipped. Fails if they exceed `BYTES_MAX`.
 pub(crate) fn expand(mut archive: impl BufRead) -> io::Result<Vec<u8>> {
     let is_gzip = archive.fill_buf()?.starts_with(b"\x1f\x8b");
     let source: Box<dyn Read> = if is_gzip { Box::new(MultiGzDecoder::new(archive)) } else { Box::new(archive) };
@@ -117,8 +129,10 @@ fn unpack(archive: impl BufRead) -> io::Result<Files> {
             _ => Err(io::Error::other(format!("{} leads out of the folder", path.display()))),
         });
         let name = parts.collect::<io::Result<Vec<_>>>()?.join("/");
+
         match entry.header().entry_type() {
-            // The tar of macOS keeps the attributes of a file beside it, under a name that still ends with .j2 or .sh.
+            // The tar of macOS stores a file's attributes as `._NAME`. That name still ends with .j2 or .sh, so the
+            // entry would be mistaken for a template or a script.
             _ if path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"._")) => {}
             EntryType::Regular => {
                 let mut content = Vec::new();
@@ -129,23 +143,26 @@ fn unpack(archive: impl BufRead) -> io::Result<Files> {
             _ => {}
         }
     }
+
     Ok(files)
 }
 
-/// Returns the content of a text file, as Windows saves it too.
+/// Decodes a text file, accepting the encodings and line endings of Windows too. Fails for a link.
 fn text(path: &str, content: Option<&[u8]>) -> Result<String, String> {
     let content = content.ok_or_else(|| format!("{path} is a link: replace it by a copy"))?;
     let text = base::text::decode(content).map_err(|error| format!("{path}:{}: {}", error.line, error.reason))?;
     Ok(text.replace('\r', "\n"))
 }
 
-/// Refuses missing scripts, and files that were probably meant as optional scripts or as templates.
+/// Fails if a required script is missing, or if a file looks like a misnamed script or a misplaced template.
 fn check_role(files: &Files, role: &str, optional: &[Script]) -> Result<(), String> {
     for (i, script) in SCRIPTS.into_iter().chain(optional.iter().map(|script| script.file())).enumerate() {
         let path = format!("{role}/{script}");
         if files.contains_key(&path) {
             continue;
         }
+
+        // A similar name differs only in letter case, in its extension or in one character.
         let is_similar = |name: &str| {
             let name = name.to_ascii_lowercase();
             let differences = name.bytes().zip(script.bytes()).filter(|(a, b)| a != b).count();
@@ -155,12 +172,15 @@ fn check_role(files: &Files, role: &str, optional: &[Script]) -> Result<(), Stri
             *other == script
                 || other.strip_prefix(&format!("{role}/")).is_some_and(|it| !it.contains('/') && is_similar(it))
         };
+
         match files.keys().find(is_meant) {
             Some(other) => return Err(format!("the stack has {other}, but no {path}: rename it")),
+            // The first two of `SCRIPTS` are required.
             None if i < 2 => return Err(missing(files, &path)),
             None => {}
         }
     }
+
     for folder in ["templates/".to_owned(), format!("{role}/templates/")] {
         let is_meant =
             |path: &&String| path.to_lowercase().starts_with(&folder.to_lowercase()) && !path.starts_with(&folder);
@@ -168,10 +188,12 @@ fn check_role(files: &Files, role: &str, optional: &[Script]) -> Result<(), Stri
             return Err(format!("the stack has {path}, but templates belong in {folder}: rename the folder"));
         }
     }
+
     Ok(())
 }
 
-/// Explains a missing file, with the usual mistakes.
+/// Returns the error for a missing file. It points out the usual mistakes: wrong letter case, or an extra parent
+/// folder.
 fn missing(files: &Files, path: &str) -> String {
     let nested = files.keys().find(|other| other.ends_with(&format!("/{path}")));
     match (files.keys().find(|other| other.eq_ignore_ascii_case(path)), nested) {

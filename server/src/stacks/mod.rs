@@ -1,4 +1,8 @@
-//! The content of stacks: their `folder`, the `builtin` ones, and the templates to `render`.
+//! Handles the content of stacks. A stack is a folder of scripts and templates that describes how to run some software
+//! as a service.
+//!
+//! `folder` reads and validates a stack's archive, `builtin` has the stacks that ship with the server, and `render`
+//! renders the templates.
 
 pub(crate) mod builtin;
 pub(crate) mod folder;
@@ -11,6 +15,7 @@ mod tests;
 use control::model::digest::Digest;
 use sha2::{Digest as _, Sha256};
 
+/// Returns the SHA-256 of `content`.
 pub(crate) fn digest(content: &[u8]) -> Digest {
     <[u8; 32]>::from(Sha256::digest(content)).into()
 }

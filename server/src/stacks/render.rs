@@ -1,4 +1,5 @@
-//! Renders the templates of a stack for the members of a service.
+//! Renders the templates of a stack into the configuration files of a service's members, and compares the results. A
+//! stack describes how to run some software, and a member is one of its roles on one host.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,24 +16,25 @@ use similar::TextDiff;
 use super::digest;
 use super::folder::Folder;
 
-/// Most instructions for one file.
+/// The maximum number of template instructions that may run for one file.
 const FUEL: u64 = 1_000_000;
 
-/// Most bytes of one rendered file, and of those of all members.
+/// The maximum size of one rendered file, in bytes.
 const FILE_MAX: usize = 1 << 20;
+/// The maximum total size of the rendered files of all members, in bytes.
 const BUNDLE_MAX: usize = 64 << 20;
 
-/// The change of one file of some members.
+/// A change of one file, with the hosts whose members of that role get exactly this change.
 #[derive(Debug, Serialize)]
 pub(crate) struct Diff {
     role: String,
     file: String,
     hosts: Vec<String>,
-    /// In the unified format.
+    /// The change as a unified diff.
     diff: String,
 }
 
-/// A rendered file, within its limit.
+/// A buffer for a rendered file, which refuses to grow beyond `FILE_MAX`.
 #[derive(Default)]
 struct Output(Vec<u8>);
 
@@ -50,10 +52,10 @@ impl io::Write for Output {
     }
 }
 
-/// The templates of a stack, ready for use.
+/// The compiled templates of a stack.
 pub(crate) struct Templates {
     environment: Environment<'static>,
-    /// By role: the path of each template, and that of its file.
+    /// For each role, the path of each template and the path of the file that it renders.
     roles: BTreeMap<String, Vec<(String, String)>>,
 }
 
@@ -67,17 +69,20 @@ impl Templates {
         environment.set_auto_escape_callback(|_| AutoEscape::None);
         environment.set_fuel(Some(FUEL));
         environment.set_debug(true);
+
         // Configuration files spell booleans in lower case.
         environment.set_formatter(|out, state, value| match value.kind() {
             ValueKind::Bool => Ok(out.write_str(if value.is_true() { "true" } else { "false" })?),
             _ => minijinja::escape_formatter(out, state, value),
         });
+        // `quote` makes a value one word for the shell.
         environment
             .add_filter("quote", |value: Value| plain(&value).map(|it| format!("'{}'", it.replace('\'', r"'\''"))));
         environment.add_filter("xml", |value: Value| {
             let escape = |it: String| it.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
             plain(&value).map(|text| escape(text).replace('"', "&quot;"))
         });
+
         let mut roles = BTreeMap::<_, Vec<_>>::new();
         for role in &folder.manifest.roles {
             let paths = roles.entry(role.name.clone()).or_default();
@@ -86,17 +91,20 @@ impl Templates {
                 environment.add_template_owned(template.path.to_owned(), template.source).map_err(|it| explain(&it))?;
             }
         }
+
         Ok(Self { environment, roles })
     }
 
-    /// Renders the files of all members.
+    /// Renders the files of all members of `draft`, which is the service as it will be after an operation.
     pub(crate) fn render(mut self, draft: &Draft) -> Result<Bundle, String> {
         let mut variables = draft.shared_variables();
-        // It stays the same when the service is added again, on the storage that was kept.
+        // The ID derives from the cluster and the name, so it stays the same if the service is added again on the
+        // storage that was kept.
         variables["service"]["id"] = digest(member_key(&draft.cluster, &draft.name).as_bytes()).as_str()[..32].into();
         for (name, value) in variables.as_object().into_iter().flatten() {
             self.environment.add_global(name.clone(), Value::from(Serde(value)));
         }
+
         let (mut bundle, mut bytes) = (Bundle::default(), 0);
         bundle.format = FORMAT;
         for (member, host) in draft.member_variables() {
@@ -108,18 +116,23 @@ impl Templates {
                     ErrorKind::WriteFailure => format!("{path} renders more than {} MiB: shorten it", FILE_MAX >> 20),
                     _ => format!("{} (for {})", explain(&error), member.host),
                 })?;
+
                 bytes += output.0.len();
                 if bytes > BUNDLE_MAX {
                     return Err(format!("all members' files have more than {} MiB: shorten them", BUNDLE_MAX >> 20));
                 }
+
                 files.insert(target.clone(), String::from_utf8_lossy(&output.0).into_owned());
             }
+
             bundle.members.push(Rendered::of(member, &draft.version, &variables["uses"], files, digest));
         }
+
         Ok(bundle)
     }
 }
 
+/// Converts the input of a filter to text. An undefined value is an error, and booleans are in lower case.
 fn plain(value: &Value) -> Result<String, minijinja::Error> {
     match value.kind() {
         ValueKind::Undefined => Err(ErrorKind::UndefinedError.into()),
@@ -128,7 +141,7 @@ fn plain(value: &Value) -> Result<String, minijinja::Error> {
     }
 }
 
-/// Names the file, the line and the expression of an error.
+/// Formats a template error with its file, its line and the offending expression.
 fn explain(error: &minijinja::Error) -> String {
     let place = format!("{}:{}", error.name().unwrap_or("template"), error.line().unwrap_or(1));
     let source = error.template_source().zip(error.range()).and_then(|(source, range)| source.get(range));
@@ -137,18 +150,20 @@ fn explain(error: &minijinja::Error) -> String {
     format!("{place}: {}{detail}{}", error.kind(), source.map(|it| format!(", at `{it}`")).unwrap_or_default())
 }
 
-/// Compares the files of two bundles. Members with the same change share an entry.
+/// Compares the rendered files of a service before and after a change. Members with the same change share an entry.
 pub(crate) fn compare(old: &Bundle, new: &Bundle) -> Vec<Diff> {
     let olds: BTreeMap<_, _> = old.members.iter().map(|old| ((&old.host, &old.role), &old.files)).collect();
     let mut diffs: Vec<Diff> = Vec::new();
     for Rendered { host, role: folder, files, release, .. } in &new.members {
         let (before, role) = (olds.get(&(host, folder)), release.role.as_ref().unwrap_or(folder));
         let gone = before.into_iter().flat_map(|files| files.keys()).filter(|file| !files.contains_key(*file));
+
         for file in files.keys().chain(gone) {
             let [from, to] = [before.and_then(|it| it.get(file)), files.get(file)].map(|it| it.map_or("", |it| it));
             if from == to {
                 continue;
             }
+
             let lines = TextDiff::configure().timeout(std::time::Duration::from_millis(200)).diff_lines(from, to);
             let diff = lines.unified_diff().context_radius(1).to_string();
             match diffs.iter_mut().find(|same| (&same.role, &same.file, &same.diff) == (role, file, &diff)) {
@@ -157,5 +172,6 @@ pub(crate) fn compare(old: &Bundle, new: &Bundle) -> Vec<Diff> {
             }
         }
     }
+
     diffs
 }

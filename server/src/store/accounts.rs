@@ -1,4 +1,6 @@
-//! Accounts, what they may see, and tokens.
+//! Stores accounts, their roles and tokens, and builds the SQL conditions that decide what an account may see.
+//!
+//! The arguments of the functions that build conditions are SQL expressions, such as `?1` or `task.host`, not values.
 
 use std::collections::BTreeMap;
 
@@ -13,26 +15,26 @@ use super::database::{Database, Row, params};
 use super::rows::{self, from_name, number, some_number, word};
 use super::{Purpose, Result, Store, Token};
 
-/// A change of accounts or tokens.
+/// A change to accounts or tokens.
 #[derive(Debug, Clone)]
 pub(crate) enum Change {
     AddAccount {
         name: String,
-        /// Its hash. Without one the account has tokens only.
+        /// The hash of the password. Without a password, the account can only use tokens.
         password: Option<String>,
         roles: Roles,
         at: Time,
     },
     EditAccount {
         name: String,
-        /// Hash of a new password, which ends the logins.
+        /// The hash of a new password. Setting one revokes the account's logins.
         password: Option<String>,
-        /// New roles by cluster. `None` takes one away, and the others stay.
+        /// The new roles by cluster. `None` removes the role in that cluster, and other clusters are unaffected.
         roles: BTreeMap<String, Option<Role>>,
     },
     RemoveAccount(String),
     AddToken(Token),
-    /// A token for somebody who has shown the password with this hash.
+    /// Adds the token of a login. `password` is the hash that was verified, and must still be the account's.
     LogIn {
         token: Token,
         password: Option<String>,
@@ -61,12 +63,13 @@ pub(crate) struct TokenRow {
     expires_at: Time,
 }
 
-/// Returns a condition: the account sees all clusters.
+/// Returns an SQL condition that holds if the account sees all clusters.
 pub(super) fn sees_all(account: &str) -> String {
     format!("EXISTS (SELECT 1 FROM permission WHERE account = {account} AND cluster = '{ALL}')")
 }
 
-/// Returns the cluster of a host: the last one, if the host was removed.
+/// Returns an SQL expression for the cluster of a host. That is the last cluster for a removed host, and `ALL` for an
+/// unknown host.
 pub(super) fn cluster(host: &str) -> String {
     format!(
         "coalesce((SELECT cluster FROM host AS home WHERE home.name = {host}),
@@ -74,12 +77,13 @@ pub(super) fn cluster(host: &str) -> String {
     )
 }
 
+/// Returns an SQL condition that holds if the account has a role in the host's own cluster.
 pub(super) fn sees_host(account: &str, host: &str) -> String {
     let cluster = cluster(host);
     format!("EXISTS (SELECT 1 FROM permission WHERE account = {account} AND permission.cluster = {cluster})")
 }
 
-/// Returns a condition: the account sees all hosts of a job.
+/// Returns an SQL condition that holds if the account sees all hosts of a job.
 pub(super) fn sees_job(account: &str, job: &str) -> String {
     let (sees_all, sees_host) = (sees_all(account), sees_host(account, "task.host"));
     format!(
@@ -88,7 +92,8 @@ pub(super) fn sees_job(account: &str, job: &str) -> String {
     )
 }
 
-/// Returns a condition: the account sees the host of an event, or without a host its job, batch or schedule.
+/// Returns an SQL condition that holds if the account sees the current row of `event`. It must see the event's host or,
+/// for an event without a host, its job, batch or schedule.
 pub(super) fn sees_event(account: &str) -> String {
     let (sees_all, sees_host) = (sees_all(account), sees_host(account, "event.host"));
     let (job, batch) = (sees_job(account, "event.job_id"), super::batches::sees_batch_event(account));
@@ -97,13 +102,14 @@ pub(super) fn sees_event(account: &str) -> String {
 }
 
 impl Store {
-    /// Returns the clusters of a job's hosts: none if there is no such job, [`ALL`] for a host that nobody knows any more.
+    /// Returns the clusters of a job's hosts, with [`ALL`] for a host that is no longer known. The list is empty if the
+    /// job does not exist.
     pub(crate) fn clusters_of_job(&self, id: JobId) -> Result<Vec<String>> {
         let sql = format!("SELECT DISTINCT {} FROM task WHERE job_id = ?1", cluster("task.host"));
         self.all(&sql, params![word(id)], |row| row.get(0))
     }
 
-    /// Returns accounts by name: all, or only one.
+    /// Returns the account with this name, or with `None` all accounts, sorted by name.
     pub(crate) fn accounts(&self, name: Option<&str>) -> Result<Vec<Account>> {
         let sql = "SELECT name, password, created_at FROM account WHERE ?1 IS NULL OR name = ?1 ORDER BY name";
         let read = |row: &Row| {
@@ -111,6 +117,7 @@ impl Store {
             Ok(Account { name: row.get(0)?, roles: Roles::default(), has_password, created_at: Time(number(row, 2)?) })
         };
         let mut accounts = self.all(sql, params![name], read)?;
+
         for account in &mut accounts {
             account.roles = self.roles(&account.name)?;
         }
@@ -123,7 +130,7 @@ impl Store {
         Ok(Roles(roles.into_iter().collect()))
     }
 
-    /// Returns the valid tokens of an account, and those that it may remove as an admin, the newest first.
+    /// Returns the valid tokens that belong to an account or that it may revoke as an admin, the newest first.
     pub(crate) fn tokens(&self, account: &str, before: Option<u64>, limit: u64, now: Time) -> Result<Vec<TokenRow>> {
         let sql = "SELECT id, purpose, account, cluster, host, uses_left, expires_at FROM token
              WHERE id < ?2 AND purpose <> 'removed' AND expires_at > ?4 AND (uses_left IS NULL OR uses_left > 0) AND (account = ?1
@@ -144,7 +151,7 @@ impl Store {
         })
     }
 
-    /// Returns why a change is impossible, if it is. Otherwise the transaction cannot fail because of it.
+    /// Returns the reason why a change is impossible. With `None`, the change cannot make the transaction fail.
     pub(crate) fn refuse(&self, change: &Change) -> Result<Option<Refusal>> {
         let refuse = |problem, detail| Ok(Some(Refusal { problem, detail }));
         let missing = |name: &str| {
@@ -152,6 +159,7 @@ impl Store {
             refuse(Problem::Missing, detail)
         };
         let has = |name: &str| self.accounts(Some(name)).map(|found| !found.is_empty());
+
         match change {
             Change::AddAccount { name, .. } if has(name)? => {
                 refuse(Problem::Conflict, format!("there is an account {name} already: choose another name"))
@@ -173,7 +181,7 @@ impl Store {
         }
     }
 
-    /// Returns whether nobody else can log in and change accounts.
+    /// Returns whether `name` is the only account that can log in with a password and manage accounts.
     fn is_last_admin(&self, name: &str) -> Result<bool> {
         let sql = "SELECT name FROM account JOIN permission ON permission.account = name
              WHERE cluster = '*' AND role = 'admin' AND password IS NOT NULL";
@@ -188,12 +196,13 @@ fn refuse_last(name: &str) -> Result<Option<Refusal>> {
 }
 
 impl Change {
-    /// Returns the line of history for it. A login has none.
+    /// Returns the kind and the detail of the event that records this change. A login has no event.
     pub(crate) fn event(&self) -> Option<(What, String)> {
         let text = |roles: &mut dyn Iterator<Item = (&String, Option<Role>)>| {
             let roles = roles.map(|(cluster, role)| format!("{} in {cluster}", role.map_or("nothing", Role::name)));
             roles.collect::<Vec<_>>().join(", ")
         };
+
         let (what, detail) = match self {
             Self::AddAccount { name, roles, .. } => {
                 let roles = text(&mut roles.0.iter().map(|(cluster, role)| (cluster, Some(*role))));
@@ -219,6 +228,7 @@ impl Change {
             Self::LogIn { .. } => return None,
             Self::RemoveToken(id) => (What::TokenRemoved, format!("token {id}")),
         };
+
         Some((what, detail))
     }
 }
@@ -243,7 +253,7 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
         Change::RemoveAccount(name) => database.execute("DELETE FROM account WHERE name = ?1", params![name])?,
         Change::AddToken(token) | Change::LogIn { token, .. } => rows::write_token(database, token)?,
         Change::RemoveToken(id) => {
-            // An older release has not saved this number.
+            // Record the highest token number before a row is deleted, because older releases did not save it.
             rows::advance_token_id(database, 0)?;
             database.execute("DELETE FROM token WHERE id = ?1", params![word(*id)])?;
         }

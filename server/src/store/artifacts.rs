@@ -1,4 +1,5 @@
-//! Artifacts: who uploaded them, and which stages use them.
+//! Stores the records of artifacts, which are files on the server that are named by their SHA-256. It tracks which
+//! accounts uploaded each artifact, and which stages of jobs use it.
 
 use control::engine::{Problem, Refusal};
 use control::model::action::{Action, ActionView};
@@ -12,36 +13,36 @@ use super::database::{Database, Row, params};
 use super::rows::{self, TASK, from_name, number, some_number, word};
 use super::{Result, Store};
 
-/// Columns for [`artifact`].
+/// The columns that [`artifact`] reads.
 const ARTIFACT: &str = "sha256, size, uploaded_at, (SELECT max(coalesce(job.ended_at, job.created_at))
     FROM artifact_use JOIN job ON job.id = artifact_use.job_id WHERE artifact_use.sha256 = artifact.sha256)";
 
-/// A change of artifacts.
+/// A change to artifacts.
 #[derive(Debug, Clone)]
 pub(crate) enum Change {
-    /// An account has sent the whole content.
+    /// Records that an account has uploaded the complete content.
     Add {
         sha256: Digest,
         size: u64,
         account: String,
         at: Time,
     },
-    /// Starts an artifact's time of retention anew.
+    /// Restarts an artifact's retention period.
     Renew(Digest, Time),
-    /// An account gives up an artifact, which stays for its other uploaders.
+    /// Removes an account from an artifact's uploaders. The artifact stays as long as it has other uploaders.
     Release(Digest, String),
     Remove(Digest),
 }
 
-/// A complete artifact.
+/// An artifact whose upload is complete.
 #[derive(Debug, Serialize)]
 pub(crate) struct Artifact {
     pub(crate) sha256: Digest,
     pub(crate) size: u64,
     pub(crate) uploaded_at: Time,
-    /// End of the last job that used it, or the creation of one that is open.
+    /// The time of its latest use: the end of a job that used it, or the creation of such a job that is still open.
     pub(crate) used_at: Option<Time>,
-    /// In a list: the name and the version of the newest update that has it.
+    /// The name and the version of the newest update that includes the artifact. It is only set in lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) release: Option<String>,
 }
@@ -51,7 +52,7 @@ fn artifact(row: &Row) -> Result<Artifact> {
     Ok(Artifact { sha256: from_name(row, 0)?, size: number(row, 1)?, uploaded_at, used_at, release: None })
 }
 
-/// Returns a condition: the parameter is NULL, or names an uploader.
+/// Returns an SQL condition that holds if the parameter `account` is NULL or names an uploader of the artifact.
 fn uploaded_by(account: &str) -> String {
     format!("({account} IS NULL OR sha256 IN (SELECT sha256 FROM artifact_uploader WHERE account = {account}))")
 }
@@ -61,6 +62,7 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
         Change::Add { sha256, size, account, at } => {
             let sql = "INSERT INTO artifact VALUES (?1, ?2, ?3) ON CONFLICT (sha256) DO UPDATE SET uploaded_at = ?3";
             database.execute(sql, params![sha256.as_str(), word(*size), word(at.0)])?;
+
             // The account may have been removed during the upload.
             let sql = "INSERT INTO artifact_uploader SELECT ?1, name FROM account WHERE name = ?2
                        ON CONFLICT (sha256, account) DO NOTHING";
@@ -73,6 +75,7 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
         Change::Release(sha256, account) => {
             let sql = "DELETE FROM artifact_uploader WHERE sha256 = ?1 AND account = ?2";
             database.execute(sql, params![sha256.as_str(), account])?;
+
             let sql = "DELETE FROM artifact WHERE sha256 = ?1
                        AND NOT EXISTS (SELECT 1 FROM artifact_uploader WHERE sha256 = ?1)";
             database.execute(sql, params![sha256.as_str()])
@@ -81,7 +84,7 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
     }
 }
 
-/// Notes the artifacts of a stage that has been written.
+/// Records which artifacts a stage uses. The stage's row must already be written.
 pub(super) fn write_uses(database: &Database, stage: &Stage) -> Result<()> {
     let sql = "INSERT INTO artifact_use VALUES (?1, ?2, ?3) ON CONFLICT (job_id, stage, sha256) DO NOTHING";
     let step = stage.action.view().into_step();
@@ -90,13 +93,14 @@ pub(super) fn write_uses(database: &Database, stage: &Stage) -> Result<()> {
 }
 
 impl Store {
-    /// Returns an artifact. With an account it must be one that the account has uploaded.
+    /// Returns an artifact. If `account` is given, returns it only if that account has uploaded it.
     pub(crate) fn artifact(&self, sha256: &Digest, account: Option<&str>) -> Result<Option<Artifact>> {
         let sql = format!("SELECT {ARTIFACT} FROM artifact WHERE sha256 = ?1 AND {}", uploaded_by("?2"));
         self.one(&sql, params![sha256.as_str(), account], artifact)
     }
 
-    /// Returns the artifacts after a name, in order: those of an account, or all.
+    /// Returns a page of artifacts in the order of their digests, starting after `after`. If `account` is given, lists
+    /// only its uploads.
     pub(crate) fn artifacts(&self, account: Option<&str>, after: Option<&Digest>, limit: u64) -> Result<Vec<Artifact>> {
         let sql = format!(
             "SELECT {ARTIFACT} FROM artifact WHERE sha256 > ?2 AND {} ORDER BY sha256 LIMIT ?3",
@@ -121,6 +125,7 @@ impl Store {
             let detail = format!("{holder} uses the artifact {sha256}, which stays for as long as that exists");
             return Ok(Some(Refusal { problem: Problem::Conflict, detail }));
         }
+
         let sql = "SELECT id FROM job JOIN artifact_use ON job_id = id WHERE sha256 = ?1 AND ended_at IS NULL LIMIT 1";
         let job: Option<JobId> = self.one(sql, params![sha256.as_str()], |row| number(row, 0))?;
         let detail = |job| format!("job {job} uses the artifact {sha256}: wait for its end, or cancel it");
@@ -134,7 +139,7 @@ impl Store {
         Ok(self.one(sql, params![sha256.as_str(), host, State::Running.name()], |_| Ok(()))?.is_some())
     }
 
-    /// Returns whether a task is that of a `get`.
+    /// Returns whether a task's action is `get`, which fetches files from the host.
     pub(crate) fn is_get(&self, task: &Task) -> Result<bool> {
         let sql = "SELECT action FROM stage WHERE job_id = ?1 AND number = ?2";
         let action: Option<Action> =
@@ -142,7 +147,7 @@ impl Store {
         Ok(action.is_some_and(|action| matches!(action.view(), ActionView::Step(Step::Get(_), _))))
     }
 
-    /// Returns the task of an order, if it is a running `get`.
+    /// Returns the task that was sent to `host` under the order number `order`, if it is a running `get`.
     pub(crate) fn running_get(&self, host: &str, order: u64) -> Result<Option<Task>> {
         let sql = format!("SELECT {TASK} FROM task WHERE host = ?1 AND order_number = ?2 AND state = ?3");
         let Some(task) = self.one(&sql, params![host, word(order), State::Running.name()], rows::task)? else {

@@ -1,4 +1,6 @@
-//! Batches, their lists and their items.
+//! Stores batches. A batch runs one command once for each of many items, each time as a job of its own.
+//!
+//! The *list* of a batch holds its input items, in chunks. An item gets a row in `batch_item` once it is run.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,33 +15,37 @@ use super::accounts::sees_all;
 use super::database::{Database, Result, Row, params};
 use super::rows::{self, TASK, from_json, json, number, put, some_number, word};
 
-/// Most items that the fleet gets at once, and that a row of a list has.
+/// The maximum number of items in one row of a list, and in one read for the scheduler.
 pub(crate) const CHUNK: usize = 256;
 
-/// Most jobs and items of a removed batch that are deleted at once.
+/// The maximum number of jobs, and of items, of a removed batch that one clean-up deletes.
 const DELETED_MAX: u64 = 1000;
 
-/// Time for which a list without a batch stays. A request may still be on its way to start one.
+/// The time for which a list without a batch is kept, because the request that starts the batch may still be in
+/// progress.
 const LIST_KEPT: Duration = Duration::from_secs(3600);
 
-/// The condition of the index `batch_item_unfinished`. A database uses that only if a statement has these words.
+/// The condition of the partial index `batch_item_unfinished`. The database uses that index only if a statement
+/// contains this exact condition.
 const UNFINISHED: &str = "state <> 'SUCCESSFUL'";
 
 /// Consecutive items of a list.
 #[derive(Debug)]
 pub(crate) struct Chunk {
+    /// The hash that names the list.
     pub(crate) list: String,
+    /// The number of the first item.
     pub(crate) start: u32,
     pub(crate) items: Vec<String>,
 }
 
-/// Choice of items.
+/// The query parameters that select items of a batch.
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ItemFilter {
     #[serde(default, deserialize_with = "super::jobs::state_in_any_case")]
     pub(crate) state: Option<State>,
-    /// Lowest number.
+    /// The lowest item number to return.
     #[serde(default)]
     pub(crate) from: u32,
     pub(crate) limit: Option<u64>,
@@ -53,6 +59,7 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
                 (hash.map(|hash| database.encrypt_hash(&hash)).transpose()?, database.protect(batch)?);
             let values = params![word(batch.id), batch.author, key, hash, batch.list, content, json(progress)];
             database.execute("INSERT INTO batch VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, NULL, 0)", values)?;
+
             let sql = "INSERT INTO batch_cluster VALUES (?1, ?2)";
             let clusters: BTreeSet<&String> = batch.hosts.values().collect();
             clusters.into_iter().try_for_each(|cluster| database.execute(sql, params![word(batch.id), cluster]))
@@ -75,10 +82,13 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
             let sql = "UPDATE event SET detail = ?2
                        WHERE what = 'batch.started' AND id IN (SELECT event_id FROM batch_event WHERE batch_id = ?1)";
             database.execute(sql, params![word(*id), format!("batch {id}")])?;
-            // The clean-up deletes its jobs, except the newest of all.
+
+            // The clean-up deletes the batch's jobs later, but never the server's newest job, so erase that job's
+            // content now.
             let sql = "SELECT id FROM job WHERE batch_id = ?1 AND id = (SELECT max(id) FROM job)";
             let newest = database.one(sql, params![word(*id)], |row| number(row, 0))?;
             newest.iter().try_for_each(|&job| super::removal::write(database, job))?;
+
             let sql = "UPDATE batch SET is_removed = 1, request_key = NULL, content = '' WHERE id = ?1";
             database.execute(sql, params![word(*id)])
         }
@@ -91,18 +101,22 @@ pub(super) fn write_chunk(database: &Database, chunk: &Chunk, at: Time) -> Resul
     put(database, "batch_list", 2, "list, start, saved_at, items", values)
 }
 
-/// Removes the batches that ended before `old`, and deletes some rows of removed ones. Returns the deleted jobs, and
-/// whether there may be more to delete. The newest batch and job stay, since the numbers go on from them.
+/// Marks the batches that ended before `old` as removed, and deletes a limited number of rows of removed batches or an
+/// unused list. Returns the deleted jobs, and whether there may be more to delete.
+///
+/// The newest batch and the newest job always stay, because the numbering continues from them.
 fn clean(database: &Database, old: Time, now: Time) -> Result<(Vec<JobId>, bool)> {
     let expire = "UPDATE batch SET is_removed = 1, request_key = NULL WHERE ended_at < ?1 AND is_removed = 0";
     database.execute(expire, params![word(old.0)])?;
     database.execute("DELETE FROM batch_event WHERE event_id < (SELECT min(id) FROM event)", &[])?;
+
     for id in database.all("SELECT id FROM batch WHERE is_removed = 1 ORDER BY id", &[], |row| number(row, 0))? {
         let values = params![word(id), word(DELETED_MAX)];
         let sql = "SELECT id FROM job WHERE batch_id = ?1 AND id < (SELECT max(id) FROM job) ORDER BY id LIMIT ?2";
         let jobs = database.all(sql, values, |row| number(row, 0))?;
         let sql = "SELECT number FROM batch_item WHERE batch_id = ?1 ORDER BY number LIMIT ?2";
         let items = database.all(sql, values, |row| number(row, 0))?;
+
         for (sql, last) in [
             ("DELETE FROM job WHERE batch_id = ?1 AND id <= ?2", jobs.last()),
             ("DELETE FROM batch_item WHERE batch_id = ?1 AND number <= ?2", items.last()),
@@ -112,10 +126,12 @@ fn clean(database: &Database, old: Time, now: Time) -> Result<(Vec<JobId>, bool)
         if !jobs.is_empty() || !items.is_empty() {
             return Ok((jobs, true));
         }
+
         let sql = "DELETE FROM batch WHERE id = ?1 AND id < (SELECT max(id) FROM batch)
                    AND NOT EXISTS (SELECT 1 FROM job WHERE batch_id = ?1)";
         database.execute(sql, params![word(id)])?;
     }
+
     let sql = "SELECT list FROM batch_list GROUP BY list HAVING max(saved_at) < ?1
                AND list NOT IN (SELECT list FROM batch WHERE is_removed = 0 AND list IS NOT NULL) LIMIT 1";
     let old = now.0.saturating_sub(LIST_KEPT.as_secs() * 1000);
@@ -124,7 +140,7 @@ fn clean(database: &Database, old: Time, now: Time) -> Result<(Vec<JobId>, bool)
     Ok((Vec::new(), unused.is_some()))
 }
 
-/// Returns a condition: the account sees all clusters of a batch.
+/// Returns an SQL condition that holds if the account sees all clusters of a batch.
 fn sees_batch(account: &str, batch: &str) -> String {
     format!(
         "({} OR EXISTS (SELECT 1 FROM batch_cluster WHERE batch_id = {batch}) AND NOT EXISTS (
@@ -134,7 +150,7 @@ fn sees_batch(account: &str, batch: &str) -> String {
     )
 }
 
-/// Returns a condition: the event is about a batch that the account sees.
+/// Returns an SQL condition that holds if the current row of `event` is about a batch that the account sees.
 pub(super) fn sees_batch_event(account: &str) -> String {
     let sees_batch = sees_batch(account, "about.batch_id");
     format!("EXISTS (SELECT 1 FROM batch_event AS about WHERE event_id = event.id AND {sees_batch})")
@@ -150,7 +166,8 @@ impl Store {
         self.one(sql, params![word(id)], |row| self.read_batch(row))
     }
 
-    /// Returns the batches below a number that an account sees, the newest first.
+    /// Returns the batches that an account sees and whose number is below `after`, the newest first. Batches whose
+    /// encryption key is missing are left out.
     pub(crate) fn batches(&self, after: Option<BatchId>, limit: u64, account: &str) -> Result<Vec<SavedBatch>> {
         let sql = format!(
             "SELECT content, progress FROM batch WHERE id < ?1 AND is_removed = 0 AND {} ORDER BY id DESC LIMIT ?2",
@@ -161,10 +178,11 @@ impl Store {
         Ok(found.into_iter().flatten().collect())
     }
 
-    /// Returns the open batches, and the highest number that a batch ever had.
+    /// Returns the open batches, and the highest number that any batch has had.
     pub(crate) fn open_batches(&self) -> Result<(Vec<SavedBatch>, BatchId)> {
         let sql = "SELECT content, progress FROM batch WHERE ended_at IS NULL ORDER BY id";
         let mut open = self.all(sql, &[], |row| self.read_batch(row))?;
+
         let sql = format!(
             "SELECT content FROM batch_item WHERE batch_id = ?1 AND {UNFINISHED} AND state IN ('PENDING', 'RUNNING')
              ORDER BY number"
@@ -172,21 +190,23 @@ impl Store {
         for saved in &mut open {
             saved.open_items = self.all(&sql, params![word(saved.batch.id)], |row| from_json(row, 0))?;
         }
+
         Ok((open, self.one("SELECT max(id) FROM batch", &[], |row| some_number(row, 0))?.flatten().unwrap_or(0)))
     }
 
-    /// Returns the batch of a request, with the hash of its body.
+    /// Returns the batch that `author` submitted with the idempotency key `key`, and the hash of that request.
     pub(crate) fn batch_request(&self, author: &str, key: &str) -> Result<Option<(BatchId, String)>> {
         let sql = "SELECT id, request_hash FROM batch WHERE author = ?1 AND request_key = ?2";
         self.one(sql, params![author, key], |row| Ok((number(row, 0)?, self.0.decrypt_hash(row.get(1)?)?)))
     }
 
-    /// Returns the batch for one of whose items a job ran.
+    /// Returns the batch to which a job belongs, if the job ran an item of a batch.
     pub(crate) fn batch_of_job(&self, job: JobId) -> Result<Option<BatchId>> {
         Ok(self.one("SELECT batch_id FROM job WHERE id = ?1", params![word(job)], |row| some_number(row, 0))?.flatten())
     }
 
-    /// Returns the next items that wait, with their numbers.
+    /// Returns the next waiting items with their numbers. They come from the list that `wanted` names, or else from the
+    /// batch's items that have not succeeded.
     pub(crate) fn wanted_items(&self, wanted: &Wanted) -> Result<Vec<(u32, String)>> {
         let Some(list) = &wanted.list else {
             let sql = format!(
@@ -196,12 +216,16 @@ impl Store {
             let read = |row: &Row| from_json(row, 0).map(|item: Item| (item.number, item.item));
             return self.all(&sql, params![word(wanted.batch), wanted.from], read);
         };
+
         let sql = "SELECT start, items FROM batch_list WHERE list = ?1 AND start <= ?2 ORDER BY start DESC LIMIT 1";
         let read = |row: &Row| Ok((row.get::<u32>(0)?..).zip(from_json::<Vec<String>>(row, 1)?).collect());
         Ok(self.one(sql, params![list, wanted.from], read)?.unwrap_or_default())
     }
 
-    /// Returns the rows of items in order. With a state other than success, only those below `next`.
+    /// Returns the stored items that match `filter`, in order.
+    ///
+    /// A filter for any state but success considers only numbers below `next`. Later items have not had their turn
+    /// since the batch was started or retried, so their stored state is out of date.
     pub(crate) fn items(&self, id: BatchId, filter: &ItemFilter, next: u32, limit: u64) -> Result<Vec<Item>> {
         let is_unfinished = filter.state.is_some_and(|state| state != State::Successful);
         let (index, end) = if is_unfinished { (UNFINISHED, next) } else { ("1 = 1", u32::MAX) };
@@ -213,18 +237,19 @@ impl Store {
         self.all(&sql, values, |row| from_json(row, 0))
     }
 
-    /// Returns items from a number on, in order, each with the task of its last attempt.
+    /// Returns the items from the number `from` on, in order, each with the task of its last attempt.
     pub(crate) fn items_with_tasks(&self, id: BatchId, from: u32, limit: u32) -> Result<Vec<(Item, Task)>> {
         let sql = format!(
             "SELECT {TASK}, content FROM (SELECT job_id AS attempt, number, content FROM batch_item
                WHERE batch_id = ?1 AND number >= ?2 ORDER BY number LIMIT ?3) AS item
              JOIN task ON job_id = attempt ORDER BY number"
         );
+        // `content` is the column after those of the task.
         let content = TASK.split(',').count();
         self.all(&sql, params![word(id), from, limit], |row| Ok((from_json(row, content)?, rows::task(row)?)))
     }
 
-    /// Like [`clean`], in a transaction.
+    /// Runs [`clean`] in a transaction.
     pub(crate) fn clean_batches(&mut self, old: Time, now: Time) -> Result<(Vec<JobId>, bool)> {
         self.0.transaction(|| clean(&self.0, old, now))
     }

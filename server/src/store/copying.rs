@@ -1,4 +1,5 @@
-//! Copies all tables between databases of either kind, for backups.
+//! Copies all tables between SQLite and PostgreSQL databases, for backups and restores, and prepares a restored
+//! database for use.
 
 use std::path::Path;
 
@@ -14,17 +15,18 @@ use super::inbox::RESTORED;
 use super::rows::{from_name, number, some_number};
 use super::{MIGRATIONS, Place, Store, VERSION_QUERY, Write, artifacts, parse_version};
 
-/// Most rows that are in memory at once. One may have a megabyte.
+/// The maximum number of rows that are held in memory at once. A row may be as large as a megabyte.
 const PAGE: usize = 200;
 
-/// The numbers of a copy.
+/// A summary of a copied database.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Contents {
+    /// The number of hosts.
     pub(crate) hosts: u64,
     pub(crate) last_job: JobId,
 }
 
-/// Returns the schema version, and creates nothing.
+/// Returns the schema version without creating any table. Fails if the database is foreign or newer than this program.
 fn version(database: &Database) -> Result<usize> {
     let version = database.one(VERSION_QUERY, &[], parse_version);
     let none = |cause| Failure(format!("it is not that of a Hearsay server ({cause})"));
@@ -34,12 +36,15 @@ fn version(database: &Database) -> Result<usize> {
     }
 }
 
-/// Creates the tables of `from` in the empty database `to`, and fills them, in one transaction. `sqlite` is whichever
-/// of them is of that kind: it lists the tables in the order of their creation, which satisfies all foreign keys.
+/// Creates the tables of `from` in the empty database `to`, and fills them, in one transaction.
+///
+/// `sqlite` is whichever of the two is an SQLite database. It lists the tables in the order of their creation, which
+/// satisfies all foreign keys.
 fn copy(from: &Database, to: &Database, sqlite: &Database) -> Result<()> {
     to.transaction(|| {
         to.batch("CREATE TABLE IF NOT EXISTS meta (name TEXT PRIMARY KEY, value TEXT NOT NULL)")?;
         MIGRATIONS[..version(from)?].iter().try_for_each(|statements| to.batch(statements))?;
+
         let sql = "SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY rowid";
         for table in sqlite.all(sql, &[], |row| row.get::<String>(0))?.into_iter().filter(|table| is_ours(table)) {
             let info = |sql: &str| sqlite.all(sql, params![table], |row| row.get::<String>(0));
@@ -51,18 +56,20 @@ fn copy(from: &Database, to: &Database, sqlite: &Database) -> Result<()> {
     })
 }
 
-/// Other programs may have added tables, such as the statistics of SQLite's `ANALYZE`.
+/// Returns whether the server's migrations create this table. Other programs may have added tables, such as the
+/// statistics of SQLite's `ANALYZE`.
 fn is_ours(table: &str) -> bool {
     table == "meta" || MIGRATIONS.iter().any(|statements| statements.contains(&format!("CREATE TABLE {table} (")))
 }
 
-/// The first `keys` columns are the primary key.
+/// Copies the rows of one table, page by page. The first `keys` of `columns` are the primary key.
 fn copy_table(from: &Database, to: &Database, table: &str, columns: &[String], keys: usize) -> Result<()> {
     let marks = |count| (1..=count).map(|number| format!("?{number}")).collect::<Vec<_>>().join(", ");
     let (key, names) = (columns[..keys].join(", "), columns.join(", "));
     let insert = format!("INSERT INTO {table} ({names}) VALUES ({})", marks(columns.len()));
     let select = |condition: &str| format!("SELECT {names} FROM {table} {condition} ORDER BY {key} LIMIT {PAGE}");
     let (next, read) = (select(&format!("WHERE ({key}) > ({})", marks(keys))), |row: &Row| Ok(row.0.clone()));
+
     let mut rows = from.all(&select(""), &[], read)?;
     while let Some(last) = rows.last() {
         rows.iter().try_for_each(|values| to.execute(&insert, values))?;
@@ -72,26 +79,30 @@ fn copy_table(from: &Database, to: &Database, table: &str, columns: &[String], k
 }
 
 impl Store {
-    /// Opens a database of any earlier version for reading, unless it belongs to another data folder.
+    /// Opens a database of the current or an earlier schema version for reading. Fails if the data folder has none of
+    /// its encryption keys, because the database then belongs to another folder.
     pub(crate) fn open_source(place: &Place) -> Result<Self> {
         let source = Database::open_reader(place)?;
         version(&source)?;
+
         let ids = source.key_ids()?;
         if let Some(key) = ids.last().filter(|_| !ids.iter().any(|id| source.keys.has(id))) {
             let key = source.keys.path(key);
             return Err(Failure(format!("its key {} is missing, so it belongs to another data folder", key.display())));
         }
+
         Ok(Self(source))
     }
 
-    /// Writes the state of this database at one moment into a new SQLite file in a folder, and opens that. It delays no
-    /// server.
+    /// Writes a consistent snapshot of this database to a new SQLite file in `folder`, and opens that file. It does not
+    /// block a running server.
     pub(crate) fn snapshot(self, place: &Place, folder: &Path) -> Result<Self> {
         let (from, target) = (self.0, Place::sqlite(folder));
         if place.is_sqlite() {
             from.execute("VACUUM INTO ?1", params![target.to_string()])?;
             return Database::open(&target).map(Self);
         }
+
         let to = Database::open(&target)?;
         from.transaction(|| {
             from.batch("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")?;
@@ -106,18 +117,21 @@ impl Store {
         self.one(sql, &[], read)?.ok_or_else(|| Failure("it cannot count its rows".to_owned()))
     }
 
-    /// Deletes the rows of the artifacts that have no file, and returns their names.
+    /// Deletes the rows of the artifacts that have no file, and returns their digests.
     pub(crate) fn drop_artifacts(&mut self, has_file: impl Fn(&Digest) -> bool) -> Result<Vec<Digest>> {
+        // The table `artifact` exists from schema version 3 on.
         if version(&self.0)? < 3 {
             return Ok(Vec::new());
         }
+
         let mut names: Vec<Digest> = self.all("SELECT sha256 FROM artifact", &[], |row| from_name(row, 0))?;
         names.retain(|name| !has_file(name));
+
         let remove = |name: &Digest| Write::Artifact(artifacts::Change::Remove(name.clone()));
         self.write(&names.iter().map(remove).collect::<Vec<_>>()).map(|()| names)
     }
 
-    /// Opens a database that is to take the tables of another one. Fails unless it is empty.
+    /// Opens a database that is to receive a copy of another. Fails if it already has a server's tables.
     pub(crate) fn open_empty(place: &Place) -> Result<Self> {
         let store = Self(Database::open(place)?);
         if store.version()? > 0 {
@@ -136,9 +150,12 @@ impl Store {
         self.all("SELECT id FROM job WHERE ended_at IS NULL ORDER BY id", &[], |row| super::rows::number(row, 0))
     }
 
-    /// Keeps a restored database from starting what the server may have run since its backup. Hosts do that for their
-    /// own tasks, but any host could get an item of a batch, or the job of an old message. Returns the cancelled
-    /// batches.
+    /// Prevents a restored database from starting work that the server may already have run since the backup. It
+    /// cancels the open batches, and records the time of the restore for each source of jobs, such as Kafka. Returns
+    /// the cancelled batches.
+    ///
+    /// A host itself avoids repeating its own tasks, but an item of a batch or the job of an old message could go to
+    /// any host.
     pub(crate) fn prevent_repetition(&mut self, now: Time) -> Result<Vec<BatchId>> {
         let open: Vec<BatchId> = self.open_batches()?.0.iter().map(|saved| saved.batch.id).collect();
         if !open.is_empty() {
@@ -150,6 +167,7 @@ impl Store {
             let writes = self.drain(&mut fleet, now)?.0;
             self.write(&writes)?;
         }
+
         let sql = "INSERT INTO inbox_position SELECT source, ?1, ?2 FROM inbox_position WHERE name = 'since'
                    ON CONFLICT (source, name) DO UPDATE SET value = excluded.value";
         self.0.transaction(|| self.0.execute(sql, params![RESTORED, now.0.to_string()])).map(|()| open)

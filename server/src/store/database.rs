@@ -1,4 +1,6 @@
-//! A database, whatever its kind is. Its statements have the values `?1`, `?2` and so on, its columns the types TEXT and BIGINT.
+//! A common interface to SQLite and PostgreSQL, on which the rest of the control server's store is built.
+//!
+//! Statements write their parameters as `?1`, `?2` and so on, and all columns have the type TEXT or BIGINT.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -9,82 +11,84 @@ use super::postgres::Postgres;
 use super::sqlite;
 use crate::Error;
 
-/// Reason why a statement failed.
+/// The reason why a database operation failed.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Failure(pub(super) String);
 
-/// Result of a statement.
+/// The result of a database operation.
 pub(crate) type Result<T> = std::result::Result<T, Failure>;
 
-/// A connection to a database.
+/// A connection to a database, with the keys that encrypt its secrets.
 pub(super) struct Database {
     connection: Box<dyn Connection>,
     pub(super) keys: Keys,
 }
 
-/// The part of a connection that each kind of database has in its own way.
+/// The operations that SQLite and PostgreSQL each implement in their own way.
 pub(super) trait Connection: Send {
     /// Begins a transaction that may write.
     fn begin(&self) -> Result<()>;
 
-    /// Ends a transaction.
+    /// Commits the transaction.
     fn commit(&self) -> Result<()> {
         self.batch("COMMIT")
     }
 
-    /// Undoes a transaction, if an error has not done so.
+    /// Rolls back the transaction. A failure is ignored, because an earlier error may have rolled it back already.
     fn roll_back(&self) {
         let _ = self.batch("ROLLBACK");
     }
 
-    /// Carries out statements without values.
+    /// Executes one or more statements that have no parameters.
     fn batch(&self, sql: &str) -> Result<()>;
 
-    /// Carries out a statement, and returns the rows that it finds.
+    /// Executes a statement, and returns its rows.
     fn query(&self, sql: &str, params: &[Value]) -> Result<Vec<Row>>;
 
-    /// Carries out a statement of a transaction, at its end at the latest.
+    /// Executes a statement within a transaction. The execution may be deferred until the commit.
     fn execute(&self, sql: &str, params: &[Value]) -> Result<()> {
         self.query(sql, params).map(drop)
     }
 
-    /// Fails if the connection is lost. Then it stays lost.
+    /// Fails if the connection is lost. A lost connection is never re-established.
     fn check(&self) -> Result<()> {
         Ok(())
     }
 
-    /// Copies a file whose tables are about to get another version. PostgreSQL has its own tools for that.
+    /// Makes a backup copy of an SQLite file before it is migrated. Does nothing for PostgreSQL, which has its own
+    /// tools for that.
     fn copy(&self, _version: usize) -> Result<()> {
         Ok(())
     }
 
-    /// Writes at least these tables anew, so that their files keep no former value.
+    /// Rewrites at least these tables, so that no former value remains in their files.
     fn compact(&self, tables: &[&str]) -> Result<()>;
 
-    /// Removes deleted values from the files, as far as that is possible without delay.
+    /// Removes the remains of deleted values from the files, as far as that is possible without delay.
     fn forget_deleted(&self) {}
 }
 
-/// Place of a database.
+/// The location of a database and of its encryption keys.
 #[derive(Clone)]
 pub(crate) struct Place {
-    /// The data folder, which has its keys.
+    /// The server's data folder, which holds the encryption keys.
     pub(crate) data: PathBuf,
     pub(super) tables: Tables,
 }
 
+/// The location of a database's tables.
 #[derive(Clone)]
 pub(super) enum Tables {
-    /// File of SQLite.
+    /// The path of an SQLite file.
     File(PathBuf),
-    /// URL of PostgreSQL.
+    /// The URL of a PostgreSQL database.
     #[cfg(feature = "postgres")]
     Url(String),
 }
 
 impl Place {
-    /// Returns the place of a data folder's own database.
+    /// Returns the location of the SQLite database in a data folder.
     pub(crate) fn sqlite(data: &Path) -> Self {
         Self { data: data.to_owned(), tables: Tables::File(data.join("hearsay.db")) }
     }
@@ -93,12 +97,14 @@ impl Place {
         matches!(self.tables, Tables::File(_))
     }
 
-    /// Returns the place with this URL, or that in a data folder.
+    /// Returns the location of the PostgreSQL database at `url`, or with `None` that of the data folder's SQLite
+    /// database.
     pub(crate) fn new(url: Option<String>, data: &Path) -> std::result::Result<Self, Error> {
         let Some(url) = url else { return Ok(Self::sqlite(data)) };
         if !url.starts_with("postgres://") && !url.starts_with("postgresql://") {
             return Err(Error("the database needs a URL such as postgres://USER:PASSWORD@HOST/NAME".to_owned()));
         }
+
         #[cfg(feature = "postgres")]
         return Ok(Self { data: data.to_owned(), tables: Tables::Url(url) });
         #[cfg(not(feature = "postgres"))]
@@ -112,7 +118,7 @@ impl fmt::Display for Place {
             Tables::File(path) => path.display().fmt(f),
             #[cfg(feature = "postgres")]
             Tables::Url(url) => {
-                // Without the password, which may be before the last @ or in the parameters.
+                // Omit the password, which may be before the last @ or in the query parameters.
                 let place = url.rsplit_once('@').map_or(&**url, |(_, place)| place);
                 f.write_str(place.split('?').next().unwrap_or(place))
             }
@@ -120,18 +126,18 @@ impl fmt::Display for Place {
     }
 }
 
-/// A value in a statement or a row. A missing one has a type too.
+/// The value of a parameter or a column. NULL is `None`, so that it has a type too.
 #[derive(Clone)]
 pub(super) enum Value {
     Text(Option<String>),
     Number(Option<i64>),
 }
 
-/// A row of an answer.
+/// A row of a query's result.
 pub(super) struct Row(pub(super) Vec<Value>);
 
 impl Database {
-    /// Opens a database for its only server, and makes it if it is a missing file.
+    /// Opens a database for writing, as the only server that uses it. A missing SQLite file is created.
     pub(super) fn open(place: &Place) -> Result<Self> {
         let keys = Keys::read(&place.data)?;
         let connection: Box<dyn Connection> = match &place.tables {
@@ -152,42 +158,42 @@ impl Database {
         Ok(Self { connection, keys: Keys::read(&place.data)? })
     }
 
-    /// Carries out statements without values.
+    /// Executes one or more statements that have no parameters.
     pub(super) fn batch(&self, sql: &str) -> Result<()> {
         self.connection.batch(sql)
     }
 
-    /// Carries out a statement of a transaction, at its end at the latest.
+    /// Executes a statement within a transaction. The execution may be deferred until the commit.
     pub(super) fn execute(&self, sql: &str, params: &[Value]) -> Result<()> {
         self.connection.execute(sql, params)
     }
 
-    /// Reads all rows that a statement finds.
+    /// Runs a query, and converts each row with `read`.
     pub(super) fn all<T>(&self, sql: &str, params: &[Value], read: impl Fn(&Row) -> Result<T>) -> Result<Vec<T>> {
         self.connection.query(sql, params)?.iter().map(read).collect()
     }
 
-    /// Reads the first row that a statement finds.
+    /// Runs a query, and converts its first row with `read`. Returns `None` if there is no row.
     pub(super) fn one<T>(&self, sql: &str, params: &[Value], read: impl Fn(&Row) -> Result<T>) -> Result<Option<T>> {
         self.connection.query(sql, params)?.first().map(read).transpose()
     }
 
-    /// Fails if the connection is lost. Then it stays lost.
+    /// Fails if the connection is lost. A lost connection is never re-established.
     pub(super) fn check(&self) -> Result<()> {
         self.connection.check()
     }
 
-    /// Copies a file whose tables are about to get another version.
+    /// Makes a backup copy of an SQLite file before it is migrated from `version`.
     pub(super) fn copy(&self, version: usize) -> Result<()> {
         self.connection.copy(version)
     }
 
-    /// Writes at least these tables anew, so that their files keep no former value.
+    /// Rewrites at least these tables, so that no former value remains in their files.
     pub(super) fn compact(&self, tables: &[&str]) -> Result<()> {
         self.connection.compact(tables)
     }
 
-    /// Removes deleted values from the files, as far as that is possible without delay.
+    /// Removes the remains of deleted values from the files, as far as that is possible without delay.
     pub(super) fn forget_deleted(&self) {
         self.connection.forget_deleted();
     }
@@ -197,7 +203,7 @@ impl Database {
         self.one("SELECT value FROM meta WHERE name = ?1", params![name], |row| row.get(0))
     }
 
-    /// Does some work completely or not at all.
+    /// Runs `work` in a transaction, which is rolled back if `work` or the commit fails.
     pub(super) fn transaction<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
         self.connection.begin()?;
         let done = work().and_then(|value| self.connection.commit().map(|()| value));
@@ -216,21 +222,22 @@ impl Row {
     }
 }
 
-/// Values of a statement, in the order of their numbers.
+/// Builds the parameters of a statement, in the order `?1`, `?2` and so on.
 macro_rules! params {
     ($($value:expr),* $(,)?) => { &[$($crate::store::database::ToValue::to_value(&$value)),*] };
 }
 pub(super) use params;
 
-/// A type that a statement can have as a value.
+/// A type that can be a parameter of a statement.
 pub(super) trait ToValue {
+    /// The NULL of this type.
     const MISSING: Value;
     fn to_value(&self) -> Value;
 }
 
-/// A type that a row can have as a value.
+/// A type that can be read from a column.
 pub(super) trait FromValue: Sized {
-    /// Returns nothing if the value has another type.
+    /// Converts a value. Returns `None` if it does not fit this type.
     fn from_value(value: &Value) -> Option<Self>;
 }
 
@@ -238,7 +245,7 @@ impl ToValue for str {
     const MISSING: Value = Value::Text(None);
 
     fn to_value(&self) -> Value {
-        // PostgreSQL does not store this character, and what strangers ask for must not make a statement fail.
+        // PostgreSQL cannot store NUL characters, and untrusted input must not make a statement fail.
         Value::Text(Some(self.replace('\0', "\u{fffd}")))
     }
 }

@@ -1,4 +1,7 @@
-//! The columns that hold secrets. Only rows with a secret are encrypted, so a lost key costs no more than those.
+//! Decides which values in the control server's database are secret, encrypts them, and finds the rows whose key is
+//! missing.
+//!
+//! Only rows with a secret are encrypted, so losing a key loses only those rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -17,20 +20,22 @@ use super::database::{Database, Result, Row, Value, params};
 use super::keys::PREFIX;
 use super::rows::{self, json, put, word};
 
-/// Most jobs or updates that the migration rewrites in one transaction.
+/// The maximum number of jobs or updates that are encrypted in one transaction when old rows are migrated.
 const PAGE: u32 = 200;
 
 /// A column whose values may be encrypted.
 struct Column {
     table: &'static str,
     name: &'static str,
-    /// The column by which users know a row, and their word for it.
+    /// The column with the number or name by which users know a row.
     id: &'static str,
+    /// The word that messages use for such a row.
     noun: &'static str,
-    /// Statements that erase the row `?1` together with what depends on it.
+    /// The statements that erase the row `?1` together with the rows that depend on it.
     erase: &'static [&'static str],
 }
 
+/// The columns that are searched for values whose key is missing.
 const ENCRYPTED: &[Column] = &[
     Column { table: "stage", name: "action", id: "job_id", noun: "job", erase: super::removal::ERASE },
     Column { table: "job_options", name: "options", id: "job_id", noun: "job", erase: super::removal::ERASE },
@@ -59,13 +64,13 @@ const ENCRYPTED: &[Column] = &[
     Column { table: "webhook", name: "content", id: "name", noun: "webhook", erase: super::webhooks::ERASE },
 ];
 
-/// A type of which some values have secrets.
+/// A type whose values may contain secrets, and must then be stored encrypted.
 pub(super) trait Secrets: Serialize + DeserializeOwned {
     fn has_secrets(&self) -> bool;
 }
 
 impl Secrets for Action {
-    /// A command is no secret: every viewer sees it.
+    /// A command does not count as a secret, because every viewer can see it.
     fn has_secrets(&self) -> bool {
         match self.view() {
             ActionView::File(_) => true,
@@ -76,7 +81,7 @@ impl Secrets for Action {
 }
 
 impl Secrets for HostOptions {
-    /// The item of a batch is no secret either.
+    /// Variables, standard input and scripts are secret, except for the variable that holds a batch's item.
     fn has_secrets(&self) -> bool {
         self.variables().any(|(name, _)| name != "HEARSAY_ITEM") || self.stdin.is_some() || self.script.is_some()
     }
@@ -95,17 +100,18 @@ impl Secrets for Batch {
 }
 
 impl Secrets for Update {
-    /// The options of a container have its variables.
+    /// The arguments of a container are secret, because they include its environment variables.
     fn has_secrets(&self) -> bool {
         !self.release.arguments.is_empty() || self.inherited.as_ref().is_some_and(|it| !it.arguments.is_empty())
     }
 }
 
-/// What the server cannot read for lack of a key.
+/// The rows that the server cannot decrypt because their key is missing.
 #[derive(Debug, Default)]
 pub(crate) struct Unreadable {
+    /// The paths of the missing key files.
     pub(crate) keys: BTreeSet<PathBuf>,
-    /// Numbers or names, by the word for their kind.
+    /// The numbers or names of the rows, by their kind, such as `job`.
     pub(crate) rows: BTreeMap<&'static str, Vec<String>>,
 }
 
@@ -124,17 +130,20 @@ impl Database {
         rows::parse(&self.keys.decrypt(row.get(column)?)?, column)
     }
 
-    /// Like [`decrypt_json`](Self::decrypt_json) for lists, which leave out the rows whose key is missing.
+    /// Works like [`decrypt_json`](Self::decrypt_json), but returns `None` if the key is missing, so that a list can
+    /// leave out the row.
     pub(super) fn readable_json<T: DeserializeOwned>(&self, row: &Row, column: usize) -> Result<Option<T>> {
         self.keys.can_read(&row.get::<String>(column)?).then(|| self.decrypt_json(row, column)).transpose()
     }
 
-    /// Encrypts the hash of a request, against which a thief could otherwise test guesses of its secrets.
+    /// Encrypts the hash of a request, unless it is already encrypted. Someone who steals the database could otherwise
+    /// test guesses of the request's secrets against the hash.
     pub(super) fn encrypt_hash(&self, hash: &str) -> Result<String> {
         if hash.starts_with(PREFIX) { Ok(hash.to_owned()) } else { self.keys.encrypt_comparably(hash) }
     }
 
-    /// Without its key a hash equals no other, so a repeated request is refused and starts nothing.
+    /// Decrypts the hash of a request. If the key is missing, returns the encrypted value, which equals no real hash. A
+    /// repeated request is then refused, and starts nothing.
     pub(super) fn decrypt_hash(&self, hash: String) -> Result<String> {
         if self.keys.can_read(&hash) { self.keys.decrypt(hash) } else { Ok(hash) }
     }
@@ -144,7 +153,8 @@ impl Database {
         Ok(self.meta("keys")?.iter().flat_map(|ids| ids.split(' ')).map(str::to_owned).collect())
     }
 
-    /// Chooses the key for new values, and completes the migration of old rows.
+    /// Selects the key for new values, creating one if necessary. Then encrypts the secrets of any rows that were
+    /// written before the database used encryption.
     pub(super) fn start_encrypting(&mut self) -> Result<()> {
         let mut ids = self.key_ids()?;
         self.keys.current = ids.iter().rfind(|id| self.keys.has(id)).cloned();
@@ -153,35 +163,42 @@ impl Database {
             self.transaction(|| put(self, "meta", 1, "name, value", params!["keys", ids.join(" ")]))?;
             self.keys.current = ids.pop();
         }
+
+        // The migration that introduced encryption sets this marker if there were any jobs.
         if self.meta("clear_text")?.is_none() {
             return Ok(());
         }
+
         self.rewrite("stage", "job_id", "action", |text| self.protect_text::<Action>(text))?;
         self.rewrite("job_options", "job_id", "options", |text| self.protect_text::<JobOptions>(text))?;
         self.rewrite("rollout", "id", "content", |text| self.protect_text::<Update>(text))?;
         self.rewrite("job", "id", "request_hash", |hash| self.encrypt_hash(hash))?;
-        // Free pages still have the clear text, also that of jobs that were deleted long ago.
+
+        // Free pages still contain the clear text, including that of jobs that were deleted long ago.
         self.compact(&["stage", "job_options", "rollout", "job"])?;
         self.transaction(|| self.execute("DELETE FROM meta WHERE name = 'clear_text'", &[]))
     }
 
+    /// Encrypts the JSON of a `T` if it has secrets. JSON that cannot be parsed is encrypted too.
     fn protect_text<T: Secrets>(&self, text: &str) -> Result<String> {
         let has_secrets = serde_json::from_str::<T>(text).ok().is_none_or(|value| value.has_secrets());
         if has_secrets { self.keys.encrypt(text) } else { Ok(text.to_owned()) }
     }
 
-    /// Changes the values of a column that are in clear text.
+    /// Applies `change` to each unencrypted value of the column `name`, in pages that are ordered by the column `id`.
     fn rewrite(&self, table: &str, id: &str, name: &str, change: impl Fn(&str) -> Result<String>) -> Result<()> {
         let select = format!(
             "SELECT {id}, {name} FROM {table}
              WHERE {id} IN (SELECT {id} FROM {table} WHERE {id} > ?1 ORDER BY {id} LIMIT {PAGE}) ORDER BY {id}"
         );
         let update = format!("UPDATE {table} SET {name} = ?3 WHERE {id} = ?1 AND {name} = ?2");
+
         let mut after = 0;
         loop {
             let read = |row: &Row| Ok((row.get::<i64>(0)?, row.get::<Option<String>>(1)?));
             let page = self.all(&select, params![after], read)?;
             let Some(&(last, _)) = page.last() else { return Ok(()) };
+
             let values = page.iter().filter_map(|(id, text)| Some((id, text.as_ref()?)));
             self.transaction(|| {
                 values.filter(|(_, text)| !text.starts_with(PREFIX)).try_for_each(|(id, old)| match change(old)? {
@@ -189,11 +206,12 @@ impl Database {
                     new => self.execute(&update, params![id, old, new]),
                 })
             })?;
+
             after = last;
         }
     }
 
-    /// Returns the rows whose key is missing, each with its column and the ID of that key.
+    /// Finds the values whose key is missing. Returns the column, the row's ID and the key's ID for each.
     fn unreadable_rows(&self) -> Result<Vec<(&'static Column, Value, String)>> {
         let mut found = Vec::new();
         for key in self.key_ids()?.into_iter().filter(|id| !self.keys.has(id)) {
@@ -208,7 +226,7 @@ impl Database {
 }
 
 impl Store {
-    /// Returns what cannot be read for lack of a key, if there is any such row.
+    /// Returns the rows that cannot be decrypted because their key is missing, or `None` if there are none.
     pub(crate) fn unreadable(&self) -> Result<Option<Unreadable>> {
         let (mut found, mut seen) = (Unreadable::default(), BTreeSet::new());
         for (column, id, key) in self.0.unreadable_rows()? {
@@ -216,15 +234,19 @@ impl Store {
                 Value::Text(name) => name.unwrap_or_default(),
                 Value::Number(number) => number.unwrap_or_default().to_string(),
             };
+
             found.keys.insert(self.0.keys.path(&key));
             if seen.insert((column.noun, name.clone())) {
                 found.rows.entry(column.noun).or_default().push(name);
             }
         }
+
         Ok((!found.rows.is_empty()).then_some(found))
     }
 
-    /// Erases what [`unreadable`](Self::unreadable) returns, and records that. No engine may be running.
+    /// Erases the rows that [`unreadable`](Self::unreadable) returns, and records an event about it.
+    ///
+    /// The engine must not be running, because this function takes the next event number itself.
     pub(crate) fn erase_unreadable(&mut self, now: Time, detail: &str) -> Result<()> {
         let (rows, event) = (self.0.unreadable_rows()?, self.last_event()? + 1);
         self.0.transaction(|| {
@@ -252,11 +274,13 @@ mod tests {
             "jobs": [],
         });
         row.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+
         let has_secrets = |key: &str, value| {
             let mut row = row.clone();
             row[key] = value;
             serde_json::from_value::<Update>(row).unwrap().has_secrets()
         };
+
         assert!(!has_secrets("arguments", json!([])) && has_secrets("arguments", json!(["-eA=b"])));
         assert!(has_secrets("inherited", json!({ "services": [], "arguments": ["-eA=b"] })));
     }

@@ -1,4 +1,4 @@
-//! Reads the history.
+//! Reads the control server's history, which is the table of events.
 
 use control::fleet::Event;
 use control::model::duration;
@@ -10,14 +10,14 @@ use super::database::{Result, params};
 use super::rows::{self, EVENT, some_number, word};
 use super::{Store, accounts};
 
-/// The condition for events that release 0.1.1 can parse.
+/// An SQL condition that selects the kinds of events that release 0.1.1 can parse.
 const RELEASED_KINDS: &str =
     "AND what IN ('job.submitted', 'job.started', 'job.cancelled', 'job.ended', 'task.started',
     'task.ended', 'task.late', 'order.unknown', 'host.enrolled', 'host.removed', 'host.labelled', 'host.connected',
     'host.disconnected', 'host.alive', 'host.dead', 'account.added', 'account.changed', 'account.removed',
     'token.added', 'token.removed')";
 
-/// Choice of events.
+/// The query parameters that select events.
 #[derive(Debug, Clone, Default, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct EventFilter {
@@ -31,20 +31,21 @@ pub(crate) struct EventFilter {
     pub(crate) limit: Option<u64>,
     #[serde(default)]
     pub(crate) follow: bool,
-    /// True if a quiet stream has empty lines, which keep proxies from closing it.
+    /// True if a stream sends empty lines while it is idle, to keep proxies from closing it.
     #[serde(default)]
     pub(crate) heartbeat: bool,
     pub(crate) kinds: Option<Kinds>,
 }
 
-/// Without a choice there are only the kinds of events that release 0.1.1 can parse.
+/// The value of the parameter `kinds`. Without that parameter, a client gets only the kinds of events that release
+/// 0.1.1 can parse.
 #[derive(Debug, Clone, Copy, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Kinds {
     All,
 }
 
-/// Reads a time in milliseconds, or a duration before now.
+/// Parses a time, given either as milliseconds since the Unix epoch or as a duration before now.
 fn time_or_duration<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Option<Time>, D::Error> {
     let text = String::deserialize(deserializer)?;
     let ago = |duration| Time(crate::driver::wall().0.saturating_sub(Time(0).after(duration).0));
@@ -52,11 +53,13 @@ fn time_or_duration<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::
 }
 
 impl Store {
-    /// Returns events that an account sees after a number, the oldest first. Without a number these are the newest.
+    /// Returns the events that match `filter` and that the account sees, the oldest first. These are the first `limit`
+    /// events after `filter.after` or, if that is not set, the newest `limit` events.
     pub(crate) fn events(&self, filter: &EventFilter, limit: u64, account: &str) -> Result<Vec<Event>> {
         let EventFilter { job, host, who, after, before, since, .. } = filter;
         let order = if after.is_some() { "ASC" } else { "DESC" };
-        // With `IS NULL OR` the database would not use its index.
+
+        // Use a plain comparison where a filter is set, because `IS NULL OR` keeps the database from using its index.
         let of_job = if job.is_some() { "job_id = ?2" } else { "(?2 IS NULL OR job_id = ?2)" };
         let of_host = if host.is_some() { "host = ?3" } else { "(?3 IS NULL OR host = ?3)" };
         let of_kind = filter.kinds.map_or(RELEASED_KINDS, |_| "");
@@ -65,6 +68,7 @@ impl Store {
              AND (?4 IS NULL OR who = ?4) AND at >= ?8 AND {} ORDER BY id {order} LIMIT ?5",
             accounts::sees_event("?6")
         );
+
         let (first, last) = (word(after.unwrap_or(0)), before.map_or(i64::MAX, word));
         let params =
             params![first, job.map(word), host, who, word(limit), account, last, since.map_or(0, |it| word(it.0))];
@@ -80,6 +84,7 @@ impl Store {
         Ok(self.one("SELECT max(id) FROM event", &[], |row| some_number(row, 0))?.flatten().unwrap_or(0))
     }
 
+    /// Returns the hosts that have not been reported as lost since they last connected, enrolled or started a task.
     pub(super) fn expected_hosts(&self) -> Result<Vec<String>> {
         let sql = "SELECT name FROM host WHERE (SELECT what FROM event WHERE event.host = host.name
                      AND what IN (?1, 'host.connected', 'host.enrolled', 'task.started')

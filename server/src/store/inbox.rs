@@ -1,4 +1,7 @@
-//! Positions at which the server reads and writes outside services, and its answers to their messages.
+//! Stores the state of the control server's integrations, such as Kafka, Redis and webhooks: how far each has read or
+//! written, and the answers to incoming messages that started no job.
+//!
+//! An integration is called a *source* here.
 
 use std::collections::BTreeMap;
 
@@ -10,54 +13,56 @@ use super::accounts::{sees_event, sees_job};
 use super::database::{Database, Result, params};
 use super::rows::{self, EVENT, from_name, number, put, some_number, word};
 
-/// Name of the position with the time at which the database was restored from a backup.
+/// The name of the position that holds the time at which the database was restored from a backup.
 pub(crate) const RESTORED: &str = "restored";
 
-/// The position of a source in something that it reads or writes.
+/// A named value with which a source remembers its progress, such as an offset in a Kafka partition.
 #[derive(Debug, Clone)]
 pub(crate) struct Position {
     pub(crate) source: &'static str,
     pub(crate) name: String,
-    /// Without one the position is deleted.
+    /// The new value. `None` deletes the position.
     pub(crate) value: Option<String>,
 }
 
-/// The answer to a message that started no job.
+/// The answer to an incoming message that started no job, because it was refused or a repetition.
 #[derive(Debug, Clone)]
 pub(crate) struct Answer {
     pub(crate) source: &'static str,
-    /// Identifies the message within its source.
+    /// The ID of the message within its source.
     pub(crate) message: String,
+    /// The idempotency key of the message.
     pub(crate) key: String,
-    /// The job that has the key. Without one the message was refused.
+    /// The job that already has this key, or `None` if the message was refused.
     pub(crate) job: Option<JobId>,
-    /// As in HTTP.
+    /// An HTTP status code.
     pub(crate) status: u16,
     pub(crate) detail: String,
 }
 
+/// A change to positions or answers.
 pub(crate) enum Change {
     Positions(Vec<Position>),
-    /// Writes a position if the job of this request exists, which the same transaction may just have written.
+    /// Writes a position only if the job of this request exists. The same transaction may just have written the job.
     PositionAfterJob {
         position: Position,
         author: String,
         key: String,
         hash: String,
     },
-    /// With the number of its event.
+    /// Saves an answer under the number of its event, together with the position after the message.
     Answer(u64, Answer, Option<Position>),
 }
 
-/// An event for an outside service.
+/// An event to be published to an external service.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Outgoing {
     pub(crate) event: Event,
-    /// Key of the message or job, if that is of the source's account.
+    /// The idempotency key of the incoming message or of the job, if the source's account submitted it.
     pub(crate) key: Option<String>,
-    /// The present state of its job.
+    /// The current state of the event's job.
     pub(crate) state: Option<State>,
-    /// The message and the text of an [`Answer`].
+    /// The message's ID and the detail of an [`Answer`], if the event is one.
     pub(crate) answer: Option<(String, String)>,
 }
 
@@ -92,7 +97,7 @@ impl Store {
         Ok(self.all(sql, params![source], |row| Ok((row.get(0)?, row.get(1)?)))?.into_iter().collect())
     }
 
-    /// Returns the answer that a message has had.
+    /// Returns the answer that a message has already received, if any.
     pub(crate) fn answer(&self, source: &'static str, message: &str) -> Result<Option<Answer>> {
         let sql = "SELECT request_key, job_id, status, inbox_answer.detail
                    FROM inbox_answer JOIN event ON event.id = event_id WHERE source = ?1 AND message = ?2";
@@ -103,8 +108,11 @@ impl Store {
         })
     }
 
-    /// Returns the events after a number that a source publishes: its own answers, and what its account sees, or
-    /// without an account all. The number beside them is the last one that was examined.
+    /// Examines up to `limit` event numbers after `after`. Returns the events that `source` should publish, and the
+    /// last number examined.
+    ///
+    /// A source publishes its own answers, and the other events that `account` sees. Without an account, it publishes
+    /// all of those other events.
     pub(crate) fn outgoing(
         &self,
         source: &str,
@@ -113,6 +121,7 @@ impl Store {
         limit: u64,
     ) -> Result<(Vec<Outgoing>, u64)> {
         let last = self.last_event()?.clamp(after, after.saturating_add(limit));
+
         let answer = |column| format!("(SELECT {column} FROM inbox_answer WHERE event_id = event.id)");
         let sql = format!(
             "SELECT {EVENT}, coalesce({}, (SELECT request_key FROM job WHERE id = event.job_id AND author = ?2)),
@@ -124,6 +133,7 @@ impl Store {
             answer("source"),
             account.map_or_else(|| "1 = 1".to_owned(), |_| sees_event("?2")),
         );
+
         let events = self.all(&sql, params![source, account, word(after), word(last)], |row| {
             let state = row.get::<Option<String>>(8)?.map(|_| from_name(row, 8)).transpose()?;
             let answer = row.get::<Option<String>>(9)?.zip(row.get(10)?);

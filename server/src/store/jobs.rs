@@ -1,4 +1,5 @@
-//! Reads jobs, with their stages and tasks.
+//! Reads jobs from the control server's database. A job has stages, and a task is one stage on one host. A task that is
+//! sent to its host gets an *order number*, which is counted per host.
 
 use control::engine::{Former, SavedJob};
 use control::model::action::Action;
@@ -11,7 +12,7 @@ use super::database::{Result, params};
 use super::rows::{self, JOB, STAGE, TASK, number, some_number, word};
 use super::{Store, accounts};
 
-/// Choice of jobs.
+/// The query parameters that select jobs.
 #[derive(Debug, Default, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct JobFilter {
@@ -19,12 +20,13 @@ pub(crate) struct JobFilter {
     pub(crate) state: Option<State>,
     pub(crate) host: Option<String>,
     pub(crate) author: Option<String>,
-    /// Without it the jobs of batches are left out.
+    /// Selects the jobs of this batch. With `None`, the jobs of all batches are left out.
     pub(crate) batch: Option<BatchId>,
     pub(crate) after: Option<u64>,
     pub(crate) limit: Option<u64>,
 }
 
+/// Parses the name of a state in any letter case, accepting both `CANCELED` and `CANCELLED`.
 pub(super) fn state_in_any_case<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> std::result::Result<Option<State>, D::Error> {
@@ -52,7 +54,7 @@ impl Store {
         Ok(Some(Job { request_hash: job.request_hash.map(|hash| self.0.decrypt_hash(hash)).transpose()?, ..job }))
     }
 
-    /// Returns the action of a job's first stage, unless its key is missing.
+    /// Returns the action of a job's first stage, or `None` if there is no such stage or its encryption key is missing.
     pub(crate) fn first_action(&self, id: JobId) -> Result<Option<Action>> {
         let sql = "SELECT action FROM stage WHERE job_id = ?1 AND number = 1";
         Ok(self.one(sql, params![word(id)], |row| self.0.readable_json(row, 0))?.flatten())
@@ -63,7 +65,7 @@ impl Store {
         Ok(self.one(sql, params![word(id)], |row| self.0.decrypt_json(row, 0))?.unwrap_or_default())
     }
 
-    /// Returns one task with its job and its stage.
+    /// Returns the job of `task`, reduced to that task and its stage.
     pub(crate) fn job_around(&self, task: Task) -> Result<Option<SavedJob>> {
         let job = self.job_row(task.job)?;
         let sql = format!("SELECT {STAGE} FROM stage WHERE job_id = ?1 AND number = ?2");
@@ -77,7 +79,7 @@ impl Store {
         self.all(sql, params![host, word(job)], |row| rows::from_name(row, 0))
     }
 
-    /// Returns the hosts on which a task of a job has this state, in order.
+    /// Returns the hosts on which a task of the job has this state, sorted by name.
     pub(crate) fn hosts_in_state(&self, job: JobId, state: State) -> Result<Vec<String>> {
         let sql = "SELECT DISTINCT host FROM task WHERE job_id = ?1 AND state = ?2 ORDER BY host";
         self.all(sql, params![word(job), state.name()], |row| row.get(0))
@@ -90,7 +92,7 @@ impl Store {
 
     /// Returns jobs that an account sees, the newest first.
     pub(crate) fn jobs(&self, filter: &JobFilter, limit: u64, account: &str) -> Result<Vec<Job>> {
-        // Each of these has its index.
+        // Each of these two conditions has its own index.
         let of_batch = if filter.batch.is_some() { "batch_id = ?7" } else { "batch_id IS NULL AND ?7 IS NULL" };
         let sql = format!(
             "SELECT {JOB} FROM job WHERE id < ?1 AND (?2 IS NULL OR state = ?2) AND (?3 IS NULL OR author = ?3)
@@ -98,18 +100,19 @@ impl Store {
              AND {of_batch} AND is_removed = 0 AND {} ORDER BY id DESC LIMIT ?5",
             accounts::sees_job("?6", "job.id")
         );
+
         let JobFilter { state, host, author, batch, after, limit: _ } = filter;
         let (after, batch) = (after.map_or(i64::MAX, word), batch.map(word));
         self.all(&sql, params![after, state.map(State::name), author, host, word(limit), account, batch], rows::job)
     }
 
-    /// Returns the job of a request, with the hash of its body.
+    /// Returns the job that `author` submitted with the idempotency key `key`, and the hash of that request.
     pub(crate) fn request(&self, author: &str, key: &str) -> Result<Option<(JobId, String)>> {
         let sql = "SELECT id, request_hash FROM job WHERE author = ?1 AND request_key = ?2";
         self.one(sql, params![author, key], |row| Ok((number(row, 0)?, self.0.decrypt_hash(row.get(1)?)?)))
     }
 
-    /// Returns the task of an order.
+    /// Returns the task that was sent to `host` under the order number `order`, and whether its job was cancelled.
     pub(crate) fn former(&self, host: &str, order: u64) -> Result<Option<Former>> {
         let sql = format!("SELECT {TASK} FROM task WHERE host = ?1 AND order_number = ?2");
         let Some(task) = self.one(&sql, params![host, word(order)], rows::task)? else { return Ok(None) };
@@ -118,8 +121,10 @@ impl Store {
         Ok(Some(Former { task, is_cancelled: cancelled_at.flatten().is_some() }))
     }
 
-    /// Returns a task of a job: the one that started last there, or else the first one. Without a host it is that of the only host, and
-    /// there is none if the job has several.
+    /// Returns a host's task in a job. Without `stage`, that is the task that started last, or the first task if none
+    /// has started.
+    ///
+    /// Without `host`, the job must have a single host, or else the result is `None`.
     pub(crate) fn task(&self, job: JobId, host: Option<&str>, stage: Option<u32>) -> Result<Option<Task>> {
         let sql = format!(
             "SELECT {TASK} FROM task WHERE job_id = ?1 AND (?3 IS NULL OR stage = ?3) AND (host = ?2

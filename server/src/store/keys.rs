@@ -1,5 +1,5 @@
-//! The keys that encrypt secrets in the database. Each is a file in the data folder, named by its ID, so the files of
-//! two folders can be combined.
+//! The keys that encrypt secrets in the control server's database. Each key is a file in the data folder that is named
+//! by the key's ID, so the keys of two data folders can be merged by copying the files.
 //!
 //! An encrypted value is `encrypted:1:ID:BASE64`, with the nonce, ciphertext and tag of ChaCha20-Poly1305.
 
@@ -17,40 +17,41 @@ use ring::rand::{SystemRandom, generate};
 
 use super::{Failure, Result};
 
-/// The folder of the keys, below the data folder.
+/// The folder that holds the keys, relative to the data folder.
 pub(crate) const FOLDER: &str = "database-keys";
 
-/// The beginning of an encrypted value. No value in clear text has it: those are JSON or hashes.
+/// The prefix of an encrypted value. No unencrypted value has it, because those are JSON or hashes.
 pub(super) const PREFIX: &str = "encrypted:1:";
 
-/// The beginning of the failure to decrypt without the key.
+/// The start of the error message for a missing key, by which `Failure::is_missing_key` recognises that error.
 const MISSING: &str = "the secrets of this work are encrypted with the key";
 
-/// Number of hexadecimal digits in the ID of a key.
+/// The number of hexadecimal digits in the ID of a key.
 const ID_DIGITS: usize = 16;
 
+/// The keys of a data folder, by ID.
 pub(super) struct Keys {
     folder: PathBuf,
     keys: BTreeMap<String, Key>,
-    /// ID of the key for new values. A reader has none.
+    /// The ID of the key that encrypts new values. A read-only connection has none.
     pub(super) current: Option<String>,
 }
 
 struct Key {
     cipher: LessSafeKey,
-    /// Derives a nonce from a text.
+    /// The HMAC key that derives a nonce from the text, for deterministic encryption.
     nonces: hmac::Key,
 }
 
 impl Failure {
-    /// Returns whether a row is sound, and only its key is missing.
+    /// Returns whether the failure is due to a missing encryption key, rather than to a damaged row.
     pub(crate) fn is_missing_key(&self) -> bool {
         self.0.starts_with(MISSING)
     }
 }
 
 impl Key {
-    /// Returns a key with its ID.
+    /// Derives a key and its ID from the secret in a key file.
     fn derive(secret: &[u8; 32]) -> (String, Self) {
         let root = hmac::Key::new(HMAC_SHA256, secret);
         let [id, cipher, nonces] = ["id", "cipher", "nonces"].map(|label| hmac::sign(&root, label.as_bytes()));
@@ -59,6 +60,7 @@ impl Key {
         (id, Self { cipher: LessSafeKey::new(cipher), nonces: hmac::Key::new(HMAC_SHA256, nonces.as_ref()) })
     }
 
+    /// Reads a key file, and verifies that its content matches `id`.
     fn read(path: &Path, id: &str) -> io::Result<Self> {
         let text = fs::read_to_string(path)?;
         let secret = STANDARD.decode(text.trim_start_matches('\u{feff}').trim()).ok();
@@ -67,6 +69,7 @@ impl Key {
     }
 }
 
+/// Returns random bytes from the operating system.
 fn draw<T: ring::rand::RandomlyConstructable>() -> Result<T> {
     let drawn = generate(&SystemRandom::new()).map_err(|_| Failure("the system gives no random bytes".to_owned()));
     drawn.map(ring::rand::Random::expose)
@@ -79,6 +82,7 @@ impl Keys {
         let unreadable = |path: &Path, error| {
             Failure(format!("cannot read {}: {error}. Restore it from a backup, or move it away", path.display()))
         };
+
         let mut keys = BTreeMap::new();
         for path in crate::files::entries(&folder).map_err(|error| unreadable(&folder, error))? {
             let is_id = |name: &&str| name.len() == ID_DIGITS && name.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -86,19 +90,22 @@ impl Keys {
                 keys.insert(id.to_owned(), Key::read(&path, id).map_err(|error| unreadable(&path, error))?);
             }
         }
+
         Ok(Self { folder, keys, current: None })
     }
 
-    /// Creates a key durably, and returns its ID.
+    /// Creates a key, syncs its file to disk, and returns its ID.
     pub(super) fn create(&mut self) -> Result<String> {
         let secret = draw()?;
         let (id, key) = Key::derive(&secret);
+
         let save = || {
             fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.folder)?;
             base::atomic::sync_folder(base::atomic::folder_of(&self.folder))?;
             base::atomic::write(&self.path(&id), format!("{}\n", STANDARD.encode(secret)).as_bytes())
         };
         save().map_err(|error| Failure(format!("cannot write {}: {error}", self.path(&id).display())))?;
+
         self.keys.insert(id.clone(), key);
         Ok(id)
     }
@@ -111,7 +118,7 @@ impl Keys {
         self.folder.join(id)
     }
 
-    /// Returns whether a value is in clear text, or its key is there.
+    /// Returns whether a value is unencrypted, or its key is available.
     pub(super) fn can_read(&self, value: &str) -> bool {
         split(value).is_none_or(|(id, _)| self.has(id))
     }
@@ -120,7 +127,7 @@ impl Keys {
         self.seal(text, |_| draw())
     }
 
-    /// Encrypts so that equal texts give equal values, which a statement can compare.
+    /// Encrypts deterministically: equal texts give equal values, which an SQL statement can compare.
     pub(super) fn encrypt_comparably(&self, text: &str) -> Result<String> {
         self.seal(text, |key| {
             let tag = hmac::sign(&key.nonces, text.as_bytes());
@@ -128,16 +135,19 @@ impl Keys {
         })
     }
 
+    /// Encrypts `text` with the current key, and with the nonce that `nonce` returns.
     fn seal(&self, text: &str, nonce: impl FnOnce(&Key) -> Result<[u8; NONCE_LEN]>) -> Result<String> {
         let current = self.current.as_ref().and_then(|id| self.keys.get_key_value(id));
         let (id, key) = current.ok_or_else(|| Failure("this connection has no key to encrypt with".to_owned()))?;
+
         let (nonce, mut bytes) = (nonce(key)?, text.as_bytes().to_vec());
         let sealed = key.cipher.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut bytes);
         sealed.map_err(|_| Failure("a value is too long to encrypt".to_owned()))?;
+
         Ok(format!("{PREFIX}{id}:{}", STANDARD.encode([&nonce[..], &bytes].concat())))
     }
 
-    /// Returns the text of a value, which may be in clear text already.
+    /// Decrypts a value. An unencrypted value is returned unchanged.
     pub(super) fn decrypt(&self, value: String) -> Result<String> {
         let Some((id, encoded)) = split(&value) else { return Ok(value) };
         let Some(key) = self.keys.get(id) else {
@@ -147,6 +157,7 @@ impl Keys {
                 self.path(id).display()
             )));
         };
+
         let open = || {
             let mut bytes = STANDARD.decode(encoded).ok()?;
             let (nonce, sealed) = bytes.split_first_chunk_mut()?;
@@ -157,7 +168,7 @@ impl Keys {
     }
 }
 
-/// Returns the ID of an encrypted value's key, and the rest.
+/// Splits an encrypted value into the ID of its key and the base64 part. Returns `None` for an unencrypted value.
 fn split(value: &str) -> Option<(&str, &str)> {
     value.strip_prefix(PREFIX)?.split_once(':')
 }
@@ -172,12 +183,15 @@ mod tests {
         let mut keys = Keys::read(data.path()).unwrap();
         let id = keys.create().unwrap();
         keys.current = Some(id.clone());
+
         let value = keys.encrypt("größe").unwrap();
         assert_ne!(value, keys.encrypt("größe").unwrap());
         assert_eq!(keys.encrypt_comparably("a").unwrap(), keys.encrypt_comparably("a").unwrap());
         assert_eq!(Keys::read(data.path()).unwrap().decrypt(value.clone()).unwrap(), "größe");
+
         let missing = Keys::read(other.path()).unwrap().decrypt(value.clone()).unwrap_err();
         assert!(missing.0.contains(&format!("database-keys/{id}, which is missing")), "{missing}");
+
         let start = PREFIX.len() + ID_DIGITS + 1;
         for at in start..value.len() {
             let mut changed = value.clone();
@@ -188,6 +202,7 @@ mod tests {
         let text = fs::read_to_string(keys.path(&id)).unwrap();
         fs::write(keys.path(&id), format!("\u{feff}{}", text.replace('\n', "\r\n"))).unwrap();
         assert!(Keys::read(data.path()).unwrap().has(&id));
+
         fs::write(keys.path(&id), STANDARD.encode([7; 32])).unwrap();
         assert!(Keys::read(data.path()).err().unwrap().0.contains("it is damaged"));
     }

@@ -1,4 +1,8 @@
-//! The database.
+//! The control server's database, on SQLite or PostgreSQL. This module opens and migrates it, loads the saved state,
+//! and writes changes in transactions. The submodules have the queries for each subject.
+//!
+//! Most changes come from two state machines: the *engine*, which decides about hosts and jobs, and the *fleet*, which
+//! wraps it and adds updates, services and batches.
 
 pub(crate) mod accounts;
 pub(crate) mod artifacts;
@@ -41,7 +45,7 @@ pub(crate) use events::Kinds;
 pub(crate) use jobs::JobFilter;
 use rows::{HOST, number, some_number, word};
 
-/// Changes of the tables since version 0, in order.
+/// The SQL of each migration of the schema, in order. The schema version is the number of migrations applied.
 const MIGRATIONS: [&str; 5] = [
     include_str!("0001.sql"),
     include_str!("0002.sql"),
@@ -50,43 +54,43 @@ const MIGRATIONS: [&str; 5] = [
     concat!(include_str!("0005-secrets.sql"), include_str!("0005-schedules.sql"), include_str!("0005-webhooks.sql")),
 ];
 
-/// The first version that encrypts secrets.
+/// The first schema version that encrypts secrets.
 pub(crate) const FIRST_ENCRYPTED: usize = 5;
 
-/// Finds the schema version. There is no such row before the first migration.
+/// The query for the schema version. It finds no row before the first migration.
 const VERSION_QUERY: &str = "SELECT value FROM meta WHERE name = 'schema'";
 
-/// Most jobs that are deleted at once.
+/// The maximum number of jobs that one call of `Store::clean` deletes.
 pub(crate) const JOBS_MAX: usize = 100;
 
 /// A connection to the database.
 pub(crate) struct Store(Database);
 
-/// A change of the database.
+/// A change to the database.
 pub(crate) enum Write {
-    /// One that the engine decided.
+    /// A change that the engine decided.
     Change(Change),
-    /// One of updates, components or batches.
+    /// A change to updates, components or batches.
     Fleet(fleet::Change),
-    /// One of stacks or services.
+    /// A change to stacks or services.
     Service(services::Change),
     /// The options of a new job.
     Options(JobId, JobOptions),
-    /// Erases an ended job.
+    /// Erases a job that has ended.
     RemoveJob(JobId),
-    /// One of accounts or tokens.
+    /// A change to accounts or tokens.
     Access(accounts::Change),
-    /// One of artifacts.
+    /// A change to artifacts.
     Artifact(artifacts::Change),
-    /// Items of a batch that is about to start.
+    /// The items of a batch that is about to start, and the time at which they are saved.
     List(Vec<batches::Chunk>, Time),
-    /// One of the positions at which the server reads and writes outside services.
+    /// A change to the server's read and write positions in external services, or an answer to a message from one.
     Inbox(inbox::Change),
-    /// One of a schedule, with the numbers of its events.
+    /// A change to a schedule, with the numbers of the events about it.
     Schedule(Box<(crate::schedules::Schedule, schedules::Change)>, Vec<u64>),
-    /// One of webhooks.
+    /// A change to webhooks.
     Webhook(webhooks::Change),
-    /// Uses up the join token with this hash once.
+    /// Consumes one use of the join token with this hash.
     UseToken(String),
 }
 
@@ -119,7 +123,7 @@ impl Loaded {
     }
 }
 
-/// A secret that somebody has. The database knows its hash.
+/// A secret that a client or a host presents. The database stores only its hash.
 #[derive(Debug, Clone)]
 pub(crate) struct Token {
     pub(crate) hash: String,
@@ -127,16 +131,16 @@ pub(crate) struct Token {
     pub(crate) expires_at: Time,
 }
 
-/// Purpose of a token.
+/// The purpose of a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Its owner acts as an account.
+    /// The token of a login, whose holder acts as the account.
     Login { account: String },
-    /// The same for a program, without the rights to change accounts and to make tokens.
+    /// A token for a program. It acts as the account, but may neither change accounts nor create tokens.
     Api { account: String },
-    /// Its owner becomes a host. With a name it replaces the host that has it.
+    /// A token with which a machine enrols as a host. If `host` is set, the machine replaces the host of that name.
     Join { cluster: String, host: Option<String>, uses_left: u64 },
-    /// It was the key of a host that somebody removed.
+    /// The key of a host that has been removed.
     Removed,
 }
 
@@ -146,14 +150,14 @@ fn parse_version(row: &Row) -> Result<usize> {
     text.parse().map_err(|_| Failure(format!("its schema version {text:?} is not a number")))
 }
 
-/// Returns the migrations that a database of this version needs. Fails if it is newer than this program.
+/// Returns the migrations that a database of this version needs. Fails if the database is newer than this program.
 fn pending_migrations(place: &Place, version: usize) -> std::result::Result<&'static [&'static str], Error> {
     let newer = || Error(format!("a newer version of this program has written {place}: install that version"));
     MIGRATIONS.get(version..).ok_or_else(newer)
 }
 
 impl Store {
-    /// Opens the database of the server, and brings its tables to the present version.
+    /// Opens the server's database for writing, and migrates it to the current schema version.
     pub(crate) fn open(place: &Place) -> std::result::Result<Self, Error> {
         let wrong = |error: Failure| Error(format!("cannot use the database {place}: {error}"));
         let mut store = Self(Database::open(place).map_err(wrong)?);
@@ -168,17 +172,17 @@ impl Store {
         Database::open_reader(place).map(Self)
     }
 
-    /// Fails if the connection is lost. Then it stays lost.
+    /// Fails if the connection is lost. A lost connection is never re-established.
     pub(crate) fn check(&self) -> Result<()> {
         self.0.check()
     }
 
-    /// Removes deleted values from the database's files, as far as that is possible without delay.
+    /// Removes the remains of deleted values from the database's files, as far as that is possible without delay.
     pub(crate) fn forget_deleted(&self) {
         self.0.forget_deleted();
     }
 
-    /// Returns the version of the tables.
+    /// Returns the schema version, which is 0 for a new database. Creates the table `meta` if it is missing.
     fn version(&self) -> Result<usize> {
         self.0.batch("CREATE TABLE IF NOT EXISTS meta (name TEXT PRIMARY KEY, value TEXT NOT NULL)")?;
         let version = self.one(VERSION_QUERY, &[], |row| {
@@ -187,10 +191,13 @@ impl Store {
         Ok(version.unwrap_or(0))
     }
 
+    /// Applies the migrations `new` to a database of `version`, each in its own transaction. An existing SQLite
+    /// database is copied first.
     fn migrate(&self, version: usize, new: &[&str]) -> Result<()> {
         if version > 0 && !new.is_empty() {
             self.0.copy(version)?;
         }
+
         for (version, statements) in (version + 1..).zip(new) {
             self.0.transaction(|| {
                 self.0.batch(statements)?;
@@ -201,11 +208,12 @@ impl Store {
         Ok(())
     }
 
-    /// Writes everything or nothing.
+    /// Applies all writes in one transaction.
     pub(crate) fn write(&mut self, writes: &[Write]) -> Result<()> {
         if writes.is_empty() {
             return Ok(());
         }
+
         self.0.transaction(|| {
             writes.iter().try_for_each(|write| match write {
                 Write::Change(change) => rows::write(&self.0, change),
@@ -227,7 +235,9 @@ impl Store {
         })
     }
 
-    /// Takes the fleet's decisions, after giving it the waiting items that it asks for.
+    /// Takes the fleet's pending decisions, and returns the writes to save and the effects to carry out.
+    ///
+    /// If the fleet first needs waiting items of a batch, this reads them from the database and passes them in.
     pub(crate) fn drain(&self, fleet: &mut Fleet, now: Now) -> Result<(Vec<Write>, Vec<Effect>)> {
         loop {
             match fleet.drain() {
@@ -242,8 +252,10 @@ impl Store {
         }
     }
 
-    /// Deletes events, updates and some jobs that ended before `old`, and tokens that expired before `now`. Returns the
-    /// numbers of the jobs. The newest rows stay, since the engine counts on from them.
+    /// Deletes events and updates from before `old`, up to `JOBS_MAX` jobs that ended before `old`, and tokens that
+    /// expired before `now`. Returns the numbers of the deleted jobs.
+    ///
+    /// The newest rows always stay, because the engine continues its numbering from them.
     pub(crate) fn clean(&mut self, old: Time, now: Time) -> Result<Vec<JobId>> {
         self.0.transaction(|| {
             let sql = "SELECT id FROM job WHERE batch_id IS NULL AND ended_at < ?1 AND id < (SELECT max(id) FROM job)
@@ -252,8 +264,10 @@ impl Store {
             for &job in &jobs {
                 self.0.execute("DELETE FROM job WHERE id = ?1", params![word(job)])?;
             }
+
             updates::clean(&self.0, old)?;
             services::clean(&self.0, old)?;
+
             let sql = "DELETE FROM event WHERE at < ?1 AND id < (SELECT max(id) FROM event)";
             self.0.execute(sql, params![word(old.0)])?;
             self.0.execute("DELETE FROM token WHERE expires_at < ?1", params![word(now.0)])?;
@@ -269,18 +283,21 @@ impl Store {
         self.0.one(sql, params, read)
     }
 
-    /// Returns what the engine needs after a start.
+    /// Loads the state that the engine and the fleet need after a start.
     pub(crate) fn load(&self) -> Result<Loaded> {
         let open = self.all_open_jobs()?;
         let options = open.iter().map(|&id| Ok((id, self.options(id)?))).collect::<Result<_>>()?;
         let jobs = open.into_iter().filter_map(|id| self.job(id).transpose()).collect::<Result<_>>()?;
+
         let last = |sql| self.one(sql, &[], |row| some_number(row, 0)).map(|last| last.flatten().unwrap_or(0));
         let (last_job, last_event) = (last("SELECT max(id) FROM job")?, last("SELECT max(id) FROM event")?);
         let saved = Saved { hosts: self.hosts()?, jobs, last_job, last_event };
+
         let mut fleet = fleet::Saved::default();
         (fleet.updates, fleet.components) = (self.open_updates()?, self.components()?);
         (fleet.services, fleet.operations) = (self.services()?, self.open_operations()?);
         (fleet.batches, fleet.last_batch) = self.open_batches()?;
+
         Ok(Loaded { saved, options, fleet, expected: self.expected_hosts()? })
     }
 
@@ -288,7 +305,7 @@ impl Store {
         self.all(&format!("SELECT {HOST} FROM host ORDER BY name"), &[], rows::host)
     }
 
-    /// Returns the name of the host whose agent has this key.
+    /// Returns the name of the host whose key has this hash.
     pub(crate) fn host_of_key(&self, hash: &str) -> Result<Option<String>> {
         self.one("SELECT name FROM host WHERE key_hash = ?1", params![hash], |row| row.get(0))
     }
@@ -309,7 +326,7 @@ impl Store {
         })
     }
 
-    /// Returns the hash of an account's password.
+    /// Returns the hash of an account's password, or `None` if the account does not exist or has no password.
     pub(crate) fn password(&self, account: &str) -> Result<Option<String>> {
         let password = self.one("SELECT password FROM account WHERE name = ?1", params![account], |row| row.get(0))?;
         Ok(password.flatten())
@@ -320,7 +337,7 @@ impl Store {
         Ok(self.one("SELECT name FROM account LIMIT 1", &[], |_| Ok(()))?.is_some())
     }
 
-    /// Adds an account that may do everything.
+    /// Adds an account that is admin of all clusters. `password` is the hash of its password.
     pub(crate) fn add_admin(&mut self, name: &str, password: &str, now: Time) -> Result<()> {
         self.0.transaction(|| {
             self.0.execute("INSERT INTO account VALUES (?1, ?2, ?3)", params![name, password, word(now.0)])?;
@@ -338,7 +355,7 @@ mod tests {
     use super::*;
     use control::engine::{Input, Request, Submission};
 
-    /// Writes an ended job without tasks, as the engine makes it for a host that is not there.
+    /// Writes a job that has ended without tasks, as the engine creates it for a host that does not exist.
     fn add_job(store: &mut Store, at: u64) {
         let now = Now { wall: Time(at), steady: std::time::Duration::from_millis(at) };
         let mut engine = store.load().unwrap().into_fleet(now);
@@ -347,6 +364,7 @@ mod tests {
         let submission = Submission { author: "olga".to_owned(), job, key: None, former: None };
         engine.handle(now, Input::Request { id: 1, request: Request::Submit(submission) });
         engine.handle(now, Input::Timeout);
+
         let effects = std::iter::from_fn(|| engine.poll_effect());
         let writes: Vec<Write> = effects
             .filter_map(|effect| if let Effect::Save(change) = effect { Some(Write::Change(change)) } else { None })
@@ -359,6 +377,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let mut store = Store::open(&Place::new(test_database::url(folder.path()), folder.path()).unwrap()).unwrap();
         store.add_admin("admin", "", Time(1)).unwrap();
+
         let host = Host {
             name: "h1".to_owned(),
             cluster: "web".to_owned(),
@@ -376,12 +395,15 @@ mod tests {
         let hosts = [other, host];
         store.write(&hosts.clone().map(|host| Write::Change(Change::Host(host)))).unwrap();
         assert_eq!(store.hosts().unwrap(), hosts, "in the order of bytes");
+
         for at in [10, 20, 30] {
             add_job(&mut store, at);
         }
+
         assert_eq!(store.clean(Time(25), Time(25)).unwrap(), [1, 2]);
         assert!(store.job(2).unwrap().is_none() && store.task(2, None, None).unwrap().is_none());
         assert!(store.events(&EventFilter::default(), 100, "admin").unwrap().iter().all(|event| event.job == Some(3)));
+
         // The newest rows stay, however old they are.
         assert_eq!(store.clean(Time(1000), Time(1000)).unwrap(), [0; 0]);
         add_job(&mut store, 2000);
@@ -391,7 +413,7 @@ mod tests {
         );
     }
 
-    /// Checking a password takes a moment, in which it may change.
+    /// Verifying a password takes a moment, during which the password may be changed.
     #[test]
     fn an_old_password_opens_nothing() {
         let folder = tempfile::tempdir().unwrap();
@@ -402,6 +424,7 @@ mod tests {
             let token = Token { hash: "h".to_owned(), purpose, expires_at: Time(9) };
             store.refuse(&accounts::Change::LogIn { token, password: Some(password.to_owned()) }).unwrap().is_some()
         };
+
         assert!(refused("admin", "old") && refused("nobody", "new") && !refused("admin", "new"));
     }
 
@@ -410,9 +433,11 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (place, old) = (Place::new(None, folder.path()).unwrap(), MIGRATIONS.len());
         let store = Store::open(&place).unwrap();
+
         store.migrate(old, &["ALTER TABLE host ADD COLUMN rack TEXT"]).unwrap();
         assert_eq!(store.version().unwrap(), old + 1);
         assert!(Store::open(&place).err().unwrap().to_string().contains("a newer version"));
+
         drop(store);
         std::fs::rename(folder.path().join(format!("hearsay.db.{old}")), folder.path().join("hearsay.db")).unwrap();
         assert_eq!(Store::open(&place).unwrap().version().unwrap(), old);

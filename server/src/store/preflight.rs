@@ -14,10 +14,10 @@ use super::database::{Connection as _, Tables};
 use super::{Failure, Place, Result, VERSION_QUERY, parse_version, pending_migrations, sqlite};
 use crate::Error;
 
-/// Length of the database header, in bytes.
+/// The length of the database header, in bytes.
 const HEADER: u64 = 100;
 
-/// Length of the header of a write-ahead log, in bytes.
+/// The length of the header of a write-ahead log, in bytes.
 const WAL_HEADER: u64 = 32;
 
 /// The two magic numbers of a write-ahead log.
@@ -25,8 +25,8 @@ const WAL_MAGIC: [u32; 2] = [0x377f_0682, 0x377f_0683];
 
 /// Fails if the database file is damaged, foreign or newer than this program.
 ///
-/// `was_used` tells whether the data folder has had a complete database. If not, an empty file is the remainder of
-/// an interrupted first start.
+/// `was_used` says whether the data folder has had a complete database. If it has not, an empty file is accepted as the
+/// leftover of an interrupted first start.
 pub(crate) fn check(place: &Place, was_used: bool) -> std::result::Result<(), Error> {
     let version = match &place.tables {
         Tables::File(path) => inspect(path, was_used),
@@ -39,6 +39,7 @@ pub(crate) fn check(place: &Place, was_used: bool) -> std::result::Result<(), Er
              or move the folder away to start without hosts, jobs and accounts"
         ))
     })?;
+
     pending_migrations(place, version).map(drop)
 }
 
@@ -48,6 +49,7 @@ fn inspect(path: &Path, was_used: bool) -> Result<usize> {
     let mut wal = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned()).into_os_string();
     wal.push("-wal");
     let has_frames = has_frames(wal.as_ref()).map_err(|error| Failure(format!("{}: {error}", wal.display())))?;
+
     match length(path).map_err(|error| Failure(error.to_string()))? {
         None if has_frames => Err(Failure(format!("it is missing, but {} holds changes to it", wal.display()))),
         None => Ok(0),
@@ -60,32 +62,41 @@ fn inspect(path: &Path, was_used: bool) -> Result<usize> {
     }
 }
 
+/// Runs SQLite's integrity check, and returns the schema version, or 0 if the tables have yet to be created.
 fn inspect_tables(path: &Path) -> Result<usize> {
-    // Not read-only: SQLite may have to roll back a transaction that a crash interrupted.
+    // The connection is not read-only, because SQLite may have to roll back a transaction that a crash interrupted.
     let connection = Connection::open(path)?;
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
     connection.busy_timeout(sqlite::PATIENCE)?;
+
     let verdict: String = connection.query_row("PRAGMA quick_check(1)", [], |row| row.get(0))?;
     if verdict != "ok" {
         return Err(Failure(format!("it is damaged ({})", verdict.replace('\n', " "))));
     }
+
     let has_rows = |sql| connection.query(sql, &[]).map(|rows| !rows.is_empty());
     let has_meta = has_rows("SELECT 1 FROM sqlite_schema WHERE name = 'meta'")?;
     if has_meta && let Some(row) = connection.query(VERSION_QUERY, &[])?.first() {
         return parse_version(row);
     }
+
     let has_other_tables = has_rows("SELECT 1 FROM sqlite_schema WHERE tbl_name <> 'meta'")?;
     if has_other_tables || (has_meta && has_rows("SELECT 1 FROM meta LIMIT 1")?) {
         return Err(Failure("it has tables but no schema version, so it may belong to another program".to_owned()));
     }
+
     Ok(0)
 }
 
-/// Returns whether a write-ahead log has frames. Its header is synced before them, so no crash damages it then.
+/// Returns whether a write-ahead log has frames.
+///
+/// Fails if it has frames but an invalid header. No crash can cause that, because the header is synced before the
+/// frames are written.
 fn has_frames(wal: &Path) -> io::Result<bool> {
     if length(wal)?.is_none_or(|length| length <= WAL_HEADER) {
         return Ok(false);
     }
+
     let mut magic = [0; 4];
     File::open(wal)?.read_exact(&mut magic)?;
     if WAL_MAGIC.contains(&u32::from_be_bytes(magic)) {

@@ -1,4 +1,5 @@
-//! The API's connections to the database. Each kind of read has its own share, so slow ones delay only their kind.
+//! The pool of read-only database connections that the API uses. Each kind of read has its own share of the pool, so
+//! that slow reads delay only reads of the same kind.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -7,18 +8,18 @@ use tokio::task::spawn_blocking;
 
 use super::{Failure, Place, Result, Store};
 
-/// Kind of a read.
+/// A kind of read, which has its own share of the connections.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Lane {
-    /// Reads by key, such as the check of a token or one job.
+    /// A read by key, such as checking a token or fetching one job.
     Lookup,
-    /// Reads a page of a list, whose filter may pass over many rows.
+    /// A read of one page of a list, whose filter may scan many rows.
     List,
-    /// Reads all history.
+    /// A read of the whole history, such as for statistics.
     Report,
 }
 
-/// Connections of each [`Lane`], in their order.
+/// The maximum number of connections for each [`Lane`], in the order of the variants.
 const CONNECTIONS: [usize; 3] = [2, 2, 1];
 
 pub(crate) struct Readers {
@@ -32,12 +33,13 @@ struct Pool {
 }
 
 impl Readers {
-    /// Begins with one connection. Others are opened when they are needed.
+    /// Creates a pool with the connection `first`. Further connections are opened on demand.
     pub(crate) fn new(place: Place, first: Store) -> Self {
         let pool = Arc::new(Pool { place, idle: Mutex::new(vec![first]) });
         Self { pool, lanes: CONNECTIONS.map(|count| Arc::new(Semaphore::new(count))) }
     }
 
+    /// Waits for a free slot in `lane`, and runs `question` with a connection on a blocking thread.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
         lane: Lane,
@@ -46,12 +48,14 @@ impl Readers {
         let permit = Arc::clone(&self.lanes[lane as usize]).acquire_owned().await;
         let pool = Arc::clone(&self.pool);
         let read = spawn_blocking(move || {
-            // The statement goes on if its client leaves, so the permit stays with it.
+            // The query keeps running if the caller is cancelled, so this thread holds the permit.
             let _permit = permit;
+
             let idle = || pool.idle.lock().unwrap_or_else(PoisonError::into_inner);
             let store = idle().pop();
             let store = store.filter(|store| store.check().is_ok());
             let store = store.map_or_else(|| Store::open_reader(&pool.place), Ok)?;
+
             let result = question(&store);
             idle().push(store);
             result
@@ -70,6 +74,7 @@ mod tests {
         let place = Place::new(None, folder.path()).unwrap();
         let _writer = Store::open(&place).unwrap();
         let readers = Arc::new(Readers::new(place.clone(), Store::open_reader(&place).unwrap()));
+
         let (release, released) = std::sync::mpsc::channel::<()>();
         let released = Arc::new(Mutex::new(released));
         let (started, mut has_started) = tokio::sync::mpsc::unbounded_channel();
@@ -80,9 +85,11 @@ mod tests {
             reports.spawn(async move { readers.read(Lane::Report, hang).await });
         }
         has_started.recv().await;
+
         for lane in [Lane::Lookup, Lane::List] {
             assert_eq!(readers.read(lane, Store::hosts).await.unwrap(), []);
         }
+
         drop(release);
         assert!(reports.join_all().await.iter().all(Result::is_ok));
     }

@@ -1,4 +1,5 @@
-//! Erases single jobs. Their rows stay, hidden and without content, so that a repeated request starts nothing.
+//! Erases individual jobs on request. A removed job keeps its row, hidden and without content, so that a repeated
+//! request with its idempotency key starts nothing.
 
 use control::engine::{Problem, Refusal};
 use control::model::job::JobId;
@@ -8,7 +9,8 @@ use super::database::{Database, Result, params};
 use super::rows::{number, word};
 use crate::driver::no_job;
 
-/// Statements that erase the job `?1`. Its events keep who did what where, and the state.
+/// The statements that erase the job `?1`. The events of the job and its tasks lose their details, but keep the
+/// account, the kind, the host and the final state.
 pub(super) const ERASE: &[&str] = &[
     "DELETE FROM stage WHERE job_id = ?1",
     "DELETE FROM job_options WHERE job_id = ?1",
@@ -24,7 +26,7 @@ pub(super) fn write(database: &Database, job: JobId) -> Result<()> {
 }
 
 impl Store {
-    /// Returns why a job cannot be removed now, if it cannot.
+    /// Returns the reason why a job cannot be removed now, or `None` if it can.
     pub(crate) fn refuse_removal(&self, id: JobId) -> Result<Option<Refusal>> {
         let conflict = |detail| Ok(Some(Refusal { problem: Problem::Conflict, detail }));
         let sql = "SELECT ended_at FROM job WHERE id = ?1 AND is_removed = 0";
@@ -33,15 +35,18 @@ impl Store {
             Some(None) => return conflict(format!("job {id} is still open: wait for its end, or cancel it")),
             Some(Some(_)) => {}
         }
+
         if let Some(batch) = self.batch_of_job(id)? {
             return conflict(format!("job {id} ran an item of batch {batch}: `hearsay batch rm {batch}` removes all"));
         }
+
         if let Some(operation) =
             self.open_operations()?.into_iter().find(|it| it.id == id || it.rollbacks.contains(&id))
         {
             let service = operation.service;
             return conflict(format!("job {id} belongs to an open change of the service {service}: wait for its end"));
         }
+
         let update = self.update_of_action(id, self.first_action(id)?.as_ref())?;
         let Some(update) = update else { return Ok(None) };
         let (noun, number) = (update.release.noun(), update.id);
@@ -54,10 +59,11 @@ impl Store {
                  back or replaced"
             ));
         }
+
         Ok(None)
     }
 
-    /// Returns the newest job if it was removed. No clean-up deletes its row.
+    /// Returns the newest job if it has been removed. The clean-up never deletes the row of the newest job.
     pub(crate) fn removed_newest_job(&self) -> Result<Option<JobId>> {
         self.one("SELECT id FROM job WHERE id = (SELECT max(id) FROM job) AND is_removed = 1", &[], |row| {
             number(row, 0)

@@ -1,4 +1,5 @@
-//! Rows of the tables and the types that they stand for.
+//! Converts between database rows and the types of the model: hosts, jobs, stages, tasks, events and tokens. It also
+//! has the helpers with which the rest of the store reads and writes columns.
 
 use std::time::Duration;
 
@@ -15,7 +16,8 @@ use serde::de::DeserializeOwned;
 use super::database::{Database, Failure, Result, Row, Value, params};
 use super::{Purpose, Token, artifacts};
 
-/// Columns in the order in which the functions below read and write them. The first ones are the key.
+/// The columns of `host`. This list and the following ones start with the primary key, and have the order in which the
+/// functions below read and write the columns.
 pub(super) const HOST: &str =
     "name, cluster, machine, key_hash, labels, facts, next_order, seen_order, gossip_address, enrolled_at, seen_at";
 pub(super) const JOB: &str = "id, name, state, reason, author, request_key, request_hash, exclusive, retry_of, created_at, started_at, \
@@ -49,7 +51,10 @@ fn write_host(database: &Database, row: &Host) -> Result<()> {
     put(database, "host", 1, HOST, values)
 }
 
-/// Deletes a host, but not the hash of its key: its agent may come back, and is told what happened. Its cluster tells who may see its jobs.
+/// Deletes a host, but keeps the hash of its key and its cluster as a token with the purpose `removed`.
+///
+/// If the agent comes back, the hash lets the server tell it what happened. The cluster decides who may see the host's
+/// jobs.
 fn remove_host(database: &Database, name: &str) -> Result<()> {
     let sql = "INSERT INTO token (hash, id, purpose, cluster, host, expires_at)
                SELECT key_hash, ?3, 'removed', cluster, name, ?2 FROM host WHERE name = ?1
@@ -126,6 +131,7 @@ pub(super) fn write_token(database: &Database, token: &Token) -> Result<()> {
         Purpose::Join { cluster, host, uses_left } => ("join", None, Some(cluster), host.as_ref(), Some(*uses_left)),
         Purpose::Removed => ("removed", None, None, None, None),
     };
+
     let sql = "INSERT INTO token (hash, id, purpose, account, cluster, host, uses_left, expires_at)
                VALUES (?1, ?8, ?2, ?3, ?4, ?5, ?6, ?7)";
     let id = advance_token_id(database, 1)?;
@@ -133,8 +139,9 @@ pub(super) fn write_token(database: &Database, token: &Token) -> Result<()> {
     database.execute(sql, values)
 }
 
-/// Raises the highest number that any token has had, saves it and returns it. If a number were used again, a repeated
-/// revocation would hit another token.
+/// Adds `step` to the highest number that any token has had, saves the result and returns it.
+///
+/// Numbers must never be reused, because a repeated revocation would then hit a different token.
 pub(super) fn advance_token_id(database: &Database, step: i64) -> Result<i64> {
     let sql = "SELECT coalesce(max(id), 0) FROM token
                UNION ALL SELECT CAST(value AS BIGINT) FROM meta WHERE name = 'last_token'";
@@ -143,12 +150,13 @@ pub(super) fn advance_token_id(database: &Database, step: i64) -> Result<i64> {
     Ok(id)
 }
 
-/// Writes a row, in place of the one with the same key. The key is in the first `keys` columns.
+/// Inserts a row, or updates the row with the same primary key. The key is the first `keys` of `columns`.
 pub(super) fn put(database: &Database, table: &str, keys: usize, columns: &str, values: &[Value]) -> Result<()> {
     let names: Vec<&str> = columns.split(", ").collect();
     let marks: Vec<String> = (1..=names.len()).map(|i| format!("?{i}")).collect();
     let changes: Vec<String> = names[keys..].iter().map(|name| format!("{name} = excluded.{name}")).collect();
     let (key, marks, changes) = (names[..keys].join(", "), marks.join(", "), changes.join(", "));
+
     let sql = format!("INSERT INTO {table} ({columns}) VALUES ({marks}) ON CONFLICT ({key}) DO UPDATE SET {changes}");
     database.execute(&sql, values)
 }
@@ -225,7 +233,7 @@ pub(super) fn event(row: &Row) -> Result<fleet::Event> {
     Ok(event)
 }
 
-/// Returns a number as the database stores it.
+/// Converts a number to the signed type that the database stores, saturating at its maximum.
 pub(super) fn word(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
@@ -234,10 +242,12 @@ fn time(time: Option<Time>) -> Option<i64> {
     time.map(|time| word(time.0))
 }
 
+/// Reads a column as an unsigned number. NULL and negative values become 0.
 pub(super) fn number(row: &Row, column: usize) -> Result<u64> {
     some_number(row, column).map(Option::unwrap_or_default)
 }
 
+/// Reads a nullable column as an unsigned number. Negative values become 0.
 pub(super) fn some_number(row: &Row, column: usize) -> Result<Option<u64>> {
     Ok(row.get::<Option<i64>>(column)?.map(|number| u64::try_from(number).unwrap_or(0)))
 }
@@ -255,6 +265,7 @@ fn name(value: &impl Serialize) -> String {
     json(value).trim_matches('"').to_owned()
 }
 
+/// Reads a text column into a type that is serialised as a string, such as a state.
 pub(super) fn from_name<T: DeserializeOwned>(row: &Row, column: usize) -> Result<T> {
     serde_json::from_value(serde_json::Value::String(row.get(column)?)).map_err(|error| wrong(column, &error))
 }
@@ -263,6 +274,7 @@ pub(super) fn from_json<T: DeserializeOwned>(row: &Row, column: usize) -> Result
     parse(&row.get::<String>(column)?, column)
 }
 
+/// Parses JSON that was read from `column`, which is named in the error.
 pub(super) fn parse<T: DeserializeOwned>(json: &str, column: usize) -> Result<T> {
     serde_json::from_str(json).map_err(|error| wrong(column, &error))
 }

@@ -1,4 +1,5 @@
-//! Schedules, their work and their events.
+//! Stores schedules, which are saved jobs, patches or syncs that run on request or at set times. It also finds the
+//! events, runs and retries that belong to a schedule.
 
 use control::fleet::Event;
 use control::model::job::JobId;
@@ -12,30 +13,33 @@ use super::database::{Database, Failure, Result, Row, params};
 use super::rows::{self, EVENT, from_json, json, put, some_number, word};
 use crate::schedules::{Schedule, Work};
 
-/// Version of the JSON of a schedule and of its work.
+/// The version of the JSON format of a schedule and of its work.
 const FORMAT: u32 = 1;
 
+/// A stored value with the version of its format.
 #[derive(Serialize, Deserialize)]
 struct Versioned<T> {
     format: u32,
     value: T,
 }
 
-/// What happens to a schedule.
+/// A change to a schedule.
 pub(crate) enum Change {
-    /// Writes it, and leaves its work as it is.
+    /// Saves the schedule, and leaves its work unchanged.
     Progress,
-    /// Writes it with this work.
+    /// Saves the schedule together with this work.
     Work(Work),
     Remove,
 }
 
-/// The state of a run: that of its update or patch if it is one, and otherwise that of its job.
+/// The state of a run. For an update or a patch, this is the state of the whole rollout, and otherwise that of the job.
 pub(crate) struct RunState {
+    /// The name of the state.
     pub(crate) name: String,
     pub(crate) ended_at: Option<Time>,
 }
 
+/// Applies a change to a schedule, and links the events with the numbers `events` to the schedule and its clusters.
 pub(super) fn write(database: &Database, schedule: &Schedule, change: &Change, events: &[u64]) -> Result<()> {
     let name = &schedule.name;
     for &event in events {
@@ -46,19 +50,23 @@ pub(super) fn write(database: &Database, schedule: &Schedule, change: &Change, e
             )?;
         }
     }
+
     if matches!(change, Change::Remove) {
         return database.execute("DELETE FROM schedule WHERE name = ?1", params![name]);
     }
     put(database, "schedule", 1, "name, content", params![name, json(&Versioned { format: FORMAT, value: schedule })])?;
+
     let Change::Work(work) = change else { return Ok(()) };
     let encrypted = database.encrypt_json(&Versioned { format: FORMAT, value: work })?;
     put(database, "schedule_work", 1, "name, work", params![name, encrypted])?;
+
     database.execute("DELETE FROM schedule_artifact WHERE name = ?1", params![name])?;
     let sql = "INSERT INTO schedule_artifact VALUES (?1, ?2)";
     work.artifacts().iter().try_for_each(|sha256| database.execute(sql, params![name, sha256.as_str()]))
 }
 
-/// Returns a condition: the event is about a schedule, and the account sees all clusters that this had then.
+/// Returns an SQL condition that holds if the current row of `event` is about a schedule, and the account sees all
+/// clusters that the schedule had at that time.
 pub(super) fn sees_schedule_event(account: &str) -> String {
     format!(
         "(EXISTS (SELECT 1 FROM schedule_event WHERE event_id = event.id) AND NOT EXISTS (
@@ -67,11 +75,12 @@ pub(super) fn sees_schedule_event(account: &str) -> String {
     )
 }
 
+/// Checks the format of a stored value, and deserialises it.
 fn open<T: DeserializeOwned>(Versioned { format, value }: Versioned<serde_json::Value>) -> Result<T> {
     if format != FORMAT {
         return Err(Failure(format!("a schedule has the format {format}: install the version that wrote it")));
     }
-    // serde's message may quote a secret.
+    // Discard serde's message, because it may quote a secret.
     serde_json::from_value(value).map_err(|_| Failure("a schedule has an unexpected value".to_owned()))
 }
 
@@ -98,7 +107,7 @@ impl Store {
         })
     }
 
-    /// Returns the last events of a schedule that an account sees, the newest first.
+    /// Returns those of a schedule's latest `limit` events that the account sees, the newest first.
     pub(crate) fn schedule_events(&self, id: &str, limit: u64, account: &str) -> Result<Vec<Event>> {
         let sql = format!(
             "SELECT {EVENT} FROM event WHERE id IN (
@@ -109,13 +118,13 @@ impl Store {
         self.all(&sql, params![id, word(limit), account], rows::event)
     }
 
-    /// Returns the schedule that started a job, or the job of which this is a retry, however often repeated.
+    /// Returns the schedule that started a job. For a retry, it follows the chain of retries back to the original job.
     pub(crate) fn schedule_of_job(&self, job: JobId) -> Result<Option<Schedule>> {
         let Some(key) = self.first_request_key(job)? else { return Ok(None) };
         Ok(self.schedules()?.into_iter().find(|schedule| schedule.has_run_with_key(&key)))
     }
 
-    /// Returns a job of a schedule that has not ended: that of its last run, or a retry of any run.
+    /// Returns an unfinished job of a schedule: either the job of its last run, or a retry of any run.
     pub(crate) fn open_run(&self, schedule: &Schedule) -> Result<Option<JobId>> {
         if let Some(job) = schedule.progress.last_run().and_then(|run| run.job)
             && self.state_of_run(job)?.is_some_and(|state| state.ended_at.is_none())
@@ -127,12 +136,13 @@ impl Store {
         self.first_of_schedule(schedule, self.all(open_retries, &[], |row| rows::number(row, 0))?)
     }
 
-    /// Returns the newest retry of any run of a schedule that came after a job.
+    /// Returns the newest retry of any of a schedule's runs, provided that the retry is newer than `job`.
     pub(crate) fn retry_after(&self, schedule: &Schedule, job: JobId) -> Result<Option<JobId>> {
         let later = "SELECT id FROM job WHERE retry_of IS NOT NULL AND id > ?1 ORDER BY id DESC";
         self.first_of_schedule(schedule, self.all(later, params![word(job)], |row| rows::number(row, 0))?)
     }
 
+    /// Returns the first of `jobs` that is a run of the schedule, or a retry of such a run.
     fn first_of_schedule(&self, schedule: &Schedule, jobs: Vec<JobId>) -> Result<Option<JobId>> {
         for job in jobs {
             if self.first_request_key(job)?.is_some_and(|key| schedule.has_run_with_key(&key)) {
@@ -150,7 +160,7 @@ impl Store {
         Ok(job)
     }
 
-    /// Returns the key of the request that began a job's series of retries. A retry has no key of its own.
+    /// Returns the idempotency key of the original job in a chain of retries. A retry has no key of its own.
     fn first_request_key(&self, mut job: JobId) -> Result<Option<String>> {
         loop {
             let sql = "SELECT retry_of, request_key FROM job WHERE id = ?1";
@@ -164,7 +174,7 @@ impl Store {
         }
     }
 
-    /// There is none once the job has been deleted.
+    /// Returns the state of the run that began with `job`, or `None` if the job has been deleted.
     pub(crate) fn state_of_run(&self, job: JobId) -> Result<Option<RunState>> {
         let read = |rows: &str| {
             self.one(&format!("SELECT state, ended_at FROM {rows}"), params![word(job)], |row| {
@@ -192,6 +202,7 @@ mod tests {
         let mut rows: Vec<Value> = serde_json::from_str(include_str!("schedule-1.json")).unwrap();
         assert_eq!(reopen::<Schedule>(&rows[0]).unwrap(), rows[0]);
         rows[1..].iter().for_each(|work| assert_eq!(reopen::<Work>(work).unwrap(), *work));
+
         rows[1]["format"] = 2.into();
         assert!(reopen::<Work>(&rows[1]).unwrap_err().0.contains("has the format 2"));
     }

@@ -1,4 +1,8 @@
-//! Reads a partition of `tasks` or `admin_commands`.
+//! Reads one partition of the Kafka topic `tasks` or `admin_commands`, and passes each message to the inbox, which
+//! starts or cancels the job.
+//!
+//! The read position is saved in the server's database. If the partition no longer has that position, reading continues
+//! from the oldest record.
 
 use std::time::Duration;
 
@@ -10,16 +14,19 @@ use super::partition::{Fetched, Partition};
 use crate::integrations::inbox::{Content, Format, Inbox, Message};
 use crate::integrations::retry::{Part, Trouble};
 
-/// Time for which a fetch waits, in milliseconds.
+/// The longest time for which the broker holds a fetch while it waits for records, in milliseconds.
 const WAIT: i32 = 500;
 
-/// Pause after a lost position, in case the broker contradicts itself about the oldest one.
+/// The pause after the read position was lost. It avoids a busy loop if the broker refuses the offset that it has
+/// reported as its oldest.
 const LOST_PAUSE: Duration = Duration::from_millis(500);
 
-/// Time for which a high watermark may be below the position before the broker is asked whether that is final.
+/// The time for which the high watermark may be below the read position before the broker is asked where the partition
+/// really ends.
 const WATERMARK_GRACE: Duration = Duration::from_secs(10);
 
-/// The last record that was handled. Its time tells it from another at its offset, in a topic that was made anew.
+/// The last record that was handled. If the topic was deleted and created again, the timestamp distinguishes this
+/// record from a new one at the same offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Last {
     offset: i64,
@@ -27,28 +34,35 @@ struct Last {
 }
 
 impl Last {
+    /// Parses a saved position, which has the form `OFFSET TIME`.
     fn parse(text: &str) -> Option<Self> {
         let (offset, time) = text.split_once(' ')?;
         Some(Self { offset: offset.parse().ok()?, time: Time(time.parse().ok()?) })
     }
 
-    /// Returns whether a fetch from its offset shows another partition than the one that it was in.
+    /// Returns whether `entries`, fetched from this record's offset, have a different record at that offset. The
+    /// partition has then been replaced.
     fn is_lost(self, entries: &[Entry]) -> bool {
         entries.first().is_some_and(|it| it.offset == self.offset && !self.fits(it))
     }
 
-    /// Earlier releases have saved the producer's time in any topic, and 0 for records that they could not decode.
+    /// Returns whether `entry` can be this record, judging by its timestamp.
+    ///
+    /// Earlier releases saved the producer's time even where the topic uses the broker's, and 0 for records that they
+    /// could not decode. Both are accepted too.
     fn fits(self, entry: &Entry) -> bool {
         [entry.time, entry.created_at, Time(0)].contains(&self.time) || matches!(entry.body, Body::Unreadable(_))
     }
 }
 
-/// Tells the lagging high watermark of a new leader from a shorter topic that was made anew.
+/// Distinguishes a new leader whose high watermark lags from a topic that was created again and is now shorter.
 ///
-/// Both respond to a fetch beyond the watermark with no records and no error: the leader because it has the records but
-/// does not know yet that they are committed, and a new topic if it ends right there, or if the broker is not Apache's.
+/// Both respond to a fetch beyond the watermark with no records and no error. The leader does so because it has the
+/// records but does not know yet that they are committed. A new topic does so if it ends exactly at the fetched offset,
+/// or if the broker is not Apache Kafka.
 #[derive(Default)]
 struct Watermark {
+    /// The time since which the watermark has been below the read position.
     lags_since: Option<Instant>,
 }
 
@@ -59,6 +73,7 @@ impl Watermark {
             self.lags_since = None;
             return Ok(false);
         }
+
         if self.lags_since.get_or_insert_with(Instant::now).elapsed() < WATERMARK_GRACE {
             return Ok(false);
         }
@@ -69,20 +84,25 @@ impl Watermark {
     }
 }
 
-/// Returns the beginning of the ID of a message.
+/// Returns the prefix of a message's ID. The full ID adds the record's timestamp.
 pub(super) fn id_without_time(topic: &str, partition: i32, offset: i64) -> String {
     format!("kafka-{topic}-{partition}-{offset}-")
 }
 
+/// Passes the messages of `partition` to the inbox, starting after the saved position. Returns only with an error.
 pub(super) async fn read(inbox: &Inbox, partition: &Partition, part: &Part) -> Result<(), Trouble> {
     let (topic, number) = (partition.connection.name(partition.topic), partition.number);
     let name = format!("read {topic}/{number}");
     let mut saved = inbox.positions().await?.get(&name).and_then(|text| Last::parse(text));
+
+    // `next` is the offset to fetch. Records below `waiting` were already there when reading began from the oldest
+    // record, so the inbox may skip them as older than the source's configuration.
     let (mut next, mut waiting) = match saved {
         Some(last) => (last.offset, 0),
         None => (partition.oldest().await?, partition.end().await?),
     };
     let mut watermark = Watermark::default();
+
     loop {
         let (fetched, last) = (partition.fetch(next, WAIT).await?, saved.take());
 
@@ -99,16 +119,20 @@ pub(super) async fn read(inbox: &Inbox, partition: &Partition, part: &Part) -> R
             Fetched::Page(..) | Fetched::OutOfRange => {
                 let lost = next;
                 (next, waiting) = (partition.oldest().await?, partition.end().await?);
-                // Retention deletes the last message of a quiet topic, which loses nothing.
+
+                // If only the last handled record is gone, nothing is lost. Retention does that to a quiet topic.
                 if last.is_none_or(|last| next - 1 != last.offset) {
                     let place = format!("the position {lost} in {topic}/{number}");
                     inbox.report_loss(&format!("{place} is gone: continuing from the oldest, {next}"));
                 }
+
                 sleep(LOST_PAUSE).await;
                 continue;
             }
         };
+
         part.succeed();
+
         let mut unsaved = None;
         for Entry { offset, time, body, .. } in page.entries {
             if last.is_some_and(|last| offset <= last.offset) {
@@ -121,19 +145,24 @@ pub(super) async fn read(inbox: &Inbox, partition: &Partition, part: &Part) -> R
                     Content::wrong(format!("the batch of this message cannot be read: {reason}"))
                 }
                 Body::Hidden => {
-                    // With a position, the messages that still wait would count as new after a restart.
+                    // Do not save a position while old records remain, because they would count as new after a restart.
                     unsaved = Some(position).filter(|_| offset >= waiting);
                     continue;
                 }
             };
+
             let id = format!("{}{}", id_without_time(&topic, number, offset), time.0);
             inbox.take(&Message { id, sent_at: time, was_waiting: offset < waiting, content }, Some(position)).await;
             unsaved = None;
         }
-        // Otherwise it would look like a loss when retention deletes a transaction's marker.
+
+        // Save the position of hidden records too. Otherwise it would look like a loss when retention deletes a
+        // transaction's marker.
         inbox.save(unsaved.into_iter().collect()).await?;
+
         next = page.next;
-        // A fetch may find nothing although the partition has the record.
+        // A fetch may return nothing although the partition has the last handled record, so keep that record for the
+        // next comparison.
         saved = last.filter(|last| next <= last.offset);
     }
 }
@@ -146,10 +175,12 @@ mod tests {
     fn a_topic_that_was_made_anew_is_noticed() {
         let last = Last::parse("5 1000").unwrap();
         let entry = |offset, time| [Entry { offset, time: Time(time), created_at: Time(7), body: Body::Hidden }];
+
         assert!(!last.is_lost(&entry(5, 1000)));
         assert!(!last.is_lost(&entry(7, 2000)), "compaction leaves holes");
         assert!(last.is_lost(&entry(5, 2000)));
         assert!(!last.is_lost(&[]), "a new leader may not serve it yet");
+
         for earlier in ["5 7", "5 0"] {
             assert!(!Last::parse(earlier).unwrap().is_lost(&entry(5, 1000)), "{earlier}");
         }

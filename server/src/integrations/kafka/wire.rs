@@ -1,4 +1,5 @@
-//! One socket to one broker: frames, the versions of requests, and the login. It has one request at a time.
+//! A single socket to a Kafka broker. It frames requests, negotiates their versions and logs in with SASL. Only one
+//! request is in flight at a time.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -22,15 +23,15 @@ use super::sasl::Login;
 use crate::integrations::retry::Trouble;
 use crate::secret;
 
-/// Longest response, in bytes. A broker sends the first batch of a fetch however long it is, and by default accepts no
-/// request above 100 MiB.
+/// The maximum size of a response, in bytes. A broker sends the first batch of a fetch whatever its size, and by
+/// default accepts no request above 100 MiB.
 const FRAME_MAX: u32 = 101 << 20;
 
-/// Time after which an unused socket is not trusted. A firewall may have forgotten it.
+/// The idle time after which a socket is no longer used, because a firewall may have dropped the connection.
 const IDLE_MAX: Duration = Duration::from_secs(120);
 
-/// A request, and the versions of it that may be sent. Each range has one that Kafka 2.0 knows, and one that Kafka 4.0
-/// has kept (KIP-896).
+/// A type of request, with the versions of it that may be sent. Each range includes a version that Kafka 2.0 supports,
+/// and a version that Kafka 4.0 still supports (KIP-896).
 pub(super) trait Api: Request {
     const NAME: &str;
     const USABLE: RangeInclusive<i16>;
@@ -49,7 +50,7 @@ apis! {
     ApiVersionsRequest: 0..=0,
     CreateTopicsRequest: 2..=4,
     DescribeConfigsRequest: 1..=2,
-    // 4 has transactions, and 10 topics with zstd.
+    // Version 4 adds transactions, and version 10 adds topics that are compressed with zstd.
     FetchRequest: 4..=10,
     ListOffsetsRequest: 2..=3,
     MetadataRequest: 1..=7,
@@ -58,19 +59,22 @@ apis! {
     SaslHandshakeRequest: 1..=1,
 }
 
+/// An open socket to a broker.
 pub(super) struct Wire {
     stream: Box<dyn Stream>,
-    /// The broker's versions of each request.
+    /// The versions that the broker supports, by the API key of the request.
     versions: BTreeMap<i16, RangeInclusive<i16>>,
+    /// The correlation ID of the latest request, which the response must repeat.
     correlation: i32,
-    /// False from the beginning of a request until its response is read.
+    /// False from the start of a request until its response has been read. If the request fails or is cancelled in
+    /// between, the socket cannot be reused.
     is_in_step: bool,
     used_at: Instant,
-    /// The broker closes a socket whose login has expired (KIP-368).
+    /// The time from which the socket must be replaced, because the broker closes it when its login expires (KIP-368).
     renew_at: Option<Instant>,
 }
 
-/// Turns the error code of a response, and the broker's explanation, into a failure.
+/// Converts the error code of a response and the broker's explanation into an error. The code 0 means success.
 pub(super) fn check(code: i16, message: Option<&StrBytes>) -> Result<(), Trouble> {
     let Some(error) = ResponseError::try_from_code(code) else { return Ok(()) };
     let message = message.filter(|it| !it.is_empty()).map(|it| format!(": {it}")).unwrap_or_default();
@@ -78,6 +82,7 @@ pub(super) fn check(code: i16, message: Option<&StrBytes>) -> Result<(), Trouble
 }
 
 impl Wire {
+    /// Connects to `broker`, asks for its supported versions, and logs in if the cluster has a login.
     pub(super) async fn open(cluster: &Cluster, broker: &str) -> Result<Self, Trouble> {
         let mut wire = Self {
             stream: tls::connect(broker, cluster.tls.as_ref()).await?,
@@ -87,23 +92,28 @@ impl Wire {
             used_at: Instant::now(),
             renew_at: None,
         };
+
         let hint = if cluster.tls.is_none() { ". Is it a broker, and does it need TLS, with kafkas://?" } else { "" };
         let response = wire.call(|_| ApiVersionsRequest::default()).await;
         let response = response.map_err(|trouble| Trouble(format!("{trouble}{hint}")))?;
         check(response.error_code, None)?;
         wire.versions = response.api_keys.iter().map(|it| (it.api_key, it.min_version..=it.max_version)).collect();
+
         if let Some(login) = &cluster.login {
             let failed = |trouble| Trouble(format!("cannot log in with {}: {trouble}", login.mechanism.name()));
             wire.log_in(login).await.map_err(failed)?;
         }
+
         Ok(wire)
     }
 
-    /// Returns whether it is fit for another request. Brokers close idle sockets, which is no failure.
+    /// Returns whether the socket can be used for another request. Brokers close idle sockets, so `false` does not
+    /// indicate a failure.
     pub(super) fn is_usable(&mut self) -> bool {
         self.is_in_step
             && self.used_at.elapsed() < IDLE_MAX
             && self.renew_at.is_none_or(|at| Instant::now() < at)
+            // No response is pending, so a read completes only if the socket is closed or has unexpected data.
             && self.stream.read(&mut [0]).now_or_never().is_none()
     }
 
@@ -114,6 +124,7 @@ impl Wire {
             let (name, (min, max)) = (R::NAME, R::USABLE.into_inner());
             return Err(Trouble(format!("the broker takes no {name} of version {min} to {max}: use Kafka 2 to 4")));
         };
+
         let wrong = |error: &dyn Display| Trouble(format!("{} or its response is malformed: {error}", R::NAME));
         self.correlation = self.correlation.wrapping_add(1);
         let header = RequestHeader::default()
@@ -121,6 +132,7 @@ impl Wire {
             .with_request_api_version(version)
             .with_correlation_id(self.correlation)
             .with_client_id(Some("hearsay".into()));
+        // `exchange` fills these four bytes with the length.
         let mut frame = vec![0; 4];
         header.encode(&mut frame, R::header_version(version)).map_err(|error| wrong(&error))?;
         build(version).encode(&mut frame, version).map_err(|error| wrong(&error))?;
@@ -131,24 +143,28 @@ impl Wire {
         if header.map_err(|error| wrong(&error))?.correlation_id != self.correlation {
             return Err(wrong(&"it belongs to another request"));
         }
+
         (self.is_in_step, self.used_at) = (true, Instant::now());
         R::Response::decode(&mut frame, version).map_err(|error| wrong(&error))
     }
 
-    /// Sends a frame, whose first four bytes it sets to the length, and returns the content of the next.
+    /// Writes the length of `frame` into its first four bytes, sends it, and returns the response without its length.
     async fn exchange(&mut self, mut frame: Vec<u8>) -> Result<Bytes, Trouble> {
         let length = u32::try_from(frame.len() - 4).map_err(|_| Trouble("the request is too long".to_owned()))?;
         frame[..4].copy_from_slice(&length.to_be_bytes());
         self.stream.write_all(&frame).await?;
         self.stream.flush().await?;
+
         let closed = || Trouble("the broker has closed the connection".to_owned());
         let length = match self.stream.read_u32().await {
             Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => return Err(closed()),
             length => length?,
         };
+
         if length > FRAME_MAX {
             return Err(Trouble(format!("the response claims {length} bytes, more than {FRAME_MAX}")));
         }
+
         let mut response = Vec::new();
         (&mut self.stream).take(length.into()).read_to_end(&mut response).await?;
         if response.len() < length as usize { Err(closed()) } else { Ok(response.into()) }
@@ -159,6 +175,7 @@ impl Wire {
         let greeting = greeting.await?;
         let offered: Vec<&str> = greeting.mechanisms.iter().map(StrBytes::as_str).collect();
         check(greeting.error_code, Some(&format!("the broker offers [{}]", offered.join(", ")).into()))?;
+
         let nonce = secret::text(&secret::draw().map_err(|error| Trouble(error.to_string()))?);
         let challenge = self.authenticate(login.first(&nonce)).await?;
         if let Some(proof) = login.prove(&nonce, &challenge).map_err(|reason| Trouble(reason.to_owned()))?
@@ -166,14 +183,18 @@ impl Wire {
         {
             return Err(Trouble("the broker has not confirmed the password".to_owned()));
         }
+
         Ok(())
     }
 
+    /// Sends one SASL message and returns the broker's reply.
     async fn authenticate(&mut self, message: String) -> Result<Bytes, Trouble> {
         let sent_at = Instant::now();
         let response = self.call(|_| SaslAuthenticateRequest::default().with_auth_bytes(message.into())).await?;
         check(response.error_code, response.error_message.as_ref())?;
+
         let lifetime = u64::try_from(response.session_lifetime_ms).ok().filter(|&it| it > 0);
+        // Replace the socket after three quarters of the login's lifetime.
         self.renew_at = lifetime.and_then(|it| sent_at.checked_add(Duration::from_millis(it / 4 * 3)));
         Ok(response.auth_bytes)
     }

@@ -1,4 +1,5 @@
-//! Copies hosts and open jobs to Redis. The server never reads them back.
+//! Copies the control server's hosts and open jobs to Redis, for other programs to read. The server never reads them
+//! back.
 
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
@@ -14,37 +15,46 @@ use crate::integrations::inbox::Inbox;
 use crate::integrations::retry::{Part, Trouble};
 use crate::store::readers::Lane;
 
-/// Time between two complete copies, and the seconds for which a key outlives the server.
+/// The interval between two complete copies, which renew the expiry of all keys.
 const REFRESH: Duration = Duration::from_secs(30);
+/// The expiry of each key, in seconds. It limits how long the keys remain after the server has stopped.
 const EXPIRY: u32 = 90;
 
-/// Time in which changes gather.
+/// The delay after a change, so that a burst of changes is written at once.
 const GATHER: Duration = Duration::from_millis(250);
 
+/// A snapshot of the data that is copied to Redis.
 #[derive(Debug, Default)]
 struct Mirror {
-    /// The fields of each host.
+    /// The fields of each host's Redis hash, by host name.
     hosts: BTreeMap<String, [(&'static str, String); 4]>,
+    /// The open jobs, the oldest first.
     queue: Vec<JobId>,
 }
 
+/// Keeps the copy in Redis up to date. Returns only with an error.
 pub(super) async fn write(inbox: &Inbox, redis: &Redis, part: &Part) -> Result<(), Trouble> {
     let (feed, mut connection) = (&inbox.app.shared.feed, redis.connect().await?);
     let (mut events, mut hosts) = (feed.events.subscribe(), feed.hosts.subscribe());
     let (mut written, mut refresh_at) = (Mirror::default(), Instant::now());
+
     loop {
+        // Clear the marks before reading, so that a change during the read causes another round.
         events.mark_unchanged();
         hosts.mark_unchanged();
         let (mirror, is_complete) = (Mirror::read(inbox).await?, Instant::now() >= refresh_at);
+
         let commands = mirror.commands(&written, is_complete, &redis.prefix);
         if !commands.is_empty() {
             commands.exec_async(&mut connection).await?;
         }
         part.succeed();
+
         written = mirror;
         if is_complete {
             refresh_at = Instant::now() + REFRESH;
         }
+
         tokio::select! {
             _ = events.changed() => sleep(GATHER).await,
             _ = hosts.changed() => sleep(GATHER).await,
@@ -54,12 +64,14 @@ pub(super) async fn write(inbox: &Inbox, redis: &Redis, part: &Part) -> Result<(
 }
 
 impl Mirror {
+    /// Takes a snapshot of the hosts and open jobs that the source's account may see.
     async fn read(inbox: &Inbox) -> Result<Self, Problem> {
         let (app, account, name) = (&inbox.app, inbox.account().await?, inbox.account.clone());
         let (hosts, queue) =
             app.read_in(Lane::List, move |store| Ok((store.hosts()?, store.open_jobs(&name)?))).await?;
         let connected = app.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let alive = app.shared.alive.lock().unwrap_or_else(PoisonError::into_inner);
+
         let hosts = hosts.into_iter().filter(|host| account.sees(host)).map(|host| {
             let facts =
                 if host.facts.is_empty() { "{}".to_owned() } else { crate::api::hosts::shown_facts(&host).to_string() };
@@ -71,20 +83,24 @@ impl Mirror {
             ];
             (host.name, fields)
         });
+
         Ok(Self { hosts: hosts.collect(), queue })
     }
 
-    /// Returns a transaction that turns `old` into this mirror. A complete one also writes what has not changed.
+    /// Returns a transaction that turns `old` into this mirror. With `is_complete`, it also writes unchanged keys.
     fn commands(&self, old: &Self, is_complete: bool, prefix: &str) -> Pipeline {
         let mut commands = redis::pipe();
         commands.atomic();
+
         for name in old.hosts.keys().filter(|name| !self.hosts.contains_key(*name)) {
             commands.cmd("DEL").arg(format!("{prefix}host:{name}"));
         }
+
         for (name, fields) in self.hosts.iter().filter(|&(name, new)| is_complete || old.hosts.get(name) != Some(new)) {
             let key = format!("{prefix}host:{name}");
             commands.cmd("HSET").arg(&key).arg(&fields[..]).cmd("EXPIRE").arg((&key, EXPIRY));
         }
+
         if is_complete || self.queue != old.queue {
             let key = format!("{prefix}queue");
             commands.cmd("DEL").arg(&key);
@@ -93,6 +109,7 @@ impl Mirror {
                 commands.cmd("ZADD").arg(&key).arg(members).cmd("EXPIRE").arg((&key, EXPIRY));
             }
         }
+
         commands
     }
 }
@@ -106,6 +123,7 @@ mod tests {
         Mirror { hosts: hosts.iter().map(host).collect(), queue: queue.to_vec() }
     }
 
+    /// Returns the commands as plain words, without the framing of the Redis protocol.
     fn words(commands: &Pipeline) -> String {
         let packed = String::from_utf8(commands.get_packed_pipeline()).unwrap();
         packed.lines().filter(|line| !line.starts_with(['*', '$'])).collect::<Vec<_>>().join(" ")
@@ -115,11 +133,13 @@ mod tests {
     fn only_changes_are_written_between_complete_copies() {
         let old = mirror(&[("h1", "x"), ("h2", "x"), ("h3", "x")], &[7]);
         let new = mirror(&[("h1", "x"), ("h2", "y")], &[7, 8]);
+
         assert_eq!(
             words(&new.commands(&old, false, "p:")),
             "MULTI DEL p:host:h3 HSET p:host:h2 a y b y c y d y EXPIRE p:host:h2 90 \
              DEL p:queue ZADD p:queue 7 7 8 8 EXPIRE p:queue 90 EXEC"
         );
+
         assert!(new.commands(&new, false, "p:").is_empty());
         assert!(words(&new.commands(&new, true, "p:")).contains("EXPIRE p:host:h1 90"));
     }

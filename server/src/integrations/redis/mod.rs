@@ -1,4 +1,5 @@
-//! Redis: jobs from a stream, their status to another, and a mirror of hosts and open jobs.
+//! The control server's integration with Redis. It takes jobs from the stream `tasks`, writes their progress to the
+//! stream `status`, and keeps a copy of the hosts and open jobs in Redis.
 
 mod mirror;
 mod tally;
@@ -18,16 +19,18 @@ use super::inbox::Inbox;
 use super::outbox::Outbox;
 use super::retry::{Part, Trouble};
 
-/// Time for a response. It must exceed that for which `tasks` blocks.
+/// The timeout for a response from Redis. It must exceed the time for which a read of the stream `tasks` blocks.
 const RESPONSE_MAX: Duration = Duration::from_secs(15);
 
-/// About the most entries of the stream `status`.
+/// The approximate number of entries to which the stream `status` is trimmed.
 const STATUS_MAX: u32 = 10_000;
 
+/// The settings for connecting to a Redis server.
 pub(super) struct Redis {
     server: String,
     tls: Option<Arc<ClientConfig>>,
     login: RedisConnectionInfo,
+    /// The prefix of all keys that the integration uses.
     prefix: String,
 }
 
@@ -41,33 +44,42 @@ impl Redis {
     pub(super) fn parse(url: &str) -> Result<Self, String> {
         let address = Address::parse(url, "redis", [6379; 2], &["prefix", "ca"])?;
         let [server] = &address.servers[..] else { return Err("name one server, the primary".to_owned()) };
+
         let database = address.path.strip_prefix('/').map_or(Ok(0), str::parse::<u32>);
         let database = database.map_err(|_| "the path of the URL must be the number of a database, such as /0")?;
+
         let mut login = RedisConnectionInfo::default().set_db(database.into());
         if let Some((user, password)) = &address.login {
             login = if user.is_empty() { login } else { login.set_username(user) }.set_password(password);
         }
+
         let prefix = address.options.get("prefix").map_or("hearsay:", String::as_str).to_owned();
         Ok(Self { server: server.clone(), tls: tls::config(&address)?, login, prefix })
     }
 
+    /// Returns `name` with the configured prefix.
     fn key(&self, name: &str) -> String {
         format!("{}{name}", self.prefix)
     }
 
     async fn connect(&self) -> Result<MultiplexedConnection, Trouble> {
         let stream = tls::connect(&self.server, self.tls.as_ref()).await?;
+
         let config = AsyncConnectionConfig::new().set_response_timeout(Some(RESPONSE_MAX));
         let greeted = timeout(RESPONSE_MAX, MultiplexedConnection::new_with_config(&self.login, stream, config)).await;
         let silent = |_| Trouble("no response: does it need TLS, with rediss://?".to_owned());
         let (connection, driver) = greeted.map_err(silent)??;
-        // It ends when the connection is dropped.
+
+        // The task ends by itself when the connection is dropped.
         tokio::spawn(driver);
         Ok(connection)
     }
 }
 
-/// Each part has a connection of its own: reading blocks one, and a part that fails leaves the others working.
+/// Reads jobs, writes their status and updates the mirror, retrying each of these parts after a failure.
+///
+/// Each part has its own connection, because reading blocks a connection, and so that a failing part leaves the others
+/// working.
 pub(super) async fn run(inbox: Arc<Inbox>, redis: Redis) {
     let [read, write, mirror] = [("read", "tasks"), ("write", "status"), ("write", "queue")]
         .map(|(verb, name)| Part::new(&inbox, format!("{verb} {} in Redis at {}", redis.key(name), redis.server)));
@@ -78,6 +90,7 @@ pub(super) async fn run(inbox: Arc<Inbox>, redis: Redis) {
     );
 }
 
+/// Appends the server's events to the stream `status`. Returns only with an error.
 async fn write_status(inbox: &Arc<Inbox>, redis: &Redis, part: &Part) -> Result<(), Trouble> {
     let (mut connection, mut outbox) = (redis.connect().await?, Outbox::open(inbox, "status").await?);
     loop {
@@ -86,11 +99,14 @@ async fn write_status(inbox: &Arc<Inbox>, redis: &Redis, part: &Part) -> Result<
             let json = serde_json::to_string(&status).map_err(|error| Trouble(error.to_string()))?;
             commands.cmd("XADD").arg(redis.key("status")).arg(("MAXLEN", "~", STATUS_MAX, "*", "status", json));
         }
+
         if commands.exec_async(&mut connection).await.is_err() {
-            // Redis closes an idle connection after its `timeout`, which is no reason for a warning.
+            // Redis closes an idle connection after its `timeout`. That deserves no warning, so reconnect and try once
+            // more.
             connection = redis.connect().await?;
             commands.exec_async(&mut connection).await?;
         }
+
         inbox.save(vec![outbox.position()]).await?;
         part.succeed();
     }

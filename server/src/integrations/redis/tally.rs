@@ -1,7 +1,8 @@
-//! Notices entries that left the stream `tasks` before they were read. It has no IO.
+//! Detects entries that were trimmed or deleted from the Redis stream `tasks` before the server read them. This module
+//! does no IO.
 //!
-//! IDs have gaps, so they cannot tell. Since version 7 Redis counts the entries that a stream has ever had, and this
-//! counts along.
+//! Entry IDs have gaps anyway, so they cannot reveal a loss. Since version 7, Redis counts the entries that were ever
+//! added to a stream, and this module compares that number with its own count.
 
 use std::fmt;
 
@@ -10,30 +11,35 @@ use super::tasks::Id;
 /// The result of `XINFO STREAM`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Facts {
+    /// The ID of the oldest entry, unless the stream is empty.
     pub(super) first: Option<Id>,
-    /// The highest ID that it has ever had.
+    /// The highest ID that the stream has ever had.
     pub(super) last: Id,
     pub(super) length: u64,
-    /// The entries that it has ever had.
+    /// The number of entries that were ever added. Redis before version 7 does not report it.
     pub(super) added: Option<u64>,
 }
 
-/// The entries of the stream up to an ID, which were read or reported as lost.
+/// A count of the stream's entries up to an ID. All of them were either read or reported as lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Tally {
+    /// The ID up to which entries have been counted.
     id: Id,
+    /// The number of entries up to `id`, if it is known.
     count: Option<u64>,
 }
 
+/// Entries that left the stream before they were read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Loss {
+    /// This many entries were lost.
     Entries(u64),
-    /// The last entry that was read is gone, and perhaps some after it.
+    /// The last entry that was read is gone, so unread entries after it may be gone too.
     Possible,
 }
 
 impl Tally {
-    /// Returns the first tally of a stream, which was read up to `position`. Earlier losses do not count.
+    /// Creates the first tally of a stream that was read up to `position`. Earlier losses are not reported.
     pub(super) fn new(position: Option<Id>, facts: Option<Facts>) -> Self {
         match position {
             Some(id) => Self { id, count: None },
@@ -41,33 +47,43 @@ impl Tally {
         }
     }
 
+    /// Parses the form that `Display` writes: `ID COUNT`, with `?` for an unknown count.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let (id, count) = text.split_once(' ')?;
         Some(Self { id: Id::parse(id).ok()?, count: count.parse().ok() })
     }
 
-    /// Counts the entries of one read. The facts are from after it, and absent if there is no stream.
+    /// Counts the entries of one read, and returns the loss that this reveals, if any.
+    ///
+    /// `facts` must have been queried after the read. It is `None` if the stream does not exist.
     pub(super) fn add(&mut self, read: &[Id], facts: Option<Facts>) -> Option<Loss> {
         let Some(facts) = facts else {
             *self = Self::new(None, None);
             return None;
         };
-        // After a restart some are read again.
+
+        // Skip the entries that are already counted, because some are read again after a restart.
         let read = &read[read.partition_point(|&id| id <= self.id)..];
         if facts.last < self.id || facts.added.zip(self.count).is_some_and(|it| it.0 < it.1 + read.len() as u64) {
-            // It is another stream, of which a part may have been counted.
+            // The stream was replaced. Part of the new stream may have been counted already, so the count is unknown.
             *self = Self { id: Id::default(), count: None };
         }
+
         let Self { id: before, count } = *self;
         self.id = if facts.length == 0 { facts.last } else { read.last().copied().unwrap_or(before) };
         let is_gone = |&id: &Id| facts.first.is_none_or(|first| id < first);
         let is_complete = self.id == facts.last;
+
+        // Without both counts, a loss can only be suspected. The tally adopts the count of Redis once the reader has
+        // reached the end of the stream.
         let (Some(count), Some(added), Some(removed)) = (count, facts.added, facts.removed()) else {
             self.count = facts.added.filter(|_| is_complete);
             let is_possible = before != Id::default() && self.id > before && is_gone(&before);
             return (is_possible && facts.removed() != Some(0)).then_some(Loss::Possible);
         };
-        // Until the end of the stream is reached, only those count that cannot be ahead.
+
+        // Until the end of the stream is reached, unread entries may still lie ahead, so only removed entries can count
+        // as lost.
         let lost = match is_complete {
             true => added.saturating_sub(count + read.len() as u64),
             false => removed.saturating_sub(count + read.iter().copied().filter(is_gone).count() as u64),
@@ -78,6 +94,7 @@ impl Tally {
 }
 
 impl Facts {
+    /// Returns the number of entries that were ever trimmed or deleted, if Redis reports enough to know it.
     fn removed(self) -> Option<u64> {
         self.added.map(|added| added.saturating_sub(self.length))
     }
@@ -99,7 +116,7 @@ mod tests {
         numbers.map(|number| Id(number * 10, 0)).collect()
     }
 
-    /// A stream that has these of the entries from 1 on.
+    /// Returns the facts of a stream that has had the entries 1 to `last`, and still has `first` to `last`.
     fn stream(first: u64, last: u64) -> Option<Facts> {
         let left = ids(first..=last);
         Some(Facts {
@@ -116,6 +133,7 @@ mod tests {
         assert_eq!(tally.add(&ids(3..=4), stream(3, 4)), None, "trimmed before the first start");
         assert_eq!(tally.add(&ids(5..=5), stream(5, 5)), None, "MAXLEN 1");
         assert_eq!(tally.add(&ids(6..=7), stream(8, 9)), None, "trimmed just after the read");
+
         tally = Tally::parse(&tally.to_string()).unwrap();
         assert_eq!(tally.add(&ids(7..=8), stream(7, 20)), None, "read again after a restart");
         assert_eq!(tally.add(&ids(12..=13), stream(12, 20)), Some(Loss::Entries(3)));

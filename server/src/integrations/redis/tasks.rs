@@ -1,4 +1,5 @@
-//! Reads the stream `tasks`.
+//! Reads the Redis stream `tasks`, and passes each entry to the inbox, which starts or cancels the job. It also reports
+//! entries that were trimmed before they could be read.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -13,15 +14,17 @@ use super::tally::{Facts, Loss, Tally};
 use crate::integrations::inbox::{Content, Format, Inbox, Message};
 use crate::integrations::retry::{Part, Trouble};
 
-/// Most entries of one read, and the milliseconds for which it waits.
+/// The maximum number of entries that one `XREAD` returns.
 const COUNT: u32 = 16;
+/// The longest time for which an `XREAD` waits for an entry, in milliseconds.
 const BLOCK: u32 = 2000;
 
-/// The ID of an entry: milliseconds by the clock of Redis, and a counter.
+/// The ID of a stream entry: a time in milliseconds by the clock of Redis, and a counter.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Id(pub(super) u64, pub(super) u64);
 
-/// The streams of a response with their entries, each with its ID and its fields and values in turn.
+/// The response to `XREAD`: the name and the entries of each stream. An entry is its ID and a list in which field names
+/// and values alternate.
 type Streams = Option<Vec<(Value, Vec<(String, Vec<Vec<u8>>)>)>>;
 
 impl Id {
@@ -37,13 +40,18 @@ impl fmt::Display for Id {
     }
 }
 
+/// Passes the entries of the stream to the inbox, starting after the saved position. Returns only with an error.
 pub(super) async fn read(inbox: &Inbox, redis: &Redis, part: &Part) -> Result<(), Trouble> {
     let (mut connection, stream) = (redis.connect().await?, redis.key("tasks"));
     let (name, tally_name) = (format!("read {stream}"), format!("tally of {stream}"));
+
     let (positions, at_start) = (inbox.positions().await?, facts(&mut connection, &stream).await?);
     let position = positions.get(&name).map(|saved| Id::parse(saved)).transpose()?;
+    // Entries up to `waiting` were already there when reading began from the oldest entry, so the inbox may skip them
+    // as older than the source's configuration.
     let (mut after, mut waiting) =
         (position.unwrap_or_default(), at_start.filter(|_| position.is_none()).map(|it| it.last));
+
     let mut tally = match positions.get(&tally_name).and_then(|saved| Tally::parse(saved)) {
         Some(tally) => tally,
         None => {
@@ -52,15 +60,17 @@ pub(super) async fn read(inbox: &Inbox, redis: &Redis, part: &Part) -> Result<()
             tally
         }
     };
+
     loop {
         let mut read = redis::cmd("XREAD");
         read.arg(("COUNT", COUNT, "BLOCK", BLOCK, "STREAMS", &stream, after.to_string()));
         let streams: Streams = read.query_async(&mut connection).await?;
         let entries: Vec<_> = streams.into_iter().flatten().flat_map(|(_, entries)| entries).collect();
         let ids = entries.iter().map(|(id, _)| Id::parse(id)).collect::<Result<Vec<_>, _>>()?;
+
         let (facts, before) = (facts(&mut connection, &stream).await?, tally);
         let loss = tally.add(&ids, facts);
-        // It is saved first, so that no entry is read without being counted.
+        // Save the tally before the entries are handled, so that no entry is handled without being counted.
         if tally != before {
             inbox.save(vec![inbox.position(&tally_name, tally)]).await?;
         }
@@ -68,11 +78,14 @@ pub(super) async fn read(inbox: &Inbox, redis: &Redis, part: &Part) -> Result<()
             inbox.report_loss(&describe(loss, &stream));
         }
         part.succeed();
-        // IDs are times, so those of a new stream usually follow the position. After a wrong clock they do not.
+
+        // IDs are timestamps, so the IDs of a replaced stream usually follow the saved position. If a clock was wrong
+        // they do not, and reading has to start over.
         if let Some(last) = facts.map(|it| it.last).filter(|&last| ids.is_empty() && last < after) {
             warn!("{stream} in Redis ends at {last}, before the position {after}: reading it from its oldest entry");
             (after, waiting) = (Id::default(), Some(last));
         }
+
         for (id, (_, fields)) in ids.into_iter().zip(entries) {
             after = id;
             let (id, was_waiting) = (format!("redis-{after}"), Some(after) <= waiting);
@@ -82,6 +95,7 @@ pub(super) async fn read(inbox: &Inbox, redis: &Redis, part: &Part) -> Result<()
     }
 }
 
+/// Returns the warning about a loss.
 fn describe(loss: Loss, stream: &str) -> String {
     let what = match loss {
         Loss::Entries(1) => format!("1 entry of {stream} in Redis was"),
@@ -91,6 +105,7 @@ fn describe(loss: Loss, stream: &str) -> String {
     format!("{what} trimmed or deleted before being read: send such jobs again, and raise MAXLEN")
 }
 
+/// Parses the fields of an entry, which must be a single field `job` with JSON.
 fn content(fields: &[Vec<u8>]) -> Content {
     match fields {
         [name, job] if name == b"job" => Content::read(job, Format::Json),
@@ -98,10 +113,12 @@ fn content(fields: &[Vec<u8>]) -> Content {
     }
 }
 
+/// Queries `XINFO STREAM`. Returns `None` if the stream does not exist.
 async fn facts(connection: &mut MultiplexedConnection, stream: &str) -> Result<Option<Facts>, Trouble> {
     if !redis::cmd("EXISTS").arg(stream).query_async::<bool>(connection).await? {
         return Ok(None);
     }
+
     let facts: HashMap<String, Value> = redis::cmd("XINFO").arg(("STREAM", stream)).query_async(connection).await?;
     let id = |value: Option<&Value>| match value? {
         Value::BulkString(id) => Id::parse(&String::from_utf8_lossy(id)).ok(),
@@ -112,6 +129,7 @@ async fn facts(connection: &mut MultiplexedConnection, stream: &str) -> Result<O
         _ => None,
     };
     let lacks = |name| Trouble(format!("XINFO STREAM has no {name}"));
+
     Ok(Some(Facts {
         first: id(facts.get("first-entry").and_then(Value::as_sequence).and_then(<[Value]>::first)),
         last: id(facts.get("last-generated-id")).ok_or_else(|| lacks("last-generated-id"))?,

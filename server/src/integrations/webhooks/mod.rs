@@ -1,5 +1,7 @@
-//! Webhooks. Each follows the outbox from a position of its own, so it gets its events in order and at least once, and
-//! a receiver that is down delays nothing else.
+//! Delivers the control server's events to webhooks.
+//!
+//! Each webhook reads the table of events from its own saved position. It therefore gets its events in order and at
+//! least once, and a receiver that is down delays nothing else.
 
 mod notice;
 mod receiver;
@@ -23,48 +25,55 @@ use notice::{Kind, Notice};
 use receiver::{Failure, Receiver};
 pub(crate) use settings::{Edit, Webhook};
 
-/// The source of their positions.
+/// The name of the source under which the webhooks' positions are saved.
 pub(crate) const SOURCE: &str = "webhook";
 
-/// The only part of a webhook's health.
+/// The name under which a webhook's health records deliveries. Health is tracked per part of the work, and a webhook
+/// has only this part.
 const PART: &str = "deliver";
 
-/// The first pause after a failure, which doubles up to the longest. A receiver may ask for up to the third.
+/// The first pause after a failure. It doubles with each further failure, up to `PAUSE_MAX`.
 const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The longest pause that a receiver may request with `Retry-After`.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
 
-/// Time in which a burst of events gathers.
+/// The delay before new events are read, so that a burst of them is read at once.
 const GATHER: Duration = Duration::from_millis(250);
 
-/// Most events that are passed over before the position is saved. A restart reads them again.
+/// The maximum number of skipped events before the position is saved. A restart reads the unsaved events again.
 const UNSAVED_MAX: u64 = 10_000;
 
 /// Keeps a task running for each webhook, for as long as the server runs.
 pub(crate) async fn run(app: Arc<App>) {
     let mut changed = app.shared.feed.webhooks.subscribe();
     let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<String, (Option<Webhook>, AbortHandle)>::new());
+
     loop {
         let Ok(stored) = app.read(Store::webhooks).await else {
             sleep(PAUSE).await;
             continue;
         };
+
         let wanted: BTreeMap<String, Option<Webhook>> = stored.into_iter().collect();
+        // Stop the tasks of removed and changed webhooks. A changed webhook gets a new task below.
         for (name, (_, task)) in running.extract_if(.., |name, (webhook, _)| wanted.get(name) != Some(webhook)) {
             task.abort();
             app.webhooks.remove(&name);
         }
         while tasks.try_join_next().is_some() {}
+
         for (name, webhook) in wanted {
             let start = || (webhook.clone(), tasks.spawn(serve(Arc::clone(&app), name.clone(), webhook.clone())));
             running.entry(name.clone()).or_insert_with(start);
         }
-        // The sender lives as long as the app.
+
+        // This cannot fail, because the sender lives as long as the app.
         let _ = changed.changed().await;
     }
 }
 
-/// Sends a test message at once. It is not repeated.
+/// Sends a test message immediately, without retrying.
 pub(crate) async fn test(app: &App, webhook: &Webhook, who: &str) -> Result<(), String> {
     let now = wall();
     let (id, body) = (format!("msg_{}_test_{}", webhook.id, now.0), Notice::test(now, &webhook.name, who));
@@ -73,11 +82,14 @@ pub(crate) async fn test(app: &App, webhook: &Webhook, who: &str) -> Result<(), 
     Ok(())
 }
 
+/// Delivers the events of one webhook until the task is aborted. `webhook` is `None` if its settings cannot be
+/// decrypted.
 async fn serve(app: Arc<App>, name: String, webhook: Option<Webhook>) {
     let Some(webhook) = webhook else {
         let detail = "the key that decrypts its settings is missing: see the server's log, or remove and add it";
         return app.webhooks.change(&name, |health| health.on_failure(wall(), PART, detail));
     };
+
     let mut sender = Sender { app, webhook, pause: None };
     loop {
         let Err(Problem { detail, .. }) = sender.follow().await;
@@ -85,29 +97,34 @@ async fn serve(app: Arc<App>, name: String, webhook: Option<Webhook>) {
     }
 }
 
+/// The state of the task that delivers one webhook's events.
 struct Sender {
     app: Arc<App>,
     webhook: Webhook,
-    /// The last pause, while it fails.
+    /// The latest pause between attempts, or `None` while delivery works.
     pause: Option<Duration>,
 }
 
 impl Sender {
-    /// Delivers the events after the saved position. Fails only for a reason within the server.
+    /// Delivers the events after the saved position. Fails only because of a problem within the server, since failed
+    /// deliveries are retried.
     async fn follow(&mut self) -> Result<std::convert::Infallible, Problem> {
         let receiver = Receiver::new(&self.webhook).map_err(|detail| Problem::new(400, "not valid", detail))?;
         let positions = self.app.read(|store| store.positions(SOURCE)).await?;
         let mut saved = positions.get(&self.webhook.id).and_then(|number| number.parse().ok()).unwrap_or(0);
         let mut outbox = Outbox::new(&self.app, SOURCE, None, &self.webhook.id, saved);
+
         loop {
             for event in outbox.read_events().await?.into_iter().map(|row| row.event) {
                 if self.deliver(&receiver, &event).await? {
                     saved = self.save(&outbox, event.id).await?;
                 }
             }
+
             if outbox.after() - saved >= UNSAVED_MAX {
                 saved = self.save(&outbox, outbox.after()).await?;
             }
+
             if outbox.is_idle() {
                 self.recover();
                 outbox.wait().await;
@@ -116,24 +133,27 @@ impl Sender {
         }
     }
 
-    /// Sends an event until the receiver accepts it. Returns false if the webhook does not want it.
+    /// Sends an event repeatedly until the receiver accepts it. Returns false if the event is not one for this webhook.
     async fn deliver(&mut self, receiver: &Receiver, event: &Event) -> Result<bool, Problem> {
         let Some(kind) = Kind::of(event).filter(|kind| self.webhook.events.contains(kind)) else { return Ok(false) };
         let same = event.clone();
         let Some(notice) = self.app.read(move |store| Notice::read(store, kind, &same)).await? else {
             return Ok(false);
         };
-        // After a restore the numbers of events are used again.
+
+        // The ID includes the time, because event numbers are reused after a backup has been restored.
         let id = format!("msg_{}_{}_{}", self.webhook.id, event.id, event.at.0);
         let body = notice.body(self.webhook.text_only);
         while let Err(failure) = receiver.send(&id, &body).await {
             self.fail(failure).await;
         }
+
         self.recover();
         self.app.webhooks.change(&self.webhook.name, |health| health.on_success(PART));
         Ok(true)
     }
 
+    /// Saves the position after `event`, and returns `event`.
     async fn save(&self, outbox: &Outbox, event: u64) -> Result<u64, Problem> {
         let positions = vec![outbox.position_at(event)];
         self.app.ask(|reply| Message::Inbox(driver::inbox::Message::Save(positions, reply))).await.map(|_| event)
@@ -146,10 +166,12 @@ impl Sender {
             warn!("the webhook {name} fails, and keeps trying: {detail}");
         }
         self.app.webhooks.change(name, |health| health.on_failure(wall(), PART, &detail));
+
         let pause = *self.pause.insert(self.pause.map_or(PAUSE, |last| PAUSE_MAX.min(last * 2)));
         sleep(pause.max(retry_after.unwrap_or_default().min(RETRY_AFTER_MAX))).await;
     }
 
+    /// Clears the recorded failure, if there is one, and logs the recovery.
     fn recover(&mut self) {
         if self.pause.take().is_some() {
             info!("the webhook {} works again", self.webhook.name);

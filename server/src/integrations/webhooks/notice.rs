@@ -1,5 +1,7 @@
-//! The message of a webhook about an event: names, numbers and states. Commands, output and the reasons that quote
-//! output stay out, since they may have secrets.
+//! Builds the message that a webhook sends about an event.
+//!
+//! A message has only names, numbers and states. Commands, output and reasons that quote output are left out, because
+//! they may contain secrets.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -13,14 +15,15 @@ use serde_json::{Value, json};
 use crate::driver::LOST;
 use crate::store::{Result, Store};
 
-/// Most hosts in `data`, and in `text`.
+/// The maximum number of hosts that a message lists in `data`.
 const HOSTS_MAX: usize = 100;
+/// The maximum number of hosts that a message names in `text`.
 const NAMED_MAX: usize = 5;
 
-/// Length to which clients cut a name that they make from a command.
+/// The length to which clients truncate a job name that they generate from a command.
 const GENERATED_NAME_MAX: usize = 60;
 
-/// The events that a webhook can choose.
+/// The kinds of events to which a webhook can subscribe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Kind {
     #[serde(rename = "job.failed")]
@@ -52,6 +55,7 @@ impl Kind {
         }
     }
 
+    /// Returns the kind of an event, or `None` if webhooks do not report such events.
     pub(super) fn of(event: &Event) -> Option<Self> {
         match event.what.split_once('.')? {
             ("job", "ended") if event.detail.starts_with("FAILED") => Some(Self::JobFailed),
@@ -64,10 +68,13 @@ impl Kind {
     }
 }
 
+/// The content of a webhook's message.
 pub(super) struct Notice {
     kind: &'static str,
     at: Time,
+    /// A sentence for people to read.
     text: String,
+    /// The details, for programs.
     data: Value,
 }
 
@@ -77,16 +84,19 @@ impl Notice {
         Self { kind: "webhook.test", at, text, data: json!({ "webhook": webhook }) }
     }
 
-    /// Returns nothing for the job of a batch's item: the batch may repeat it, and has its own notice.
+    /// Builds the notice for an event. Returns `None` for the job of a batch's item, because the batch may retry the
+    /// item, and has a notice of its own.
     pub(super) fn read(store: &Store, kind: Kind, event: &Event) -> Result<Option<Self>> {
         let (job, host) = (event.job.unwrap_or(0), event.host.as_deref().unwrap_or_default());
         let (noun, verb) = event.what.split_once('.').unwrap_or_default();
         let mut words = event.detail.split([' ', ':']);
         let mut word = || words.next().unwrap_or_default();
+
         let (text, mut data) = match kind {
             Kind::JobFailed if store.batch_of_job(job)?.is_some() => return Ok(None),
             Kind::JobFailed => failed_job(store, job)?,
             Kind::BatchFailed => {
+                // The detail begins with `batch NUMBER:`.
                 let batch = [word(), word()][1].parse::<u64>().unwrap_or(0);
                 (format!("Batch {batch} failed: `hearsay batch show {batch}` has its items"), json!({ "batch": batch }))
             }
@@ -108,14 +118,17 @@ impl Notice {
                 (text, json!({ "schedule": word(), "detail": event.detail }))
             }
         };
+
         data["event"] = event.id.into();
         Ok(Some(Self { kind: kind.name(), at: event.at, text, data }))
     }
 
+    /// Returns the JSON body of the request. With `text_only`, the body has only the field `text`.
     pub(super) fn body(&self, text_only: bool) -> String {
-        // Chat programs would read links and mentions in what users have named.
+        // Escape the text, because chat programs would interpret links and mentions in names that users have chosen.
         let text = self.text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
         let text = text.replace('@', "@\u{200b}").replace("](", "]\u{200b}(");
+
         if text_only {
             return json!({ "text": text }).to_string();
         }
@@ -124,10 +137,12 @@ impl Notice {
     }
 }
 
+/// Returns the text and the data of the notice about a failed job.
 fn failed_job(store: &Store, id: JobId) -> Result<(String, Value)> {
     let Some(job) = store.job_row(id)? else { return Ok((format!("Job {id} failed"), json!({ "job": id }))) };
 
-    // The job of a schedule has its name from a job file or from the API.
+    // A name that was generated from the command may contain secrets, and is withheld. The job of a schedule never has
+    // such a name, since its name comes from a job file or from the API.
     let schedule = store.schedule_of_job(id)?.map(|schedule| schedule.name);
     let is_own_name = schedule.is_some()
         || store.first_action(id)?.is_some_and(|action| match action.view() {
@@ -158,8 +173,8 @@ fn failed_job(store: &Store, id: JobId) -> Result<(String, Value)> {
     Ok((text, data))
 }
 
-/// Returns whether a job has the name that `hearsay exec` or the web UI makes from a command: its words, or the line
-/// for the shell, or the first line of that, each cut to [`GENERATED_NAME_MAX`].
+/// Returns whether `name` is a job name that `hearsay exec` or the web UI generates from `command`. Such a name is the
+/// command's words, its shell script or the first line of that script, truncated to [`GENERATED_NAME_MAX`].
 fn is_made_from_command(name: &str, command: &[String]) -> bool {
     let words = command.join(" ");
     let shell_line = match command {
@@ -176,6 +191,8 @@ fn is_made_from_command(name: &str, command: &[String]) -> bool {
     [words.as_str(), shell_line, first_line].into_iter().map(str::trim).any(fits)
 }
 
+/// Returns the text and the data of the notice about a rollback. `noun` is the first part of the event's kind, such as
+/// `service` or `patch`.
 fn rollback(store: &Store, noun: &str, id: JobId, who: &str) -> Result<(String, Value)> {
     let (name, subject) = if noun == "service" {
         let name = store.operation(id)?.map(|operation| operation.service).unwrap_or_default();
@@ -184,6 +201,7 @@ fn rollback(store: &Store, noun: &str, id: JobId, who: &str) -> Result<(String, 
         let name = store.name_of_update(id)?.unwrap_or_default();
         (name.clone(), if noun == "patch" { format!("Patch {id}") } else { format!("Update {id} of {name}") })
     };
+
     let requested_by = Some(who).filter(|&who| who != "server");
     let cause = requested_by.map(|who| format!(" at the request of {who}")).unwrap_or_default();
     let data = json!({ "kind": noun, "id": id, "name": name, "requested_by": requested_by });
@@ -207,6 +225,7 @@ mod tests {
             assert!(!notice.body(false).contains("secret"));
             Some(notice.text)
         };
+
         for (what, detail, expected) in [
             ("job.ended", "FAILED: secret", Some("Job 7 failed")),
             ("job.ended", "CANCELED: FAILED", None),

@@ -1,4 +1,5 @@
-//! Signs a message as Standard Webhooks specifies, and sends it once. No error repeats the URL.
+//! Signs a webhook's message as the Standard Webhooks specification requires, and makes one attempt to send it. No
+//! error message includes the full URL, because it may contain a token.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,28 +21,30 @@ use crate::integrations::http;
 
 pub(super) const SECRET_PREFIX: &str = "whsec_";
 
-/// Time for one attempt.
+/// The timeout for one attempt to send a message.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Longest URL, in bytes.
+/// The maximum length of a webhook's URL, in bytes.
 const URL_MAX: usize = 4096;
 
+/// The HTTP endpoint to which a webhook posts, with the key for signing.
 pub(super) struct Receiver {
     server: String,
     tls: Option<Arc<ClientConfig>>,
     path: PathAndQuery,
-    /// The header for the login in its URL.
+    /// The value of the `Authorization` header, if the URL has a user and password.
     login: Option<String>,
     key: hmac::Key,
 }
 
-/// A failed attempt.
+/// A failed attempt to send a message.
 pub(super) struct Failure {
     pub(super) detail: String,
+    /// The delay that the receiver requested with `Retry-After`.
     pub(super) retry_after: Option<Duration>,
 }
 
-/// Splits a URL before its path, and drops its fragment.
+/// Splits a URL into its address and its path with the query. The fragment is dropped.
 fn split(url: &str) -> Result<(Address, &str), String> {
     let url = url.split('#').next().unwrap_or(url);
     let server = url.find("://").map_or(0, |at| at + "://".len());
@@ -49,6 +52,7 @@ fn split(url: &str) -> Result<(Address, &str), String> {
     Ok((Address::parse(origin, "http", [80, 443], &[])?, path))
 }
 
+/// Returns the scheme and the server of a URL, without a default port. The result is empty for an invalid URL.
 pub(super) fn origin(url: &str) -> String {
     let write = |(address, _): (Address, _)| {
         let (scheme, usual_port) = if address.is_tls { ("https", ":443") } else { ("http", ":80") };
@@ -62,24 +66,29 @@ impl Receiver {
         if webhook.url.len() > URL_MAX {
             return Err(format!("the URL has more than {URL_MAX} bytes"));
         }
+
         let (address, path) = split(&webhook.url)?;
         let [server] = &address.servers[..] else { return Err("the URL names several servers: name one".to_owned()) };
         let slash = if path.starts_with('/') { "" } else { "/" };
         let path = format!("{slash}{path}").parse().ok().filter(|_| path.is_ascii());
         let path = path.ok_or("the URL has a space or another character that it cannot have: write it as %XX")?;
+
         let tls = match (&webhook.ca, address.is_tls) {
             (Some(_), false) => return Err("`ca` needs TLS: begin the URL with https://".to_owned()),
             (Some(pem), true) => Some(tls::trusting(pem.as_bytes()).map_err(|error| format!("`ca`: {error}"))?),
             (None, _) => tls::config(&address).map_err(|error| error.replace("?ca=FILE", "--ca FILE"))?,
         };
+
         let key = STANDARD.decode(webhook.secret.strip_prefix(SECRET_PREFIX).unwrap_or(&webhook.secret)).ok();
         let key = key.filter(|key| (24..=64).contains(&key.len()));
         let key = key.ok_or("the secret is not `whsec_` and the base64 of 24 to 64 bytes: leave it out to get one")?;
+
         let login = address.login.as_ref().map(|(user, password)| STANDARD.encode(format!("{user}:{password}")));
         let (login, key) = (login.map(|login| format!("Basic {login}")), hmac::Key::new(HMAC_SHA256, &key));
         Ok(Self { server: server.clone(), tls, path, login, key })
     }
 
+    /// Posts `body` once. `id` identifies the message, and stays the same across retries.
     pub(super) async fn send(&self, id: &str, body: &str) -> Result<(), Failure> {
         let timestamp = wall().0 / 1000;
         let signature = hmac::sign(&self.key, format!("{id}.{timestamp}.{body}").as_bytes());
@@ -91,11 +100,13 @@ impl Receiver {
         if let Some(login) = &self.login {
             head = head.header(AUTHORIZATION, login);
         }
+
         let failed = |detail| Failure { detail, retry_after: None };
         let response = timeout(TIMEOUT, http::post(&self.server, self.tls.as_ref(), head, body.to_owned())).await;
         let response = response
             .map_err(|_| failed(format!("{} has not responded within {} s", self.server, TIMEOUT.as_secs())))?
             .map_err(|error| failed(format!("cannot reach {}: {error}", self.server)))?;
+
         let remedy = match response.status() {
             status if status.is_success() => return Ok(()),
             status if status.is_redirection() => ": redirects are not followed, so set the final URL",

@@ -1,13 +1,17 @@
-//! The cluster's default for `min.insync.replicas` follows the brokers' files.
+//! Tests that the Kafka stack keeps the cluster-wide default of `min.insync.replicas` at the lowest value in the
+//! brokers' configuration files.
 
 use std::fs;
 
 use super::{BROKERS, CLUSTER, Member, Node, closed_port, metadata, string, topic};
 
-/// Two brokers. The scripts are those of the first, whose files and record say 2.
+/// Two mock brokers, of which the first runs the scripts. Its configuration files have the minimum 2, and so does
+/// `applied-minimum`, its record of the value that it last applied.
 struct Pair {
     broker: Member,
+    /// The port of the first broker.
     own: Node,
+    /// The port of the second broker.
     other: Node,
 }
 
@@ -24,7 +28,8 @@ impl Pair {
         Self { broker, own, other }
     }
 
-    /// Starts the first broker with another value in its files. `in_effect` are the values that it reports in turn.
+    /// Simulates a start of the first broker with the value `in_file` in its configuration. `in_effect` has the values
+    /// that it reports, one per request.
     fn start_with(&self, in_file: u32, in_effect: &[u32]) {
         self.broker.write("config/server.properties", &format!("min.insync.replicas={in_file}\n"));
         report(&self.own, 4, in_file, in_effect);
@@ -40,7 +45,8 @@ impl Pair {
     }
 }
 
-/// Lets a broker respond to DescribeConfigs v1 for itself. The synonyms are the default, the file and Kafka's own.
+/// Sets a broker's responses to DescribeConfigs v1 about itself, one for each value of `in_effect`. The synonyms in a
+/// response are the cluster's default, the value in the file, and Kafka's built-in default.
 fn report(node: &Node, id: i32, in_file: u32, in_effect: &[u32]) {
     let key = string("min.insync.replicas");
     let id = string(&id.to_string());
@@ -66,7 +72,7 @@ fn a_higher_minimum_applies_when_the_last_broker_has_it_and_a_rollback_lowers_it
     pair.broker.expect_in("set", "check", 0, "broker; min.insync.replicas is 2 in the cluster, and 3 in its files");
     assert!(pair.take_updates().is_empty());
 
-    // Now it is the last broker to change. It learns of the update only after a moment.
+    // Now this broker is the last to change. It reports the new default only after a delay.
     pair.broker.write("root/applied-minimum", "2\n");
     report(&pair.other, 5, 3, &[2]);
     pair.start_with(3, &[2, 2, 3]);

@@ -1,4 +1,5 @@
-//! Runs the scripts of the Kafka stack against stand-ins for Kafka's tools, and responses from its specification.
+//! Tests the shell scripts of the built-in Kafka stack without Kafka. The scripts run against stubs of Kafka's tools,
+//! and against mock nodes whose responses follow the specification of Kafka's protocol.
 
 mod minimum;
 mod voters;
@@ -15,24 +16,34 @@ use std::thread;
 use tempfile::TempDir;
 
 const STACK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/stacks/kafka");
+/// The ID of the Kafka cluster.
 const CLUSTER: &str = "0123456789abcdef01234A";
 const HOST: &str = "127.0.0.1";
 
-/// The leader's clock, and the end of its log. Both need more than 32 bits.
+/// The time on the leader's clock, in milliseconds. It needs more than 32 bits.
 const NOW: i64 = 1_798_650_000_123;
+/// The end offset of the leader's log. It needs more than 32 bits too.
 const END: i64 = 5_000_000_000;
 
-/// Requests without their size. Messages are hexadecimal, with spaces between fields.
+/// The Metadata request for the brokers alone.
+///
+/// Like all messages in these tests, it is hexadecimal with spaces between the fields, and lacks the size prefix.
 const BROKERS: &str = "0003 0002 00000001 000768656172736179 00000000";
+/// The Metadata request for all topics with their partitions.
 const PARTITIONS: &str = "0003 0002 00000001 000768656172736179 ffffffff";
+/// The DescribeConfigs request for `min.insync.replicas` of the topic `a`.
 const MINIMUM_OF_A: &str = "0020 0001 00000001 000768656172736179 \
     00000001 02 000161 00000001 00136d696e2e696e73796e632e7265706c69636173 00";
+/// The DescribeCluster request for the controllers.
 const CONTROLLERS: &str = "003c 0001 00000001 000768656172736179 00 00 02 00";
+/// The DescribeQuorum request for the metadata log.
 const QUORUM: &str = "0037 0002 00000001 000768656172736179 00 \
     02 135f5f636c75737465725f6d65746164617461 02 00000000 00 00 00";
 
-/// Each stand-in runs the text in `NAME.body`. A child writes the programs, since a file that this process has open for
-/// writing while another test forks could not be executed.
+/// A script that creates a member's folders and the stubs. Each stub runs the text in `NAME.body`.
+///
+/// A child process writes the stubs. If this process had one open for writing while another test forks, it could not be
+/// executed.
 const SETUP: &str = r#"
 mkdir -p config next root storage path package/kafka/bin
 for program in path/{java,sleep,timeout} \
@@ -47,10 +58,10 @@ printf '%s\n' node.id=4 min.insync.replicas=2 | tee config/server.properties >ne
 echo 2 >root/applied-minimum
 "#;
 
-/// By request. The last response to each is repeated.
+/// The queue of responses for each request. The last response of a queue is repeated.
 type Responses = Mutex<HashMap<Vec<u8>, Vec<Vec<u8>>>>;
 
-/// A port of Kafka. It closes the connection after an unknown request, and otherwise leaves it open.
+/// A mock of a Kafka node's port. It closes the connection after an unknown request, and otherwise leaves it open.
 struct Node {
     port: u16,
     responses: Arc<Responses>,
@@ -61,30 +72,35 @@ impl Node {
         let listener = TcpListener::bind((HOST, 0)).unwrap();
         let node = Self { port: listener.local_addr().unwrap().port(), responses: Arc::default() };
         let responses = Arc::clone(&node.responses);
+
         thread::spawn(move || {
             for stream in listener.incoming() {
                 let _ = stream.and_then(|stream| serve(stream, &responses));
             }
         });
+
         node
     }
 
-    /// An empty response is never sent.
+    /// Sets the responses to `request`, in order. For an empty response, the node stays silent.
     fn respond(&self, request: &str, responses: &[&str]) {
         self.responses.lock().unwrap().insert(bytes(request), responses.iter().copied().map(bytes).collect());
     }
 }
 
+/// Answers one request, and then waits for the client to close the connection.
 fn serve(mut stream: TcpStream, responses: &Responses) -> io::Result<()> {
     let mut size = [0; 4];
     stream.read_exact(&mut size)?;
     let mut request = vec![0; u32::from_be_bytes(size) as usize];
     stream.read_exact(&mut request)?;
+
     let response = match responses.lock().unwrap().get_mut(&request) {
         Some(queue) if queue.len() > 1 => queue.remove(0),
         Some(queue) => queue[0].clone(),
         None => return Ok(()),
     };
+
     if !response.is_empty() {
         stream.write_all(&u32::try_from(response.len()).unwrap().to_be_bytes())?;
         stream.write_all(&response)?;
@@ -92,6 +108,7 @@ fn serve(mut stream: TcpStream, responses: &Responses) -> io::Result<()> {
     stream.read_to_end(&mut Vec::new()).map(drop)
 }
 
+/// A broker or controller of the service: a temporary folder in which the scripts of its role run.
 struct Member {
     folder: TempDir,
     role: &'static str,
@@ -101,8 +118,10 @@ impl Member {
     fn new(role: &'static str, port: u16, variables: &str) -> Self {
         let member = Self { folder: tempfile::tempdir().unwrap(), role };
         assert!(Command::new("bash").args(["-ec", SETUP]).current_dir(member.path("")).status().unwrap().success());
+
         let common = format!("CLUSTER_ID={CLUSTER}\nHEAP=1g\nADDRESS={HOST}\nPORT={port}\nENDPOINT={HOST}:{port}");
         member.write("config/env", &format!("{common}\n{variables}\n"));
+
         member.tool("server-start", r#"tail -n 1 "$1""#);
         member.tool("storage", r#"data=$(sed -n 's/^log.dirs=//p' "$5"); mkdir "$data"; : >"$data/meta.properties""#);
         member
@@ -116,7 +135,7 @@ impl Member {
         Self::controller_among([port; 3], id)
     }
 
-    /// The controllers 1 to 3 have these ports.
+    /// Returns the controller `id` of a quorum whose controllers 1 to 3 have these ports.
     fn controller_among(ports: [u16; 3], id: i32) -> Self {
         let [first, second, third] = ports;
         let controllers = format!("'1 {HOST} {first}' '2 {HOST} {second}' '3 {HOST} {third}'");
@@ -132,21 +151,24 @@ impl Member {
         fs::write(self.path(path), content).unwrap();
     }
 
+    /// Sets the shell code that the stub of `kafka-NAME.sh` runs.
     fn tool(&self, name: &str, body: &str) {
         self.write(&format!("package/kafka/bin/kafka-{name}.sh.body"), body);
     }
 
+    /// Makes the stub of `kafka-NAME.sh` print `output` and exit with `code`.
     fn tool_prints(&self, name: &str, output: &str, code: i32) {
         self.tool(name, &format!("printf %s '{output}'; exit {code}"));
     }
 
-    /// Runs a script. The last line of its output, or after a failure that of its errors, must end with `end`.
+    /// Runs a script, and asserts that it exits with `code` and that its output ends with `end`. The output is stdout
+    /// for code 0, and otherwise stderr.
     #[track_caller]
     fn expect(&self, script: &str, code: i32, end: &str) {
         self.expect_in("", script, code, end);
     }
 
-    /// The same within an operation of this kind.
+    /// Works like `expect`, but runs the script as part of a service operation such as `set`.
     #[track_caller]
     fn expect_in(&self, operation: &str, script: &str, code: i32, end: &str) {
         let mut command = Command::new("bash");
@@ -157,19 +179,22 @@ impl Member {
         for folder in ["config", "root", "storage", "package"] {
             command.env(format!("HEARSAY_{}", folder.to_uppercase()), self.path(folder));
         }
+
         let output = command.output().unwrap();
         let text = String::from_utf8_lossy(if code == 0 { &output.stdout } else { &output.stderr });
         assert!(output.status.code() == Some(code) && text.trim_end().ends_with(end), "{code}, {end}: {output:?}");
     }
 }
 
-/// Returns a port at which nothing can listen for as long as the connection is open, since it is that of a client.
+/// Returns a port that refuses connections, and the sockets that reserve it. It is the local port of a client, so
+/// nothing can listen there while those sockets are open.
 fn closed_port() -> (u16, (TcpStream, TcpListener)) {
     let listener = TcpListener::bind((HOST, 0)).unwrap();
     let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     (client.local_addr().unwrap().port(), (client, listener))
 }
 
+/// Decodes a hexadecimal message.
 fn bytes(message: &str) -> Vec<u8> {
     let digits = message.replace(' ', "");
     (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap()).collect()
@@ -179,10 +204,12 @@ fn hex(text: &str) -> String {
     text.bytes().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
 }
 
+/// Encodes a `STRING` of Kafka's protocol.
 fn string(text: &str) -> String {
     format!("{:04x}{}", text.len(), hex(text))
 }
 
+/// Encodes a `COMPACT_STRING` of Kafka's protocol.
 fn compact(text: &str) -> String {
     format!("{:02x}{}", text.len() + 1, hex(text))
 }
@@ -195,39 +222,41 @@ fn compact_array<T>(items: &[T], encode: impl Fn(&T) -> String) -> String {
     format!("{:02x} {}", items.len() + 1, items.iter().map(encode).collect::<Vec<_>>().join(" "))
 }
 
-/// The leader, the replicas, and those in sync.
+/// A partition: the broker IDs of its leader, of its replicas, and of its in-sync replicas.
 type Partition<'a> = (i32, &'a [i32], &'a [i32]);
 
-/// Metadata v2, with brokers by id and port, and the topic `a`.
+/// Returns a Metadata v2 response with `brokers`, each an ID and a port, and with the topic `a`.
 fn metadata(cluster: &str, brokers: &[(i32, u16)], partitions: &[Partition<'_>]) -> String {
     let ids = |ids: &[i32]| array(ids, |id| format!("{id:08x}"));
     let brokers = array(brokers, |(id, port)| format!("{id:08x} {} {port:08x} ffff", string(HOST)));
     let partitions = array(partitions, |&(leader, replicas, in_sync)| {
         format!("0000 00000000 {leader:08x} {} {}", ids(replicas), ids(in_sync))
     });
+
     format!("00000001 {brokers} {} 00000004 00000001 0000 000161 00 {partitions}", string(cluster))
 }
 
-/// DescribeConfigs v1, for the topic `a`.
+/// Returns a DescribeConfigs v1 response with `min.insync.replicas` of the topic `a`.
 fn minimum(value: &str) -> String {
     let config = format!("{} {} 00 04 00 00000000", string("min.insync.replicas"), string(value));
     format!("00000001 00000000 00000001 0000 ffff 02 000161 00000001 {config}")
 }
 
-/// DescribeCluster v1. Only the controller 2 is listed.
+/// Returns a DescribeCluster v1 response, which lists only controller 2.
 fn controllers(error: i16, cluster: &str, leader: i32, port: u16) -> String {
     let node = format!("00000002 {} {port:08x} 00 00", compact(HOST));
     format!("00000001 00 00000000 {error:04x} 00 02 {} {leader:08x} 02 {node} 80000000 00", compact(cluster))
 }
 
-/// DescribeQuorum v2 from the leader 2, with voters by id, end of the log and time of the last fetch. 4 observes.
+/// Returns a DescribeQuorum v2 response from the leader, node 2. Each voter is an ID, the end of its log and the time
+/// of its last fetch. Node 4 is an observer.
 fn quorum(error: i16, voters: &[(i32, i64, i64)]) -> String {
-    // Voters that come from the files have no directory ids.
+    // Voters that are defined in the configuration files have no directory IDs.
     let voters: Vec<Replica> = voters.iter().map(|&(id, end, time)| (id, 0, end, time)).collect();
     quorum_with_directories(error, &voters, &[(4, 4, END, NOW)])
 }
 
-/// The id, the directory id, the end of the log, and the time of the last fetch.
+/// A member of the quorum: its ID, its directory ID, the end of its log, and the time of its last fetch.
 type Replica = (i32, u128, i64, i64);
 
 fn quorum_with_directories(error: i16, voters: &[Replica], observers: &[Replica]) -> String {
@@ -242,7 +271,7 @@ fn quorum_with_directories(error: i16, voters: &[Replica], observers: &[Replica]
     format!("00000001 00 0000 01 02 {} 02 {partition} 00 02 {node} 00", compact("__cluster_metadata"))
 }
 
-/// The output of `kafka-topics.sh --describe` for a topic with one partition.
+/// Returns the output of `kafka-topics.sh --describe` for a topic with one partition.
 fn topic(name: &str, configs: &str, replicas: &str, in_sync: &str) -> String {
     format!(
         "Topic: {name}\tTopicId: {CLUSTER}\tPartitionCount: 1\tReplicationFactor: 3\tConfigs: {configs}\n\
@@ -259,7 +288,7 @@ fn new_members_keep_their_data_in_a_subfolder() {
         member.expect("run", 1, "`hearsay service start k --force`");
         member.expect("init", 0, "");
         member.expect("run", 0, "/storage/kafka");
-        // With this file, version 1 would start without the data.
+        // If this file existed, version 1 of the stack would start without the data.
         assert!(!member.path("storage/meta.properties").exists());
     }
 }
@@ -271,13 +300,16 @@ fn the_data_of_version_1_stays_where_it_is() {
     fs::create_dir(broker.path("storage/lost+found")).unwrap();
     broker.expect("run", 0, "/storage");
     assert!(!broker.path("storage/kafka").exists());
+
     for folder in ["storage/lost+found", "storage/set-aside-1"] {
         broker.write(&format!("{folder}/file"), "");
         broker.expect("run", 1, "move it out of the storage");
         fs::remove_dir_all(broker.path(folder)).unwrap();
     }
+
     broker.write("storage/set-aside-1/partition.metadata", "");
     broker.expect("run", 0, "/storage");
+
     broker.write("storage/kafka/meta.properties", "");
     broker.expect("run", 1, "move one set away");
 }
@@ -305,6 +337,7 @@ fn writes_that_fail_for_lack_of_other_brokers_are_only_a_detail() {
     node.respond(BROKERS, &[&response]);
     node.respond(PARTITIONS, &[&response]);
     node.respond(MINIMUM_OF_A, &[&minimum("2")]);
+
     let detail =
         "broker; 1 of its partitions is offline; too few replicas are in sync for writes to 1 of its partitions";
     Member::broker(node.port).expect("check", 0, detail);
@@ -319,6 +352,7 @@ fn silence_differs_from_a_closed_port() {
         member.write("path/timeout.body", r#"PATH=${PATH#*:}; shift; exec timeout 0.2 "$@""#);
         member.expect("check", 124, "in time");
     }
+
     let (port, _connection) = closed_port();
     Member::broker(port).expect("check", 1, &format!("cannot connect to {HOST}:{port}"));
 }
@@ -332,6 +366,7 @@ fn a_response_that_is_not_understood_is_left_to_the_tools() {
         node.respond(BROKERS, &[response]);
         broker.expect("check", 1, "kafka-broker-api-versions.sh exited with code 99");
     }
+
     broker.tool_prints("broker-api-versions", &format!("{HOST}:{} (id: 4 rack: null) -> (\n", node.port), 0);
     broker.expect("check", 0, "broker");
 
@@ -349,14 +384,16 @@ fn a_controller_asks_the_leader_who_keeps_up() {
     let (node, leader) = (Node::new(), Node::new());
     let (first, second) = (Member::controller(node.port, 1), Member::controller(node.port, 2));
     node.respond(CONTROLLERS, &[&controllers(0, CLUSTER, 2, leader.port)]);
-    // The first response is from an election.
+    // The first response has the error 6 (`NOT_LEADER_OR_FOLLOWER`), as during an election.
     leader.respond(QUORUM, &[&quorum(6, &[]), &quorum(0, &[(1, END - 3, NOW - 400), (2, END, NOW), (3, END, NOW)])]);
+
     first.expect("check", 0, "follower");
     first.expect("safe", 0, "");
     first.expect("leader", 1, "");
     second.expect("check", 0, "leader");
     second.expect("leader", 0, "");
     Member::new("controller", node.port, "ID=2\nVOTERS=1").expect("leader", 1, "");
+
     for behind in [(1, END, NOW - 6000), (1, END - 1000, NOW), (1, -1, -1)] {
         leader.respond(QUORUM, &[&quorum(0, &[behind, (2, END, NOW), (3, END, NOW)])]);
         second.expect("safe", 1, "1 others keep up");
@@ -369,6 +406,7 @@ fn a_controller_does_not_pass_on_the_fetches_of_its_last_process() {
     let node = Node::new();
     let controller = Member::controller(node.port, 1);
     node.respond(QUORUM, &[&quorum(0, &[(1, END, NOW), (2, END, NOW), (3, END, NOW)])]);
+
     for (error, cluster, leader, reason) in [
         (35, "", -1, "not part of a quorum since its start"),
         (0, CLUSTER, -1, "not part of a quorum"),
@@ -384,9 +422,11 @@ fn a_broker_stops_only_if_each_partition_can_spare_it() {
     let node = Node::new();
     node.respond(BROKERS, &[&metadata(CLUSTER, &[(4, node.port)], &[])]);
     let broker = Member::broker(node.port);
+
     let (two, three) = ("min.insync.replicas=2", "cleanup.policy=compact,min.insync.replicas=3,segment.bytes=100");
     let (good, remedy) = (topic("a", two, "4,5,6", "6,4,5"), "add replicas with kafka-reassign-partitions.sh");
     let internal = topic("__consumer_offsets", three, "4,5,6", "4,5,6");
+
     for output in [
         String::new(),
         format!("WARN something\n{good}"),
@@ -397,6 +437,7 @@ fn a_broker_stops_only_if_each_partition_can_spare_it() {
         broker.tool_prints("topics", &output, 0);
         broker.expect("safe", 0, "");
     }
+
     for (output, reason) in [
         (topic("a", two, "4,5", "5,4"), format!("a has 2 replicas and {two}: lower that, or {remedy}")),
         (format!("{good}{internal}"), format!("3 replicas and min.insync.replicas=3: lower that, or {remedy}")),
@@ -410,6 +451,7 @@ fn a_broker_stops_only_if_each_partition_can_spare_it() {
         broker.tool_prints("topics", &output, 0);
         broker.expect("safe", 1, &reason);
     }
+
     broker.tool_prints("topics", "", 1);
     broker.expect("safe", 1, "kafka-topics.sh exited with code 1");
 }
@@ -424,9 +466,11 @@ fn the_minimum_of_the_broker_that_takes_over_counts() {
         asked.respond(BROKERS, &[&metadata(CLUSTER, &[(4, node.port), (5, other.port)], &[])]);
     }
     other.respond(MINIMUM_OF_A, &[&minimum("1"), &minimum("2")]);
+
     broker.tool_prints("topics", &topic("a", "min.insync.replicas=1", "4,5", "4,5"), 0);
     broker.expect("safe", 0, "");
     broker.expect("safe", 1, "kafka-reassign-partitions.sh");
+
     broker.tool_prints("topics", "", 0);
     broker.expect("safe", 1, "all partitions of a");
 }
@@ -438,6 +482,7 @@ fn a_single_broker_is_exempt_until_the_service_grows() {
     let broker = Member::new("broker", node.port, "ID=4\nBROKERS=one");
     broker.tool_prints("topics", &topic("a", "min.insync.replicas=1", "4", "4"), 0);
     broker.expect("safe", 0, "");
+
     broker.write("next/env", "BROKERS=several\n");
     broker.expect("safe", 1, "kafka-reassign-partitions.sh");
 }
@@ -454,11 +499,11 @@ fn a_broker_does_not_stop_beside_a_dead_one_that_is_still_listed_as_in_sync() {
     node.respond(BROKERS, &[&with_dead]);
     broker.expect("safe", 1, &refusal);
 
-    // The second response follows the run of kafka-topics.sh.
+    // The second response is for the request that follows the run of kafka-topics.sh.
     node.respond(BROKERS, &[&metadata(CLUSTER, &[(4, node.port)], &[]), &with_dead]);
     broker.expect("safe", 1, &refusal);
 
-    // A response that is not understood leaves the question to a tool.
+    // If the script does not understand the response, it falls back on Kafka's own tool.
     node.respond(BROKERS, &["00"]);
     let listed = format!("{HOST}:{dead} (id: 5 rack: null)");
     broker.tool_prints("broker-api-versions", &format!("{listed} -> ERROR: DisconnectException\n"), 0);

@@ -1,4 +1,5 @@
-//! Controllers beside a dead one, and after `kraft.version=1` has stored the voters in the metadata log.
+//! Tests the scripts of Kafka's controllers when another controller is dead, and after an upgrade to `kraft.version=1`
+//! has stored the voters in the metadata log.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -8,10 +9,11 @@ use super::{
     quorum_with_directories,
 };
 
+/// The ID that the controller's storage directory had before it was emptied.
 const FORMER_DIRECTORY: u128 = 0xfbef_be01_2345_6789_abcd_ef00_ff10_83ff;
 const NEW_DIRECTORY: u128 = 0x0123_4567_89ab_cdef_0123_4567_89ab_cdef;
 
-/// Returns the controller 1, whose storage has the new directory id, and the port of all controllers.
+/// Returns controller 1, whose storage has the ID `NEW_DIRECTORY`, and the mock node that answers for all controllers.
 fn formatted_controller() -> (Member, Node) {
     let node = Node::new();
     node.respond(CONTROLLERS, &[&controllers(0, CLUSTER, 2, node.port)]);
@@ -21,12 +23,13 @@ fn formatted_controller() -> (Member, Node) {
     (controller, node)
 }
 
-/// Lets the leader list these nodes beside the voters 2 and 3.
+/// Makes the leader list these voters and observers, in addition to the voters 2 and 3.
 fn list(node: &Node, voters: &[Replica], observers: &[Replica]) {
     let voters = [voters, &[(2, 2, END, NOW), (3, 3, END, NOW)]].concat();
     node.respond(QUORUM, &[&quorum_with_directories(0, &voters, observers)]);
 }
 
+/// Formats a UUID as Kafka does.
 fn uuid(value: u128) -> String {
     URL_SAFE_NO_PAD.encode(value.to_be_bytes())
 }
@@ -76,14 +79,14 @@ fn the_port_of_a_controller_cannot_change_once_the_metadata_log_has_it() {
     controller.expect("check", 0, "follower");
     install_with_other_port(0, "");
 
-    // A stopped controller whose checks have not seen the upgrade.
+    // The port is refused for a stopped controller, even if its health checks have not seen the upgrade.
     let refusal = format!("at port {}, not 1: keep controller_port as it was", node.port);
     let election = "storage/kafka/__cluster_metadata-0/quorum-state";
     controller.write("root/server.properties", &format!("listeners=CONTROLLER://[::1]:{}\n", node.port));
     controller.write(election, r#"{"leaderId":2,"leaderEpoch":8,"votedId":-1,"data_version":1}"#);
     install_with_other_port(1, &refusal);
 
-    // A running one, before any election.
+    // For a running controller that has had no election since the upgrade, the health check records the port.
     controller.write(election, r#"{"leaderId":2,"leaderEpoch":7,"votedId":-1,"data_version":0}"#);
     install_with_other_port(0, "");
     list(&node, &[(1, NEW_DIRECTORY, END, NOW)], &[]);

@@ -1,4 +1,7 @@
-//! PostgreSQL. `pooler` checks that a connection is one session.
+//! The PostgreSQL implementation of the store's database connection, a blocking wrapper around `tokio-postgres`.
+//!
+//! The writing connection holds an advisory lock that excludes other servers. `pooler` checks that this connection
+//! keeps a single session, as the lock requires.
 
 mod pooler;
 
@@ -17,22 +20,24 @@ use tokio_postgres::{Client, Error};
 
 use super::database::{Connection, Failure, Result, Row, Value};
 
-/// Time for a statement to wait for others.
+/// The timeout for acquiring a database lock, and for the response to a check of the connection.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Number of the lock that the server of a database holds. It has no meaning.
+/// The ID of the advisory lock that a server holds on its database. The number is arbitrary.
 const LOCK: i64 = 7480;
 
-/// Most statements that are sent at once. Each way to the server and back costs more than a statement.
+/// The maximum number of statements that are sent together. They are pipelined because a round trip takes longer than a
+/// statement.
 const BATCH: usize = 100;
 
-/// A connection.
+/// A connection to PostgreSQL.
 pub(super) struct Postgres {
-    /// With the runtime that it works on. There is none when the connection is lost.
+    /// The client and the runtime that drives it, or `None` once the connection is lost.
     client: RefCell<Option<(Runtime, Client)>>,
-    /// Statements of a transaction that are not sent yet.
+    /// The statements of the current transaction that have not been sent yet.
     waiting: RefCell<Vec<(String, Vec<Value>)>>,
-    /// A reader changes no setting of its session. Each of its statements is part of a read-only transaction.
+    /// True for a read-only connection. It changes no setting of its session, and runs each statement in a read-only
+    /// transaction instead.
     is_reader: bool,
     in_transaction: Cell<bool>,
 }
@@ -46,19 +51,23 @@ impl Postgres {
             let rows = postgres.query(sql, &[])?;
             rows.first().map_or_else(|| Ok(String::new()), |row| row.get(0))
         };
+
         let encoding = text("SHOW server_encoding")?;
         if encoding != "UTF8" {
             return Err(Failure(format!(
                 "it has the encoding {encoding}: make one with `createdb --encoding UTF8 --template template0 NAME`"
             )));
         }
-        // With it off, a crash of the database would lose what hosts were told already.
+
+        // With this setting off, a crash of the database could lose decisions that were already sent to hosts.
         text(
             "SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'",
         )?;
-        // So that the lock of a machine that has vanished goes soon.
+
+        // Keep-alives make the database release the lock soon if this machine disappears.
         let keep_alive = "SET tcp_keepalives_idle = 10; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 3";
         postgres.batch(keep_alive)?;
+
         if let Err(error) = text(&format!("SELECT pg_advisory_lock({LOCK})::text")) {
             let holder = text(&format!(
                 "SELECT application_name FROM pg_stat_activity JOIN pg_locks USING (pid) WHERE granted AND locktype = 'advisory'
@@ -66,6 +75,7 @@ impl Postgres {
             ))?;
             return Err(if holder.is_empty() { error } else { Failure(format!("{holder} uses it: stop that server")) });
         }
+
         Ok(postgres)
     }
 
@@ -78,6 +88,7 @@ impl Postgres {
         let target = Target::parse(url)?;
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| Failure(format!("cannot start a runtime: {error}")))?;
+
         let connected = runtime.block_on(async {
             let client = target.connect().await?;
             if !is_reader {
@@ -85,6 +96,7 @@ impl Postgres {
             }
             Ok(client)
         });
+
         match connected {
             Ok(client) => Ok(Self {
                 client: RefCell::new(Some((runtime, client))),
@@ -93,20 +105,22 @@ impl Postgres {
                 in_transaction: Cell::new(false),
             }),
             Err(failure) => {
-                // Dropping it would wait for a name server that does not answer.
+                // Dropping the runtime would block on a DNS lookup that gets no answer.
                 runtime.shutdown_background();
                 Err(failure)
             }
         }
     }
 
-    /// Carries out one request. That of a reader gets a transaction if it has none, in the same round trip.
+    /// Runs one request. On a reader outside a transaction, it wraps the request in a read-only transaction within the
+    /// same round trip.
     fn request<T>(&self, request: impl AsyncFnOnce(&Client) -> std::result::Result<T, Error>) -> Result<T> {
         if !self.is_reader || self.in_transaction.get() {
             return self.with(request);
         }
+
         self.with(async |client| {
-            // Each is sent when it is polled first. After a failure, COMMIT rolls back.
+            // Each request is sent when it is first polled, so they stay in order. After a failure, COMMIT rolls back.
             let begin = begin_reading();
             let (begun, answer, ended) =
                 join3(client.batch_execute(&begin), request(client), client.batch_execute("COMMIT")).await;
@@ -114,7 +128,7 @@ impl Postgres {
         })
     }
 
-    /// Uses the connection, if it is not lost.
+    /// Runs `work` with the client, and blocks until it is done. Fails if the connection is lost.
     fn with<T>(&self, work: impl AsyncFnOnce(&Client) -> std::result::Result<T, Error>) -> Result<T> {
         let client = self.client.borrow();
         let (runtime, client) =
@@ -122,7 +136,7 @@ impl Postgres {
         Ok(runtime.block_on(work(client))?)
     }
 
-    /// Sends the statements that wait, and waits for all together.
+    /// Sends all queued statements, and then waits for their results. Returns the first error.
     fn flush(&self) -> Result<()> {
         let statements = self.waiting.take();
         self.with(async |client| {
@@ -131,7 +145,8 @@ impl Postgres {
             };
             let mut sent: Vec<Pin<Box<_>>> = statements.iter().map(|statement| Box::pin(send(statement))).collect();
             let mut failure = None;
-            // Each one is sent when it is polled first, so this keeps their order.
+
+            // Each statement is sent when it is first polled, so polling them in order preserves their order.
             poll_fn(|context| {
                 sent.retain_mut(|statement| match statement.as_mut().poll(context) {
                     Poll::Ready(Err(error)) => {
@@ -143,11 +158,13 @@ impl Postgres {
                 if sent.is_empty() { Poll::Ready(()) } else { Poll::Pending }
             })
             .await;
+
             failure.map_or(Ok(()), Err)
         })
     }
 }
 
+/// Returns the SQL that begins a reader's transaction.
 fn begin_reading() -> String {
     format!("BEGIN READ ONLY; SET LOCAL lock_timeout = {}", PATIENCE.as_millis())
 }
@@ -179,7 +196,7 @@ impl Connection for Postgres {
     }
 
     fn batch(&self, sql: &str) -> Result<()> {
-        // Texts have the order of their bytes, as in SQLite.
+        // Give text columns the collation `C`, so that they sort by bytes, as in SQLite.
         let sql = sql.replace(" TEXT", " TEXT COLLATE \"C\"");
         self.request(async |client| client.batch_execute(&sql).await)
     }
@@ -189,6 +206,7 @@ impl Connection for Postgres {
         let sql = sql.replace('?', "$");
         let params: Vec<_> = params.iter().map(typed).collect();
         let rows = self.request(async |client| client.query_typed(&sql, &params).await)?;
+
         let read = |row: &tokio_postgres::Row| {
             let value = |(i, column): (usize, &tokio_postgres::Column)| {
                 Ok(match *column.type_() {
@@ -205,6 +223,7 @@ impl Connection for Postgres {
         if self.is_reader {
             return self.query(sql, params).map(drop);
         }
+
         self.waiting.borrow_mut().push((sql.replace('?', "$"), params.to_vec()));
         if self.waiting.borrow().len() < BATCH { Ok(()) } else { self.flush() }
     }
@@ -220,8 +239,9 @@ impl Connection for Postgres {
             Ok(Err(_)) => Err(Failure("no answer from the database".to_owned())),
             Err(error) => Err(error),
         };
+
         if checked.is_err() {
-            // No later statement may find that it works again: another server may have the lock.
+            // Drop the connection for good, because another server may have taken the lock in the meantime.
             self.client.take();
         }
         checked
@@ -230,7 +250,7 @@ impl Connection for Postgres {
 
 impl Drop for Postgres {
     fn drop(&mut self) {
-        // A runtime must not end on a thread of another one.
+        // Shut down in the background, because a runtime must not be dropped on a thread of another runtime.
         if let Some((runtime, client)) = self.client.take() {
             drop(client);
             runtime.shutdown_background();
@@ -261,11 +281,13 @@ mod tests {
         let reader = Postgres::open_reader(&url).unwrap();
         let write = "CREATE TABLE refused (a BIGINT)";
         let is_refused = |result: Result<()>| result.is_err_and(|error| error.0.contains("read-only transaction"));
+
         assert!(is_refused(reader.batch(write)) && is_refused(reader.execute(write, &[])));
         reader.begin().unwrap();
         assert!(is_refused(reader.batch(write)));
         reader.roll_back();
         assert!(is_refused(reader.batch(write)));
+
         let rows = reader.query("SHOW default_transaction_read_only", &[]).unwrap();
         assert_eq!(rows[0].get::<String>(0).unwrap(), "off");
     }

@@ -1,6 +1,7 @@
-//! The check that a connection is one session of the database.
+//! Checks that a connection to PostgreSQL keeps a single database session, and is not behind a connection pooler in
+//! transaction mode.
 //!
-//! The server's lock and settings belong to a session. A pooler in transaction mode would hand them to other clients.
+//! The server's lock and settings belong to a session, and such a pooler would hand them to other clients.
 
 use server_base::postgres::{HANDSHAKE, Target};
 use tokio::time::timeout;
@@ -8,10 +9,10 @@ use tokio_postgres::{Client, Error, SimpleQueryMessage};
 
 use super::{Failure, Result};
 
-/// Number of comparisons. Other clients of a pooler can make a single one miss.
+/// The number of times that the check is repeated, because other clients of a pooler can make a single round miss it.
 const ROUNDS: usize = 3;
 
-/// Fails if `client` shares or changes its session. It changes nothing in the database.
+/// Fails if `client` shares or changes its session. The check changes nothing in the database.
 pub(super) async fn check(client: &Client, target: &Target) -> Result<()> {
     let other = target.connect().await?;
     match timeout(HANDSHAKE, keeps_session(client, &other)).await {
@@ -25,7 +26,10 @@ pub(super) async fn check(client: &Client, target: &Target) -> Result<()> {
     }
 }
 
-/// A pooler gives `other` the session that `client` has just used, or else gives `client` a new one next time.
+/// Returns whether `client` stays on one backend process while `other` has a transaction open.
+///
+/// A pooler would either give `other` the session that `client` has just used, or give `client` a different one for its
+/// next statement.
 async fn keeps_session(client: &Client, other: &Client) -> std::result::Result<bool, Error> {
     let own = process(client).await?;
     for _ in 0..ROUNDS {
@@ -39,7 +43,7 @@ async fn keeps_session(client: &Client, other: &Client) -> std::result::Result<b
     Ok(true)
 }
 
-/// Returns the number of the database's process that serves a client now.
+/// Returns the ID of the backend process that currently serves `client`.
 async fn process(client: &Client) -> std::result::Result<Option<String>, Error> {
     let messages = client.simple_query("SELECT pg_backend_pid()").await?;
     Ok(messages.iter().find_map(|message| match message {
