@@ -1,20 +1,21 @@
-//! Replaces files as a whole. A reader finds the old content or the new one, also after a crash or a power failure.
+//! Replaces files atomically. A reader finds either the old or the new content, even after a crash or a power failure.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
-/// Creates or replaces a file with one that only its owner may read.
+/// Creates or replaces a file atomically. Only its owner may read the new file.
 pub fn write(path: &Path, content: &[u8]) -> io::Result<()> {
     let draft = Draft::new(path)?;
     draft.file().write_all(content)?;
     draft.commit()
 }
 
-/// The next content of a file, under a temporary name. Dropping it leaves the file as it was.
+/// The future content of a file, written under a temporary name. Dropping an uncommitted draft leaves the target as it
+/// was.
 ///
-/// Only its owner may read it, until the caller gives its [`file`](Self::file) another owner or mode. On Windows it
-/// inherits the access control list of its folder.
+/// Only the owner may read the draft, unless the caller gives its [`file`](Self::file) another owner or mode. On
+/// Windows the draft inherits the access control list of its folder.
 #[derive(Debug)]
 pub struct Draft {
     file: File,
@@ -24,15 +25,17 @@ pub struct Draft {
 }
 
 impl Draft {
-    /// Begins a draft named `TARGET.hearsay-new`, for a file that has one writer at a time.
+    /// Creates a draft named `TARGET.hearsay-new`. The name is fixed, so the target must have only one writer at a
+    /// time.
     pub fn new(target: &Path) -> io::Result<Self> {
         Self::named(target.with_added_extension("hearsay-new"), target)
     }
 
-    /// Begins a draft with another name, on the file system of the target.
+    /// Creates a draft under the name `temporary`, which must be on the same file system as the target.
     pub fn named(temporary: PathBuf, target: &Path) -> io::Result<Self> {
-        // What an interrupted write has left may have other rights, or be a link.
+        // A file left by an interrupted write is not reused, because it may have other permissions or be a link.
         let _ = fs::remove_file(&temporary);
+
         let mut options = File::options();
         #[cfg(unix)]
         std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
@@ -45,7 +48,7 @@ impl Draft {
         &self.file
     }
 
-    /// Puts it in place of the target, durably.
+    /// Replaces the target with the draft, and syncs the change to disk.
     pub fn commit(mut self) -> io::Result<()> {
         move_into_place(&self.file, &self.temporary, &self.target)?;
         self.is_committed = true;
@@ -61,30 +64,33 @@ impl Drop for Draft {
     }
 }
 
-/// Puts a complete file in place of another, durably. After a failure it is under one of the two names.
+/// Replaces `target` with the fully written file `complete`, and syncs the change to disk. After a failure the new
+/// content is under one of the two names.
 pub fn rename(complete: &Path, target: &Path) -> io::Result<()> {
     // Windows syncs only a file that is open for writing.
     move_into_place(&File::options().read(true).write(cfg!(windows)).open(complete)?, complete, target)
 }
 
-/// Makes the names in a folder durable, where the system can do that.
+/// Syncs the entries of a folder to disk, if the system supports that.
 pub fn sync_folder(folder: &Path) -> io::Result<()> {
     // Windows cannot open a folder like a file.
     if cfg!(windows) {
         return Ok(());
     }
+
     match File::open(folder)?.sync_all() {
-        // Some network file systems sync no folders.
+        // Some network file systems cannot sync folders.
         Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Ok(()),
         synced => synced,
     }
 }
 
-/// Returns the folder of a file, also for a bare name.
+/// Returns the folder that contains a file, which is `.` for a bare file name.
 pub fn folder_of(path: &Path) -> &Path {
     path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
+/// Syncs `file`, renames it from `name` to `target`, and syncs the target's folder.
 fn move_into_place(file: &File, name: &Path, target: &Path) -> io::Result<()> {
     file.sync_all()?;
     fs::rename(name, target)?;
@@ -104,15 +110,18 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a");
         write(&path, b"old").unwrap();
+
         for (commits, expected) in [(false, "old"), (true, "new")] {
             let draft = Draft::new(&path).unwrap();
             draft.file().write_all(b"new").unwrap();
             assert_eq!(fs::read_to_string(&path).unwrap(), "old");
+
             if commits {
                 draft.commit().unwrap();
             } else {
                 drop(draft);
             }
+
             assert_eq!(fs::read_to_string(&path).unwrap(), expected);
             assert_eq!(names(folder.path()), ["a"]);
         }
@@ -123,10 +132,13 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (occupied, complete) = (folder.path().join("a"), folder.path().join("b"));
         fs::create_dir(&occupied).unwrap();
+
         assert!(write(&occupied, b"new").is_err());
         assert_eq!(names(folder.path()), ["a"]);
+
         fs::write(&complete, "new").unwrap();
         assert!(rename(&complete, &occupied).is_err());
+
         fs::remove_dir(&occupied).unwrap();
         rename(&complete, &occupied).unwrap();
         assert_eq!(fs::read_to_string(&occupied).unwrap(), "new");
@@ -141,10 +153,12 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let [path, other] = ["a", "other"].map(|name| folder.path().join(name));
         let mode = || fs::metadata(&path).unwrap().permissions().mode() & 0o777;
+
         fs::write(&other, "other").unwrap();
         symlink(&other, folder.path().join("a.hearsay-new")).unwrap();
         write(&path, b"secret").unwrap();
         assert_eq!((mode(), fs::read_to_string(&other).unwrap().as_str()), (0o600, "other"));
+
         let draft = Draft::new(&path).unwrap();
         draft.file().set_permissions(fs::Permissions::from_mode(0o644)).unwrap();
         draft.commit().unwrap();

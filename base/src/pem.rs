@@ -1,6 +1,7 @@
-//! Certificates and keys in the format PEM, however an editor saved them.
+//! Reads certificates and private keys in PEM format, whatever encoding and line endings an editor saved them with.
 //!
-//! An error says what is wrong. The caller adds the file and the remedy, which depend on the setting.
+//! An error says only what is wrong. The caller adds the file name and the remedy, because they depend on the setting
+//! that names the file.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -16,7 +17,7 @@ pub fn read_certificates(file: &Path) -> io::Result<Vec<CertificateDer<'static>>
     certificates(&fs::read(file)?)
 }
 
-/// Returns all certificates, in order. There is at least one.
+/// Returns all certificates in their order. It is an error if there is none.
 pub fn certificates(bytes: &[u8]) -> io::Result<Vec<CertificateDer<'static>>> {
     let all: Vec<_> =
         CertificateDer::pem_slice_iter(normalise(bytes).as_bytes()).collect::<Result<_, _>>().map_err(invalid)?;
@@ -31,18 +32,20 @@ pub fn key(bytes: &[u8]) -> io::Result<PrivateKeyDer<'static>> {
     })
 }
 
-/// Returns PEM that any parser reads.
+/// Converts PEM to UTF-8 with LF line endings and without byte order marks, so that any parser can read it.
 pub fn normalise(bytes: &[u8]) -> String {
     // Comments may have any encoding. A chain that `cat` has joined has a byte order mark for each of its files.
     text::decode_lossy(bytes).replace(text::MARK, "")
 }
 
-/// Returns the system's authorities, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`. It skips what it cannot read.
+/// Returns the system's trusted certificate authorities, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR` if either is
+/// set. Anything unreadable is skipped.
 pub fn system_authorities() -> Vec<CertificateDer<'static>> {
     let file = env::var_os("SSL_CERT_FILE").map(PathBuf::from);
     let folders = env::var_os("SSL_CERT_DIR").unwrap_or_default();
     let folders: Vec<_> = env::split_paths(&folders).filter(|folder| !folder.as_os_str().is_empty()).collect();
-    // The library knows these variables too, but would skip a certificate after a byte order mark.
+
+    // `rustls_native_certs` honours these variables too, but would skip a certificate that follows a byte order mark.
     if file.is_none() && folders.is_empty() {
         rustls_native_certs::load_native_certs().certs
     } else {
@@ -50,14 +53,17 @@ pub fn system_authorities() -> Vec<CertificateDer<'static>> {
     }
 }
 
+/// Returns the distinct readable certificates in `file` and in the files of `folders`.
 fn authorities_in(file: Option<PathBuf>, folders: &[PathBuf]) -> Vec<CertificateDer<'static>> {
     let entries = folders.iter().flat_map(fs::read_dir).flatten().flatten();
     let files = entries.map(|entry| entry.path()).filter(|path| path.is_file()).chain(file);
+
     let mut all = Vec::new();
     for bytes in files.flat_map(fs::read) {
         all.extend(CertificateDer::pem_reader_iter(normalise(&bytes).as_bytes()).flatten());
     }
-    // A folder of OpenSSL has each certificate under several names.
+
+    // An OpenSSL certificate folder has each certificate under several names.
     all.sort_unstable_by(|one, other| one.as_ref().cmp(other.as_ref()));
     all.dedup();
     all
@@ -75,6 +81,7 @@ mod tests {
         format!("-----BEGIN {label}-----\n{base64}\n-----END {label}-----\n")
     }
 
+    /// Returns the text as a Windows editor may save it: with a byte order mark and CRLF line endings.
     fn as_windows(text: &str) -> String {
         format!("\u{feff}{}", text.replace('\n', "\r\n"))
     }
@@ -83,6 +90,7 @@ mod tests {
     fn a_chain_and_its_key_are_the_same_however_they_were_saved() {
         let sections = [section("CERTIFICATE", "AQ=="), section("CERTIFICATE", "Ag=="), section("PRIVATE KEY", "Aw==")];
         let plain = sections.concat();
+
         for bytes in [
             plain.clone().into_bytes(),
             as_windows(&plain).into_bytes(),
@@ -110,6 +118,7 @@ mod tests {
         fs::write(folder.path().join("a"), section("CERTIFICATE", "?") + &section("CERTIFICATE", "Ag==")).unwrap();
         fs::write(folder.path().join("b"), as_windows(&section("CERTIFICATE", "Aw=="))).unwrap();
         fs::copy(&file, folder.path().join("c")).unwrap();
+
         let found = authorities_in(Some(file.path().into()), &[folder.path().join("missing"), folder.path().into()]);
         assert_eq!(found, [1, 2, 3].map(|byte| vec![byte].into()));
     }

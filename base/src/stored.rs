@@ -6,7 +6,8 @@ use std::path::Path;
 
 use crate::text;
 
-/// Returns whether a path is certainly absent. A dangling link, or a path that cannot be examined, is not.
+/// Returns whether a path certainly does not exist. A dangling link, or a path that cannot be examined, does not count
+/// as missing.
 pub fn is_missing(path: &Path) -> bool {
     fs::symlink_metadata(path).is_err_and(|error| error.kind() == ErrorKind::NotFound)
 }
@@ -16,16 +17,18 @@ pub fn read(path: &Path) -> io::Result<Option<String>> {
     if is_missing(path) { Ok(None) } else { fs::read_to_string(path).map(Some) }
 }
 
-/// Like [`read`], but also returns `None` for what an interrupted write leaves: an empty or zero-filled file.
+/// Like [`read`], but also returns `None` for an empty or zero-filled file, such as an interrupted write leaves behind.
 pub fn read_unless_blank(path: &Path) -> io::Result<Option<String>> {
     Ok(read(path)?.filter(|text| !is_blank(text)))
 }
 
-/// Like [`read_unless_blank`], for a file that a person may have saved again. See [`text::decode`].
+/// Like [`read_unless_blank`], but for a file that a person may have edited and saved in another encoding. See
+/// [`text::decode`].
 pub fn read_edited(path: &Path) -> io::Result<Option<String>> {
     if is_missing(path) {
         return Ok(None);
     }
+
     let bytes = fs::read(path)?;
     if str::from_utf8(&bytes).is_ok_and(is_blank) { Ok(None) } else { Ok(Some(text::decode(&bytes)?)) }
 }
@@ -44,10 +47,13 @@ mod tests {
         let path = folder.path().join("a");
         let read_both = || [read_unless_blank(&path), read_edited(&path)].map(Result::ok);
         assert_eq!(read_both(), [Some(None), Some(None)]);
+
         fs::write(&path, "\0\0").unwrap();
         assert_eq!(read_both(), [Some(None), Some(None)]);
+
         fs::write(&path, b"\xff\xfea\0").unwrap();
         assert_eq!(read_both(), [None, Some(Some("a".to_owned()))]);
+
         fs::write(&path, b"\xe4").unwrap();
         assert_eq!(read_both(), [None, None]);
     }

@@ -1,6 +1,6 @@
-//! Text from other machines, made safe for a terminal.
+//! Makes text from other machines safe to print on a terminal.
 
-/// Returns a text without control characters, which could change the terminal of the reader.
+/// Escapes the characters that could control the reader's terminal or reorder the displayed text.
 pub fn escape(text: &str) -> String {
     let escape = |c: char| if is_unsafe(c) { c.escape_default().collect() } else { c.to_string() };
     text.chars().map(escape).collect()

@@ -1,4 +1,4 @@
-//! Text that people write. It means the same however an editor saved it.
+//! Decodes text files that people write, so that their meaning does not depend on how an editor saved them.
 //!
 //! The encoding is UTF-8, or UTF-16 with a byte order mark. Lines end with LF, CRLF or CR.
 
@@ -17,17 +17,17 @@ pub const BAD_UTF_16: &str = "the file begins like UTF-16, but is not: save it a
 
 const UTF_8_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// Reason why bytes are no text. It never quotes them, since they may be secret.
+/// The reason why some bytes are not valid text. It never quotes the bytes, because they may be secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NotText {
-    /// The line, from 1.
+    /// The number of the line with the problem, counted from 1.
     pub line: usize,
     /// The problem and its remedy.
     pub reason: &'static str,
 }
 
-/// Reads and [decodes](decode) at most `max` bytes. More are an error.
+/// Reads and [decodes](decode) a source. It is an error if the source has more than `max` bytes.
 pub fn read(source: impl Read, max: u64) -> io::Result<String> {
     let mut bytes = Vec::new();
     if source.take(max.saturating_add(1)).read_to_end(&mut bytes)? as u64 > max {
@@ -43,6 +43,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
 
 /// Returns the text without its byte order mark.
 pub fn decode_keeping_line_ends(bytes: &[u8]) -> Result<String, NotText> {
+    // If the bytes are not valid UTF-8, `text` is their valid prefix, which gives the line number of the error.
     let (text, is_whole) = match utf_16_units(bytes) {
         Some(units) => {
             let text = String::from_utf16(&units).ok().filter(|_| bytes.len().is_multiple_of(2));
@@ -53,6 +54,7 @@ pub fn decode_keeping_line_ends(bytes: &[u8]) -> Result<String, NotText> {
             (valid.to_owned(), valid.len() == bytes.len())
         }
     };
+
     let after = |before: &str, reason| NotText { line: unify_line_ends(before).matches('\n').count() + 1, reason };
     match text.split_once('\0') {
         Some((before, _)) => Err(after(before, NUL)),
@@ -61,7 +63,7 @@ pub fn decode_keeping_line_ends(bytes: &[u8]) -> Result<String, NotText> {
     }
 }
 
-/// Like [`decode`], but refuses nothing: it replaces damaged UTF-16, and takes any other encoding for Latin-1.
+/// Like [`decode`], but never fails: it replaces damaged UTF-16, and reads anything else that is not UTF-8 as Latin-1.
 pub fn decode_lossy(bytes: &[u8]) -> String {
     let bytes = strip_utf_8_mark(bytes);
     let text = match utf_16_units(bytes) {
@@ -86,7 +88,8 @@ pub fn is_utf_16(bytes: &[u8]) -> bool {
     matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..])
 }
 
-/// Refuses a script that runs as it was saved, if the kernel could not read its first line.
+/// Checks the start of a script that is executed exactly as it was saved. Fails if a byte order mark or CRLF would keep
+/// the kernel from reading its first line.
 pub fn check_script(name: &str, start: &[u8]) -> Result<(), String> {
     if start.starts_with(UTF_8_MARK) || is_utf_16(start) {
         return Err(format!("{name} begins with a byte order mark: save it as UTF-8 without one"));
@@ -97,7 +100,8 @@ pub fn check_script(name: &str, start: &[u8]) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the code units of UTF-16, with its mark and without an odd last byte.
+/// Returns the UTF-16 code units, including the byte order mark and ignoring an odd last byte. Returns `None` if the
+/// bytes do not begin with such a mark.
 fn utf_16_units(bytes: &[u8]) -> Option<Vec<u16>> {
     is_utf_16(bytes).then(|| {
         let unit = if bytes[0] == 0xff { u16::from_le_bytes } else { u16::from_be_bytes };
@@ -105,8 +109,9 @@ fn utf_16_units(bytes: &[u8]) -> Option<Vec<u16>> {
     })
 }
 
+/// Converts CRLF or CR line endings to LF.
 fn unify_line_ends(text: &str) -> String {
-    // In a text that has line feeds, a lone CR is a character that somebody meant.
+    // In a text that has line feeds, a lone CR is intentional and not a line ending.
     if text.contains('\n') { text.replace("\r\n", "\n") } else { text.replace('\r', "\n") }
 }
 
@@ -136,10 +141,12 @@ mod tests {
     fn a_text_means_the_same_however_it_was_saved() {
         let windows = "\u{feff}ä\r\n😀\r\n";
         let utf_8 = ["ä\n😀\n", "ä\r\n😀\n", "ä\r😀\r", windows].map(|text| text.as_bytes().to_vec());
+
         for bytes in utf_8.into_iter().chain([utf_16(windows, u16::to_le_bytes), utf_16(windows, u16::to_be_bytes)]) {
             assert_eq!(decode(&bytes).unwrap(), "ä\n😀\n");
             assert_eq!(decode_lossy(&bytes), "ä\n😀\n");
         }
+
         assert_eq!(decode_keeping_line_ends(&utf_16(windows, u16::to_le_bytes)).unwrap(), "ä\r\n😀\r\n");
     }
 

@@ -1,4 +1,6 @@
-//! Time of a run of the exact chain at 10¹⁸ nodes, and time per node and round when every node is simulated.
+//! Benchmarks the round model of `gossip-sim`, which spreads a rumor in rounds without running the protocol. It
+//! measures one run of the exact Markov chain at 10¹⁸ nodes, and the time per node and round when every node is
+//! simulated.
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use gossip_sim::kernel::{Detail, HeavyTail, Options, Spec, Strategy, simulate_chain, simulate_nodes};
@@ -26,16 +28,18 @@ fn chain(criterion: &mut Criterion) {
     }
 }
 
-/// Measures one thread. The elements are nodes times rounds.
+/// Measures the simulation of every node, on one thread. The throughput counts nodes times rounds.
 fn nodes(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("kernel/nodes/1e6");
     group.sample_size(10);
+
     for (name, strategy) in STRATEGIES {
         for detail in [Detail::Fast, Detail::EveryCall] {
             let spec = Spec { strategy, nodes: 1_000_000, loss: 0.0, seed: 1 };
             let options = Options { threads: 1, detail };
             let run = || simulate_nodes(&spec, 0, &options, &mut |_, _| {}).expect("a sound spec");
             let rounds = run().curve.len() as u64 - 1;
+
             group.throughput(Throughput::Elements(spec.nodes * rounds));
             group.bench_function(format!("{name}/{detail:?}"), |bencher| bencher.iter(run));
         }

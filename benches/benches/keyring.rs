@@ -1,4 +1,5 @@
-//! Cost of sealed datagrams: compared with the same work without seals, and per byte.
+//! Benchmarks sealed (encrypted and authenticated) datagrams: a node's work with and without sealing, and the cost of
+//! sealing and opening per byte.
 
 use std::hint::black_box;
 use std::net::SocketAddr;
@@ -11,9 +12,11 @@ use gossip_core::{ClusterTag, Command, Input, Key, Keyring};
 
 const KEY: Key = Key::new(1, [7; 32]);
 
+/// Measures how long a node takes to answer a ping, with and without a keyring.
 fn node(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("keyring");
     let keyring = Keyring::new(&[KEY]).expect("one key");
+
     for (name, keyring) in [("plain", None), ("sealed", Some(&keyring))] {
         let mut node = settled_node(1_000);
         let now = node.poll_timeout().expect("a living node has timers");
@@ -21,6 +24,7 @@ fn node(criterion: &mut Criterion) {
         let sender = Sender { incarnation: 0, digest: node.digest() };
         let mut buffer = [0; 1400];
         let mut counter = 1_000_000;
+
         group.bench_function(BenchmarkId::new("ping in, ack out, 1,000 members", name), |bencher| {
             bencher.iter_batched_ref(
                 || {
@@ -38,9 +42,11 @@ fn node(criterion: &mut Criterion) {
             );
         });
     }
+
     group.finish();
 }
 
+/// Measures the derivation of a sender's key, and the sealing and opening of payloads of several lengths.
 fn seal(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("seal");
     let v6: SocketAddr = "[2001:db8::1]:7400".parse().expect("an address");
@@ -49,21 +55,25 @@ fn seal(criterion: &mut Criterion) {
             bencher.iter(|| SenderKey::new(&KEY, black_box(&from), 1));
         });
     }
+
     let key = SenderKey::new(&KEY, &address(1), 1);
     let seal = Seal::new(1, 1, 5);
     for len in [12, 64, 1_024] {
         let mut buffer = vec![0; SEALED_HEADER_LEN + len + TAG_LEN];
         let mut opened = buffer.clone();
         group.throughput(Throughput::Bytes(len as u64));
+
         group.bench_function(BenchmarkId::new("seal", len), |bencher| {
             bencher.iter(|| key.seal(black_box(&mut buffer), len, &seal, ClusterTag::default(), &address(0)));
         });
+
         buffer[SEALED_HEADER_LEN..].fill(0);
         key.seal(&mut buffer, len, &seal, ClusterTag::default(), &address(0)).expect("it fits");
         group.bench_function(BenchmarkId::new("open", len), |bencher| {
             bencher.iter(|| key.open(black_box(&buffer), &seal, &address(0), &mut opened).expect("unchanged"));
         });
     }
+
     group.finish();
 }
 

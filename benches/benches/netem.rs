@@ -1,4 +1,4 @@
-//! Cost of the fault models per datagram.
+//! Benchmarks how long the fault models of `netem` take to decide the fate of one datagram.
 
 use std::hint::black_box;
 use std::time::Duration;
@@ -14,6 +14,7 @@ fn judge(criterion: &mut Criterion) {
         for (id, impairment) in (0..).zip(impairments) {
             netem.impair(Duration::ZERO, id, impairment);
         }
+
         let mut peer = 0;
         group.bench_function(name, |bencher| {
             bencher.iter(|| {
@@ -22,6 +23,7 @@ fn judge(criterion: &mut Criterion) {
             });
         });
     };
+
     let loss = Loss { probability: Probability::new(0.1).expect("a probability"), direction: Direction::Out };
     let delay = Delay {
         mean: Span::from_millis(20),
@@ -29,6 +31,7 @@ fn judge(criterion: &mut Criterion) {
         distribution: Distribution::Normal,
         direction: Direction::Out,
     };
+
     run("judge without faults", vec![]);
     run("judge with loss", vec![Impairment::Loss(loss)]);
     run("judge with loss and normal delay", vec![Impairment::Loss(loss), Impairment::Delay(delay)]);

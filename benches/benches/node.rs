@@ -1,4 +1,5 @@
-//! Cost of one step of a node at several numbers of members. It must not grow with them.
+//! Benchmarks single steps of a `gossip-core` node at several cluster sizes. The cost of a step must not grow with the
+//! number of members.
 
 use benches::{SIZES, address, datagram, drain, settled_node, update};
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};

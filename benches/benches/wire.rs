@@ -1,4 +1,4 @@
-//! Encoding and decoding of datagrams.
+//! Benchmarks the encoding and decoding of `gossip-core`'s datagrams.
 
 use std::hint::black_box;
 use std::net::SocketAddr;
@@ -22,6 +22,7 @@ fn wire(criterion: &mut Criterion) {
     group.bench_function("decode a ping", |bencher| {
         bencher.iter(|| decode::<SocketAddr>(black_box(&ping), ClusterTag::default()).is_ok());
     });
+
     group.throughput(Throughput::Elements(count as u64));
     group.bench_function("decode a datagram full of updates, per update", |bencher| {
         bencher
@@ -30,11 +31,13 @@ fn wire(criterion: &mut Criterion) {
     group.bench_function("encode a datagram full of updates, per update", |bencher| {
         bencher.iter(|| datagram(SENDER, &call, updates()).1);
     });
+
     group.throughput(Throughput::Elements(rumor_count as u64));
     group.bench_function("decode a datagram full of rumors, per rumor", |bencher| {
         bencher
             .iter(|| decode::<SocketAddr>(black_box(&full_of_rumors), ClusterTag::default()).map(|d| d.items.count()));
     });
+
     group.finish();
 }
 

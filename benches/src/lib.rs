@@ -1,4 +1,4 @@
-//! Builds nodes with many members, and datagrams for them, for the benches.
+//! Helpers for the benchmarks: they build `gossip-core` nodes that know many members, and datagrams for those nodes.
 
 pub mod sim;
 pub mod watch;
@@ -11,23 +11,23 @@ use gossip_core::wire::{
 };
 use gossip_core::{Claim, ClusterTag, Config, Input, Instant, Key, MemberState, Node, Setup};
 
-/// Numbers of members at which the cost must be equal.
+/// The cluster sizes at which a node's steps are measured. A step must cost the same at each size.
 pub const SIZES: [u32; 4] = [16, 128, 1_000, 10_000];
 
-/// Returns the address of a member. 0 is the measured node.
+/// Returns the address of a member. Index 0 is the measured node.
 #[must_use]
 pub fn address(index: u32) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::from(0x0a00_0000 + index), 7400))
 }
 
-/// Makes an update about a member.
+/// Returns an update which says that a member is alive in this incarnation.
 #[must_use]
 pub fn update(index: u32, incarnation: u32) -> Item<'static, SocketAddr> {
     let claim = Claim { incarnation, state: MemberState::Alive };
     Item::Update(Update { addr: address(index), claim, accuser: None, metadata: None })
 }
 
-/// Makes a rumor of 64 bytes.
+/// Returns a rumor with a payload of 64 bytes.
 #[must_use]
 pub fn rumor(sequence: u64) -> Item<'static, SocketAddr> {
     Item::Rumor(Rumor {
@@ -40,8 +40,7 @@ pub fn rumor(sequence: u64) -> Item<'static, SocketAddr> {
     })
 }
 
-/// Makes a datagram from a member whose digest is in `sender`, with as many of the items as fit. Returns their
-/// number as well.
+/// Encodes a datagram with as many of the items as fit. Returns its bytes and the number of items in it.
 pub fn datagram(
     sender: Sender,
     message: &Message<'_, SocketAddr>,
@@ -49,6 +48,7 @@ pub fn datagram(
 ) -> (Vec<u8>, usize) {
     let mut buffer = vec![0; 1400];
     let mut encoder = Encoder::new(&mut buffer, ClusterTag::default(), sender, message).expect("any message fits");
+
     let mut count = 0;
     for item in items {
         if !encoder.push(&item) {
@@ -56,30 +56,36 @@ pub fn datagram(
         }
         count += 1;
     }
+
     let len = encoder.finish();
     buffer.truncate(len);
     (buffer, count)
 }
 
-/// Seals a datagram to the measured node, with this counter in the first life of `from`.
+/// Builds a sealed (encrypted) datagram to the measured node, as `from` would send it with this counter in session 1.
 #[must_use]
 pub fn sealed(key: &Key, from: SocketAddr, counter: u64, sender: Sender, message: &Message<'_, SocketAddr>) -> Vec<u8> {
     let mut buffer = vec![0; 1400];
     let body = &mut buffer[SEALED_HEADER_LEN..1400 - TAG_LEN];
     let len = Encoder::body(body, sender, message).expect("any message fits").finish();
+
     let seal = Seal::new(key.id(), 1, counter);
     let sender_key = SenderKey::new(key, &from, seal.session);
     let len = sender_key.seal(&mut buffer, len, &seal, ClusterTag::default(), &address(0)).expect("room was left");
+
     buffer.truncate(len);
     buffer
 }
 
-/// Makes a sender a member: it shows that it receives datagrams at its address.
+/// Makes `from` a member of the node's cluster. It sends a `Join`, and answers the node's challenge to prove that it
+/// receives datagrams at its address.
 pub fn introduce(node: &mut Node<SocketAddr>, now: Instant, from: SocketAddr) {
     let sender = Sender { incarnation: 0, digest: 0 };
+    // Delivers a message, and returns the sequence number of the challenge with which the node responds, if any.
     let mut say = |message: &Message<'_, SocketAddr>| {
         let (bytes, _) = datagram(sender, message, []);
         node.handle(now, Input::Datagram { from, bytes: &bytes }).expect("a valid datagram");
+
         let mut buffer = [0; 1400];
         let mut asked = None;
         while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
@@ -90,17 +96,19 @@ pub fn introduce(node: &mut Node<SocketAddr>, now: Instant, from: SocketAddr) {
         }
         asked
     };
+
     let seq = say(&Message::Join { seq: 0 }).expect("a stranger is asked");
     say(&Message::Ack { seq });
 }
 
-/// Makes a node that knows `size` members and has sent all updates about them.
+/// Creates a node that knows `size` members and has finished gossiping about them.
 #[must_use]
 pub fn settled_node(size: u32) -> Node<SocketAddr> {
     let start = Instant::from_millis(1);
     let mut node =
         Node::new(start, Config::lan(), &Setup { seed: 1, life: 1, ..Setup::new(address(0)) }).expect("a preset");
     introduce(&mut node, start, address(1));
+
     let mut index = 1;
     while index < size {
         let sender = Sender { incarnation: 0, digest: 0 };
@@ -109,15 +117,17 @@ pub fn settled_node(size: u32) -> Node<SocketAddr> {
         index += count as u32;
     }
     assert_eq!(node.live_members(), size);
+
     let mut now = start;
     let mut buffer = [0; 1400];
     let mut silent = 0;
-    // Runs until the node has no updates left. It sends each of `size` updates a dozen times, and a timer in
-    // between may do nothing.
+    // The node runs until it has no updates left, which shows as 50 timers in a row without a long datagram. One such
+    // timer is not enough: each of the `size` updates is sent a dozen times, and a timer in between may do nothing.
     while silent < 50 {
         now = node.poll_timeout().expect("a living node has timers").max(now);
         let _ = node.handle(now, Input::Timeout);
         silent += 1;
+
         while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
             if transmit.len > 60 {
                 silent = 0;
@@ -125,10 +135,11 @@ pub fn settled_node(size: u32) -> Node<SocketAddr> {
         }
         drain(&mut node, now);
     }
+
     node
 }
 
-/// Takes all output of a node and drops it.
+/// Takes and discards all datagrams and events of a node.
 pub fn drain(node: &mut Node<SocketAddr>, now: Instant) {
     let mut buffer = [0; 1400];
     while node.poll_transmit(now, &mut buffer).is_some() {}

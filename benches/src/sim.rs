@@ -1,4 +1,4 @@
-//! Measurements of the simulator: processor time, and a cluster whose applications send messages.
+//! Helpers for benchmarks of the simulator: a clock for processor time, and a cluster whose applications send messages.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,8 +13,8 @@ pub fn cpu_time() -> Duration {
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
-/// Starts the workload of the project's comparison of simulators: `size` nodes that know each other, each of which sends a
-/// message of 64 bytes to a random member every 100 ms. The first second has passed.
+/// Starts the workload on which the simulator is measured: `size` nodes that know each other, each of which sends a
+/// message of 64 bytes to a random member every 100 ms. The returned cluster has already run for one second.
 #[must_use]
 pub fn loaded(size: u32) -> Cluster<SocketAddr> {
     let config = Config { members_max: size as usize, ..Config::lan() };
@@ -22,6 +22,7 @@ pub fn loaded(size: u32) -> Cluster<SocketAddr> {
     let (min, max) = (Duration::from_micros(500), Duration::from_micros(1_500));
     cluster.set_network(Network::with_latency(Latency::Uniform { min, max }));
     cluster.set_traffic(Some(Traffic { every: Duration::from_millis(100), len: 64 }));
+
     cluster.run_for(Duration::from_secs(1));
     cluster
 }

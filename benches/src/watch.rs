@@ -1,4 +1,5 @@
-//! A simulated cluster that records deaths and deliveries for the tables.
+//! A simulated cluster that records when members are declared dead and when events are delivered. The program
+//! `cluster-figures` computes its tables from these records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -10,7 +11,7 @@ use gossip_sim::{Addresses as _, Cluster, Lifecycle, NodeId, Observer, StartOpti
 /// A cluster that records deaths and deliveries. The one-way latency is 1 ms by default.
 pub type Watched = Cluster<SocketAddr, Watch>;
 
-/// Makes `size` nodes that join through node 0, evenly over one second.
+/// Creates `size` nodes that will join through node 0, spread evenly over one second.
 #[must_use]
 pub fn joining(size: u32, seed: u64, config: &Config) -> Watched {
     let mut cluster = Watched::new(seed, Watch::default());
@@ -22,7 +23,7 @@ pub fn joining(size: u32, seed: u64, config: &Config) -> Watched {
     cluster
 }
 
-/// Makes a cluster in which all nodes know each other.
+/// Creates a cluster, and runs it until all nodes know each other.
 ///
 /// # Panics
 /// If that takes more than five minutes of virtual time.
@@ -34,16 +35,16 @@ pub fn converged(size: u32, seed: u64, config: &Config) -> Watched {
     cluster
 }
 
-/// A member was declared dead.
+/// One node's conclusion that a member is dead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Death {
     /// Time of the declaration.
     pub at: Duration,
-    /// The node that declared or believed it.
+    /// The node that declared the death, or learnt of it.
     pub by: NodeId,
-    /// The member.
+    /// The member that is considered dead.
     pub of: NodeId,
-    /// True if that member had crashed.
+    /// True if the member had really crashed.
     pub is_true: bool,
 }
 
@@ -52,11 +53,11 @@ pub struct Death {
 struct Deliveries {
     /// Number of deliveries to each node.
     times: BTreeMap<NodeId, u32>,
-    /// Time of the last first delivery.
+    /// The time at which the last node first received the event.
     last: Duration,
 }
 
-/// Records of deaths and deliveries.
+/// The observer that records a cluster's deaths and deliveries.
 #[derive(Debug, Clone, Default)]
 pub struct Watch {
     /// Deaths as each node declared or believed them, ordered by time.
@@ -72,7 +73,7 @@ impl Watch {
         self.deaths.iter().filter(|death| !death.is_true).count()
     }
 
-    /// Returns the deaths of one member, ordered by time.
+    /// Returns the deaths of one member that were declared after it had really crashed, ordered by time.
     pub fn deaths_of(&self, id: NodeId) -> impl Iterator<Item = Death> + '_ {
         self.deaths.iter().copied().filter(move |death| death.of == id && death.is_true)
     }

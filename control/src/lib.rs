@@ -1,7 +1,8 @@
-//! The control plane: jobs, the hosts that run them, and the engine that decides.
+//! The logic of Hearsay's control plane: jobs, the hosts that run them, and the engine that decides which task runs
+//! where and when.
 //!
-//! Nothing here does IO, reads a clock or draws random numbers. The server drives the [`engine`], keeps its rows in a
-//! database, and speaks with the agents by the messages of [`session`].
+//! Nothing in this crate does IO, reads a clock or draws random numbers. The server drives the [`engine`], stores the
+//! engine's rows in a database, and talks to the agents on the hosts with the messages of [`session`].
 
 pub mod engine;
 pub mod fleet;

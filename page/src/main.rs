@@ -1,7 +1,8 @@
 //! The command `gossip-page`: shows a running or finished experiment in a browser.
 //!
-//! [`follow`] reads the growing log, [`state`] folds its lines, [`beliefs`] keeps who believes what, and [`server`]
-//! answers the browser. The program talks to no node and no master, and does nothing between two requests.
+//! [`follow`] reads the experiment's growing log, [`state`] folds the log's lines into the current state, [`beliefs`]
+//! tracks what each node believes about the others, and [`server`] serves the browser. The program contacts neither the
+//! nodes nor the master that runs the experiment, and does no work between two requests.
 
 #![forbid(unsafe_code)]
 
@@ -38,7 +39,7 @@ struct Arguments {
     after: Option<String>,
 }
 
-/// The lowest priority, so that the nodes get the processor first.
+/// The lowest scheduling priority, so that the experiment's nodes get the processor first.
 const NICENESS: i32 = 19;
 
 #[tokio::main(flavor = "current_thread")]
@@ -52,19 +53,23 @@ async fn main() -> ExitCode {
     }
 }
 
+/// Serves the page until SIGINT or SIGTERM arrives. An error is a message for the user.
 async fn serve(Arguments { folder, port, after }: Arguments) -> Result<(), String> {
     if let Err(error) = folder.read_dir() {
         return Err(format!("{}: {error}. Give a result folder, or a folder of results.", folder.display()));
     }
-    // The page also works at its usual priority.
+
+    // A failure is ignored, because the page also works at the normal priority.
     let _ = rustix::process::setpriority_process(None, NICENESS);
     let listen = |kind| signal(kind).map_err(|error| format!("cannot listen for signals: {error}"));
     let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+
     let port = port.unwrap_or(0);
     let refused = |error| format!("cannot listen on 127.0.0.1:{port}: {error}. Choose another --port, or none.");
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(refused)?;
     let address = listener.local_addr().map_err(refused)?;
     writeln!(std::io::stdout(), "http://{address}/").map_err(|error| format!("cannot print the address: {error}"))?;
+
     let routes = server::router(Follower::new(folder, after));
     tokio::select! {
         ended = axum::serve(listener, routes) => ended.map_err(|error| error.to_string()),

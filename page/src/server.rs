@@ -1,4 +1,5 @@
-//! The routes: the page's three files, its state as JSON, and the report. All are read-only.
+//! The HTTP routes of `gossip-page`: the page's three static files, the experiment's state as JSON, and the
+//! experiment's report. All routes are read-only.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -12,10 +13,12 @@ use axum::{Json, Router};
 
 use crate::follow::Follower;
 
+/// The content security policy of every response except the report.
 const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
                            img-src data:; frame-ancestors 'none'";
 
-/// A result folder may come from anyone, so its report runs no script and loads nothing.
+/// The content security policy of the report. A result folder may come from anyone, so its report may neither run
+/// scripts nor load anything.
 const REPORT_POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'; sandbox";
 
 type Shared = Arc<Mutex<Follower>>;
@@ -33,19 +36,23 @@ pub(crate) fn router(follower: Follower) -> Router {
         .with_state(Arc::new(Mutex::new(follower)))
 }
 
-/// Refuses other host names, by which a foreign site could read the page (DNS rebinding). Any port is accepted, because
-/// a tunnel may change it.
+/// Refuses requests for any host name but 127.0.0.1 and localhost, and adds security headers to all other responses.
+///
+/// With another name, a foreign site could read the page (DNS rebinding). Any port is accepted, because a tunnel may
+/// change the port.
 async fn guard(request: Request, next: Next) -> Response {
     let host = request.headers().get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let name = host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |(name, _)| name);
     if name != "127.0.0.1" && !name.eq_ignore_ascii_case("localhost") {
         return (StatusCode::FORBIDDEN, "This page is served only as 127.0.0.1 or localhost.\n").into_response();
     }
+
     let mut response = next.run(request).await;
     let headers = response.headers_mut();
     headers.entry(CONTENT_SECURITY_POLICY).or_insert(HeaderValue::from_static(PAGE_POLICY));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+
     response
 }
 
@@ -53,6 +60,7 @@ fn lock(shared: &Shared) -> MutexGuard<'_, Follower> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Reads the new lines of the log, and responds with the resulting state.
 async fn state(State(shared): State<Shared>) -> Response {
     Json(lock(&shared).poll()).into_response()
 }

@@ -1,4 +1,7 @@
-//! The state of an experiment, as a fold over the lines of its log. It reads no clock and no file.
+//! Computes the state of an experiment as a fold over the lines of its log. This module reads no clock and no file.
+//!
+//! The lines come from the nodes and from the master, the program that conducts the experiment. An experiment consists
+//! of runs, each with a cluster size and a setting.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -10,19 +13,19 @@ use serde::Serialize;
 use crate::beliefs::{Cluster, Table, Truth};
 use crate::curve::{Curve, Curves};
 
-/// Number of the master's latest warnings that are kept.
+/// The number of the master's most recent warnings that are kept.
 const WARNINGS_MAX: usize = 5;
 
-/// Most nodes that are named beside a fault.
+/// The maximum number of node names that are shown beside a fault.
 const NAMED_MAX: usize = 8;
 
-/// The phase of the present run.
+/// The phase of the current run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Phase {
     /// Nodes start and join.
     Starting,
-    /// All see each other; news of joins ends, and idle traffic is measured.
+    /// All nodes see each other. The gossip about the joins dies down, and idle traffic is measured.
     Idle,
     /// Events spread.
     Events,
@@ -32,29 +35,33 @@ pub(crate) enum Phase {
     Between,
     /// All planned runs are complete.
     Finished,
-    /// The master broke the run off.
+    /// The master aborted the run.
     BrokenOff,
 }
 
-/// The state after the lines so far.
+/// The state of the experiment after the log lines applied so far.
 #[derive(Debug)]
 pub(crate) struct State {
     manifest: ExtendedManifest,
     planned: Vec<Run>,
-    /// The settings that run a Maelstrom program, which has no members.
+    /// The names of the settings whose nodes run a Maelstrom program, which has no notion of members.
     with_program: BTreeSet<String>,
-    /// False for another node program, until it records the state of a member.
+    /// Whether the nodes record the states of members. If they run a program other than Hearsay's own, this is false
+    /// until the first such record.
     reports_members: bool,
+    /// The indexes of the runs that have completed.
     complete: BTreeSet<u32>,
+    /// The index of the current run, or `None` before the master's first record.
     run: Option<u32>,
     phase: Phase,
-    /// Events of this run that the master has stopped waiting for.
+    /// The number of events in this run that the master has stopped waiting for.
     events: u32,
-    /// Latest time of this run, on the master's clock.
+    /// The latest time seen in this run, in nanoseconds on the master's clock.
     now: i64,
+    /// For each node, the nanoseconds to add to its timestamps to get the master's time.
     offsets: BTreeMap<String, i64>,
     cluster: Cluster,
-    /// Text and nodes of the faults in effect, by index.
+    /// The description and the affected nodes of each fault, by the fault's index.
     faults: BTreeMap<u32, (String, BTreeSet<String>)>,
     curves: Curves,
     warnings: VecDeque<String>,
@@ -67,17 +74,18 @@ pub(crate) struct View {
     pub question: String,
     pub backend: String,
     pub phase: Phase,
-    /// Size and setting of the present run.
+    /// The cluster size and the setting of the current run.
     pub run: Option<(u32, String)>,
-    /// Complete and planned runs.
+    /// The numbers of completed and of planned runs.
     pub runs: (usize, usize),
-    /// Complete and planned events of the present run.
+    /// The numbers of completed and of planned events in the current run.
     pub events: (u32, u32),
-    /// Number of nodes whose process runs.
+    /// The number of nodes whose process is running.
     pub running: usize,
     pub faults: Vec<Fault>,
+    /// The spread of the latest event.
     pub event: Option<Curve>,
-    /// False if the nodes do not tell what they know of members, so that `beliefs` means nothing.
+    /// False if the nodes do not report what they know about members, in which case `beliefs` is meaningless.
     pub has_membership: bool,
     pub beliefs: Table,
     pub warnings: VecDeque<String>,
@@ -87,8 +95,9 @@ pub(crate) struct View {
 #[derive(Debug, Serialize)]
 pub(crate) struct Fault {
     pub text: String,
-    /// Number of its nodes, and the names of the first.
+    /// The number of affected nodes.
     pub nodes: usize,
+    /// The names of the first few affected nodes.
     pub named: Vec<String>,
 }
 
@@ -115,46 +124,56 @@ impl State {
         }
     }
 
-    /// Takes the next line.
+    /// Updates the state with the next line of the log.
     pub(crate) fn apply(&mut self, Line { run, node, record: Record { at_ns, what, .. } }: Line) {
         let at = self.offsets.get(&node).copied().unwrap_or(0).saturating_add_unsigned(at_ns);
+
         if let RecordBody::Warning { text } = what {
             self.warnings.push_front(text);
             return self.warnings.truncate(WARNINGS_MAX);
         }
-        // A run that was broken off may be tried again.
+
+        // An aborted run may be retried under the same index.
         let is_retry = self.phase == Phase::BrokenOff && matches!(what, RecordBody::NodeAdded { .. });
         if node == MASTER && (self.run != Some(run) || is_retry) {
             (self.run, self.phase, self.events, self.now) = (Some(run), Phase::Starting, 0, at);
             self.faults.clear();
         }
-        // The picture of the last run stays, although its nodes stop afterwards.
+
+        // The page keeps showing the last run as it ended, although its nodes stop afterwards.
         if matches!(self.phase, Phase::Finished | Phase::BrokenOff) {
             return;
         }
+
         self.now = self.now.max(at);
         if node == MASTER { self.master_did(run, what, at) } else { self.node_did(&node, what, at) }
     }
 
+    /// Applies a record of the master.
     fn master_did(&mut self, run: u32, what: RecordBody, at: i64) {
         match what {
             RecordBody::NodeAdded { name, addr } => {
-                // Only nodes that crashed or left are replaced one by one.
+                // Only nodes that crashed or left are replaced individually. If any other node of an earlier run is
+                // replaced while a run starts, the whole cluster is new.
                 let earlier = self.cluster.nodes.get(&name).filter(|node| node.since != run);
                 if self.phase == Phase::Starting
                     && earlier.is_some_and(|it| !matches!(it.truth, Truth::Dead | Truth::Left))
                 {
                     self.cluster.restart(run);
                 }
+
                 self.cluster.add(name, addr, run, at);
             }
+
             RecordBody::ClockOffset { name, offset_ns, .. } => {
                 self.offsets.insert(name, offset_ns);
             }
+
             RecordBody::Converged { .. } => {
                 self.cluster.converged(at);
                 self.phase = Phase::Idle;
             }
+
             RecordBody::RunStarted { .. } => {
                 // A preloaded cluster has no record of convergence.
                 if self.phase == Phase::Starting {
@@ -162,22 +181,26 @@ impl State {
                 }
                 (self.phase, self.curves) = (Phase::Events, Curves::default());
             }
+
             RecordBody::EventCompleted { .. } => {
                 self.events = self.events.saturating_add(1);
                 if self.events >= self.manifest.manifest.plan.events.count {
                     self.phase = Phase::Settling;
                 }
             }
+
             RecordBody::FaultOrdered { fault, text, target } => {
                 if text.starts_with("sleep") {
                     self.set(&target, Truth::Asleep, Truth::runs);
                 } else if text.starts_with("leave") || text.starts_with("churn") {
                     self.set(&target, Truth::Left, |truth| truth != Truth::Dead);
                 }
+
                 let entry = self.faults.entry(fault).or_default();
                 entry.0 = text;
                 entry.1.insert(target);
             }
+
             RecordBody::NodeKilled { name } => self.set(&name, Truth::Dead, |_| true),
             RecordBody::RunEnded { complete: false } => self.phase = Phase::BrokenOff,
             RecordBody::RunEnded { complete: true } => {
@@ -189,10 +212,12 @@ impl State {
         }
     }
 
+    /// Applies a record of the node `name`.
     fn node_did(&mut self, name: &str, what: RecordBody, at: i64) {
         if let Some(node) = self.cluster.nodes.get_mut(name) {
             node.heard = node.heard.max(at);
         }
+
         match what {
             RecordBody::MemberChanged { member, state, .. } => {
                 self.reports_members = true;
@@ -210,10 +235,12 @@ impl State {
         }
     }
 
+    /// Notes that a fault has taken effect at a node (`active`), or has ended there.
     fn applied(&mut self, name: &str, fault: u32, active: bool) {
-        // The master does not order the loss and delay of applications.
+        // A fault that the master has not ordered is a loss or delay that an application has set.
         let unordered = || ("a loss or delay that the application set".to_owned(), BTreeSet::new());
         let (text, nodes) = self.faults.entry(fault).or_insert_with(unordered);
+
         if active {
             nodes.insert(name.to_owned());
         } else if nodes.remove(name) && text.starts_with("sleep") {
@@ -221,7 +248,7 @@ impl State {
         }
     }
 
-    /// Changes the truth about a node if its present one `allows` that.
+    /// Sets the true state of a node, if `allows` accepts its current true state.
     fn set(&mut self, name: &str, truth: Truth, allows: fn(Truth) -> bool) {
         if let Some(node) = self.cluster.nodes.get_mut(name).filter(|node| allows(node.truth)) {
             node.truth = truth;
@@ -237,6 +264,7 @@ impl State {
             nodes: nodes.len(),
             named: nodes.iter().take(NAMED_MAX).cloned().collect(),
         };
+
         View {
             name: manifest.name.clone(),
             question: manifest.plan.question.clone(),

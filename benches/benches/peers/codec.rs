@@ -1,4 +1,5 @@
-//! A binary codec for foca: 7 bytes of address, 2 of incarnation, 1 of state.
+//! A binary codec for foca, the SWIM library with which these benchmarks compare `gossip-core`. A member takes 6 bytes
+//! for its address, 2 for its incarnation and 1 for its state.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 
@@ -21,11 +22,13 @@ impl std::error::Error for CodecError {}
 pub(crate) struct Binary;
 
 impl Binary {
+    /// Writes an address and its port in 6 bytes.
     pub(crate) fn put(addr: SocketAddrV4, buf: &mut impl BufMut) {
         buf.put_slice(&addr.ip().octets());
         buf.put_u16(addr.port());
     }
 
+    /// Reads an address that `put` has written.
     fn get(buf: &mut impl Buf) -> Result<SocketAddrV4, CodecError> {
         if buf.remaining() < 6 {
             return Err(CodecError);
@@ -41,6 +44,7 @@ impl Codec<SocketAddrV4> for Binary {
         Self::put(header.src, &mut buf);
         buf.put_u16(header.src_incarnation);
         Self::put(header.dst, &mut buf);
+
         match header.message {
             FocaMessage::Ping(number) => buf.put_slice(&[1, number]),
             FocaMessage::Ack(number) => buf.put_slice(&[2, number]),
@@ -59,8 +63,10 @@ impl Codec<SocketAddrV4> for Binary {
         if buf.remaining() < 10 {
             return Err(CodecError);
         }
+
         let src_incarnation = buf.get_u16();
         let dst = Self::get(&mut buf)?;
+
         let message = match (buf.get_u8(), buf.get_u8()) {
             (1, number) => FocaMessage::Ping(number),
             (2, number) => FocaMessage::Ack(number),
@@ -74,6 +80,7 @@ impl Codec<SocketAddrV4> for Binary {
         if buf.remaining_mut() < 9 {
             return Err(CodecError);
         }
+
         Self::put(*member.id(), &mut buf);
         buf.put_u16(member.incarnation());
         buf.put_u8(match member.state() {
@@ -89,6 +96,7 @@ impl Codec<SocketAddrV4> for Binary {
         if buf.remaining() < 3 {
             return Err(CodecError);
         }
+
         let incarnation = buf.get_u16();
         let state = match buf.get_u8() {
             0 => State::Alive,

@@ -1,7 +1,8 @@
-//! Compares gossip-core with foca 2.0 at the same work in one run. Quote the ratios, not the times.
+//! Compares gossip-core ("ours") with the SWIM library foca 2.0 ("theirs"), by giving both the same work in one run.
+//! Quote the ratios, not the times.
 //!
-//! foca gets a binary codec written for this purpose (7 bytes of address, 2 of incarnation, 1 of state), so that
-//! the protocols are compared and not the codecs.
+//! foca gets a binary codec written for this purpose (6 bytes of address, 2 of incarnation, 1 of state), so that the
+//! protocols are compared and not the codecs.
 
 mod codec;
 mod timers;
@@ -23,9 +24,10 @@ use gossip_core::{Input, Instant, Node};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use timers::timed;
 
-/// Datagrams that are prepared at a time.
+/// The number of datagrams that are prepared at a time, outside the measured time.
 const BATCH: u16 = 256;
 
+/// A foca node.
 type Peer = Foca<SocketAddrV4, Binary, Xoshiro256PlusPlus, NoCustomBroadcast>;
 
 fn peers(criterion: &mut Criterion) {
@@ -46,6 +48,7 @@ fn peers(criterion: &mut Criterion) {
                 ours.poll_transmit(now, &mut buffer)
             });
         });
+
         let ping = foca_datagram(FocaMessage::Ping(9), &[]);
         group.bench_function(BenchmarkId::new("ping in, ack out: foca", size), |bencher| {
             bencher.iter(|| theirs.handle_data(black_box(&ping), Sink).is_ok());
@@ -58,6 +61,7 @@ fn peers(criterion: &mut Criterion) {
         group.bench_function(BenchmarkId::new("known updates: gossip-core", size), |bencher| {
             bencher.iter(|| ours.handle(now, Input::Datagram { from: address(1), bytes: black_box(&known) }).is_ok());
         });
+
         let known = foca_datagram(FocaMessage::Gossip, &alive(chosen.iter().copied(), 0));
         group.bench_function(BenchmarkId::new("known updates: foca", size), |bencher| {
             bencher.iter(|| theirs.handle_data(black_box(&known), Sink).is_ok());
@@ -73,10 +77,12 @@ fn peers(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// Returns the time for so many datagrams, each with a higher incarnation of the chosen members.
+/// Returns the time that the node takes to process `rounds` datagrams, each of which raises the incarnations of the
+/// chosen members.
 fn our_fresh_updates(node: &mut Node<SocketAddr>, now: Instant, chosen: &[u32], rounds: u64) -> Duration {
     let sender = Sender { incarnation: 0, digest: node.digest() };
     let incarnation = |node: &Node<SocketAddr>| node.member(&address(chosen[0])).expect("a member").incarnation;
+
     let mut took = Duration::ZERO;
     for first in (0..rounds).step_by(BATCH.into()) {
         let (known, count) = (incarnation(node), (rounds - first).min(BATCH.into()) as u32);
@@ -85,6 +91,7 @@ fn our_fresh_updates(node: &mut Node<SocketAddr>, now: Instant, chosen: &[u32], 
             datagram(sender, &Message::Gossip { answer: false }, updates).0
         };
         let datagrams: Vec<_> = (1..=count).map(fresh).collect();
+
         took += timed(|| {
             for bytes in &datagrams {
                 let _ = node.handle(now, Input::Datagram { from: address(1), bytes });
@@ -93,33 +100,41 @@ fn our_fresh_updates(node: &mut Node<SocketAddr>, now: Instant, chosen: &[u32], 
         });
         assert_eq!(incarnation(node), known + count, "the updates were fresh");
     }
+
     took
 }
 
-/// The same for foca. Its incarnations have 16 bits, so it is replaced before they run out.
+/// Does the same as `our_fresh_updates` for foca. foca's incarnations have 16 bits, so the node is replaced before they
+/// overflow.
 fn their_fresh_updates(size: u32, chosen: &[u32], rounds: u64) -> Duration {
     let incarnation =
         |foca: &Peer| foca.iter_members().find(|it| *it.id() == v4(chosen[0])).expect("a member").incarnation();
+
     let (mut foca, mut took) = (settled_foca(size, Sink), Duration::ZERO);
     for first in (0..rounds).step_by(BATCH.into()) {
         if incarnation(&foca) > u16::MAX - BATCH {
             foca = settled_foca(size, Sink);
         }
+
         let (known, count) = (incarnation(&foca), (rounds - first).min(BATCH.into()) as u16);
         let fresh = |step| foca_datagram(FocaMessage::Gossip, &alive(chosen.iter().copied(), known + step));
         let datagrams: Vec<_> = (1..=count).map(fresh).collect();
+
         took += timed(|| datagrams.iter().for_each(|bytes| _ = black_box(foca.handle_data(bytes, Sink))));
         assert_eq!(incarnation(&foca), known + count, "the updates were fresh");
     }
+
     took
 }
 
-/// Returns members from the whole table, so that a search through it takes the average time.
+/// Chooses the members that the updates are about. They are spread over the whole table, so that a search through the
+/// table takes the average time.
 fn members_of_updates(size: u32) -> Vec<u32> {
     let count = 126.min(size - 2);
     (0..count).map(|i| 2 + i * (size - 2) / count).collect()
 }
 
+/// Returns the address of a member as the type that the foca nodes use.
 fn v4(index: u32) -> SocketAddrV4 {
     match address(index) {
         SocketAddr::V4(addr) => addr,
@@ -131,6 +146,7 @@ fn alive(members: impl IntoIterator<Item = u32>, incarnation: u16) -> Vec<Member
     members.into_iter().map(|index| Member::new(v4(index), incarnation, State::Alive)).collect()
 }
 
+/// Creates a foca node in a cluster of `size` members, all of which it knows.
 fn settled_foca(size: u32, runtime: impl Runtime<SocketAddrV4>) -> Peer {
     let config = foca::Config::new_lan(NonZeroU32::new(size).expect("a size above 0"));
     let rng = rand::SeedableRng::seed_from_u64(1);
@@ -140,8 +156,8 @@ fn settled_foca(size: u32, runtime: impl Runtime<SocketAddrV4>) -> Peer {
     foca
 }
 
-/// Makes a datagram from member 1 to member 0 in the format of foca's own encoder: header, number of updates,
-/// updates.
+/// Builds a datagram from member 1 to member 0 in the format of foca's own encoder: the header, the number of updates,
+/// and the updates.
 fn foca_datagram(message: FocaMessage<SocketAddrV4>, updates: &[Member<SocketAddrV4>]) -> Vec<u8> {
     foca_datagram_from(v4(1), message, updates)
 }
@@ -154,12 +170,14 @@ fn foca_datagram_from(
     let mut bytes = Vec::with_capacity(1400);
     let header = Header { src, src_incarnation: 0, dst: v4(0), message };
     Binary.encode_header(&header, &mut bytes).expect("memory takes it");
+
     if !updates.is_empty() {
         bytes.put_u16(updates.len() as u16);
         for member in updates {
             Binary.encode_member(member, &mut bytes).expect("memory takes it");
         }
     }
+
     assert!(bytes.len() <= 1400, "{} bytes", bytes.len());
     bytes
 }
@@ -184,10 +202,12 @@ impl Runtime<SocketAddrV4> for Sink {
 criterion_group!(benches, peers);
 
 fn main() {
-    // `cargo test` only checks that the program runs, and a filter names one of the other benches.
+    // The table is skipped under `cargo test`, which only checks that the program runs, and with a filter, which
+    // selects one of the Criterion benchmarks.
     if std::env::args().skip(1).all(|argument| argument == "--bench") {
         timers::table();
     }
+
     benches();
     Criterion::default().configure_from_args().final_summary();
 }

@@ -1,5 +1,5 @@
-//! Compares the work at due timers: a probe with and without an answer, a gossip round, and many joins at once.
-//! Prints one table of medians.
+//! Compares the work that gossip-core and foca do when a timer is due: a probe with and without an answer, and a gossip
+//! round. It also compares many joins at once, and prints one table of medians.
 //!
 //! The clock is read directly before and after the measured work, so that resetting the node does not count. The
 //! row "clock" shows what these readings add to each figure.
@@ -15,16 +15,20 @@ use gossip_core::{ClusterTag, Config, Event, Input, Instant, Node, Setup};
 
 use crate::{Peer, alive, foca_datagram_from, settled_foca, v4};
 
-/// Repetitions of each measurement. foca has fewer, because it takes long to reset.
+/// The number of repetitions of each measurement of gossip-core.
 const ROUNDS: usize = 4_000;
+/// The number of repetitions for foca, which is lower because foca takes long to reset.
 const FOCA_ROUNDS: usize = 400;
 
+/// Runs all measurements, and prints them as a Markdown table.
 pub(crate) fn table() {
     println!("median ns; encoding apart for gossip-core, within for foca\n");
     println!("| N | | gossip-core | its encoding | foca | ratio |");
     println!("|---:|---|---:|---:|---:|---:|");
+
     let clock = median((0..ROUNDS).map(|_| timed(|| ())).collect());
     println!("| | clock | {clock} | {clock} | {clock} | |");
+
     // Fewer members cannot fill a datagram with updates.
     for size in SIZES.into_iter().filter(|&size| size >= 128) {
         let (mut ours, mut theirs) = (Ours::new(size), Theirs::new(size));
@@ -34,6 +38,7 @@ pub(crate) fn table() {
             ("failed probe: period ends, suspicion raised", Ours::failed_probe, Theirs::failed_probe),
             ("gossip round to 3, backlog full", Ours::gossip_round, Theirs::gossip_round),
         ];
+
         for (name, of_ours, of_theirs) in rows {
             let (work, encoding): (Vec<_>, Vec<_>) = (0..ROUNDS).map(|_| of_ours(&mut ours)).unzip();
             let foca = median((0..FOCA_ROUNDS).map(|_| of_theirs(&mut theirs)).collect());
@@ -42,6 +47,7 @@ pub(crate) fn table() {
             println!("| {size} | {name} | {work} | {encoding} | {foca} | {ratio:.1} |");
         }
     }
+
     let joins = join_datagrams();
     let ours = median((0..20).map(|_| join_storm(&joins)).collect());
     let foca = median((0..5).map(|_| foca_join_storm()).collect());
@@ -54,14 +60,19 @@ pub(crate) fn timed(work: impl FnOnce()) -> Duration {
     start.elapsed()
 }
 
+/// Returns the median in nanoseconds.
 fn median(mut times: Vec<Duration>) -> u128 {
     times.sort_unstable();
     times[times.len() / 2].as_nanos()
 }
 
+/// A gossip-core node under measurement.
+///
+/// Each scenario returns two times: that of handling the timer, and that of encoding the resulting datagrams.
 struct Ours {
     node: Node<SocketAddr>,
     now: Instant,
+    /// The latest incarnation that the node has been told of each member.
     incarnations: Vec<u32>,
     buffer: [u8; 1400],
 }
@@ -72,10 +83,12 @@ impl Ours {
         let now = node.poll_timeout().expect("a living node has timers");
         drain(&mut node, now);
         let mut ours = Self { node, now, incarnations: vec![0; size as usize], buffer: [0; 1400] };
-        // Earlier pings had no answer. This repeats probes until the node's health score is 0 again.
+
+        // The pings of the set-up went unanswered. Answered probes bring the node's health score back to 0.
         while ours.node.health_score() > 0 {
             ours.answered_probe();
         }
+
         ours
     }
 
@@ -83,14 +96,15 @@ impl Ours {
         Sender { incarnation: 0, digest: self.node.digest() }
     }
 
-    /// Serves the next timer.
+    /// Advances to the next timer, and returns the time that the node takes to handle it.
     fn tick(&mut self) -> Duration {
         self.now = self.node.poll_timeout().expect("a living node has timers").max(self.now);
         let Self { node, now, .. } = self;
         timed(|| _ = black_box(node.handle(*now, Input::Timeout)))
     }
 
-    /// Takes the datagrams to be sent and returns the time for all. With `acknowledge`, answers a ping among them.
+    /// Takes all outgoing datagrams, and returns the total time of their encoding. With `acknowledge`, it answers the
+    /// pings among them.
     fn pull(&mut self, acknowledge: bool) -> Duration {
         let mut took = Duration::ZERO;
         loop {
@@ -99,11 +113,13 @@ impl Ours {
             let span = timed(|| transmit = node.poll_transmit(*now, buffer));
             let Some(transmit) = transmit else { break };
             took += span;
+
             let sent = decode::<SocketAddr>(&self.buffer[..transmit.len], ClusterTag::default()).expect("our own");
             if let (Message::Ping { seq }, true) = (sent.message, acknowledge) {
                 self.receive(transmit.to, &Message::Ack { seq });
             }
         }
+
         while self.node.poll_event().is_some() {}
         took
     }
@@ -115,18 +131,20 @@ impl Ours {
         self.node.handle(self.now, Input::Datagram { from, bytes: &bytes[..len] }).expect("valid");
     }
 
-    /// Gives the node an update about every member in `members`.
+    /// Gives the node an update with a higher incarnation for every member in `members`.
     fn hear(&mut self, members: impl Iterator<Item = u32>) {
         let members: Vec<u32> = members.collect();
         for index in &members {
             self.incarnations[*index as usize] += 1;
         }
+
         let updates = members.iter().map(|&index| update(index, self.incarnations[index as usize]));
         let bytes = datagram(self.sender(), &Message::Gossip { answer: false }, updates).0;
         self.node.handle(self.now, Input::Datagram { from: address(1), bytes: &bytes }).expect("valid");
         drain(&mut self.node, self.now);
     }
 
+    /// Measures the start of a probe that is then answered.
     fn answered_probe(&mut self) -> (Duration, Duration) {
         loop {
             let before = self.node.counters().probes;
@@ -138,6 +156,7 @@ impl Ours {
         }
     }
 
+    /// Measures the timer at which the node asks other members to probe a silent target.
     fn helpers_asked(&mut self) -> (Duration, Duration) {
         loop {
             let before = self.node.counters().probes_indirect;
@@ -145,18 +164,19 @@ impl Ours {
             let asked = self.node.counters().probes_indirect > before;
             let encoding = self.pull(asked);
             if asked {
-                // The last probe fails. A refutation then ends the suspicion.
+                // The probe is left to fail. A refutation then ends the suspicion.
                 self.end_of_probe();
                 return (took, encoding);
             }
         }
     }
 
+    /// Measures the end of a protocol period whose probe went unanswered.
     fn failed_probe(&mut self) -> (Duration, Duration) {
         self.end_of_probe()
     }
 
-    /// Lets a period end without an answer, and then removes the suspicion again.
+    /// Lets a protocol period end without an answer, and then refutes the resulting suspicion.
     fn end_of_probe(&mut self) -> (Duration, Duration) {
         loop {
             let before = self.node.counters().suspicions;
@@ -167,29 +187,35 @@ impl Ours {
                 self.pull(false);
                 continue;
             }
+
             let suspect = core::iter::from_fn(|| self.node.poll_event()).find_map(|event| match event {
                 Event::MemberChanged { addr, .. } => Some(addr),
                 _ => None,
             });
             let encoding = self.pull(true);
+
             let SocketAddr::V4(suspect) = suspect.expect("it was told of") else {
                 unreachable!("all are of version 4")
             };
             self.hear(core::iter::once(suspect.ip().to_bits() - v4(0).ip().to_bits()));
-            // Repeats until all updates are sent and the health score is 0.
+
+            // Further probes let the node send all its updates, and bring its health score back to 0.
             for _ in 0..8 {
                 self.answered_probe();
             }
+
             return (took, encoding);
         }
     }
 
+    /// Measures a gossip round with a full backlog of updates.
     fn gossip_round(&mut self) -> (Duration, Duration) {
         let size = self.incarnations.len() as u32;
-        // Fills three datagrams.
+        // These updates fill three datagrams.
         for first in [2, 128, 254].into_iter().filter(|&first| first < size) {
             self.hear(first..size.min(first + 126));
         }
+
         loop {
             let before = self.node.counters().probes + self.node.counters().probes_retried;
             let took = self.tick();
@@ -197,6 +223,7 @@ impl Ours {
                 self.pull(true);
                 continue;
             }
+
             let encoding = self.pull(true);
             if !encoding.is_zero() {
                 return (took, encoding);
@@ -205,9 +232,10 @@ impl Ours {
     }
 }
 
-/// Collects the output of foca.
+/// The runtime of a foca node, which collects the datagrams and timers that the node produces.
 #[derive(Default)]
 struct Host {
+    /// The receiver and the header (the first 16 bytes) of each datagram.
     sent: Vec<(SocketAddrV4, [u8; 16])>,
     timers: Vec<Timer<SocketAddrV4>>,
 }
@@ -226,6 +254,7 @@ impl Runtime<SocketAddrV4> for &mut Host {
     }
 }
 
+/// A foca node under measurement, with the same scenarios as `Ours`.
 struct Theirs {
     foca: Peer,
     host: Host,
@@ -248,27 +277,33 @@ impl Theirs {
         self.serve(timer)
     }
 
+    /// Fires the timer at which foca asks other members to probe the target.
     fn call_for_help(&mut self) -> Duration {
         let timer = self.take(|timer| matches!(timer, Timer::SendIndirectProbe { .. }));
         self.serve(timer)
     }
 
+    /// Removes and returns the first pending timer that `wanted` accepts.
     fn take(&mut self, wanted: impl Fn(&Timer<SocketAddrV4>) -> bool) -> Timer<SocketAddrV4> {
         let found = self.host.timers.iter().position(wanted).expect("foca asked for this timer");
         self.host.timers.swap_remove(found)
     }
 
+    /// Fires a timer, and returns the time that foca takes to handle it.
     fn serve(&mut self, timer: Timer<SocketAddrV4>) -> Duration {
         let Self { foca, host, .. } = self;
         timed(|| foca.handle_timer(timer, host).expect("a timer that it asked for"))
     }
 
+    /// Acknowledges the ping of the current protocol period.
     fn answer(&mut self) {
         let (to, start) = *self.host.sent.first().expect("a ping");
+        // The last byte of the header is the number of the probe.
         let ack = foca_datagram_from(to, FocaMessage::Ack(start[15]), &[]);
         self.foca.handle_data(&ack, &mut self.host).expect("valid");
     }
 
+    /// Gives the node an update with a higher incarnation for every member in `members`.
     fn hear(&mut self, members: impl Iterator<Item = u32>) {
         let updates: Vec<_> = members
             .flat_map(|index| {
@@ -277,6 +312,7 @@ impl Theirs {
                 alive([index], *incarnation)
             })
             .collect();
+
         let bytes = foca_datagram_from(v4(1), FocaMessage::Gossip, &updates);
         self.foca.handle_data(&bytes, &mut self.host).expect("valid");
     }
@@ -298,6 +334,8 @@ impl Theirs {
         let (to, _) = *self.host.sent.first().expect("a ping");
         self.call_for_help();
         let took = self.next_period();
+
+        // The suspicion's timer is dropped and the suspicion refuted, so that it does not affect the next repetition.
         self.host.timers.retain(|timer| !matches!(timer, Timer::ChangeSuspectToDown { .. }));
         self.hear(core::iter::once(to.ip().to_bits() - v4(0).ip().to_bits()));
         took
@@ -308,16 +346,19 @@ impl Theirs {
         for first in [2, 128, 254].into_iter().filter(|&first| first < size) {
             self.hear(first..size.min(first + 126));
         }
+
         let Self { foca, host, .. } = self;
+        // The first datagram is the ping of the current period, which `answer` still needs.
         let kept = host.sent.first().copied();
         let took = timed(|| foca.gossip(&mut *host).expect("connected"));
+
         host.sent.clear();
         host.sent.extend(kept);
         took
     }
 }
 
-/// Makes datagrams with updates about 10,000 members.
+/// Builds datagrams with updates about all other members of a cluster of 10,000.
 fn join_datagrams() -> Vec<Vec<u8>> {
     let mut datagrams = Vec::new();
     let mut index = 1;
@@ -327,19 +368,23 @@ fn join_datagrams() -> Vec<Vec<u8>> {
         datagrams.push(bytes);
         index += count as u32;
     }
+
     datagrams
 }
 
+/// Returns the time that a new gossip-core node takes to learn all members from `datagrams`.
 fn join_storm(datagrams: &[Vec<u8>]) -> Duration {
     let start = Instant::from_millis(1);
     let mut node = Node::new(start, Config::lan(), &Setup { seed: 1, ..Setup::new(address(0)) }).expect("a preset");
     introduce(&mut node, start, address(1));
+
     let took = timed(|| {
         for bytes in datagrams {
             node.handle(start, Input::Datagram { from: address(1), bytes }).expect("valid");
             while node.poll_event().is_some() {}
         }
     });
+
     assert_eq!(node.live_members(), 10_000);
     took
 }
@@ -351,5 +396,6 @@ fn foca_join_storm() -> Duration {
         .step_by(126)
         .map(|first| foca_datagram_from(v4(1), FocaMessage::Gossip, &alive(first..10_000.min(first + 126), 0)))
         .collect();
+
     timed(|| datagrams.iter().for_each(|bytes| foca.handle_data(bytes, &mut host).expect("valid")))
 }

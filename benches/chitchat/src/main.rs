@@ -1,6 +1,8 @@
-//! Compares the state of gossip-node with chitchat's, one after the other, over UDP on loopback.
+//! Compares the replicated key-value state of gossip-node with that of the library chitchat. The two clusters run one
+//! after the other, over UDP on loopback.
 //!
-//! Usage: `beside-chitchat [MEMBERS]`. It fails unless time and idle traffic are at most a tenth of chitchat's.
+//! Usage: `beside-chitchat [MEMBERS]`. The program fails unless gossip-node's median time to spread a change and its
+//! idle traffic are both at most a tenth of chitchat's.
 
 mod ours;
 mod theirs;
@@ -11,8 +13,11 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use tokio::time::{Instant, sleep, timeout};
 
+/// The number of keys that each member owns.
 const KEYS: usize = 100;
+/// The number of changes whose spread is timed.
 const CHANGES: usize = 21;
+/// The period over which idle traffic is measured.
 const IDLE: Duration = Duration::from_secs(20);
 const TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -21,8 +26,9 @@ trait Member: Sized {
     /// Starts a member with [`keys`]. All but the first join through the first.
     async fn start(index: usize) -> anyhow::Result<Self>;
     async fn set(&self, key: &str, value: &str) -> anyhow::Result<()>;
+    /// Returns whether this member sees `value` under `key` in the state of the member `owner`.
     async fn has(&self, owner: usize, key: &str, value: &str) -> anyhow::Result<bool>;
-    /// Returns the number of keys of all members that it holds.
+    /// Returns the number of keys that this member holds, over all owners.
     async fn count(&self) -> anyhow::Result<usize>;
     async fn bytes_sent(&self) -> anyhow::Result<u64>;
     async fn stop(self) -> anyhow::Result<()>;
@@ -32,18 +38,23 @@ fn address(index: usize) -> SocketAddr {
     ([127, 29, (index / 250) as u8, 1 + (index % 250) as u8], 7400).into()
 }
 
+/// Returns the keys and values with which a member starts.
 fn keys(owner: usize) -> impl Iterator<Item = (String, String)> {
     (0..KEYS).map(move |key| (format!("service/{key:03}"), format!("{}/shard/{key}", address(owner))))
 }
 
+/// The results for one library.
 struct Figures {
+    /// The median time until a change has reached all members.
     median: Duration,
     slowest: Duration,
+    /// The bytes that an idle member sends per second.
     idle_bytes: f64,
+    /// The time until a member that joins late has all keys.
     catch_up: Duration,
 }
 
-/// Returns the time until a condition has held at each member.
+/// Polls each member in turn until `done` holds for it, and returns the total time.
 async fn until<M>(
     members: &[M],
     pause: Duration,
@@ -73,6 +84,7 @@ async fn measure<M: Member>(size: usize) -> anyhow::Result<Figures> {
         members.push(M::start(index).await?);
     }
     until(&members, slowly, async |member| Ok(member.count().await? == size * KEYS)).await?;
+
     sleep(Duration::from_secs(10)).await;
     let before = bytes_sent(&members).await?;
     sleep(IDLE).await;
@@ -80,8 +92,9 @@ async fn measure<M: Member>(size: usize) -> anyhow::Result<Figures> {
 
     let mut times = Vec::new();
     for change in 0..CHANGES {
-        // Not a multiple of a round, so that changes meet all its phases.
+        // The pause is not a multiple of the gossip interval, so that the changes fall in all phases of a round.
         sleep(Duration::from_millis(370)).await;
+
         let (owner, value, start) = (change * 37 % size, format!("change {change}"), Instant::now());
         members[owner].set("service/007", &value).await?;
         until(&members, Duration::from_millis(1), async |member| member.has(owner, "service/007", &value).await)
@@ -92,6 +105,7 @@ async fn measure<M: Member>(size: usize) -> anyhow::Result<Figures> {
 
     members.push(M::start(size).await?);
     let catch_up = until(&members[size..], slowly, async |late| Ok(late.count().await? == (size + 1) * KEYS)).await?;
+
     for member in members {
         member.stop().await?;
     }
@@ -102,17 +116,21 @@ async fn measure<M: Member>(size: usize) -> anyhow::Result<Figures> {
 async fn main() -> anyhow::Result<()> {
     let size = std::env::args().nth(1).map_or(Ok(100), |text| text.parse()).context("MEMBERS is a number")?;
     ensure!((2..=1000).contains(&size), "MEMBERS is 2 to 1000");
+
     let (ours, theirs) = (measure::<ours::Ours>(size).await?, measure::<theirs::Theirs>(size).await?);
+
     println!("| {size} members with {KEYS} keys each | gossip-node | chitchat | ratio |\n|---|---:|---:|---:|");
     let row = |name: &str, read: fn(&Figures) -> f64| {
         let (ours, theirs) = (read(&ours), read(&theirs));
         println!("| {name} | {ours:.1} | {theirs:.1} | {:.1} |", theirs / ours);
         theirs / ours
     };
+
     let time = row("a change at all: median, ms", |it| it.median.as_secs_f64() * 1e3);
     row("slowest, ms", |it| it.slowest.as_secs_f64() * 1e3);
     let traffic = row("idle, bytes per member and second", |it| it.idle_bytes);
     row("a latecomer has all keys, ms", |it| it.catch_up.as_secs_f64() * 1e3);
+
     ensure!(time >= 10.0 && traffic >= 10.0, "time or idle traffic is more than a tenth of chitchat's");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! gossip-node with its defaults.
+//! The gossip-node side of the comparison with chitchat: an agent with its default settings.
 
 use gossip_node::Agent;
 

@@ -1,4 +1,5 @@
-//! chitchat with a round each second, and the protocol version that compresses its digests.
+//! The chitchat side of the comparison with gossip-node. It gossips once a second, and uses the protocol version that
+//! compresses its digests.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use crate::{Member, address, keys};
 
 pub(crate) struct Theirs {
     handle: ChitchatHandle,
+    /// The number of bytes that the member has sent.
     sent: Arc<AtomicU64>,
 }
 
@@ -34,6 +36,7 @@ impl Member for Theirs {
             extra_liveness_predicate: None,
             protocol_version: ProtocolVersion::V1,
         };
+
         let sent = Arc::default();
         let handle = spawn_chitchat(config, keys(index).collect(), &Counting(UdpTransport, Arc::clone(&sent))).await?;
         Ok(Self { handle, sent })

@@ -1,6 +1,8 @@
-//! Measures the time until all of N local processes have an event: agents, beside a baseline that only receives a
-//! datagram and forwards it with the same fan-out, and beside the same on tokio. The clusters run at once, and take
-//! turns.
+//! Measures the time until an event has reached all of N local processes.
+//!
+//! It compares three clusters: real agents, a baseline that only receives a datagram and forwards it with the same
+//! fan-out, and the same baseline on tokio. The clusters run at the same time, and take turns with their events. Each
+//! node is a child process of this program.
 //!
 //! ```sh
 //! cargo run --release -p benches --bin forwarding -- 50 150
@@ -24,10 +26,11 @@ use tokio::io::unix::AsyncFd;
 const EVENTS: usize = 100;
 const PAYLOAD_LEN: usize = 64;
 
-/// Time between two events. Within it an agent's later rounds for the first one end.
+/// The time between two events in one cluster. It is long enough for the agents' later gossip rounds about the first
+/// event to end.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// For each event, the time in nanoseconds at which this process had it, or 0.
+/// For each event, the time in nanoseconds at which this process first had the event, or 0 if it has not arrived.
 type Times = Arc<Mutex<[u64; EVENTS]>>;
 
 fn main() {
@@ -46,15 +49,18 @@ fn main() {
     }
 }
 
+/// Measures the three kinds of cluster at one size, and prints their row of the table.
 fn compare(size: usize) {
     let mut clusters = ["--baseline", "--tokio", "--agent"].map(|kind| start(kind, size));
     sleep(5 * PAUSE);
+
     for event in 0..EVENTS {
         for (cluster, pause) in clusters.iter_mut().zip([PAUSE / 10, PAUSE / 10, PAUSE * 8 / 10]) {
             cluster[event * 7 % size].write(&event.to_string());
             sleep(pause);
         }
     }
+
     let times = clusters.map(milliseconds);
     let quantile = |times: &[f64], percent: usize| times[EVENTS * percent / 100 - 1];
     let cell = |times: &Vec<f64>| [50, 90, 99].map(|percent| format!("{:.2}", quantile(times, percent))).join(", ");
@@ -62,8 +68,10 @@ fn compare(size: usize) {
     println!("| {size} | {} ms | {tokio:.2}, {agents:.2} |", times.each_ref().map(cell).join(" ms | "));
 }
 
-/// A node. It prints its address, reads all addresses, prints an empty line, and then starts each event whose number it
-/// reads. At the end of its input it prints its times.
+/// A node's child process, with the lines of its standard output.
+///
+/// The child prints its address, reads the addresses of all nodes, and prints an empty line when it is ready. It then
+/// starts each event whose number it reads. At the end of its input it prints its receive times.
 struct Process(Child, Lines<BufReader<ChildStdout>>);
 
 impl Process {
@@ -76,6 +84,7 @@ impl Process {
     }
 }
 
+/// Starts `size` nodes with the flag `kind`, and waits until all are ready.
 fn start(kind: &str, size: usize) -> Vec<Process> {
     let start = |_| {
         let mut command = Command::new(std::env::current_exe().expect("this program has a path"));
@@ -84,13 +93,14 @@ fn start(kind: &str, size: usize) -> Vec<Process> {
         Process(child, lines)
     };
     let mut nodes: Vec<_> = (0..size).map(start).collect();
+
     let addresses = nodes.iter_mut().map(Process::read).collect::<Vec<_>>().join(" ");
     nodes.iter_mut().for_each(|node| node.write(&addresses));
     nodes.iter_mut().for_each(|node| drop(node.read()));
     nodes
 }
 
-/// Ends the nodes. Returns the sorted times from the start of each event until all had it.
+/// Stops the nodes. Returns, in ascending order, the milliseconds from the start of each event until all nodes had it.
 fn milliseconds(nodes: Vec<Process>) -> Vec<f64> {
     let mut spans = [(u64::MAX, 0); EVENTS];
     for mut node in nodes {
@@ -101,12 +111,13 @@ fn milliseconds(nodes: Vec<Process>) -> Vec<f64> {
         }
         node.0.wait().expect("the node ends");
     }
+
     let mut times: Vec<_> = spans.iter().map(|(first, last)| (last - first) as f64 / 1e6).collect();
     times.sort_by(f64::total_cmp);
     times
 }
 
-/// Returns true if the event is new.
+/// Records the current time for an event, unless it has one already. Returns true if the event is new.
 fn note(times: &Times, event: u8) -> bool {
     let time = &mut times.lock().expect("no thread panics")[usize::from(event)];
     let is_new = *time == 0;
@@ -117,36 +128,43 @@ fn note(times: &Times, event: u8) -> bool {
     is_new
 }
 
+/// Prints this node's address for the parent process, and reads the addresses of all nodes from it.
 fn exchange_addresses(own: SocketAddr) -> Vec<SocketAddr> {
     println!("{own}");
     let line = stdin().lines().next().and_then(Result::ok).expect("the addresses");
     line.split(' ').map(|address| address.parse().expect("an address")).collect()
 }
 
-/// Starts the events that the input names, and prints the times at its end.
+/// Reports that the node is ready, calls `start` for each event number on standard input, and prints the receive times
+/// when the input ends.
 fn obey(times: &Times, mut start: impl FnMut(u8)) {
     println!();
     stdin().lines().map_while(Result::ok).for_each(|line| start(line.parse().expect("the number of an event")));
     println!("{}", times.lock().expect("no thread panics").map(|time| time.to_string()).join(" "));
 }
 
-/// Returns a socket, and a function that forwards a datagram like an agent: to the successor on a ring, and then to
-/// random others.
+/// Returns a socket, and a function that forwards a datagram as an agent does: to the node's successor on a ring, and
+/// then to random other nodes.
 fn forwarder() -> (UdpSocket, impl FnMut(&[u8])) {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
     let own = socket.local_addr().expect("it is bound");
     let mut others = exchange_addresses(own);
     let fanout = Fanout::Logarithmic.calls(&own, others.len() as u32) as usize;
+
     others.retain(|&other| other != own);
+    // This order puts the successor on the ring first.
     others.sort_by_key(|&other| (other < own, other));
+
     let (sender, mut rng) = (share(&socket), Xoshiro256PlusPlus::seed_from_u64(own.port().into()));
     let forward = move |datagram: &[u8]| {
         for place in 0..fanout.min(others.len()) {
+            // A partial Fisher-Yates shuffle that leaves the successor in the first place.
             let chosen = place + rng.next_u32() as usize % if place == 0 { 1 } else { others.len() - place };
             others.swap(place, chosen);
             sender.send_to(datagram, others[place]).expect("loopback takes it");
         }
     };
+
     (socket, forward)
 }
 
@@ -154,14 +172,17 @@ fn share(socket: &UdpSocket) -> UdpSocket {
     socket.try_clone().expect("a free descriptor")
 }
 
+/// Starts each requested event of a baseline node by sending it to the node's own socket.
 fn start_events(times: &Times, socket: &UdpSocket) {
     let own = socket.local_addr().expect("it is bound");
     obey(times, |event| drop(socket.send_to(&[event; PAYLOAD_LEN], own)));
 }
 
+/// Runs a node that only forwards new datagrams, on a blocking thread.
 fn baseline() {
     let (times, (socket, mut forward)) = (Arc::new(Mutex::new([0; EVENTS])), forwarder());
     let (shared, receiver, mut datagram) = (Arc::clone(&times), share(&socket), [0; PAYLOAD_LEN]);
+
     spawn(move || {
         while receiver.recv(&mut datagram).is_ok() {
             if note(&shared, datagram[0]) {
@@ -169,16 +190,19 @@ fn baseline() {
             }
         }
     });
+
     start_events(&times, &socket);
 }
 
-/// The least that any library on this runtime does. Like an agent's, its socket is watched only for reading.
+/// Runs the baseline node on tokio, which is the least work that any library on this runtime must do. As in an agent,
+/// the socket is registered only for reading.
 #[tokio::main(flavor = "current_thread")]
 async fn baseline_on_tokio() {
     let (times, (socket, mut forward)) = (Arc::new(Mutex::new([0; EVENTS])), forwarder());
     socket.set_nonblocking(true).expect("it is a socket");
     #[allow(deprecated, reason = "its successor is unsafe")]
     let receiver = AsyncFd::with_interest(share(&socket), Interest::READABLE).expect("the runtime takes it");
+
     let (shared, mut datagram) = (Arc::clone(&times), [0; PAYLOAD_LEN]);
     tokio::spawn(async move {
         while receiver.async_io(Interest::READABLE, |socket| socket.recv(&mut datagram)).await.is_ok() {
@@ -187,14 +211,16 @@ async fn baseline_on_tokio() {
             }
         }
     });
+
     tokio::task::spawn_blocking(move || start_events(&times, &socket)).await.expect("no thread panics");
 }
 
-/// An event counts when the application has read it.
+/// Runs a node that is a real agent. An event counts as received when the application has read it.
 #[tokio::main(flavor = "current_thread")]
 async fn agent() {
     let builder = Agent::builder().bind(([127, 0, 0, 1], 0).into());
     let (agent, mut events) = builder.start().await.expect("an agent starts");
+
     let addresses = exchange_addresses(agent.address());
     if addresses[0] != agent.address() {
         while agent.join_through([addresses[0]]).await.is_err() {}
@@ -202,6 +228,7 @@ async fn agent() {
     while agent.members().await.expect("the agent runs").len() < addresses.len() {
         tokio::time::sleep(PAUSE / 10).await;
     }
+
     let (times, runtime) = (Arc::new(Mutex::new([0; EVENTS])), tokio::runtime::Handle::current());
     let (shared, all) = (Arc::clone(&times), Arc::clone(&times));
     tokio::spawn(async move {
@@ -211,6 +238,7 @@ async fn agent() {
             }
         }
     });
+
     let start = move |event| {
         let (agent, times) = (agent.clone(), Arc::clone(&times));
         runtime.spawn(async move {

@@ -1,5 +1,6 @@
-//! Measures what one datagram with a forged sender address draws to that address within a minute: the payload bytes that a member sends
-//! there, for each byte of the datagram. Prints a table that is the same on every machine.
+//! Measures how much a member amplifies one datagram with a forged sender address: the payload bytes that the member
+//! sends to that address within a minute, per byte of the forged datagram. The printed table is the same on every
+//! machine.
 //!
 //! ```sh
 //! cargo run --release -p benches --bin reflection
@@ -12,11 +13,14 @@ use benches::{address, datagram};
 use gossip_core::wire::{Item, Message, Part, Response, Sender, Update};
 use gossip_core::{Claim, Command, Config, Input, Instant, MemberState, MemberTable, Node, Setup};
 
-/// Index of an address that is no member's, and of one that left.
+/// The index of the forged address. Depending on the case, it was never a member's, or belongs to a member that has
+/// left.
 const STRANGER: u32 = 100_000;
 
+/// The body of a `Relay` or `Relayed` message: its flags, the address of member 1, and an inner `Join`.
 const RELAY: &[u8] = &[1, 4, 10, 0, 0, 1, 0x1c, 0xe8, 7, 0, 0, 0, 0, 0, 1];
 
+/// Returns the messages to forge, each with its name in the table.
 fn messages() -> Vec<(&'static str, Message<'static, SocketAddr>)> {
     let (bits, buckets, first) = (0, 1, 0);
     vec![
@@ -37,15 +41,15 @@ fn messages() -> Vec<(&'static str, Message<'static, SocketAddr>)> {
         ("SyncWant", Message::SyncWant { identities: &[] }),
         ("App", Message::App { payload: b"" }),
         ("Response", Message::Response(Response { sequence: 1, part: Part::Received })),
-        // A `Join` inside, for or from member 1.
+        // Both carry a `Join`: `Relay` for member 1, and `Relayed` from member 1.
         ("Relay", Message::Extension { kind: 132, body: RELAY }),
         ("Relayed", Message::Extension { kind: 133, body: RELAY }),
         ("Ask", Message::Extension { kind: 134, body: &[] }),
     ]
 }
 
-/// Returns the bytes that a node sends to the forged address within a minute. `has_left` says whether the address is that of a former
-/// member.
+/// Returns the number of bytes that a node sends to the forged address within a minute of receiving `forged`.
+/// `has_left` says whether the address belongs to a former member.
 fn sent(members: u32, forged: Option<&[u8]>, has_left: bool) -> i32 {
     let mut now = Instant::from_millis(1);
     let victim = address(STRANGER);
@@ -53,6 +57,7 @@ fn sent(members: u32, forged: Option<&[u8]>, has_left: bool) -> i32 {
     let table = MemberTable::new(all.map(|addr| (addr, 0, &b""[..])));
     let config = Config { members_max: 100_000, ..Config::lan() };
     let mut node = Node::with_members(now, config, &Setup::new(address(0)), &table).expect("a preset");
+
     let sender = Sender { incarnation: 0, digest: 0 };
     if has_left {
         let gone = Claim { incarnation: 0, state: MemberState::Left };
@@ -60,10 +65,12 @@ fn sent(members: u32, forged: Option<&[u8]>, has_left: bool) -> i32 {
         let (bytes, _) = datagram(sender, &Message::Leave, [Item::Update(update)]);
         node.handle(now, Input::Datagram { from: victim, bytes: &bytes }).expect("a valid datagram");
     }
+
     node.handle(now, Input::Command(Command::event(&[7; 1_000]))).expect("it fits");
     if let Some(bytes) = forged {
         node.handle(now, Input::Datagram { from: victim, bytes }).expect("a valid datagram");
     }
+
     let (end, mut buffer, mut bytes) = (now + Duration::from_secs(60), [0; 1400], 0);
     while now < end {
         while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
@@ -73,11 +80,14 @@ fn sent(members: u32, forged: Option<&[u8]>, has_left: bool) -> i32 {
         now = node.poll_timeout().unwrap_or(end).max(now);
         node.handle(now, Input::Timeout).expect("always");
     }
+
     bytes
 }
 
-/// Returns the bytes that a datagram draws, for each of its own: the most of two incarnations, of which the second is above the known one.
-/// A former member is called now and then in any case, which does not count.
+/// Returns the bytes that a forged message provokes, per byte of its datagram.
+///
+/// The result is the maximum over two incarnations of the sender, of which the second is above the known one. A node
+/// contacts former members now and then in any case, and that traffic is subtracted.
 fn reflected(members: u32, message: &Message<'static, SocketAddr>, has_left: bool) -> f64 {
     let usual = sent(members, None, has_left);
     let ratios = [0, 1].map(|incarnation| {
@@ -90,6 +100,7 @@ fn reflected(members: u32, message: &Message<'static, SocketAddr>, has_left: boo
 fn main() {
     println!("| one forged datagram | 10 members | 1,000 | 65,000 | of a former member, 1,000 |");
     println!("|---|---:|---:|---:|---:|");
+
     let mut most: f64 = 0.0;
     for (name, message) in messages() {
         let ratios = [(10, false), (1_000, false), (65_000, false), (1_000, true)]
@@ -97,5 +108,6 @@ fn main() {
         println!("| {name} | {} |", ratios.map(|ratio| format!("{ratio:.1}")).join(" | "));
         most = ratios.into_iter().fold(most, f64::max);
     }
+
     assert!(most <= 3.0, "a forged datagram draws {most:.1} times its length");
 }

@@ -1,5 +1,8 @@
-//! Measures what reading and watching state cost in clusters of agents in one process, each of which has a key.
-//! Their clock is paused, so they take the real time that they need to join: some minutes, and 3 GB.
+//! Measures the cost of reading, writing and watching an agent's key-value state, in clusters whose agents run in one
+//! process and own one key each.
+//!
+//! tokio's clock is paused, so the joins take only as long as their computation. A run needs some minutes and 3 GB of
+//! memory.
 //!
 //! ```sh
 //! cargo run --release -p benches --bin state-reads --features paused-clock
@@ -17,19 +20,23 @@ async fn main() {
     for size in [100, 1_000] {
         let agents = cluster(size).await;
         let reader = &agents[1];
+
         let get = median(async |_| drop(reader.get_state("n7", "key").await.expect("it is alive"))).await;
         let set = async |number: u32| reader.set_state("key", number.to_be_bytes()).await.expect("it fits");
         let alone = median(set).await;
+
         for mut watch in (0..100).map(|_| reader.watch_state("other/")) {
             tokio::spawn(async move { watch.next().await });
         }
         println!("| {size} | {get:.1} µs | {alone:.1} µs | {:.1} µs |", median(set).await);
+
         for agent in agents {
             agent.stop().await.expect("it runs");
         }
     }
 }
 
+/// Starts `size` agents on an in-memory network, and waits until agent 1 has the keys of all of them.
 async fn cluster(size: u16) -> Vec<Agent> {
     let (network, mut agents) = (MemoryNetwork::new(), Vec::new());
     let address = |number: u16| SocketAddr::from(([10, 0, 0, 1], 1 + number));
@@ -38,6 +45,7 @@ async fn cluster(size: u16) -> Vec<Agent> {
         agents.push(builder.name(format!("n{number}")).state("key", "value").start().await.expect("it starts").0);
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
+
     while agents[1].state("").await.expect("it runs").entries.len() < size.into() {
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
@@ -53,6 +61,7 @@ async fn median(call: impl AsyncFn(u32)) -> f64 {
         call(number).await;
         times.push(start.elapsed());
     }
+
     times.sort_unstable();
     times[times.len() / 2].as_secs_f64() * 1e6
 }

@@ -1,4 +1,4 @@
-//! An HTTP client for one request on a connection that the test opens.
+//! A minimal HTTP client for tests, which sends one request on a connection that the test has opened.
 //!
 //! It speaks HTTP/1.0, so a response has no chunks and ends with the connection.
 
@@ -15,8 +15,10 @@ use crate::TIMEOUT;
 #[derive(Debug)]
 #[must_use]
 pub struct Request {
+    /// The method and the path.
     line: String,
     host: String,
+    /// The additional headers, each ending in CRLF.
     headers: String,
     body: Vec<u8>,
 }
@@ -28,7 +30,7 @@ pub struct Response {
     pub status: u16,
     /// The status line and the headers.
     pub head: String,
-    /// The body, or nothing if the caller reads it.
+    /// The body. It is empty after `Request::open`, where the caller reads the body itself.
     pub body: String,
 }
 
@@ -89,20 +91,22 @@ impl Request {
         response.with_body(body, end)
     }
 
-    /// Sends the request, and reads the head of the response. The reader has the body.
+    /// Sends the request, and reads the head of the response. The body can be read from the returned reader.
     #[track_caller]
     pub fn open<S: Read + Write>(&self, mut stream: S) -> (Response, BufReader<S>) {
         // A server that refuses a request may close the connection before it has read the body.
         let _ = stream.write_all(&self.to_bytes());
+
         let (mut reader, mut head) = (BufReader::new(stream), String::new());
         while !head.ends_with("\r\n\r\n") {
             let read = reader.read_line(&mut head);
             assert!(matches!(read, Ok(1..)), "{}: {read:?} after {head:?}", self.line);
         }
+
         (Response::from_head(head), reader)
     }
 
-    /// Like [`send`](Self::send).
+    /// The asynchronous version of [`send`](Self::send).
     pub async fn send_async(&self, stream: impl AsyncRead + AsyncWrite + Unpin) -> Response {
         let (response, mut reader) = self.open_async(stream).await;
         let mut body = Vec::new();
@@ -110,17 +114,20 @@ impl Request {
         response.with_body(body, end)
     }
 
-    /// Like [`open`](Self::open).
+    /// The asynchronous version of [`open`](Self::open).
     pub async fn open_async<S>(&self, mut stream: S) -> (Response, tokio::io::BufReader<S>)
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
+        // A server that refuses a request may close the connection before it has read the body.
         let _ = timeout(TIMEOUT, stream.write_all(&self.to_bytes())).await;
+
         let (mut reader, mut head) = (tokio::io::BufReader::new(stream), String::new());
         while !head.ends_with("\r\n\r\n") {
             let read = timeout(TIMEOUT, reader.read_line(&mut head)).await;
             assert!(matches!(read, Ok(Ok(1..))), "{}: {read:?} after {head:?}", self.line);
         }
+
         (Response::from_head(head), reader)
     }
 }
@@ -146,7 +153,10 @@ impl Response {
         Self { status: status.unwrap_or_else(|| panic!("no status in {head:?}")), head, body: String::new() }
     }
 
-    /// A refusal may end with a reset, since the server has not read the whole request.
+    /// Adds the body, given the result `end` of reading it.
+    ///
+    /// The only tolerated error is a connection reset after an error status, because a server that refuses a request
+    /// may not have read all of it.
     fn with_body(self, body: Vec<u8>, end: std::io::Result<usize>) -> Self {
         if let Err(error) = end {
             assert!(self.status >= 400 && error.kind() == std::io::ErrorKind::ConnectionReset, "{error}: {self:?}");

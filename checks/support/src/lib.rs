@@ -1,6 +1,7 @@
-//! What the tests of several packages share. This crate is only a dev-dependency, and is not published.
+//! Helpers that the tests of several packages share: an HTTP client, checks of what the machine offers, test sizes, and
+//! polling with a timeout. This crate is only a dev-dependency, and is not published.
 //!
-//! It compiles on macOS and Windows too, for the portable tests of `gossip-node`.
+//! The crate also compiles on macOS and Windows, for the portable tests of `gossip-node`.
 
 pub mod http;
 pub mod need;

@@ -1,14 +1,15 @@
-//! Programs and rights that a test needs beyond Linux, Rust and a C compiler.
+//! Lets a test skip itself if the machine lacks a program or privilege that it needs beyond Linux, Rust and a C
+//! compiler.
 //!
 //! A need is probed with the system's own programs. An error of the program under test is never a reason to skip.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-/// Something that a machine may lack.
+/// A program or privilege that a machine may lack.
 #[derive(Clone, Copy, Debug)]
 pub struct Need {
-    /// Ends the sentence "The test needs …".
+    /// The description, which completes the sentence "The test needs …".
     what: &'static str,
     /// A line of `sh` that succeeds if the need is met, and leaves nothing behind.
     probe: &'static str,
@@ -19,21 +20,21 @@ pub const APT: Need = Need {
     what: "apt, and dpkg 1.21.10 or later",
     probe: "command -v apt-get && dpkg --compare-versions $(dpkg-query -Wf '${Version}' dpkg) ge 1.21.10",
 };
-/// The browser.
+/// The Chromium browser.
 pub const CHROMIUM: Need = Need { what: "chromium", probe: "command -v chromium" };
 /// A `curl` that has the option `--json`.
 pub const CURL: Need = Need { what: "curl 7.82 or later", probe: "curl --help all | grep -e --json" };
-/// The command `docker`, with or without an engine.
+/// The command `docker`, with or without a running Docker engine.
 pub const DOCKER_CLIENT: Need = Need { what: "the command docker", probe: "docker context ls" };
-/// An engine that this user may use.
+/// A Docker engine that the current user may use.
 pub const DOCKER_ENGINE: Need = Need { what: "a Docker engine", probe: "docker version" };
 /// `git`, and a repository around the package.
 pub const GIT_CHECKOUT: Need = Need { what: "git and a checkout", probe: "git rev-parse HEAD" };
 /// A kernel with IPv6.
 pub const IPV6: Need = Need { what: "IPv6", probe: "test -e /proc/net/if_inet6" };
-/// The interpreter.
+/// The Python 3 interpreter.
 pub const PYTHON: Need = Need { what: "python3", probe: "python3 --version" };
-/// Serf's own program.
+/// HashiCorp's program `serf`.
 pub const SERF: Need = Need { what: "serf (apt-get install serf)", probe: "command -v serf" };
 /// Serf's client for Python.
 pub const SERFCLIENT: Need =
@@ -48,7 +49,7 @@ pub const INTERFACES: Need = Need {
     what: "ip (iproute2) and the right to create veth and macvlan interfaces (root)",
     probe: "unshare --net sh -c 'ip link add name v1 type veth peer name v2 && ip link add link v1 type macvlan'",
 };
-/// `ip`, and a network namespace inside a user namespace, for which most systems do not ask for root.
+/// `ip`, and the right to create a network namespace inside a user namespace, which most systems allow without root.
 pub const USER_NAMESPACES: Need =
     Need { what: "ip (iproute2) and user namespaces", probe: "unshare --map-root-user --net ip link set lo up" };
 /// The right to create namespaces for processes and mounts.
@@ -77,7 +78,7 @@ pub fn require(needs: &[Need]) -> bool {
 ///
 /// # Panics
 ///
-/// Instead of skipping, if `HEARSAY_CI_STRICT` is `1`.
+/// Panics instead of skipping if `HEARSAY_CI_STRICT` is `1`.
 #[must_use = "the test must leave out what it cannot do"]
 #[track_caller]
 pub fn require_that(is_met: bool, what: &str) -> bool {
@@ -85,9 +86,12 @@ pub fn require_that(is_met: bool, what: &str) -> bool {
         let notice = format!("{} needs {what}", std::thread::current().name().unwrap_or("a test"));
         let is_strict = std::env::var_os("HEARSAY_CI_STRICT").is_some_and(|value| value == "1");
         assert!(!is_strict, "{notice}, and HEARSAY_CI_STRICT=1 allows no skip");
-        // The harness hides what `eprintln!` prints in a test that passes, and may be in the middle of a line.
+
+        // This bypasses `eprintln!`, whose output the test harness hides if the test passes. The leading newline is
+        // there because the harness may be in the middle of a line.
         std::io::stderr().write_all(format!("\nSKIPPED: {notice}\n").as_bytes()).expect("standard error is open");
     }
+
     is_met
 }
 
@@ -95,9 +99,10 @@ pub fn require_that(is_met: bool, what: &str) -> bool {
 mod tests {
     use super::*;
 
+    /// The environment variable that marks the test's child process.
     const CHILD: &str = "TEST_SUPPORT_CHILD";
 
-    /// It runs itself in a process of its own, to see what the harness lets through.
+    /// The test runs itself in a child process, to see which output the test harness lets through.
     #[test]
     fn a_skip_is_visible_and_fails_when_strict() {
         let name = "need::tests::a_skip_is_visible_and_fails_when_strict";
@@ -106,13 +111,16 @@ mod tests {
             let needs = needs.map(|(what, probe)| Need { what, probe });
             return assert!(require(&needs[..1]) && !require(&needs));
         }
+
         let run = |strict| {
             let mut child = Command::new(std::env::current_exe().unwrap());
             let output = child.arg(name).env(CHILD, "1").env("HEARSAY_CI_STRICT", strict).output().unwrap();
             (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
         };
+
         let (has_passed, text) = run("0");
         assert!(has_passed && text.contains(&format!("\nSKIPPED: {name} needs a moon; a star\n")), "{text}");
+
         let (has_passed, text) = run("1");
         assert!(!has_passed && text.contains("needs a moon; a star, and HEARSAY_CI_STRICT=1"), "{text}");
     }

@@ -1,11 +1,11 @@
-//! The size of tests that need many runs or large inputs for their statistics or their chaos.
+//! Chooses between a small and a full size for tests whose statistics or random faults need many runs or large inputs.
 
 /// `HEARSAY_TEST_SIZE=full` selects the full sizes. `.ci/long sizes` runs the tests that way.
 const SIZE_VARIABLE: &str = "HEARSAY_TEST_SIZE";
 
 /// Returns `small` in an ordinary run of the tests, and `full` if `HEARSAY_TEST_SIZE` is `full`.
 ///
-/// Both sizes must go through the same assertions. A tolerance may be a size too.
+/// Both sizes must go through the same assertions. The function can also choose between two tolerances.
 ///
 /// # Panics
 ///

@@ -1,12 +1,12 @@
-//! Waiting for something that other threads or processes bring about.
+//! Lets a test poll for a condition that other threads or processes bring about.
 //!
-//! Each function observes at least once, and panics with `what` when the time is up. The `_async` ones use tokio's
-//! clock, so they also work while it is paused.
+//! Each function checks at least once, and panics with the description `what` when its timeout expires. The `_async`
+//! functions use tokio's clock, so they also work while that clock is paused.
 
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
-/// Time for anything that should happen at once, on a busy machine.
+/// The timeout for anything that should happen at once. It is long enough for a busy machine.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Waits until a condition holds.
@@ -15,13 +15,14 @@ pub fn until(what: &str, is_so: impl FnMut() -> bool) {
     until_seen(what, is_so, |&is_so| is_so);
 }
 
-/// Observes until the result is accepted, and returns it. A failure shows the last result.
+/// Calls `observe` until `accept` accepts its result, and returns that result. On a timeout, the panic shows the last
+/// result.
 #[track_caller]
 pub fn until_seen<T: Debug>(what: &str, observe: impl FnMut() -> T, accept: impl Fn(&T) -> bool) -> T {
     within(TIMEOUT, what, observe, accept)
 }
 
-/// Like [`until_seen`], with another timeout.
+/// Like [`until_seen`], but with the given timeout.
 #[track_caller]
 pub fn within<T: Debug>(
     timeout: Duration,
@@ -39,17 +40,17 @@ pub fn within<T: Debug>(
     }
 }
 
-/// Like [`until`].
+/// The asynchronous version of [`until`].
 pub async fn until_async(what: &str, is_so: impl AsyncFnMut() -> bool) {
     until_seen_async(what, is_so, |&is_so| is_so).await;
 }
 
-/// Like [`until_seen`].
+/// The asynchronous version of [`until_seen`].
 pub async fn until_seen_async<T: Debug>(what: &str, observe: impl AsyncFnMut() -> T, accept: impl Fn(&T) -> bool) -> T {
     within_async(TIMEOUT, what, observe, accept).await
 }
 
-/// Like [`within`]. It also fails if a single observation takes longer than the timeout.
+/// The asynchronous version of [`within`]. It also panics if a single observation takes longer than the timeout.
 pub async fn within_async<T: Debug>(
     timeout: Duration,
     what: &str,
@@ -67,7 +68,9 @@ pub async fn within_async<T: Debug>(
     }
 }
 
-/// Returns the time until the next observation. It grows, since an observation may start a process.
+/// Returns the pause before the next observation, or panics if the timeout has expired.
+///
+/// The pause grows with the time waited, because an observation may be as expensive as starting a process.
 #[track_caller]
 fn next_pause(waited: Duration, timeout: Duration, what: &str, seen: &dyn Debug) -> Duration {
     assert!(waited < timeout, "not within {timeout:?}: {what}; last seen: {:.3000}", format!("{seen:?}"));

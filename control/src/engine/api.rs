@@ -1,4 +1,7 @@
-//! Inputs and effects of the engine.
+//! The engine's interface: the inputs that its driver passes in, and the effects that the driver carries out.
+//!
+//! The driver is the code that does the engine's IO, such as the server. An *order* is the numbered message that tells
+//! a host to run a task, and a *session* is the connection of a host's agent to the server.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,25 +14,27 @@ use crate::model::job::{Job, JobId, NewJob, Stage, Task};
 use crate::model::options::JobOptions;
 use crate::session::{Hello, TaskResult, ToHost};
 
-/// Most tasks that may be open at once.
+/// The maximum number of tasks that may be open at once.
 pub const OPEN_TASKS_MAX: usize = 100_000;
 
 /// Something that happens to the engine.
 #[derive(Debug, Clone)]
 pub enum Input {
-    /// Somebody asks for something. [`Effect::Answer`] answers each request once.
+    /// A request from a person, a program or an agent. [`Effect::Answer`] answers each request once.
     Request {
         /// Number that the driver chose. The answer repeats it.
         id: u64,
         /// The request.
         request: Request,
     },
-    /// The session of a host ended. The driver passes on nothing more of a session that [`Effect::Close`] ended or a later one replaced.
+    /// The session of a host has ended. The driver must pass on no further input from a session that [`Effect::Close`]
+    /// has ended or that a later session has replaced.
     Closed {
         /// The host.
         host: String,
     },
-    /// The driver has saved part of a log. The first part of each log is empty and says that the order has arrived.
+    /// The driver has saved part of an order's log. The first part of each log is empty, and shows that the order has
+    /// reached the host.
     Log {
         /// The host.
         host: String,
@@ -42,37 +47,38 @@ pub enum Input {
     Result {
         /// The host.
         host: String,
-        /// The end.
+        /// The outcome that the host reports.
         result: TaskResult,
         /// Length of the log that is safe on disk.
         saved: u64,
         /// The order's task as the database has it.
         former: Option<Former>,
     },
-    /// A host tells what it is.
+    /// A host reports its facts, such as its operating system and its agent's version.
     Facts {
         /// The host.
         host: String,
-        /// JSON.
+        /// The facts as JSON.
         json: String,
     },
-    /// Something that the engine does not decide becomes a line of history.
+    /// Records an event in the history about something that happened outside the engine.
     Note {
-        /// Account that did it.
+        /// The account that caused the event.
         who: String,
-        /// Kind.
+        /// The kind of event.
         what: What,
         /// Explanation for people.
         detail: String,
     },
-    /// Membership changed its opinion of a host. One that it does not know is not dead.
+    /// Gossip membership has changed its opinion of a host. A host that membership does not know counts as alive.
     Membership {
         /// The host.
         host: String,
-        /// The opinion.
+        /// False if membership considers the host dead.
         is_alive: bool,
     },
-    /// The time that [`poll_timeout`](crate::engine::Engine::poll_timeout) returned has come. Too early does no harm.
+    /// The time that [`poll_timeout`](crate::engine::Engine::poll_timeout) returned has come. Passing this input too
+    /// early does no harm.
     Timeout,
 }
 
@@ -90,17 +96,18 @@ pub enum Request {
         /// The job.
         job: JobId,
     },
-    /// Starts a new job for what an ended one did not do: its failed stage on the hosts that did not succeed, then its later stages. The
-    /// answer is [`Answer::Job`].
+    /// Starts a new job for the work that an ended job left undone: its failed stage on the hosts that did not succeed,
+    /// and then its later stages. The answer is [`Answer::Job`].
     Retry {
         /// Account that asks.
         who: String,
         /// The ended job as the database has it.
         job: SavedJob,
     },
-    /// Makes a machine a host. The driver has checked the join token.
+    /// Enrols a machine as a host. The driver has checked the join token.
     Enrol(Enrolment),
-    /// Removes a host and ends its session. The driver remembers its key, and refuses an agent that comes with it as removed.
+    /// Removes a host and ends its session. The driver remembers the host's key, and tells an agent that presents this
+    /// key that it was removed.
     Remove {
         /// Account that asks.
         who: String,
@@ -116,16 +123,19 @@ pub enum Request {
         /// The labels.
         labels: BTreeMap<String, String>,
     },
-    /// Opens the session of an agent that the driver has found by its key. After [`Answer::Done`] the driver sends `Welcome`, and passes on
-    /// what the agent says. If the stream is gone by then, [`Input::Closed`] follows. After a refusal the driver ends the stream.
+    /// Opens the session of an agent that the driver has identified by its key.
+    ///
+    /// After [`Answer::Done`] the driver sends `Welcome`, and passes on the agent's messages. If the stream is gone by
+    /// then, [`Input::Closed`] follows. After a refusal the driver closes the stream.
     Open {
         /// The host.
         host: String,
-        /// Hash of the agent's key. Another machine may just have taken the host's place.
+        /// Hash of the agent's key. The engine checks it again, because another machine may just have taken the host's
+        /// place.
         key_hash: String,
-        /// Its first message.
+        /// The agent's first message.
         hello: Hello,
-        /// The tasks of its open orders, as the database has them.
+        /// The tasks of the agent's open orders, as the database has them.
         former: Vec<Former>,
     },
 }
@@ -144,7 +154,7 @@ pub enum Call {
         who: String,
         /// The ended job as the database has it.
         job: SavedJob,
-        /// Its options as the database has them.
+        /// The job's options as the database has them.
         options: JobOptions,
     },
     /// Changes some labels of a host, and keeps the others.
@@ -167,27 +177,27 @@ pub enum Call {
     },
 }
 
-/// A job that somebody submits.
+/// A request to start a job.
 #[derive(Debug, Clone)]
 pub struct Submission {
     /// Account that submits it.
     pub author: String,
     /// The job.
     pub job: NewJob,
-    /// Key of the request and the hash of its body. The same author and key mean the same job.
+    /// The request's idempotency key and the hash of its body. The same author and key mean the same job.
     pub key: Option<(String, String)>,
-    /// Job that the database has for this author and key, with the hash of its body.
+    /// The job that the database already has for this author and key, with the hash of its request's body.
     pub former: Option<(JobId, String)>,
 }
 
-/// A machine that becomes a host.
+/// A request to enrol a machine as a host.
 #[derive(Debug, Clone)]
 pub struct Enrolment {
     /// Name of the host.
     pub host: String,
     /// Cluster of the join token.
     pub cluster: String,
-    /// Content of its `/etc/machine-id`.
+    /// Content of the machine's `/etc/machine-id`.
     pub machine: String,
     /// Hash of the agent's key.
     pub key_hash: String,
@@ -199,7 +209,8 @@ pub struct Enrolment {
     pub replaces: bool,
 }
 
-/// A task as the database has it, for an order that a host names. The engine itself knows only open jobs.
+/// The stored task of an order that a host mentions. The driver supplies it, because the engine itself knows only open
+/// jobs.
 #[derive(Debug, Clone)]
 pub struct Former {
     /// The task.
@@ -256,20 +267,20 @@ pub enum Change {
 /// Answer to a request that was granted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
-    /// The job.
+    /// The number of the job.
     Job(JobId),
-    /// Hosts and obstacles of a job that was not started.
+    /// The hosts on which a job would run, and what it would wait for. The job was not started.
     Plan(Plan),
-    /// It is done.
+    /// The request was carried out.
     Done,
 }
 
-/// Hosts and obstacles of a job, if it were submitted now.
+/// The hosts on which a job would run, and what it would wait for, if it were submitted now.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Plan {
     /// The hosts of each stage.
     pub hosts: Vec<Vec<String>>,
-    /// Other jobs and absent hosts for which it would wait, for people.
+    /// Readable descriptions of the other jobs and the absent hosts for which the job would wait.
     pub waits_for: Vec<String>,
 }
 
@@ -297,7 +308,7 @@ pub enum Problem {
     Invalid,
     /// The request names something that does not exist (404).
     Missing,
-    /// It does not fit the present state (409).
+    /// The request conflicts with the current state (409).
     Conflict,
     /// The agent's state is a copy or an old backup. The agent cancels its orders.
     OldAgent,

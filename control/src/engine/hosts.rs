@@ -1,4 +1,5 @@
-//! Hosts come, go, live and die.
+//! The engine's handling of hosts: enrolment, removal, labels and facts, and the reaction when gossip membership
+//! declares a host dead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,18 +12,20 @@ use crate::model::job::{JobId, Task};
 use crate::model::time::Now;
 use crate::model::{host, text};
 
-/// Time without a session after which the tasks of a host that membership calls dead are lost.
+/// How long a host that membership considers dead must have had no session before its running tasks count as lost.
 const SILENCE: Duration = Duration::from_secs(15);
 
-/// The highest order number that an agent may name. The database has signed numbers.
+/// The highest order number that an agent may report. The database stores order numbers as signed integers.
 pub(super) const ORDER_MAX: u64 = 1 << 62;
 
-/// Longest facts, in bytes. Longer ones are ignored. Only lists of packages make them longer than 64 KiB.
+/// The maximum size of a host's facts, in bytes. Longer facts are ignored. Only package lists make them exceed 64 KiB.
 const FACTS_MAX: usize = 768 * 1024;
 
 impl Engine {
+    /// Enrols a machine as a host, or as the replacement of the host with that name, whose labels it keeps.
     pub(super) fn enrol(&mut self, now: Now, new: Enrolment) -> Result<Answer, Refusal> {
         let Enrolment { host: name, cluster, machine, key_hash, last_order, used_order, replaces } = new;
+
         let invalid = |detail| refuse(Problem::Invalid, detail);
         text::check_name("the host", &name).map_err(invalid)?;
         text::check_name("the cluster", &cluster).map_err(invalid)?;
@@ -35,13 +38,16 @@ impl Engine {
                 "{name} sent no machine id, or the impossible order number {last_order}: reinstall its agent"
             )));
         }
+
         let old = self.hosts.get(&name).map(|host| &host.row);
+        // The agent has repeated an enrolment that already succeeded.
         if old.is_some_and(|old| old.key_hash == key_hash) {
             return Ok(Answer::Done);
         }
         if let Some(old) = old {
             check_replacement(old, &cluster, replaces)?;
         }
+
         let mut others = self.hosts.values().filter(|host| host.row.name != name);
         if let Some(other) = others.find(|host| host.row.machine == machine || host.row.key_hash == key_hash) {
             let other = &other.row.name;
@@ -53,9 +59,11 @@ impl Engine {
                 ),
             ));
         }
+
         let labels = old.map(|old| old.labels.clone()).unwrap_or_default();
         let old_order = old.map_or(0, |old| old.next_order - 1);
         self.drop_host(now, &name, "was enrolled again");
+
         let row = host::Host {
             name: name.clone(),
             cluster,
@@ -69,6 +77,7 @@ impl Engine {
             enrolled_at: now.wall,
             seen_at: now.wall,
         };
+
         self.save(Change::Host(row.clone()));
         self.record(now, &name, What::HostEnrolled, None, Some(&name), String::new());
         self.hosts.insert(name, Host::new(now, row));
@@ -82,6 +91,7 @@ impl Engine {
         Ok(Answer::Done)
     }
 
+    /// Replaces all labels of a host, and records the differences as an event.
     pub(super) fn label(
         &mut self,
         now: Now,
@@ -99,10 +109,12 @@ impl Engine {
             text::check_name("the label", label).map_err(|detail| refuse(Problem::Invalid, detail))?;
             text::check_name("the value", value).map_err(|detail| refuse(Problem::Invalid, detail))?;
         }
+
         let old = &mut self.find_host(name)?.row.labels;
         let set = labels.iter().filter(|&(label, value)| old.get(label) != Some(value));
         let removed = old.keys().filter(|&label| !labels.contains_key(label)).map(|label| format!("removed {label}"));
         let changes: Vec<String> = set.map(|(label, value)| format!("{label}={value}")).chain(removed).collect();
+
         *old = labels;
         self.save_host(name);
         let detail = if changes.is_empty() { "unchanged".to_owned() } else { changes.join(", ") };
@@ -110,6 +122,7 @@ impl Engine {
         Ok(Answer::Done)
     }
 
+    /// Sets some labels of a host, removes those whose value is `None`, and keeps the others.
     pub(super) fn relabel(
         &mut self,
         now: Now,
@@ -124,9 +137,11 @@ impl Engine {
                 None => labels.remove(&label),
             };
         }
+
         self.label(now, who, name, labels)
     }
 
+    /// Moves a host to another cluster, unless it has an open task.
     pub(super) fn move_host(&mut self, now: Now, who: &str, name: &str, cluster: String) -> Result<Answer, Refusal> {
         text::check_name("the cluster", &cluster).map_err(|detail| refuse(Problem::Invalid, detail))?;
         if self.find_host(name)?.row.cluster == cluster {
@@ -157,7 +172,7 @@ impl Engine {
         self.hosts.get_mut(name).ok_or_else(missing)
     }
 
-    /// Deletes a host if there is one with this name. Its open tasks fail, and its session ends.
+    /// Deletes the host with this name, if there is one. Its open tasks fail, and its session is closed.
     fn drop_host(&mut self, now: Now, name: &str, reason: &str) {
         self.fail_all(now, name, self.last_job, &BTreeSet::new(), &format!("{name} {reason}"));
         if let Some(host) = self.hosts.remove(name) {
@@ -169,9 +184,9 @@ impl Engine {
         }
     }
 
-    /// Fails all open tasks of a host in the jobs up to `last`, also those whose turn has not come.
+    /// Fails all open tasks of a host in the jobs up to `last`, including tasks whose turn has not come.
     ///
-    /// A task whose order is among the `spared` goes on.
+    /// A task whose order number is in `spared` continues.
     pub(super) fn fail_all(&mut self, now: Now, name: &str, last: JobId, spared: &BTreeSet<u64>, reason: &str) {
         let is_lost = |task: &Task| task.host == name && task.order_number.is_none_or(|order| !spared.contains(&order));
         let places: Vec<Place> = self.jobs.range(..=last).flat_map(|(_, job)| job.open_tasks(is_lost)).collect();
@@ -182,6 +197,7 @@ impl Engine {
 
     pub(super) fn on_facts(&mut self, now: Now, name: &str, json: String) {
         let Some(host) = self.hosts.get_mut(name).filter(|host| host.session.is_some()) else { return };
+
         host.row.seen_at = now.wall;
         if text::check("facts", &json, FACTS_MAX).is_ok() {
             host.row.facts = json;
@@ -191,13 +207,15 @@ impl Engine {
 
     pub(super) fn on_membership(&mut self, now: Now, name: &str, is_alive: bool) {
         let Some(host) = self.hosts.get_mut(name).filter(|host| host.is_dead == is_alive) else { return };
+
         host.is_dead = !is_alive;
         self.watch(now, name);
         let what = if is_alive { What::HostAlive } else { What::HostDead };
         self.record(now, "membership", what, None, Some(name), String::new());
     }
 
-    /// Sets the time at which a host counts as dead, if it seems to be.
+    /// Starts the timer after which a host counts as dead, if membership says so and the host has no session. Otherwise
+    /// stops that timer.
     pub(super) fn watch(&mut self, now: Now, name: &str) {
         let Some(host) = self.hosts.get(name) else { return };
         let timer = Timer::Dead(name.to_owned());
@@ -208,7 +226,8 @@ impl Engine {
         }
     }
 
-    /// A host is dead: nobody will report the end of its running tasks soon. One that restarts only seems dead.
+    /// Ends the running tasks of a dead host, because no result will arrive soon. Reboot tasks continue, because a
+    /// rebooting host only seems dead.
     pub(super) fn on_dead(&mut self, now: Now, name: &str) {
         let Some(host) = self.hosts.get(name) else { return };
         let restarts =
@@ -220,7 +239,8 @@ impl Engine {
     }
 }
 
-/// Refuses to replace a host without the wish for it, or by one in another cluster: an admin of one cluster must not get the hosts of another.
+/// Refuses to replace a host unless the join token is meant for that, and is for the host's cluster. An admin of one
+/// cluster must not be able to take over the hosts of another.
 fn check_replacement(old: &host::Host, cluster: &str, replaces: bool) -> Result<(), Refusal> {
     let host::Host { name, cluster: own, .. } = old;
     let detail = if !replaces {

@@ -1,4 +1,5 @@
-//! The functions of the engine that only the [fleet](crate::fleet) uses.
+//! The functions of the engine that only the [fleet](crate::fleet) uses. The fleet wraps the engine, and builds
+//! updates, services and batches from its jobs.
 
 use std::time::Duration;
 
@@ -9,16 +10,17 @@ use crate::model::step::Step;
 use crate::model::time::Now;
 
 impl Engine {
-    /// Returns an effect that the driver has not taken yet.
+    /// Returns the effect at this index of the queue that the driver has yet to take, without removing it.
     pub(crate) fn effect(&self, index: usize) -> Option<&Effect> {
         self.effects.get(index)
     }
 
+    /// Queues the answer to a request that the fleet has handled.
     pub(crate) fn answer(&mut self, id: u64, answer: Result<Answer, Refusal>) {
         self.effects.push_back(Effect::Answer { id, answer });
     }
 
-    /// Returns the number for an event that [`What`](crate::model::event::What) cannot express.
+    /// Allocates the number for an event of a kind that [`What`](crate::model::event::What) cannot express.
     pub(crate) fn next_event(&mut self) -> u64 {
         self.last_event += 1;
         self.last_event
@@ -32,7 +34,8 @@ impl Engine {
         self.hosts.get(name).map(|host| &host.row)
     }
 
-    /// Returns the time since which a host has had no session, or nothing while it has one.
+    /// Returns the steady time since which a host has had no session, or `None` while it has one. For an unknown host
+    /// the time is zero.
     pub(crate) fn absent_since(&self, name: &str) -> Option<Duration> {
         self.hosts.get(name).map_or(Some(Duration::ZERO), |host| host.session.is_none().then_some(host.lost_at))
     }
@@ -46,21 +49,26 @@ impl Engine {
         self.hosts.get(name).is_some_and(|host| host.due.iter().chain(host.running.values()).any(|it| it.job == job))
     }
 
+    /// Returns the step that a task runs, or `None` if its action is not a step or its job is not in memory.
     pub(crate) fn step_of(&self, task: &Task) -> Option<&Step> {
         self.jobs.get(&task.job)?.stages.iter().find(|stage| stage.row.number == task.stage)?.step.as_ref()
     }
 
-    /// Lets a job fail: nothing further starts, and its active tasks are cancelled. Those that are
-    /// [uninterruptible](Step::is_uninterruptible) run to their end if they have started. A restart forgets the reason
-    /// and the cancellations that were not delivered, so the caller repeats this then.
+    /// Makes a job fail: no further task starts, and its active tasks are cancelled. Tasks that are
+    /// [uninterruptible](Step::is_uninterruptible) run to their end if they have started.
+    ///
+    /// A restart forgets the reason and any undelivered cancellations, so the caller must halt the job again after a
+    /// restart.
     pub(crate) fn halt(&mut self, now: Now, id: JobId, reason: &str) {
         let Some(job) = self.jobs.get_mut(&id).filter(|job| job.row.state.is_open() && !job.is_cancelled()) else {
             return;
         };
+
         job.halted = Some(reason.to_owned());
         for place in job.open_tasks(|task| task.start_by.is_some()) {
             self.cancel_task(now, place, "cancelled after a failure");
         }
+
         self.touched.insert(id);
         self.settle(now);
     }

@@ -1,4 +1,7 @@
-//! The jobs of a batch's items. They leave no events, and their tasks end only when the server has their output.
+//! The engine's support for batches, in which one command runs once for each of many items.
+//!
+//! Each attempt of an item is a job with one task. Such jobs record no events, and their tasks end only when the server
+//! has all their output.
 
 use super::submit::new_job;
 use super::{Answer, Engine, Place, Refusal};
@@ -8,7 +11,7 @@ use crate::model::time::Now;
 use crate::session::TaskResult;
 
 impl Engine {
-    /// Starts the job of an item on a host that has a session.
+    /// Starts the job of an item on a host that has a session, and returns the job's number.
     pub(crate) fn submit_item(
         &mut self,
         now: Now,
@@ -17,20 +20,23 @@ impl Engine {
         (stage, options): (job::Stage, HostOptions),
         host: &str,
     ) -> JobId {
+        // The job is marked before it is created, so that its creation records no event.
         self.items.insert(self.last_job + 1);
+
         let stages = vec![StageOptions { host: options, ..StageOptions::default() }];
         let row = new_job(now, author.to_owned(), name, None, false);
         self.create(now, row, vec![(stage, vec![host.to_owned()])], JobOptions { stages, ..JobOptions::default() });
+
         self.settle(now);
         self.last_job
     }
 
-    /// Marks a job that was loaded as that of an item.
+    /// Marks a job that was loaded from the database as the job of an item.
     pub(crate) fn make_item(&mut self, id: JobId) {
         self.items.insert(id);
     }
 
-    /// Cancels a job. History tells who did, also if it is that of an item.
+    /// Cancels a job, and records who did so in the history, even if the job is an item's.
     pub(super) fn cancel_with_event(&mut self, now: Now, who: &str, id: JobId) -> Result<Answer, Refusal> {
         let item = self.items.take(&id);
         let answer = self.cancel(now, who, id);
@@ -38,15 +44,16 @@ impl Engine {
         answer
     }
 
+    /// Cancels the jobs of items without recording events.
     pub(crate) fn cancel_items(&mut self, now: Now, who: &str, jobs: &[JobId]) {
         for &id in jobs {
-            // It may just have ended.
+            // A refusal is ignored, because the job may just have ended.
             let _ = self.cancel(now, who, id);
         }
         self.settle(now);
     }
 
-    /// Gives up the task of an item. Should its host come back with it, the command is cancelled.
+    /// Gives up the task of an item. If its host reconnects with the command still running, the command is cancelled.
     pub(crate) fn abandon(&mut self, now: Now, id: JobId, reason: &str) {
         if self.is_open(id) {
             self.give_up(now, Place { job: id, stage: 0, task: 0 }, reason.to_owned());
@@ -62,18 +69,21 @@ impl Engine {
         self.last_event
     }
 
-    /// Keeps back the result of an item whose output is still on its way, and returns whether it did. If the host dies
-    /// now, the item is lost and may run again, rather than successful without its output. If only the session ends,
-    /// the agent repeats the result.
+    /// Holds back the result of an item whose output has not fully arrived, and returns whether it did. `saved` is the
+    /// length of the log that the server has.
+    ///
+    /// If the host dies now, the item is lost and may run again, rather than succeeding without its output. If only the
+    /// session ends, the agent repeats the result.
     pub(super) fn hold_result(&mut self, name: &str, result: &TaskResult, saved: u64) -> bool {
         let Some(host) = self.hosts.get_mut(name).filter(|_| result.log_bytes > saved) else { return false };
         let is_item = host.running.get(&result.order).is_some_and(|place| self.items.contains(&place.job));
         let Some(session) = host.session.as_mut().filter(|_| is_item) else { return false };
+
         session.held.insert(result.order, result.clone());
         true
     }
 
-    /// Processes a result that was kept back, if the output is complete now.
+    /// Processes a result that was held back, if its output is now complete.
     pub(super) fn release_result(&mut self, now: Now, name: &str, order: u64, saved: u64) {
         let Some(session) = self.hosts.get_mut(name).and_then(|host| host.session.as_mut()) else { return };
         if session.held.get(&order).is_some_and(|result| result.log_bytes <= saved)
@@ -83,11 +93,12 @@ impl Engine {
         }
     }
 
-    /// Processes the result of a task whose time is over, if it was kept back. Returns whether it was.
+    /// Processes the held-back result of a task whose deadline has passed. Returns false if there is no such result.
     pub(super) fn release_overdue_result(&mut self, now: Now, place: Place) -> bool {
         let Task { host, order_number, .. } = self.task(place).clone();
         let session = self.hosts.get_mut(&host).and_then(|host| host.session.as_mut());
         let result = session.zip(order_number).and_then(|(session, order)| session.held.remove(&order));
+
         result.inspect(|result| self.on_result(now, &host, result, 0, None)).is_some()
     }
 }

@@ -1,4 +1,4 @@
-//! The way of a job through its stages.
+//! Moves a job through its stages: starts them in order, gives their tasks their turns, and ends or cancels the job.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,16 +11,20 @@ use crate::model::step::Step;
 use crate::model::time::Now;
 
 impl Job {
+    /// Creates the in-memory state of a job, positioned at its first open stage.
     pub(super) fn new(row: job::Job, stages: Vec<Stage>, options: JobOptions) -> Self {
         let mut job = Self { row, stages, at: 0, is_stopped: false, halted: None, options, dropped: BTreeMap::new() };
-        // A stage that stops its job stays RUNNING until the job ends.
+
+        // This never skips a stage that has stopped its job, because such a stage stays RUNNING until the job ends.
         while job.stages.get(job.at).is_some_and(|stage| !stage.row.state.is_open()) {
             job.leave_stage();
         }
+
         job
     }
 
-    /// Moves on from a stage that has ended.
+    /// Moves on from a stage that has ended. With `keep_going`, the hosts that did not succeed in it are dropped from
+    /// the later stages.
     fn leave_stage(&mut self) {
         let stage = &self.stages[self.at];
         for task in stage.tasks.iter().filter(|task| self.options.keep_going && task.state != State::Successful) {
@@ -29,16 +33,17 @@ impl Job {
         self.at += 1;
     }
 
-    /// Returns whether its running orders are to be cancelled.
+    /// Returns whether the job was cancelled or halted, so that its running tasks must be cancelled.
     pub(super) fn is_cancelled(&self) -> bool {
         self.row.cancelled_at.is_some() || self.halted.is_some()
     }
 
-    /// Says why the job fails.
+    /// Returns the reason for the job's failure.
     fn failure(&self) -> String {
         if let Some(reason) = &self.halted {
             return reason.clone();
         }
+
         let count = |stage: &Stage| stage.tasks.iter().filter(|task| task.state == State::Failed).count();
         match self.stages.get(self.at) {
             Some(stage) => format!("stage {} failed on {} of {} hosts", self.at + 1, count(stage), stage.tasks.len()),
@@ -49,7 +54,7 @@ impl Job {
         }
     }
 
-    /// Returns the hosts of all its tasks. Those of several stages come several times.
+    /// Returns the host of each of the job's tasks. A host that is in several stages appears several times.
     pub(super) fn hosts(&self) -> impl Iterator<Item = &str> {
         self.stages.iter().flat_map(|stage| &stage.tasks).map(|task| task.host.as_str())
     }
@@ -77,12 +82,13 @@ impl Stage {
         Self { step: row.action.view().into_step(), row, tasks, next: 0, open, active, failed, skipped }
     }
 
-    /// Returns whether a task that has started keeps all its time although it is cancelled.
+    /// Returns whether a started task of this stage keeps its full time limit even if it is cancelled.
     pub(super) fn is_uninterruptible(&self) -> bool {
         self.step.as_ref().is_some_and(Step::is_uninterruptible)
     }
 
-    /// Returns whether so many tasks have failed that the job stops. With `keep_going` only a `tolerate` sets a limit.
+    /// Returns whether so many tasks have failed that the job stops. With `keep_going`, a `tolerate` of 0 means no
+    /// limit, and skipped tasks do not count.
     fn stops_job(&self, keep_going: bool) -> bool {
         let tolerate = self.row.tolerate as usize;
         if keep_going { tolerate > 0 && self.failed - self.skipped > tolerate } else { self.failed > tolerate }
@@ -99,11 +105,13 @@ impl Stage {
         }
     }
 
-    /// Returns the index of the next task that may become due.
+    /// Takes the index of the next task to get its turn. Returns `None` if no task is left, or the limit `parallel` is
+    /// reached.
     fn take_next(&mut self) -> Option<usize> {
         if self.row.parallel != 0 && self.active >= self.row.parallel as usize {
             return None;
         }
+
         let is_new = |task: &Task| task.state == State::Pending && task.start_by.is_none();
         let next = self.next + self.tasks[self.next..].iter().position(is_new)?;
         self.next = next + 1;
@@ -112,12 +120,13 @@ impl Stage {
 }
 
 impl Engine {
-    /// Does all that a job can do now: starts it, its stages and tasks, or ends them.
+    /// Advances a job as far as it can go now: starts or ends the job, its stages and its tasks.
     pub(super) fn advance(&mut self, now: Now, id: JobId) {
         let Some(job) = self.jobs.get(&id) else { return };
         if !job.row.state.is_open() {
             return;
         }
+
         if job.row.state == State::Pending && !job.is_cancelled() {
             let obstacle = self.obstacle(job);
             let (is_blocked, is_new) = (obstacle.is_some(), obstacle != job.row.reason);
@@ -129,11 +138,13 @@ impl Engine {
                 }
                 is_new || !is_blocked
             });
+
             if is_blocked {
                 return;
             }
             self.record(now, "server", What::JobStarted, Some(id), None, String::new());
         }
+
         while let Some(job) = self.jobs.get_mut(&id) {
             let is_cancelled = job.is_cancelled();
             let Some(stage) = job.stages.get_mut(job.at) else {
@@ -143,6 +154,7 @@ impl Engine {
             if is_cancelled {
                 return self.stop(now, id);
             }
+
             if stage.row.state == State::Pending {
                 stage.row.state = State::Running;
                 let change = Change::Stage(stage.row.clone());
@@ -164,7 +176,7 @@ impl Engine {
         }
     }
 
-    /// Cancels the tasks of the stage that starts, on the hosts that failed in an earlier one.
+    /// Cancels the tasks of the starting stage on the hosts that failed in an earlier stage.
     fn skip_dropped_hosts(&mut self, now: Now, id: JobId) {
         let job = &self.jobs[&id];
         let skip = |(task, row): (usize, &Task)| {
@@ -172,24 +184,28 @@ impl Engine {
             Some((Place { job: id, stage: job.at, task }, reason))
         };
         let skipped: Vec<_> = job.stages[job.at].tasks.iter().enumerate().filter_map(skip).collect();
+
         for (place, reason) in skipped {
             self.end_task(now, place, State::Canceled, Some(reason));
         }
     }
 
-    /// Returns the reason why an exclusive job has to wait.
+    /// Returns the reason why an exclusive job has to wait, or `None` if the job may start.
     fn obstacle(&self, job: &Job) -> Option<String> {
         if !job.row.exclusive {
             return None;
         }
+
         let before = |host| self.exclusive.get(host)?.range(..job.row.id).next_back();
         job.hosts().find_map(|host| Some(format!("waits for job {} on {host}", before(host)?)))
     }
 
-    /// Lets nothing further of a job start, and ends it when none of its tasks is open.
+    /// Cancels the tasks and stages of a job that have not had their turn, and ends the job once none of its tasks is
+    /// open.
     fn stop(&mut self, now: Now, id: JobId) {
         let Some(job) = self.jobs.get_mut(&id) else { return };
         let (at, is_cancelled) = (job.at, job.row.cancelled_at.is_some());
+
         if !job.is_stopped {
             job.is_stopped = true;
             let cause = match &job.row.reason {
@@ -201,6 +217,7 @@ impl Engine {
             }
             self.end_stages(id, State::Canceled, |row| row.state == State::Pending);
         }
+
         let Some(job) = self.jobs.get(&id) else { return };
         if job.stages.iter().all(|stage| stage.open == 0) {
             let state = if is_cancelled { State::Canceled } else { State::Failed };
@@ -209,6 +226,7 @@ impl Engine {
         }
     }
 
+    /// Sets the state of those stages of a job that `fits` accepts, and saves them.
     fn end_stages(&mut self, id: JobId, state: State, fits: impl Fn(&job::Stage) -> bool) {
         let Some(job) = self.jobs.get_mut(&id) else { return };
         for stage in job.stages.iter_mut().filter(|stage| fits(&stage.row)) {
@@ -220,16 +238,19 @@ impl Engine {
     fn end_job(&mut self, now: Now, id: JobId, state: State) {
         let Some(job) = self.jobs.get(&id) else { return };
         let failure = (state == State::Failed).then(|| job.failure());
+
         if job.row.exclusive {
             for host in job.hosts() {
                 let Some(queue) = self.exclusive.get_mut(host) else { continue };
                 queue.remove(&id);
+                // The next exclusive job on this host may be able to start now.
                 self.touched.extend(queue.range(id..).next());
                 if queue.is_empty() {
                     self.exclusive.remove(host);
                 }
             }
         }
+
         self.ended.push(id);
         let mut detail = state.name().to_owned();
         self.change_job(id, |row| {
@@ -241,9 +262,11 @@ impl Engine {
             }
             true
         });
+
         self.record(now, "server", What::JobEnded, Some(id), None, detail);
     }
 
+    /// Cancels an open job and its active tasks. Cancelling it a second time changes nothing.
     pub(crate) fn cancel(&mut self, now: Now, who: &str, id: JobId) -> Result<Answer, Refusal> {
         let Some(job) = self.jobs.get(&id).filter(|job| job.row.state.is_open()) else {
             return Err(if id <= self.last_job {
@@ -255,6 +278,7 @@ impl Engine {
         if job.row.cancelled_at.is_some() {
             return Ok(Answer::Done);
         }
+
         let active = job.open_tasks(|task| task.start_by.is_some());
         let reason = format!("cancelled by {who}");
         self.change_job(id, |row| {
@@ -263,6 +287,7 @@ impl Engine {
             true
         });
         self.record(now, who, What::JobCancelled, Some(id), None, String::new());
+
         for place in active {
             self.cancel_task(now, place, &reason);
         }

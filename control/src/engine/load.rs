@@ -1,4 +1,4 @@
-//! Loading what was saved.
+//! Rebuilds the engine from the rows in the database when the server starts, including the timers of open tasks.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +9,15 @@ use crate::model::options::JobOptions;
 use crate::model::time::Now;
 
 impl Engine {
-    /// Returns an engine that goes on from what was saved. No host has a session. An empty [`Saved`] starts from nothing.
+    /// Returns an engine that continues from the saved rows. No host has a session yet. An empty [`Saved`] gives an
+    /// engine without hosts and jobs.
     #[must_use]
     pub fn load(now: Now, saved: Saved) -> Self {
         Self::load_with(now, saved, BTreeMap::new())
     }
 
-    /// Declares that the jobs from now on are new, and no requests that an earlier server may have had.
+    /// Declares that all jobs submitted from now on are new, and not requests that an earlier server may already have
+    /// run.
     pub(crate) fn begin_new_jobs(&mut self) {
         self.last_loaded = Some(self.last_job);
     }
@@ -26,10 +28,12 @@ impl Engine {
         let Saved { hosts, jobs, last_job, last_event } = saved;
         let hosts = hosts.into_iter().map(|row| (row.name.clone(), Host::new(now, row))).collect();
         let mut engine = Self { hosts, last_job, last_event, ..Self::default() };
+
         for job in jobs {
             let options = options.remove(&job.job.id).unwrap_or_default();
             engine.load_job(now, job, options);
         }
+
         engine.settle(now);
         engine
     }
@@ -46,15 +50,18 @@ impl Engine {
                 Stage::new(stage, tasks)
             })
             .collect();
+
         let job = Job::new(row, stages, options);
         let open = job.open_tasks(|_| true);
         self.open_tasks += open.len();
         self.add(job);
+
         for place in open {
             self.load_task(now, place);
         }
     }
 
+    /// Registers an open task with its host as running or due, and sets its timer.
     fn load_task(&mut self, now: Now, place: Place) {
         let job = &self.jobs[&place.job];
         let stage = &job.stages[place.stage].row;
@@ -63,7 +70,8 @@ impl Engine {
             let reason = format!("{} was removed", task.host);
             return self.give_up(now, place, reason);
         };
-        // The wall clock may have jumped, so no deadline is further away than its full length.
+
+        // The wall clock may have jumped, so the remaining time is capped at the full length of the time limit.
         let (end, longest) = match (task.order_number, task.start_by) {
             (Some(number), _) => {
                 host.running.insert(number, place);
@@ -76,11 +84,12 @@ impl Engine {
             }
             (None, None) => return,
         };
+
         let left = end.unwrap_or_default().since(now.wall).min(longest);
         self.timers.set(Timer::Task(place), now.steady + left);
     }
 
-    /// Returns where a task is, if its job is in memory.
+    /// Returns the position of a task, or `None` if its job is not in memory.
     pub(super) fn place_of(&self, task: &Task) -> Option<Place> {
         let stages = &self.jobs.get(&task.job)?.stages;
         let stage = stages.iter().position(|stage| stage.row.number == task.stage)?;

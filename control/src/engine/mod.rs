@@ -1,11 +1,15 @@
-//! The engine: decides which task runs where and when.
+//! The engine: a state machine that decides which task runs where and when.
+//!
+//! A job is a list of stages, and a task is one stage's action on one host. An *order* is the numbered message that
+//! tells a host to run a task, and a *session* is the connection of a host's agent to the server. The *driver* is the
+//! caller that does the engine's IO.
 //!
 //! ```text
 //!  requests · sessions · membership · time ─▶ Engine::handle ─▶ Effect::Save ────▶ one transaction
 //!                                                            └▶ every other one, after the transaction
 //! ```
 //!
-//! `tests/states.rs` has a case for each rule.
+//! `tests/states.rs` has a test case for each rule.
 
 mod api;
 mod hosts;
@@ -37,7 +41,7 @@ use crate::model::time::Now;
 use crate::session::{TaskResult, ToHost};
 use timers::{Timer, Timers};
 
-/// The engine.
+/// The state machine that runs jobs on hosts.
 ///
 /// # How to drive it
 /// 1. Call [`handle`](Self::handle) with every input that waits.
@@ -46,31 +50,34 @@ use timers::{Timer, Timers};
 /// 4. Only then carry out the other effects, in their order.
 /// 5. Wait for an input, or for the time that [`poll_timeout`](Self::poll_timeout) returns.
 ///
-/// If the transaction fails, throw the engine away, end all sessions, refuse the requests that wait, and [`load`](Self::load) the engine
-/// again. Nothing was sent, so nothing is lost.
+/// If the transaction fails, discard the engine, close all sessions, refuse the pending requests, and
+/// [`load`](Self::load) the engine again. Nothing was sent, so nothing is lost.
 ///
-/// A driver that passes options to [`call`](Self::call) also takes those of new jobs with
-/// [`poll_options`](Self::poll_options), writes them in the same transaction, and restarts with
+/// A driver that passes options to [`call`](Self::call) must also take the options of new jobs with
+/// [`poll_options`](Self::poll_options), write them in the same transaction, and restart with
 /// [`load_with`](Self::load_with).
 ///
 /// # What it keeps
-/// All hosts, and the open jobs. Inputs about ended ones bring their rows from the database.
+/// The engine keeps all hosts and the open jobs in memory. An input about an ended job brings that job's rows from the
+/// database with it.
 #[derive(Debug, Default)]
 pub struct Engine {
     hosts: BTreeMap<String, Host>,
-    /// Open jobs, and those in `ended`.
+    /// The open jobs, and the jobs listed in `ended`.
     jobs: BTreeMap<JobId, Job>,
-    /// Jobs whose end may not be in the database yet.
+    /// Ended jobs that stay in memory because their end may not be in the database yet.
     ended: Vec<JobId>,
-    /// The open exclusive jobs of each host.
+    /// The open exclusive jobs of each host. An exclusive job waits for the earlier ones with which it shares a host.
     exclusive: BTreeMap<String, BTreeSet<JobId>>,
-    /// Those of `jobs` that run an item of a batch.
+    /// The jobs that run an item of a batch. They record no events.
     items: BTreeSet<JobId>,
-    /// Jobs for which something has changed during this input.
+    /// The jobs that the current input has affected, and that `settle` has yet to advance.
     touched: BTreeSet<JobId>,
     open_tasks: usize,
     last_job: JobId,
-    /// The last job that came from the database, if no earlier server can have run a later one.
+    /// The number of the last job in the database at the time of loading, if all later jobs are known to be new.
+    ///
+    /// If the database turns out to be an old backup, an earlier server can have run only the jobs up to this one.
     last_loaded: Option<JobId>,
     last_event: u64,
     timers: Timers,
@@ -79,28 +86,31 @@ pub struct Engine {
     new_options: VecDeque<(JobId, JobOptions)>,
 }
 
+/// A host's database row, and its state in memory.
 #[derive(Debug)]
 struct Host {
     row: host::Host,
     session: Option<Session>,
-    /// End of the last session, or the time at which the engine was loaded.
+    /// The steady time at which the last session ended, or at which the engine was loaded.
     lost_at: Duration,
-    /// The opinion of membership.
+    /// True if gossip membership considers the host dead.
     is_dead: bool,
-    /// Tasks that wait for a session.
+    /// The tasks whose turn has come, and that wait for a session.
     due: BTreeSet<Place>,
     /// Running tasks by the number of their order.
     running: BTreeMap<u64, Place>,
 }
 
+/// The state that lasts for one connection of a host's agent.
 #[derive(Debug, Default)]
 struct Session {
-    /// Length of the logs that are still incomplete although their order has ended.
+    /// The full lengths of the logs that are still incomplete although their order has ended, by order number.
     incomplete: BTreeMap<u64, u64>,
-    /// Results of items that wait for the rest of their log.
+    /// The results of batch items that are held back until the rest of their log arrives, by order number.
     held: BTreeMap<u64, TaskResult>,
 }
 
+/// A job's database row, and its progress in memory.
 #[derive(Debug)]
 struct Job {
     row: job::Job,
@@ -109,7 +119,7 @@ struct Job {
     at: usize,
     /// True if no further task of this job may start.
     is_stopped: bool,
-    /// The reason for which the fleet halted it.
+    /// The reason for which the fleet, the layer above the engine, has halted the job.
     halted: Option<String>,
     options: JobOptions,
     /// With `keep_going`: the hosts that failed in a stage before `at`, with the number of that stage.
@@ -119,9 +129,9 @@ struct Job {
 #[derive(Debug)]
 struct Stage {
     row: job::Stage,
-    /// Its action, if that is a step.
+    /// The stage's action, if that is a step (work that the agent's own program does).
     step: Option<Step>,
-    /// In the order of the names of their hosts.
+    /// The tasks, sorted by host name.
     tasks: Vec<Task>,
     /// Tasks before this index have had their turn.
     next: usize,
@@ -131,11 +141,11 @@ struct Stage {
     active: usize,
     /// Number of tasks that ended without success.
     failed: usize,
-    /// Number of those that were cancelled before their turn.
+    /// Number of the failed tasks that were cancelled before their turn.
     skipped: usize,
 }
 
-/// Position of a task.
+/// The position of a task: its job, the index of its stage, and its index within the stage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Place {
     job: JobId,
@@ -144,13 +154,15 @@ struct Place {
 }
 
 impl Engine {
-    /// Processes something that happened at `now`.
+    /// Processes an input that happened at `now`.
     pub fn handle(&mut self, now: Now, input: Input) {
         self.forget_saved_jobs();
+
         match input {
             Input::Request { id, request } => self.on_request(now, id, request),
             Input::Closed { host } => self.on_closed(now, &host),
             Input::Log { host, order, saved } => self.on_log(now, &host, order, saved),
+            // The guard has stored the result, which is processed when its log is complete.
             Input::Result { host, result, saved, .. } if self.hold_result(&host, &result, saved) => {}
             Input::Result { host, result, saved, former } => self.on_result(now, &host, &result, saved, former),
             Input::Facts { host, json } => self.on_facts(now, &host, json),
@@ -158,12 +170,14 @@ impl Engine {
             Input::Note { who, what, detail } => self.record(now, &who, what, None, None, detail),
             Input::Timeout => self.on_timeout(now),
         }
+
         self.settle(now);
     }
 
     /// Processes a request that [`Request`] cannot express. [`Effect::Answer`] answers it once, with this `id`.
     pub fn call(&mut self, now: Now, id: u64, call: Call) {
         self.forget_saved_jobs();
+
         let answer = match call {
             Call::Submit(submission, options) => self.submit(now, submission, options),
             Call::Plan(job, options) => self.plan(now, job, &options),
@@ -171,18 +185,21 @@ impl Engine {
             Call::Move { who, host, cluster } => self.move_host(now, &who, &host, cluster),
             Call::Relabel { who, host, changes } => self.relabel(now, &who, &host, changes),
         };
+
         self.effects.push_back(Effect::Answer { id, answer });
         self.settle(now);
     }
 
-    /// Returns the options of a new job. They are saved after its rows, in the same transaction, and never change.
+    /// Takes the options of the next new job. The driver saves them after the job's rows, in the same transaction. They
+    /// never change.
     pub fn poll_options(&mut self) -> Option<(JobId, JobOptions)> {
         self.new_options.pop_front()
     }
 
+    /// Drops the ended jobs from memory once their end has been saved.
     fn forget_saved_jobs(&mut self) {
         if self.effects.is_empty() {
-            // The driver has saved all that came before.
+            // The driver has taken all effects, so it has saved all earlier changes.
             for job in std::mem::take(&mut self.ended) {
                 self.jobs.remove(&job);
                 self.items.remove(&job);
@@ -195,8 +212,8 @@ impl Engine {
         self.effects.pop_front()
     }
 
-    /// Returns the time on the steady clock at which to call [`handle`](Self::handle) with [`Input::Timeout`], unless something else
-    /// happens before.
+    /// Returns the time on the steady clock at which to call [`handle`](Self::handle) with [`Input::Timeout`], unless
+    /// another input comes first.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {
         self.timers.first()
@@ -214,7 +231,8 @@ impl Engine {
             Request::Open { host, key_hash, hello, former } => {
                 let checked = self.check_hello(&host, &key_hash, &hello);
                 let is_open = checked.is_ok();
-                // The agent gets its Welcome before its orders.
+
+                // The answer is queued first, because the agent must get its `Welcome` before its orders.
                 self.effects.push_back(Effect::Answer { id, answer: checked });
                 if is_open {
                     self.open(now, &host, hello, former);
@@ -222,6 +240,7 @@ impl Engine {
                 return;
             }
         };
+
         self.effects.push_back(Effect::Answer { id, answer });
     }
 
@@ -234,7 +253,7 @@ impl Engine {
         }
     }
 
-    /// Lets each job go on for which something has changed. The end of one may start another.
+    /// Advances each job that the current input has affected. The end of one job may start another.
     fn settle(&mut self, now: Now) {
         while let Some(job) = self.touched.pop_first() {
             self.advance(now, job);
@@ -255,10 +274,12 @@ impl Engine {
         self.effects.push_back(Effect::Send { host: host.to_owned(), message });
     }
 
+    /// Appends an event to the history, unless it concerns the job of a batch item.
     fn record(&mut self, now: Now, who: &str, what: What, job: Option<JobId>, host: Option<&str>, detail: String) {
         if job.is_some_and(|job| self.items.contains(&job)) {
             return;
         }
+
         self.last_event += 1;
         let (who, host) = (who.to_owned(), host.map(str::to_owned));
         self.save(Change::Event(Event { id: self.last_event, at: now.wall, who, what, job, host, detail }));

@@ -1,4 +1,7 @@
-//! Sessions of agents, and what they report.
+//! Handles sessions, the connections of agents to the server, and the logs and results that arrive over them.
+//!
+//! When a session opens, the engine reconciles its running tasks with the agent's orders. An order is the numbered
+//! message that tells a host to run a task.
 
 use std::collections::BTreeSet;
 
@@ -11,20 +14,23 @@ use crate::model::text;
 use crate::model::time::Now;
 use crate::session::{Hello, Outcome, TaskResult, ToHost, VERSION};
 
-/// Most logs of a session that are watched for their end. The others are confirmed in the next session.
+/// The maximum number of incomplete logs that a session tracks until they are complete. Any others are confirmed in the
+/// next session.
 const INCOMPLETE_MAX: usize = 1000;
 
-/// Longest text of an agent, in bytes.
+/// The maximum length of a text from an agent, in bytes.
 const TEXT_MAX: usize = 1024;
 
 impl Engine {
     /// Decides whether an agent may open a session.
     pub(super) fn check_hello(&mut self, name: &str, key_hash: &str, hello: &Hello) -> Result<Answer, Refusal> {
         let Hello { version, last_order, ref open_orders, ref gossip_address } = *hello;
+
         let host = self.find_host(name)?;
         if host.row.key_hash != key_hash {
             return Err(refuse(Problem::Conflict, format!("{name} was enrolled again and has a new key")));
         }
+
         if version != VERSION {
             return Err(refuse(
                 Problem::Invalid,
@@ -47,6 +53,7 @@ impl Engine {
                 format!("{name} names orders above its last one, {last_order}: enrol it again"),
             ));
         }
+
         if host.session.is_some() {
             return Err(refuse(
                 Problem::Conflict,
@@ -55,6 +62,7 @@ impl Engine {
                 ),
             ));
         }
+
         let seen = host.row.seen_order;
         if last_order < seen {
             return Err(refuse(
@@ -65,21 +73,26 @@ impl Engine {
                 ),
             ));
         }
+
         Ok(Answer::Done)
     }
 
-    /// Opens a session, and settles what host and server think about each order.
+    /// Opens a session, reconciles the host's view of each order with the server's, and starts the host's due tasks.
     pub(super) fn open(&mut self, now: Now, name: &str, hello: Hello, former: Vec<Former>) {
         let Hello { last_order, open_orders, gossip_address, .. } = hello;
         let Some(host) = self.hosts.get_mut(name) else { return };
+
         host.session = Some(Session::default());
         host.row.seen_at = now.wall;
         host.row.seen_order = last_order;
         host.row.gossip_address = gossip_address;
+
+        // The host knows an order that the database has not issued, so the database must be an old backup.
         let is_old_database = last_order >= host.row.next_order;
         if is_old_database {
             host.row.next_order = last_order + 1;
         }
+
         self.save_host(name);
         self.record(now, name, What::HostConnected, None, Some(name), String::new());
         self.watch(now, name);
@@ -93,13 +106,15 @@ impl Engine {
 
         self.compare_running(now, name, last_order, &open_orders);
         self.compare_ended(now, name, open_orders, former);
+
         let due = self.hosts.get(name).map(|host| host.due.clone()).unwrap_or_default();
         for place in due {
             self.start(now, place);
         }
     }
 
-    /// Compares the running tasks of a host with the orders that it has.
+    /// Reconciles the running tasks of a host with the orders that its agent has. An order that never arrived is sent
+    /// again, unless its job was cancelled.
     fn compare_running(&mut self, now: Now, name: &str, last_order: u64, open_orders: &BTreeSet<u64>) {
         let running = self.hosts.get(name).map(|host| host.running.clone()).unwrap_or_default();
         for (order, place) in running {
@@ -119,19 +134,23 @@ impl Engine {
         }
     }
 
-    /// Cancels those orders of a host that must not go on although their task has ended, or does not exist.
+    /// Handles the host's open orders that have no running task. It cancels those that the database does not know, and
+    /// those whose job was cancelled or whose deadline has passed.
     fn compare_ended(&mut self, now: Now, name: &str, mut orders: BTreeSet<u64>, former: Vec<Former>) {
         if let Some(host) = self.hosts.get(name) {
             orders.retain(|order| !host.running.contains_key(order));
         }
+
         for former in former {
             let Former { task, is_cancelled } = self.newest(former);
             let Some(order) = task.order_number.filter(|order| orders.remove(order)) else { continue };
-            // Otherwise the host reported the end already, or only seemed dead. In that case its command may go on.
+            // In any other case the host has already reported the result, or it only seemed dead and its command may
+            // continue.
             if is_cancelled || task.deadline.is_some_and(|deadline| deadline <= now.wall) {
                 self.send(name, ToHost::Cancel(order));
             }
         }
+
         if let Some(first) = orders.first() {
             let detail =
                 format!("{name} has orders that the database does not have: {}, from number {first} on", orders.len());
@@ -146,15 +165,19 @@ impl Engine {
         let Some(host) = self.hosts.get_mut(name).filter(|host| host.session.is_some()) else { return };
         host.session = None;
         host.lost_at = now.steady;
+
         self.save_host(name);
         self.record(now, name, What::HostDisconnected, None, Some(name), String::new());
         self.watch(now, name);
     }
 
+    /// Notes that `saved` bytes of an order's log are on disk. Once the order has ended and its log is complete, the
+    /// agent is told to forget it.
     pub(super) fn on_log(&mut self, now: Now, name: &str, order: u64, saved: u64) {
         if !self.hear(now, name, Some(order)) {
             return;
         }
+
         self.release_result(now, name, order, saved);
         let Some(session) = self.hosts.get_mut(name).and_then(|host| host.session.as_mut()) else { return };
         if session.incomplete.get(&order).is_some_and(|&length| length <= saved) {
@@ -163,12 +186,14 @@ impl Engine {
         }
     }
 
+    /// Records the result of an order, and tells the agent to forget the order if its log is complete.
     pub(super) fn on_result(&mut self, now: Now, name: &str, result: &TaskResult, saved: u64, former: Option<Former>) {
         let order = result.order;
         let has_arrived = result.outcome != Outcome::Refused;
         if !self.hear(now, name, has_arrived.then_some(order)) {
             return;
         }
+
         let log_bytes = result.log_bytes.min(i64::MAX as u64);
         let end = describe(result);
         if let Some(&place) = self.hosts.get(name).and_then(|host| host.running.get(&order)) {
@@ -177,6 +202,8 @@ impl Engine {
                 task.reported_at = Some(now.wall);
                 task.exit_code = result.reason.is_empty().then_some(result.exit_code);
             });
+
+            // The text of a successful survey is kept as the task's reason, from where the next stage gets it.
             let is_survey = self.jobs[&place.job].stages[place.stage].step.as_ref().is_some_and(Step::is_survey);
             let (state, reason) = match result.outcome {
                 Outcome::Successful => (State::Successful, is_survey.then_some(end)),
@@ -186,6 +213,7 @@ impl Engine {
             };
             self.end_task(now, place, state, reason);
         } else if let Some(former) = former {
+            // The task has ended without this result. It keeps its state, and the late report is recorded once.
             let mut task = self.newest(former).task;
             if task.reported_at.is_none() {
                 task.log_bytes = log_bytes;
@@ -197,9 +225,10 @@ impl Engine {
                 self.save(Change::Task(task));
             }
         } else {
-            // The database does not have this order, and so no log to complete.
+            // The database does not have this order, so there is no log to complete.
             return self.send(name, ToHost::Forget(order));
         }
+
         if log_bytes <= saved {
             self.send(name, ToHost::Forget(order));
         } else if let Some(session) = self.hosts.get_mut(name).and_then(|host| host.session.as_mut()) {
@@ -210,9 +239,11 @@ impl Engine {
         }
     }
 
-    /// Notes that an agent was heard, and which order it has. Returns whether it has a session.
+    /// Notes that an agent was heard from, and that `order` has reached it. Returns false, and does nothing, if the
+    /// host has no session.
     fn hear(&mut self, now: Now, name: &str, order: Option<u64>) -> bool {
         let Some(host) = self.hosts.get_mut(name).filter(|host| host.session.is_some()) else { return false };
+
         host.row.seen_at = now.wall;
         if let Some(order) = order
             && order > host.row.seen_order
@@ -221,10 +252,12 @@ impl Engine {
             host.row.seen_order = order;
             self.save_host(name);
         }
+
         true
     }
 
-    /// Replaces the rows of the database by those in memory, if there are any: this input may not be the first since the last transaction.
+    /// Replaces a task that was read from the database by its version in memory, if there is one. Other inputs may have
+    /// changed the task since the last transaction.
     fn newest(&self, former: Former) -> Former {
         match self.place_of(&former.task) {
             Some(place) => Former {
@@ -236,7 +269,7 @@ impl Engine {
     }
 }
 
-/// Says for people how an order ended.
+/// Returns a readable description of how an order ended.
 fn describe(result: &TaskResult) -> String {
     if result.reason.is_empty() {
         format!("exit code {}", result.exit_code)

@@ -1,4 +1,4 @@
-//! New jobs.
+//! Checks and creates new jobs: submissions, dry runs, and retries of ended jobs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,10 +14,10 @@ use crate::model::step::{Step, transfer};
 use crate::model::text;
 use crate::model::time::Now;
 
-/// Longest name of a job and longest key of a request, in bytes.
+/// The maximum length of a job's name and of a request's idempotency key, in bytes.
 const TEXT_MAX: usize = 256;
 
-/// Most hosts that a refusal names.
+/// The maximum number of hosts that a refusal names.
 const NAMED_MAX: usize = 100;
 
 /// A stage and the names of its hosts.
@@ -29,12 +29,14 @@ impl Engine {
         if let Some(id) = self.replay(&author, key.as_ref(), former)? {
             return Ok(Answer::Job(id));
         }
+
         let name = new.name.clone();
         let (exclusive, stages) = self.resolve(new, &options)?;
         Ok(self.create(now, new_job(now, author, name, key, exclusive), stages, options))
     }
 
-    /// Returns the job that a request with this key has already.
+    /// Returns the job that this author has already submitted under this idempotency key, if any. Refuses the request
+    /// if its body differs from the earlier one.
     pub(crate) fn replay(
         &self,
         author: &str,
@@ -43,9 +45,11 @@ impl Engine {
     ) -> Result<Option<JobId>, Refusal> {
         let Some((key, hash)) = key else { return Ok(None) };
         text::check("the key of the request", key, TEXT_MAX).map_err(|detail| refuse(Problem::Invalid, detail))?;
+
         let same = |job: &&Job| job.row.author == author && job.row.request_key.as_ref() == Some(key);
         let known =
             self.jobs.values().find(same).map(|job| (job.row.id, job.row.request_hash.clone().unwrap_or_default()));
+
         match known.or(former) {
             Some((id, known_hash)) if known_hash != *hash => Err(refuse(
                 Problem::Conflict,
@@ -55,7 +59,8 @@ impl Engine {
         }
     }
 
-    /// Starts a job of steps whose hosts the caller has checked.
+    /// Starts a job of steps (work that the agent's own program does), and returns its number. The caller has checked
+    /// the hosts.
     pub(crate) fn submit_steps(
         &mut self,
         now: Now,
@@ -70,9 +75,10 @@ impl Engine {
         self.last_job
     }
 
-    /// Names the exclusive jobs for which a new one on these hosts would wait.
+    /// Describes the exclusive jobs for which a new exclusive job on these hosts would wait.
     pub(crate) fn queue<'a>(&self, hosts: impl DoubleEndedIterator<Item = &'a String>) -> Vec<String> {
-        // For each job the first host.
+        // Each job is named with its first host: the hosts are visited in reverse, so an earlier one overwrites a later
+        // one.
         let mut jobs = BTreeMap::new();
         for host in hosts.rev() {
             jobs.extend(self.exclusive.get(host).and_then(BTreeSet::last).map(|job| (job, host)));
@@ -80,15 +86,17 @@ impl Engine {
         jobs.into_iter().map(|(job, host)| format!("job {job} on {host}")).collect()
     }
 
-    /// Tells what a job would do and wait for, and starts nothing.
+    /// Returns the hosts on which a job would run and what it would wait for, without starting it.
     pub(super) fn plan(&self, now: Now, new: NewJob, options: &JobOptions) -> Result<Answer, Refusal> {
         let (exclusive, stages) = self.resolve(new, options)?;
         let hosts: Vec<Vec<String>> = stages.into_iter().map(|(_, hosts)| hosts).collect();
+
         let jobs = self.queue(hosts.iter().flatten().filter(|_| exclusive)).into_iter();
         let absent = hosts[0].iter().filter_map(|host| self.hosts.get(host).filter(|host| host.session.is_none()));
         let absent = absent.map(|Host { row, .. }| {
             format!("{}, which is not connected, last seen {}", row.name, clock(now, row.seen_at))
         });
+
         let waits_for = jobs.chain(absent).collect();
         Ok(Answer::Plan(Plan { hosts, waits_for }))
     }
@@ -99,6 +107,7 @@ impl Engine {
         if new.stage.is_empty() {
             return Err(refuse(Problem::Invalid, "the job has no stage: add one with `on` and an action"));
         }
+
         let exclusive = new.exclusive.unwrap_or_else(|| new.stage.iter().any(|stage| stage.action.is_exclusive()));
         let (mut stages, mut count) = (Vec::new(), 0);
         for (i, stage) in new.stage.into_iter().enumerate() {
@@ -108,22 +117,29 @@ impl Engine {
             if stage.timeout.is_zero() {
                 return Err(at("`timeout` is 0: leave it out, or give the action some time".to_owned()));
             }
+
             let hosts = stage.on.choose(self.hosts.values().map(|host| &host.row)).map_err(at)?;
             count += hosts.len();
             self.check_room(count)?;
             self.check_agents(&hosts, &stage.action, &options.host)?;
+
             let NewStage { on: _, parallel, tolerate, wait, timeout, action } = stage;
             let share = |percent| u32::try_from(hosts.len() * percent as usize / 100).unwrap_or(u32::MAX).max(1);
             let parallel = options.parallel_percent.map_or(parallel, share);
             let (job, number, state) = (0, 0, State::Pending);
             stages.push((job::Stage { job, number, state, action, parallel, tolerate, wait, timeout }, hosts));
         }
+
         Ok((exclusive, stages))
     }
 
-    /// Refuses what the agent of a host does not implement. One that has not sent its facts refuses the order.
+    /// Refuses an action or option that the agent of one of the hosts does not implement. A host that has not sent its
+    /// facts passes this check, and refuses the order itself if it must.
     pub(crate) fn check_agents(&self, hosts: &[String], action: &Action, options: &HostOptions) -> Result<(), Refusal> {
+        // Putting a single file is the only step that also works on a host reached by SSH.
         let is_one_file = matches!(action.view(), ActionView::Step(Step::Put(put), _) if !put.folder && !put.parents);
+
+        // An agent announces in its facts which level of each feature it implements.
         let (fact, level, what) = match action.view() {
             ActionView::Step(step, _) => {
                 if !is_one_file {
@@ -145,12 +161,14 @@ impl Engine {
                 names => ("options", options.level(), names.join("`, `")),
             },
         };
+
         let is_old = |name: &&str| {
             let facts = self.hosts.get(*name).and_then(|host| serde_json::from_str(&host.row.facts).ok());
             let puts = |facts: &serde_json::Value| is_one_file && facts["ssh_put"].is_u64();
             facts.is_some_and(|facts: serde_json::Value| facts[fact].as_u64().unwrap_or(0) < level && !puts(&facts))
         };
         let Some(old) = list_hosts(hosts.iter().map(String::as_str).filter(is_old)) else { return Ok(()) };
+
         let detail = format!(
             "the agent is too old for `{what}` on {old}: upgrade it there, or exclude those hosts with `!NAME`. \
              Nothing was started"
@@ -158,13 +176,14 @@ impl Engine {
         Err(refuse(Problem::Conflict, detail))
     }
 
-    /// Refuses hosts by SSH for something that only the agent's own program can do.
+    /// Refuses hosts that are reached only by SSH, because `what` needs an agent on the host itself.
     pub(crate) fn check_own_agents(&self, hosts: &[String], what: &str) -> Result<(), Refusal> {
         let is_by_ssh = |name: &&String| {
             let facts = self.hosts.get(*name).and_then(|host| serde_json::from_str(&host.row.facts).ok());
             facts.is_some_and(|facts: serde_json::Value| facts["ssh"].is_string())
         };
         let Some(hosts) = list_hosts(hosts.iter().filter(is_by_ssh)) else { return Ok(()) };
+
         let detail = format!(
             "{what} needs an agent on the host itself, and there is only SSH to {hosts}: install it there, or exclude \
              those hosts with `!NAME`. Nothing was started"
@@ -172,6 +191,7 @@ impl Engine {
         Err(refuse(Problem::Conflict, detail))
     }
 
+    /// Starts a new job for the tasks that did not succeed in an ended job, from its first unsuccessful stage on.
     pub(super) fn retry(
         &mut self,
         now: Now,
@@ -180,6 +200,7 @@ impl Engine {
         old_options: &JobOptions,
     ) -> Result<Answer, Refusal> {
         let SavedJob { job: old, stages: old_stages, tasks } = old;
+
         if let Some(step) = old_stages.iter().filter_map(|it| it.action.view().into_step()).find(Step::is_update) {
             let owner = match step {
                 Step::Service(_) => "a service: repeat the `hearsay service` command",
@@ -193,6 +214,7 @@ impl Engine {
                 format!("job {} is still open: wait for its end, or cancel it", old.id),
             ));
         }
+
         let mut stages: Vec<StageHosts> = Vec::new();
         let mut options = JobOptions { keep_going: old_options.keep_going, stages: Vec::new() };
         for (i, stage) in old_stages.into_iter().enumerate().skip_while(|(_, stage)| stage.state == State::Successful) {
@@ -208,6 +230,7 @@ impl Engine {
                 options.stages.push(old_options.stage(i).clone());
             }
         }
+
         if stages.is_empty() {
             let has_failures = tasks.iter().any(|task| task.state != State::Successful);
             let hint = ". `tolerate` accepted its failures: with `keep_going` they can be retried";
@@ -217,6 +240,7 @@ impl Engine {
                 format!("job {} has nothing to retry: all its stages succeeded{hint}", old.id),
             ));
         }
+
         let row = job::Job {
             state: State::Pending,
             reason: None,
@@ -234,11 +258,12 @@ impl Engine {
         Ok(self.create(now, row, stages, options))
     }
 
-    /// Refuses a job whose first `count` tasks are too many already.
+    /// Refuses a job if `count` further tasks would exceed the limit on open tasks.
     pub(crate) fn check_room(&self, count: usize) -> Result<(), Refusal> {
         if self.open_tasks + count <= OPEN_TASKS_MAX {
             return Ok(());
         }
+
         let open = self.open_tasks;
         let detail = format!(
             "the job has {count} tasks or more, and {open} are open of at most {OPEN_TASKS_MAX}: wait, or cancel jobs"
@@ -246,7 +271,8 @@ impl Engine {
         Err(refuse(Problem::Full, detail))
     }
 
-    /// Adds a job with the hosts of each stage. This function sets all numbers.
+    /// Creates and saves a job, with a task for each host of each stage. It assigns the numbers of the job and its
+    /// stages.
     pub(super) fn create(
         &mut self,
         now: Now,
@@ -258,11 +284,13 @@ impl Engine {
         self.last_job += 1;
         let id = self.last_job;
         row.id = id;
+
         self.save(Change::Job(row.clone()));
         self.record(now, &row.author, What::JobSubmitted, Some(id), None, row.name.clone());
         if !options.is_empty() {
             self.new_options.push_back((id, options.clone()));
         }
+
         let mut job = Job::new(row, Vec::new(), options);
         for (number, (stage, hosts)) in (1..).zip(stages) {
             let row = job::Stage { job: id, number, state: State::Pending, ..stage };
@@ -273,11 +301,12 @@ impl Engine {
             }
             job.stages.push(Stage::new(row, tasks));
         }
+
         self.add(job);
         Answer::Job(id)
     }
 
-    /// Takes an open job into memory.
+    /// Adds an open job to memory, and to the queues of its hosts if it is exclusive.
     pub(super) fn add(&mut self, job: Job) {
         if job.row.exclusive {
             for host in job.hosts() {
@@ -289,7 +318,7 @@ impl Engine {
     }
 }
 
-/// Names some hosts in a message, if there are any.
+/// Lists host names for a message, shortened to the first `NAMED_MAX`. Returns `None` if there are no hosts.
 pub(crate) fn list_hosts<T: AsRef<str>>(mut hosts: impl Iterator<Item = T>) -> Option<String> {
     let named: Vec<T> = hosts.by_ref().take(NAMED_MAX).collect();
     let named = named.iter().map(T::as_ref).collect::<Vec<_>>().join(", ");
@@ -299,6 +328,7 @@ pub(crate) fn list_hosts<T: AsRef<str>>(mut hosts: impl Iterator<Item = T>) -> O
     }
 }
 
+/// Returns the row of a pending job, whose number `Engine::create` assigns later.
 pub(super) fn new_job(
     now: Now,
     author: String,

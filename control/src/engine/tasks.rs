@@ -1,4 +1,7 @@
-//! The life of a task.
+//! Moves a task, one stage's action on one host, through its life cycle.
+//!
+//! A task becomes *due* when its turn comes. It starts when its host has a session, over which the engine sends it as a
+//! numbered *order*. It ends with a result, a cancellation or a missed deadline.
 
 use std::time::Duration;
 
@@ -11,21 +14,23 @@ use crate::model::time::{Now, Time};
 use crate::services::lineage;
 use crate::session::{Order, ToHost};
 
-/// Time by which an action may exceed its timeout, and a cancelled one live, before the server gives it up.
+/// How long an action may exceed its timeout, or keep running after its cancellation, before the server gives up on it.
 pub(super) const GRACE: Duration = Duration::from_secs(60);
 
 impl Engine {
-    /// A task has its turn. It starts if its host has a session, and else waits for one.
+    /// Gives a task its turn. The task starts at once if its host has a session, and otherwise waits for one.
     pub(super) fn make_due(&mut self, now: Now, place: Place) {
         let Some(job) = self.jobs.get_mut(&place.job) else { return };
         let stage = &mut job.stages[place.stage];
         stage.active += 1;
         let task = &mut stage.tasks[place.task];
         let Some(host) = self.hosts.get_mut(&task.host) else { return };
+
         let usual = if host.is_dead { Duration::ZERO } else { NewStage::WAIT };
         let wait = stage.row.wait.unwrap_or(usual);
         task.start_by = Some(now.wall.after(wait));
         host.due.insert(place);
+
         if host.session.is_some() {
             self.start(now, place);
         } else {
@@ -35,16 +40,18 @@ impl Engine {
         }
     }
 
-    /// Gives a due task to its host, which has a session.
+    /// Starts a due task by sending its order to the host, which must have a session.
     pub(super) fn start(&mut self, now: Now, place: Place) {
         let Some(job) = self.jobs.get_mut(&place.job) else { return };
         let stage = &mut job.stages[place.stage];
         let task = &mut stage.tasks[place.task];
         let Some(host) = self.hosts.get_mut(&task.host) else { return };
+
         let number = host.row.next_order;
         host.row.next_order += 1;
         host.due.remove(&place);
         host.running.insert(number, place);
+
         let longest = stage.row.timeout + GRACE;
         task.state = State::Running;
         task.order_number = Some(number);
@@ -52,6 +59,7 @@ impl Engine {
         task.deadline = Some(now.wall.after(longest));
         let task = task.clone();
         self.timers.set(Timer::Task(place), now.steady + longest);
+
         self.save_host(&task.host);
         self.record(now, "server", What::TaskStarted, Some(task.job), Some(&task.host), format!("order {number}"));
         self.save(Change::Task(task));
@@ -63,9 +71,13 @@ impl Engine {
         let job = &self.jobs[&place.job];
         let stage = &job.stages[place.stage];
         let host = stage.tasks[place.task].host.clone();
+
         let variables = [("HEARSAY_INDEX", place.task), ("HEARSAY_COUNT", stage.tasks.len())];
+        // If the previous stage was a survey, such as a Redis primary reporting how far its data goes, its result is
+        // passed on in an environment variable.
         let before = job.stages[..place.stage].last().filter(|it| it.step.as_ref().is_some_and(Step::is_survey));
         let survey = before.and_then(|it| Some((lineage::VARIABLE.to_owned(), it.tasks.first()?.reason.clone()?)));
+
         let order = Order {
             number,
             action: Work::json(&stage.row.action, &job.options.stage(place.stage).host),
@@ -80,11 +92,12 @@ impl Engine {
         self.send(&host, ToHost::Order(order));
     }
 
-    /// The time of a task is over: it found no session, or its host did not report its end.
+    /// Fails a task whose deadline has passed: its host did not connect, or did not report the result.
     pub(super) fn on_deadline(&mut self, now: Now, place: Place) {
         if self.release_overdue_result(now, place) {
             return;
         }
+
         let task = self.task(place);
         let Some(host) = self.hosts.get(&task.host) else { return };
         let (name, seen) = (&host.row.name, clock(now, host.row.seen_at));
@@ -92,6 +105,7 @@ impl Engine {
             let reason = format!("{name} is not connected, last seen {seen}");
             return self.end_task(now, place, State::Failed, Some(reason));
         };
+
         if host.session.is_some() {
             let reason = format!("{name} is connected, but did not report the end of order {number} in time");
             let name = name.clone();
@@ -103,14 +117,18 @@ impl Engine {
         }
     }
 
+    /// Cancels an open task. One that has not started ends at once. A running one is sent a cancellation, and has at
+    /// most `GRACE` left unless it is uninterruptible.
     pub(super) fn cancel_task(&mut self, now: Now, place: Place, reason: &str) {
         let Some(number) = self.task(place).order_number else {
             return self.end_task(now, place, State::Canceled, Some(reason.to_owned()));
         };
+
         if !self.jobs[&place.job].stages[place.stage].is_uninterruptible() {
             self.change_task(place, |task| task.deadline = task.deadline.min(Some(now.wall.after(GRACE))));
             self.timers.bring_forward(&Timer::Task(place), now.steady + GRACE);
         }
+
         let task = self.task(place).clone();
         let has_session = self.hosts.get(&task.host).is_some_and(|host| host.session.is_some());
         if has_session {
@@ -119,19 +137,21 @@ impl Engine {
         self.save(Change::Task(task));
     }
 
-    /// Ends an open task whose command must not go on. Should its host come back with it, the command is cancelled.
+    /// Ends an open task whose command must not continue. Its deadline is moved to now, so the command is cancelled if
+    /// the host reconnects with it still running.
     pub(super) fn give_up(&mut self, now: Now, place: Place, reason: String) {
         self.change_task(place, |task| task.deadline = task.deadline.min(Some(now.wall)));
         self.lose(now, place, reason);
     }
 
-    /// Ends an open task without a report of its host.
+    /// Ends an open task without a report from its host. The task fails, unless its job was cancelled.
     pub(super) fn lose(&mut self, now: Now, place: Place, reason: String) {
         let is_cancelled = self.jobs[&place.job].row.cancelled_at.is_some();
         self.end_task(now, place, if is_cancelled { State::Canceled } else { State::Failed }, Some(reason));
     }
 
-    /// Ends an open task.
+    /// Ends a task in the given state, updates the counts of its stage, and saves it. Does nothing if the task has
+    /// already ended.
     pub(super) fn end_task(&mut self, now: Now, place: Place, state: State, reason: Option<String>) {
         let Some(job) = self.jobs.get_mut(&place.job) else { return };
         let stage = &mut job.stages[place.stage];
@@ -139,16 +159,19 @@ impl Engine {
         if !task.state.is_open() {
             return;
         }
+
         let was_due = task.start_by.is_some();
         task.state = state;
         task.reason = reason;
         task.ended_at = Some(now.wall);
+
         stage.open -= 1;
         stage.active -= usize::from(was_due);
         stage.failed += usize::from(state != State::Successful);
         stage.skipped += usize::from(state == State::Canceled && !was_due);
         self.open_tasks -= 1;
         self.touched.insert(place.job);
+
         let task = task.clone();
         if was_due {
             self.timers.stop(&Timer::Task(place));
@@ -162,6 +185,7 @@ impl Engine {
                 .map_or_else(|| state.name().to_owned(), |reason| format!("{}: {reason}", state.name()));
             self.record(now, "server", What::TaskEnded, Some(task.job), Some(&task.host), detail);
         }
+
         self.save(Change::Task(task));
     }
 
@@ -174,7 +198,7 @@ impl Engine {
     }
 }
 
-/// Writes a time for people: without the date if that is today's.
+/// Formats a time for a message, without the date if that is today.
 pub(super) fn clock(now: Now, time: Time) -> String {
     let (now, time) = (now.wall.to_string(), time.to_string());
     match (now.split_once(' '), time.split_once(' ')) {

@@ -1,4 +1,4 @@
-//! Deadlines.
+//! The engine's timers: the deadlines of tasks, and the times at which silent hosts count as dead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,15 +8,16 @@ use super::Place;
 /// Purpose of a deadline.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Timer {
-    /// A due task waits no longer, or a running one is given up.
+    /// A due task stops waiting for its host, or a running task is given up.
     Task(Place),
-    /// A host that membership calls dead has had no session for long enough.
+    /// A host that gossip membership considers dead has had no session for long enough.
     Dead(String),
 }
 
-/// All deadlines, by the steady clock. Each timer has at most one.
+/// All deadlines, as times on the steady (monotonic) clock. Each timer has at most one deadline.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
+    /// The timers, sorted by deadline.
     order: BTreeSet<(Duration, Timer)>,
     times: BTreeMap<Timer, Duration>,
 }
@@ -34,7 +35,7 @@ impl Timers {
         }
     }
 
-    /// Makes a timer that is set end at `at` at the latest.
+    /// Moves the deadline of a timer to `at`, if the timer is set to a later time.
     pub(super) fn bring_forward(&mut self, timer: &Timer, at: Duration) {
         if self.times.get(timer).is_some_and(|&time| time > at) {
             self.set(timer.clone(), at);
@@ -50,6 +51,7 @@ impl Timers {
         if self.first()? > now {
             return None;
         }
+
         let (_, timer) = self.order.pop_first()?;
         self.times.remove(&timer);
         Some(timer)

@@ -1,4 +1,5 @@
-//! Requests and changes of the fleet.
+//! The fleet's interface for updates: the requests that start, cancel and roll back an update, and the database changes
+//! that the fleet asks its driver to save.
 
 use serde::{Deserialize, Serialize};
 
@@ -21,13 +22,14 @@ pub enum Request {
         /// The update.
         update: JobId,
     },
-    /// Like [`RollBackHosts`](Self::RollBackHosts), but a later update stands in the way on all hosts or on none.
+    /// Like [`RollBackHosts`](Self::RollBackHosts), but without the host rows of the later updates. A later update
+    /// therefore blocks the rollback on all hosts or on none.
     RollBack {
         /// Account that asks.
         who: String,
         /// The update as the database has it.
         update: Box<SavedUpdate>,
-        /// The later updates of the same component that share a host with it.
+        /// The later updates of the same component that share a host with this update.
         later: Vec<Update>,
     },
     /// Rolls back an update that has ended.
@@ -36,12 +38,12 @@ pub enum Request {
         who: String,
         /// The update as the database has it.
         update: Box<SavedUpdate>,
-        /// The later updates of the same component, and the later patches, that share a host with it.
+        /// The later updates of the same component, and the later patches, that share a host with this update.
         later: Vec<SavedUpdate>,
     },
 }
 
-/// An update that somebody starts.
+/// A request to start an update.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Start {
@@ -49,20 +51,20 @@ pub struct Start {
     pub author: String,
     /// The update.
     pub update: NewUpdate,
-    /// A random ticket.
+    /// A random name by which the hosts know the update.
     pub ticket: Ticket,
-    /// Key of the request and the hash of its body. The same author and key mean the same update.
+    /// The request's idempotency key and the hash of its body. The same author and key mean the same update.
     pub key: Option<(String, String)>,
-    /// Job that the database has for this author and key, with the hash of its body.
+    /// The job that the database already has for this author and key, with the hash of its request's body.
     pub former: Option<(JobId, String)>,
-    /// The update whose release it brings to further hosts.
+    /// For `update sync`: the earlier update whose release this one brings to further hosts.
     pub sync_of: Option<JobId>,
-    /// The options that its release [inherits](super::sync::inheritance).
+    /// The options that the update's release [inherits](super::sync::inheritance).
     pub inherited: Option<Inherited>,
 }
 
 impl Start {
-    /// Returns a request without a key.
+    /// Returns a request without an idempotency key.
     #[must_use]
     pub fn new(author: String, update: NewUpdate, ticket: Ticket) -> Self {
         Self { author, update, ticket, key: None, former: None, sync_of: None, inherited: None }
@@ -101,7 +103,8 @@ pub struct HostComponent {
     /// The component.
     #[serde(flatten)]
     pub component: Component,
-    /// The update that left it inconsistent. Then that state stays, whatever the host reports.
+    /// The update that left the component inconsistent, if any. While this is set, the component stays inconsistent
+    /// whatever the host reports.
     pub update: Option<JobId>,
 }
 
@@ -113,18 +116,18 @@ impl HostComponent {
     }
 }
 
-/// A line of history of any kind. [`model::event::Event`](crate::model::event::Event) has the same JSON, but only
-/// knows the kinds of the engine.
+/// An event of any kind in the server's history. [`model::event::Event`](crate::model::event::Event) has the same JSON,
+/// but can only express the engine's kinds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Event {
-    /// Number. Later events have higher ones.
+    /// The event's number. Later events have higher numbers.
     pub id: u64,
-    /// Time.
+    /// The time at which the event happened.
     pub at: Time,
     /// Account or host that caused it, or `server`.
     pub who: String,
-    /// Kind. Those of the fleet begin with `update.`, `patch.`, `component.` or `batch.`.
+    /// The kind of event. The fleet's kinds begin with `update.`, `patch.`, `component.`, `service.` or `batch.`.
     pub what: String,
     /// Job or update to which it belongs.
     pub job: Option<JobId>,

@@ -1,4 +1,7 @@
-//! The components of hosts, as their facts and the updates describe them.
+//! Tracks the components of each host, that is, the software that updates have installed there.
+//!
+//! Their versions and health come from the facts that the host's agent reports. An update can override that by marking
+//! a component inconsistent.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +12,10 @@ use crate::model::job::JobId;
 use crate::model::time::Now;
 use crate::model::{release, text};
 
-/// Longest version or reason that is taken from an agent, in bytes.
+/// The maximum length in bytes of a version or reason that an agent reports.
 const TEXT_MAX: usize = 256;
 
-/// Returns the facts of a host, if it has sent any.
+/// Returns the facts of a host, or `None` if it has sent none. Facts that cannot be parsed count as empty.
 pub(super) fn facts(host: &Host) -> Option<Facts> {
     (!host.facts.is_empty()).then(|| serde_json::from_str(&host.facts).unwrap_or_default())
 }
@@ -22,11 +25,13 @@ impl Fleet {
         Some(&self.components.get(host)?.get(name)?.component)
     }
 
+    /// Applies the latest facts of a host to its open updates and to its components.
     pub(super) fn on_facts(&mut self, now: Now, host: &str) {
         let Some(Facts { components, previous, unchanged, report, .. }) = self.engine.host_row(host).and_then(facts)
         else {
             return;
         };
+
         for id in self.updates_of(host) {
             let ticket = &self.rollouts[&id].row.ticket;
             if let Some(version) = previous.get(ticket) {
@@ -37,8 +42,10 @@ impl Fleet {
                 self.on_report(id, host, report.clone());
             }
         }
+
         let known = self.components.get(host).cloned().unwrap_or_default();
-        // An agent that cannot tell, such as an older one, leaves no component looking healthy.
+        // If the agent sends no list, as older agents do, the known components become unknown rather than staying
+        // healthy.
         let unknown = |row: &HostComponent| {
             let reason = Some("the agent does not report its components".to_owned());
             Component { state: Health::Unknown, reason, ..row.component.clone() }
@@ -47,14 +54,18 @@ impl Fleet {
         let valid =
             components.into_iter().filter(|it| release::check_folder_name(&it.name).is_ok()).take(COMPONENTS_MAX);
         let reported: BTreeMap<String, Component> = valid.map(|it| (it.name.clone(), it)).collect();
+
         for (name, row) in &known {
             if row.update.is_none() && !reported.contains_key(name) {
                 self.remove_component(host, name);
             }
         }
+
         for (name, mut component) in reported {
             component.version = text::clean(&component.version, TEXT_MAX);
             component.reason = component.reason.map(|reason| text::clean(&reason, TEXT_MAX));
+
+            // A component that an update has left inconsistent keeps that state, and takes only the version.
             let row = match known.get(&name).filter(|row| row.update.is_some()) {
                 Some(row) => HostComponent {
                     component: Component { version: component.version, ..row.component.clone() },
@@ -66,19 +77,23 @@ impl Fleet {
         }
     }
 
-    /// Makes a component inconsistent until [`mark_consistent`](Self::mark_consistent).
+    /// Marks the component of update `id` as inconsistent on a host, until [`mark_consistent`](Self::mark_consistent).
     pub(super) fn mark_inconsistent(&mut self, now: Now, id: JobId, host: &str, reason: &str) {
         let release = &self.rollouts[&id].row.release;
         let known = self.components.get(host).and_then(|rows| rows.get(&release.name));
         if known.is_some_and(|row| row.update.is_some()) {
             return;
         }
+
         let version = known.map_or(&release.version, |row| &row.component.version).clone();
         let component = Component::new(release.name.clone(), version, Health::Inconsistent, Some(reason.to_owned()));
         self.set_component(now, HostComponent::new(host.to_owned(), component, Some(id)));
     }
 
-    /// Lets the host's facts describe a component again. The restore of an update only repairs what that one has left.
+    /// Clears a component's mark of inconsistency, so that the host's facts describe it again.
+    ///
+    /// `restored` is the update whose restore has succeeded, if that is the cause. A restore clears only the mark of
+    /// its own update.
     pub(super) fn mark_consistent(&mut self, now: Now, host: &str, name: &str, restored: Option<JobId>) {
         let Some(row) = self.components.get_mut(host).and_then(|rows| rows.get_mut(name)) else { return };
         if row.update.take_if(|id| restored.is_none_or(|restored| restored == *id)).is_some() {
@@ -98,12 +113,13 @@ impl Fleet {
         self.changes.push_back(Change::RemoveComponent { host: host.to_owned(), name: name.to_owned() });
     }
 
-    /// Saves a component if it differs. A change of its health is an event.
+    /// Saves a component if it has changed, and records an event if its health has changed.
     fn set_component(&mut self, now: Now, row: HostComponent) {
         let old = self.components.entry(row.host.clone()).or_default().insert(row.component.name.clone(), row.clone());
         if old.as_ref() == Some(&row) {
             return;
         }
+
         let Component { name, version, state, reason } = &row.component;
         if old.map(|old| old.component.state) != Some(*state) {
             let reason = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
@@ -111,6 +127,7 @@ impl Fleet {
             let (what, detail) = (format!("component.{}", state.name()), format!("{name} {version}{reason}"));
             self.record(now, who, &what, None, Some(&row.host), detail);
         }
+
         self.changes.push_back(Change::Component(row));
     }
 }

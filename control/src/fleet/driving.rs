@@ -1,4 +1,5 @@
-//! What a driver gives the fleet, and what it takes from it.
+//! The types that the fleet exchanges with its driver, the caller that does its IO: the saved rows at a start, the
+//! inputs, and the resulting decisions.
 
 use super::batches::{self, SavedBatch, Wanted};
 use super::{Begin, Change, HostComponent, Request, ServiceChange};
@@ -9,7 +10,7 @@ use crate::model::options::JobOptions;
 use crate::model::update::SavedUpdate;
 use crate::services::{Operation, Service};
 
-/// The rows that the fleet needs after a start, beside those of the engine.
+/// The rows that the fleet needs after a start, in addition to the engine's rows.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Saved {
@@ -19,7 +20,7 @@ pub struct Saved {
     pub components: Vec<HostComponent>,
     /// All services.
     pub services: Vec<Service>,
-    /// Their open operations.
+    /// The open operations of the services.
     pub operations: Vec<Operation>,
     /// The open batches.
     pub batches: Vec<SavedBatch>,
@@ -43,7 +44,7 @@ pub enum Input {
     Service(u64, Box<Begin>),
     /// A request about a batch.
     Batch(u64, batches::Request),
-    /// The items that were just wanted, with their numbers.
+    /// The batch items that the fleet has just asked for, each with its number.
     Items(Wanted, Vec<(u32, String)>),
 }
 
@@ -51,13 +52,13 @@ pub enum Input {
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Decisions {
-    /// The driver writes these in one transaction, in their order.
+    /// The changes that the driver writes in one transaction, in this order.
     pub saves: Vec<Save>,
-    /// It then carries these out, in their order. None is an [`Effect::Save`].
+    /// The effects that the driver carries out after the transaction, in this order. None is an [`Effect::Save`].
     pub effects: Vec<Effect>,
 }
 
-/// A change of the database. A driver that does not know one must fail the transaction.
+/// A change of the database. A driver that meets a variant it does not know must fail the transaction.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum Save {

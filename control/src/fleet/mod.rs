@@ -1,10 +1,12 @@
-//! The fleet: the [engine], and the updates, services and [batches] that run on it.
+//! The fleet: a state machine that wraps the [engine], and builds updates, services and [batches] from the engine's
+//! jobs. The server drives it, and does its IO.
 //!
-//! An update is one exclusive job: prepare everywhere, install on the canaries, install on the rest, verify everywhere.
-//! The fleet reads what the engine saves. If the job fails, each host that was told to install *owes* a restore, and
-//! gets restore jobs until one succeeds. A task runs at most once, but a debt stays until it is paid.
+//! An update is one exclusive job: prepare on all hosts, install on the canaries, install on the rest, and verify on
+//! all hosts. The fleet follows the job by reading the rows that the engine saves. If the job fails, each host that was
+//! told to install *owes* a restore of its old version, and gets restore jobs until one succeeds. A task runs at most
+//! once, but an owed restore outlasts the task that attempted it.
 //!
-//! `tests/updates.rs` has a case for each rule.
+//! `tests/updates.rs` has a test case for each rule.
 
 mod api;
 pub mod batches;
@@ -38,7 +40,7 @@ use crate::model::time::Now;
 use batches::Wanted;
 use rollout::Rollout;
 
-/// The fleet.
+/// The state machine that decides about all hosts, jobs, updates, services and batches.
 ///
 /// # How to drive it
 /// 1. Call [`handle_input`](Self::handle_input) with every input that waits.
@@ -48,48 +50,52 @@ use rollout::Rollout;
 /// 5. Wait for an input. At the time that [`poll_timeout`](Self::poll_timeout) returns, pass
 ///    [`engine::Input::Timeout`].
 ///
-/// If the transaction fails, throw the fleet away, end all sessions, refuse the requests that wait, and
+/// If the transaction fails, discard the fleet, close all sessions, refuse the pending requests, and
 /// [`resume`](Self::resume) from the database. Nothing was sent, so nothing is lost.
 ///
 /// # What it keeps
-/// The rows of [`Saved`], and those of its engine.
+/// The fleet keeps the rows of [`Saved`] in memory, as well as the rows of its engine.
 #[derive(Debug, Default)]
 pub struct Fleet {
     engine: Engine,
-    /// Number of the engine's waiting effects that the fleet has read.
+    /// The number of the engine's queued effects that the fleet has already read.
     seen: usize,
+    /// The open updates, by the number of their job.
     rollouts: BTreeMap<JobId, Rollout>,
-    /// The update of each open restore job.
+    /// For each open restore job, the update to which it belongs.
     restores: BTreeMap<JobId, JobId>,
-    /// Updates for which something has changed during this input.
+    /// The updates that the current input has affected, and that `settle` has yet to advance.
     touched: BTreeSet<JobId>,
-    /// By host and name.
+    /// The installed components, by host and then by component name.
     components: BTreeMap<String, BTreeMap<String, HostComponent>>,
     services: services::Services,
     batches: batches::Batches,
+    /// The fleet's own database changes that the driver has yet to take.
     changes: VecDeque<Change>,
 }
 
 impl Fleet {
-    /// Returns a fleet that goes on from what was saved. The engine must just have been loaded from the same
+    /// Returns a fleet that continues from the saved rows. The engine must just have been loaded from the same
     /// transaction.
     #[must_use]
     pub fn resume(now: Now, engine: Engine, saved: Saved) -> Self {
         let Saved { updates, components, services, operations, batches, last_batch } = saved;
         let mut fleet = Self { engine, ..Self::default() };
         fleet.engine.begin_new_jobs();
+
         fleet.add_services(services, operations);
         for row in components {
             fleet.components.entry(row.host.clone()).or_default().insert(row.component.name.clone(), row);
         }
         updates.into_iter().for_each(|update| fleet.add(update));
         fleet.settle(now);
+
         fleet.add_batches(batches, last_batch);
         fleet.settle(now);
         fleet
     }
 
-    /// Processes something that happened at `now`.
+    /// Processes an input that happened at `now`.
     pub fn handle_input(&mut self, now: Now, input: impl Into<Input>) {
         match input.into() {
             Input::Engine(input) => self.on_engine_input(now, input),
@@ -102,14 +108,16 @@ impl Fleet {
         self.settle(now);
     }
 
-    /// Takes all that the fleet has decided.
+    /// Takes all database changes and effects that the fleet has decided on since the last call.
     ///
     /// # Errors
-    /// It first needs items from the database, and asks for the same ones until it gets them. Nothing is taken.
+    /// Returns the batch items that the fleet first needs from the database, and takes nothing. It asks for the same
+    /// items until it gets them.
     pub fn drain(&mut self) -> Result<Decisions, Wanted> {
         if let Some(wanted) = self.batches.wanted() {
             return Err(wanted);
         }
+
         let (mut saves, mut effects) = (Vec::new(), Vec::new());
         while let Some(effect) = self.next_effect() {
             match effect {
@@ -117,26 +125,27 @@ impl Fleet {
                 effect => effects.push(effect),
             }
         }
+
         saves.extend(from_fn(|| self.engine.poll_options()).map(|(job, options)| Save::Options(job, options)));
         saves.extend(from_fn(|| self.next_change()).map(Save::Fleet));
         saves.extend(from_fn(|| self.services.next_change()).map(Save::Service));
         Ok(Decisions { saves, effects })
     }
 
-    /// Adds a line of history whose kind [`What`] cannot express, and returns its number.
+    /// Records an event in the history whose kind [`What`] cannot express, and returns the event's number.
     pub fn note(&mut self, now: Now, who: &str, what: &str, job: Option<JobId>, detail: String) -> u64 {
         let (id, who, what) = (self.engine.next_event(), who.to_owned(), what.to_owned());
         self.changes.push_back(Change::Event(Event { id, at: now.wall, who, what, job, host: None, detail }));
         id
     }
 
-    /// Records what the server has noticed about a host.
+    /// Records an event about a host in the history, in the name of the server.
     #[doc(hidden)]
     pub fn note_host(&mut self, now: Now, what: &str, host: &str, detail: String) {
         self.record(now, "server", what, None, Some(host), detail);
     }
 
-    /// Like [`Engine::poll_timeout`].
+    /// Like [`Engine::poll_timeout`], but also covers the timers of updates, services and batches.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {
         let times = self.rollouts.values().filter_map(|rollout| rollout.wake_at).chain(self.services.poll_timeout());
@@ -146,6 +155,8 @@ impl Fleet {
     fn on_engine_input(&mut self, now: Now, input: engine::Input) {
         match &input {
             engine::Input::Request { request: engine::Request::Open { host, hello, .. }, .. } => {
+                // A host that knows an order which the database has not issued shows that the database is an old
+                // backup. This counts only if the engine accepts the new session.
                 let is_ahead = self.engine.host_row(host).is_some_and(|row| hello.last_order >= row.next_order);
                 let (host, was_absent) = (host.clone(), self.engine.absent_since(host).is_some());
                 self.engine.handle(now, input);
@@ -154,6 +165,7 @@ impl Fleet {
                     self.cancel_batches_for_old_database(now, &host);
                 }
             }
+
             engine::Input::Facts { host, .. } => {
                 let host = host.clone();
                 self.engine.handle(now, input);
@@ -161,6 +173,7 @@ impl Fleet {
                 self.on_service_facts(now, &host);
                 self.batches.on_facts(&host);
             }
+
             _ => self.engine.handle(now, input),
         }
     }
@@ -178,7 +191,7 @@ impl Fleet {
         self.engine.answer(id, update.map(engine::Answer::Job));
     }
 
-    /// Takes an effect from the engine. The positions from which the fleet reads the others move with it.
+    /// Takes the next effect from the engine, and shifts the fleet's two read positions in the effect queue to match.
     fn next_effect(&mut self) -> Option<Effect> {
         self.seen = self.seen.saturating_sub(1);
         self.batches.seen = self.batches.seen.saturating_sub(1);
@@ -189,10 +202,12 @@ impl Fleet {
         self.changes.pop_front().or_else(|| self.batches.poll_change().map(Change::Batch))
     }
 
-    /// Lets each update go on for which something has changed. That may give the engine more to save.
+    /// Advances each update, service operation and batch that the current input has affected. This may give the engine
+    /// more to save, which is then read in turn.
     fn settle(&mut self, now: Now) {
         let due = self.rollouts.iter().filter(|(_, rollout)| rollout.wake_at.is_some_and(|at| at <= now.steady));
         self.touched.extend(due.map(|(&id, _)| id));
+
         loop {
             self.read_effects(now);
             if self.advance_services(now) {
@@ -201,14 +216,17 @@ impl Fleet {
             let Some(id) = self.touched.pop_first() else { break };
             self.advance(now, id);
         }
+
         self.settle_batches(now);
     }
 
+    /// Reacts to the rows that the engine has queued for saving since the last call.
     fn read_effects(&mut self, now: Now) {
         loop {
             self.read_for_services(now, self.seen);
             let Some(effect) = self.engine.effect(self.seen) else { return };
             self.seen += 1;
+
             let Effect::Save(change) = effect else { continue };
             match change {
                 engine::Change::Job(job) if self.rollouts.contains_key(&job.id) => self.on_job(&job.clone()),
@@ -231,6 +249,7 @@ impl Fleet {
         }
     }
 
+    /// Appends an event to the history.
     fn record(&mut self, now: Now, who: &str, what: &str, job: Option<JobId>, host: Option<&str>, detail: String) {
         let (id, who, what, host) =
             (self.engine.next_event(), who.to_owned(), what.to_owned(), host.map(str::to_owned));

@@ -1,4 +1,7 @@
-//! The reports of hosts on open updates, and the versions that a patch fixes with them.
+//! Processes the reports that hosts send about open updates.
+//!
+//! For a patch (an upgrade of installed packages), a report includes the package versions that the host plans to
+//! install. Hosts with the same operating system must agree on them.
 
 use super::Fleet;
 use crate::model::job::JobId;
@@ -6,15 +9,18 @@ use crate::model::patch::{PACKAGES_MAX, Planned};
 use crate::model::report::{LINES_MAX, Plan, Report};
 
 impl Fleet {
+    /// Stores the notes of a host's report on update `id`, and its plan if a patch still waits for that.
     pub(super) fn on_report(&mut self, id: JobId, host: &str, report: Report) {
         self.change_host(id, host, |row| {
             let mut notes = report.notes;
-            // A host keeps one report. Another update's restore may have replaced the earlier part of this one.
+            // The known warnings are kept, because a host stores only one report, and another update's restore may have
+            // replaced the earlier part of this one.
             notes.warnings.retain(|warning| !row.notes.warnings.contains(warning));
             notes.warnings.splice(..0, row.notes.warnings.drain(..));
             notes.warnings.truncate(LINES_MAX);
             row.notes = notes.cleaned();
         });
+
         let rollout = &self.rollouts[&id];
         let is_awaited = rollout.row.release.is_patch() && rollout.members[host].row.packages.is_none();
         if let Some(plan) = report.plan.filter(|_| is_awaited) {
@@ -22,11 +28,14 @@ impl Fleet {
         }
     }
 
-    /// Adds the plan of a host to its patch, which fails if the plan has another version than that of an earlier host.
+    /// Adds the plan of a host to its patch. The patch fails if an earlier host with the same system has planned
+    /// another version of one of the packages.
     ///
     /// A host reports before its preparation ends, so nothing is installed yet.
     fn fix_versions(&mut self, id: JobId, host: &str, Plan { system, packages }: Plan) {
         let mut all = self.rollouts[&id].row.packages.clone();
+        // `own` collects the indexes in `all` of this host's upgrades. `conflict` is the first pair of indexes that
+        // disagree.
         let (mut own, mut conflict) = (Vec::new(), None);
         for upgrade in packages.into_iter().take(PACKAGES_MAX) {
             let planned = Planned { system: system.clone(), upgrade };
@@ -38,6 +47,7 @@ impl Fleet {
             }
             own.push(place);
         }
+
         if let Some((place, other)) = conflict {
             let rows = self.rollouts[&id].members.values().map(|member| &member.row);
             let mut holders = rows.filter(|row| row.packages.iter().flatten().any(|&index| index == other));
@@ -47,6 +57,7 @@ impl Fleet {
             let remedy = format!("try again when their repositories agree, name {name}=VERSION, or patch them apart");
             self.fail(id, format!("{host} would get {name} {version}, and {holder} {theirs}: {remedy}"));
         }
+
         self.change_host(id, host, |row| row.packages = Some(own));
         if all.len() > self.rollouts[&id].row.packages.len() {
             self.change_update(id, |row| row.packages = all);

@@ -1,4 +1,5 @@
-//! Starting and cancelling updates.
+//! Handles the requests that preview, start and cancel updates. An update installs one version of a component on many
+//! hosts, as one exclusive job.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,20 +17,22 @@ use crate::model::step::{self, Step, Target};
 use crate::model::time::Now;
 use crate::model::update::{HostState, NewUpdate, Preview, SavedUpdate, State, Update, UpdateHost};
 
-/// Most hosts that prepare at once. They all download from the server.
+/// The maximum number of hosts that prepare at once, because they all download from the server.
 const PREPARING_MAX: u32 = 32;
 
-/// Time that a step needs beside the times of its release: for single health checks, and for the disk.
+/// The time that a step gets in addition to the time limits of its release, for individual health checks and for the
+/// disk.
 const MARGIN: Duration = Duration::from_secs(60);
 
 impl Fleet {
-    /// Checks an update, and tells what it would do.
+    /// Checks an update, and returns what it would do, without starting it.
     ///
     /// # Errors
-    /// It would be refused.
+    /// Returns the refusal that starting the update would get.
     pub fn preview(&self, update: &NewUpdate) -> Result<Preview, Refusal> {
         let invalid = |detail| refuse(Problem::Invalid, detail);
         update.release.check().map_err(invalid)?;
+
         let chosen = update.on.choose(self.engine.host_rows()).map_err(|detail| invalid(format!("`on`: {detail}")))?;
         let is_absent = |host: &String| self.engine.absent_since(host).is_some();
         let present: Vec<String> = chosen.iter().filter(|host| !is_absent(host)).cloned().collect();
@@ -38,8 +41,11 @@ impl Fleet {
             let absent = chosen.iter().filter(|host| is_absent(host));
             conflict(absent, |hosts| format!("not connected: {hosts}. Start the agent there{remedy}"))?;
         }
+
         self.check_hosts(&present, &update.release)?;
+        // Each host gets three tasks: prepare, install and verify.
         self.engine.check_room(3 * present.len())?;
+
         let count = u32::try_from(present.len()).unwrap_or(u32::MAX);
         let parallel = match update.parallel {
             None => count.div_ceil(10),
@@ -47,6 +53,7 @@ impl Fleet {
             Some(Parallel::Hosts(hosts)) => hosts.min(count),
             Some(Parallel::Percent(percent)) => (count * percent.min(100) / 100).max(1),
         };
+
         let canaries = &present[..update.canary.min(count) as usize];
         let row = |host: &String| UpdateHost {
             host: host.clone(),
@@ -62,11 +69,12 @@ impl Fleet {
             packages: None,
             notes: Notes::default(),
         };
+
         let (hosts, waits_for) = (chosen.iter().map(row).collect(), self.engine.queue(present.iter()));
         Ok(Preview { release: update.release.clone(), parallel, hosts, waits_for })
     }
 
-    /// Refuses connected hosts that cannot take part.
+    /// Refuses the update if one of these connected hosts cannot take part in it.
     fn check_hosts(&self, hosts: &[String], release: &Release) -> Result<(), Refusal> {
         let level = |host: &String| self.engine.host_row(host).and_then(facts).map(|facts| facts.steps);
         conflict(hosts.iter().filter(|host| level(host).is_none()), |hosts| {
@@ -78,6 +86,7 @@ impl Fleet {
                 "the agent is too old for updates on {hosts}: upgrade it there, or exclude those hosts with `!NAME`"
             )
         })?;
+
         let fields = release.newer_fields().join("`, `");
         let has_options = |host: &String| self.engine.host_row(host).and_then(facts).map(|facts| facts.updates);
         conflict(
@@ -88,6 +97,7 @@ impl Fleet {
                 )
             },
         )?;
+
         for (id, rollout) in &self.rollouts {
             let noun = rollout.row.release.noun();
             let doing = if rollout.row.state == State::Running { "running" } else { "still rolling back" };
@@ -95,7 +105,8 @@ impl Fleet {
                 format!("{noun} {id} is {doing} on {hosts}: wait for it (`hearsay {noun} show {id}`)")
             })?;
         }
-        // Its restore would undo a change of the same packages.
+
+        // An inconsistent component blocks the update if its later restore would undo a change to the same packages.
         let is_in_the_way = |name: &str| match release.kind {
             Kind::Patch => true,
             Kind::Apt | Kind::Dnf => name == release.name || name == patch::NAME,
@@ -104,6 +115,7 @@ impl Fleet {
         let rows = hosts.iter().filter_map(|host| self.components.get(host)).flat_map(BTreeMap::values);
         let mut names = rows.filter(|it| it.component.state == Health::Inconsistent).map(|it| &it.component.name);
         let Some(name) = names.find(|name| is_in_the_way(name) && !release.force) else { return Ok(()) };
+
         let noun = if name == patch::NAME { "patch" } else { "update" };
         let is_inconsistent =
             |host: &&String| self.component(host, name).is_some_and(|it| it.state == Health::Inconsistent);
@@ -115,21 +127,26 @@ impl Fleet {
         })
     }
 
+    /// Starts an update as one exclusive job, and returns the job's number.
     pub(super) fn start(&mut self, now: Now, start: Start) -> Result<JobId, Refusal> {
         let Start { author, update, ticket, key, former, sync_of, inherited } = start;
         if let Some(id) = self.engine.replay(&author, key.as_ref(), former)? {
             return Ok(id);
         }
+
         let Preview { release, parallel, hosts, .. } = self.preview(&update)?;
         let target = Target::new(&release, &ticket);
         let names = |fits: fn(&UpdateHost) -> bool| -> Vec<String> {
             let hosts = hosts.iter().filter(|row| row.state != HostState::Skipped && fits(row));
             hosts.map(|row| row.host.clone()).collect()
         };
-        // A new version of Hearsay has that time again to connect.
+
+        // A new version of Hearsay's own agent gets the time `ready` a second time, to connect. A patch may install
+        // such a version too.
         let ready = release.ready * (1 + u32::from(release.is_hearsay() || release.is_patch()));
-        // An install may wait for the host's lock, install, and restore.
+        // An install step may wait for the host's lock, then install, and then restore.
         let install_time = release.timeout * 2 + ready + release.soak + restore_time(&release);
+
         let prepare = Step::Prepare(ticket.clone(), Box::new(super::compat::for_hosts(&release)));
         let stages = [
             stage(&prepare, PREPARING_MAX, release.timeout + MARGIN, names(|_| true)),
@@ -138,9 +155,11 @@ impl Fleet {
             stage(&Step::Verify(target.clone()), 0, MARGIN, names(|_| true)),
         ];
         let stages = stages.into_iter().filter(|(_, hosts)| !hosts.is_empty()).collect();
+
         let name = format!("{} {target}", if release.is_patch() { "apply" } else { "update" });
         let id = self.engine.submit_steps(now, &author, name, key, true, stages);
         self.record(now, &author, &format!("{}.started", release.noun()), Some(id), None, target.to_string());
+
         let row = Update {
             id,
             release,
@@ -179,17 +198,18 @@ impl Fleet {
     }
 }
 
-/// Returns the time limit of a restore. The old version may need longer to be ready than the new one.
+/// Returns the time limit of a restore. The old version may need longer to become ready than the new one.
 pub(super) fn restore_time(release: &Release) -> Duration {
     release.timeout * 2 + release.ready + MARGIN
 }
 
+/// Returns a stage that runs a step on these hosts, and tolerates no failure.
 pub(super) fn stage(step: &Step, parallel: u32, timeout: Duration, hosts: Vec<String>) -> StageHosts {
     let (action, state) = (step.to_action(), job::State::Pending);
     (job::Stage { job: 0, number: 0, state, action, parallel, tolerate: 0, wait: None, timeout }, hosts)
 }
 
-/// Refuses an update if there are any such hosts.
+/// Refuses an update if `hosts` is not empty. `detail` builds the message from the list of their names.
 fn conflict<'a>(hosts: impl Iterator<Item = &'a String>, detail: impl FnOnce(String) -> String) -> Result<(), Refusal> {
     let refusal = |hosts| refuse(Problem::Conflict, format!("{}. Nothing was started", detail(hosts)));
     list_hosts(hosts).map_or(Ok(()), |hosts| Err(refusal(hosts)))

@@ -1,4 +1,8 @@
-//! Restore jobs for the hosts that owe one.
+//! Runs the restores of an update that is rolling back.
+//!
+//! Each host that was told to install *owes* a restore of its old version, and gets restore jobs until one succeeds or
+//! too many have failed. A restore ends *without a verdict* if it was cancelled, was not reported, or asked to be
+//! repeated later.
 
 use std::time::Duration;
 
@@ -10,29 +14,36 @@ use crate::model::step::{LATER, Step, Target};
 use crate::model::time::Now;
 use crate::model::update::HostState;
 
-/// Time before a restore is repeated. It doubles for one that keeps ending without a verdict.
+/// The delay before a restore is repeated. It doubles each time that the restore ends without a verdict.
 const RETRY: Duration = Duration::from_secs(5);
+/// The upper limit of the doubled delay.
 const RETRY_MAX: Duration = Duration::from_secs(300);
 
 /// Number of failed restores after which a host is inconsistent.
 const FAILURES_MAX: u32 = 3;
 
-/// A host is deferred after so long without a session, or after so many restores without a verdict.
+/// How long a host may be without a session before it is marked as deferred, which means that its restore cannot be
+/// expected soon.
 const ABSENCE: Duration = Duration::from_secs(15);
+/// The number of consecutive restores without a verdict after which a host is marked as deferred.
 const POSTPONEMENTS: u32 = 3;
 
-/// Most restore jobs that the row of a host lists.
+/// The maximum number of restore jobs that the row of a host lists.
 const JOBS_MAX: usize = 10;
 
 impl Fleet {
-    /// Starts the restores that may start now: those of failed hosts, and of others up to `parallel` at once.
+    /// Starts the restores of an update that may start now, and sets the time of the next check.
+    ///
+    /// Hosts on which the update failed restore at once. Of the other hosts, at most `parallel` restore at a time.
     pub(super) fn restore(&mut self, now: Now, id: JobId) {
         let Some(rollout) = self.rollouts.get(&id) else { return };
+
         let is_busy = |member: &Member| member.is_restoring || self.engine.is_working(&member.row.host, id);
         let owing = rollout.members.values().filter(|member| member.row.state == HostState::Owed);
         let (busy, idle): (Vec<&Member>, Vec<&Member>) = owing.partition(|member| is_busy(member));
         let changing = busy.iter().filter(|member| !member.row.failed).count();
         let mut room = (rollout.row.parallel as usize).saturating_sub(changing);
+
         let (mut starting, mut absent, mut times) = (Vec::new(), Vec::new(), Vec::new());
         for Member { row, retry_at, .. } in idle {
             match self.engine.absent_since(&row.host) {
@@ -47,10 +58,12 @@ impl Fleet {
                 None => {}
             }
         }
+
         for host in absent {
             self.change_host(id, &host, |row| (row.deferred, row.reason) = (true, Some("not connected".to_owned())));
         }
         starting.into_iter().for_each(|host| self.start_restore(now, id, &host));
+
         if let Some(rollout) = self.rollouts.get_mut(&id) {
             rollout.wake_at = times.into_iter().min();
         }
@@ -61,7 +74,8 @@ impl Fleet {
         let row = &rollout.row;
         let step = Step::Restore(Target::new(&row.release, &row.ticket));
         let stages = vec![stage(&step, 0, restore_time(&row.release), vec![host.to_owned()])];
-        // It is not exclusive, so no queue delays it.
+
+        // The job is not exclusive, so that no other job delays it.
         let job = self.engine.submit_steps(
             now,
             &row.author,
@@ -70,6 +84,7 @@ impl Fleet {
             false,
             stages,
         );
+
         rollout.members.get_mut(host).into_iter().for_each(|member| member.is_restoring = true);
         self.restores.insert(job, id);
         self.change_host(id, host, |row| {
@@ -79,15 +94,18 @@ impl Fleet {
         });
     }
 
+    /// Marks a host as restored, or schedules its next attempt. After too many failures the host becomes inconsistent.
     pub(super) fn on_restore_ended(&mut self, now: Now, task: &Task) {
         let Some((id, host)) = self.restores.remove(&task.job).map(|id| (id, &task.host)) else { return };
         let Some(rollout) = self.rollouts.get_mut(&id) else { return };
         let Some(member) = rollout.members.get_mut(host) else { return };
+
         member.is_restoring = false;
         self.touched.insert(id);
         if member.row.state != HostState::Owed {
             return;
         }
+
         let is_later = task.exit_code == Some(LATER.into());
         let reason = if is_later { Some("another step is changing the host".to_owned()) } else { task.reason.clone() };
         if task.state == job::State::Successful {
@@ -109,12 +127,14 @@ impl Fleet {
         }
     }
 
-    /// A session of a host has begun or ended. A host that returns need not wait for its postponed restore.
+    /// Reacts to the start or end of a host's session. A host that reconnects need not wait for the delay of its
+    /// postponed restore.
     pub(super) fn on_session(&mut self, _: Now, host: &str) {
         let is_connected = self.engine.absent_since(host).is_none();
         for id in self.updates_of(host) {
             let member = self.rollouts.get_mut(&id).and_then(|rollout| rollout.members.get_mut(host));
             let Some(member) = member.filter(|member| member.row.state == HostState::Owed) else { continue };
+
             if is_connected && member.postponed > 0 {
                 member.retry_at = Duration::ZERO;
             }

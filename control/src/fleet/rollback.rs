@@ -1,4 +1,7 @@
-//! Rolling back an update that has ended. Each host goes back one step, so the later updates are judged per host.
+//! Handles the request to roll back an update that has ended.
+//!
+//! A host can go back only one version, so a later update may block the rollback. This is checked for each host
+//! separately.
 
 use super::Fleet;
 use crate::engine::{Problem, Refusal, list_hosts, refuse};
@@ -8,6 +11,8 @@ use crate::model::time::Now;
 use crate::model::update::{HostState, SavedUpdate, State, Update, UpdateHost};
 
 impl Fleet {
+    /// Reopens an ended update, so that its hosts restore their old version. `later` has the later updates and patches
+    /// that share a host with it.
     pub(super) fn roll_back(
         &mut self,
         now: Now,
@@ -17,7 +22,7 @@ impl Fleet {
     ) -> Result<JobId, Refusal> {
         let (id, noun) = (saved.update.id, saved.update.release.noun());
         let obstacle = match self.rollouts.get(&id).map_or(saved.update.state, |rollout| rollout.row.state) {
-            // The response to the first request may have been lost.
+            // A repeated request succeeds, because the response to the first one may have been lost.
             State::RollingBack => return Ok(id),
             State::Running => Some(format!("is running: `hearsay {noun} cancel {id}` stops it and rolls it back")),
             State::RolledBack if !saved.hosts.iter().any(has_leftovers) => Some("is rolled back already".to_owned()),
@@ -34,17 +39,20 @@ impl Fleet {
         if let Some(obstacle) = obstacle {
             return Err(refuse(Problem::Conflict, format!("{noun} {id} {obstacle}")));
         }
+
         let name = &saved.update.release.name;
         for row in saved.hosts.iter_mut().filter(|row| can_be_restored(row)) {
             let is_followed = later.iter().any(|it| it.update.release.name == *name && it.host(&row.host).is_some());
             row.state = match self.engine.host_row(&row.host) {
                 None => HostState::Removed,
-                // It has nothing to undo, and may no longer have the record.
+                // The host has nothing to undo, and after the later update it may no longer have its record of this
+                // one.
                 Some(_) if is_followed && (!has_changed(row) || has_leftovers(row)) => HostState::Restored,
                 Some(_) => HostState::Owed,
             };
             (row.failed_restores, row.reason) = (0, None);
         }
+
         let reason = format!("requested by {who}");
         self.record(now, who, &format!("{noun}.rolling_back"), Some(id), None, reason.clone());
         saved.update.reason.get_or_insert(reason);
@@ -53,12 +61,14 @@ impl Fleet {
         Ok(id)
     }
 
-    /// Names an open patch or update that may be changing the same packages, under another component's name.
+    /// Describes an open patch or update that may be changing the same packages under another component's name, if
+    /// there is one.
     fn rival(&self, saved: &SavedUpdate) -> Option<String> {
         self.rollouts.iter().find_map(|(id, rollout)| {
             let (own, other) = (saved.update.release.kind, &rollout.row.release);
             let is_pair = |a, b| a == Kind::Patch && matches!(b, Kind::Patch | Kind::Apt | Kind::Dnf);
             let is_rival = is_pair(own, other.kind) || is_pair(other.kind, own);
+
             let restored = saved.hosts.iter().filter(|row| is_rival && can_be_restored(row)).map(|row| &row.host);
             let hosts = list_hosts(restored.filter(|host| rollout.occupies(host)))?;
             Some(format!("shares packages with the open {} {id} on {hosts}: wait for its end", other.noun()))
@@ -73,12 +83,14 @@ impl SavedUpdate {
         let Update { id, release, state, .. } = &later.update;
         let own = &self.update.release;
         let is_same = release.name == own.name;
+
         // A later update that stayed on a host may have deleted the old version there.
         let has_stayed = match state {
             State::Failed => release.no_rollback,
             State::RolledBack => is_same && later.update.succeeded_at.is_some(),
             _ => true,
         };
+
         let has_package = |row: &UpdateHost| {
             let mut planned = row.packages.iter().flatten().filter_map(|&index| later.update.packages.get(index));
             matches!(own.kind, Kind::Apt | Kind::Dnf) && planned.any(|planned| planned.upgrade.name == own.name)
@@ -88,8 +100,10 @@ impl SavedUpdate {
             State::RollingBack if row.state == HostState::Owed => true,
             _ => has_changed(row) && (is_same || has_package(row)),
         };
+
         let restored = self.hosts.iter().filter(|row| has_stayed && can_be_restored(row) && has_changed(row));
         let hosts = list_hosts(restored.map(|row| &row.host).filter(|it| later.host(it).is_some_and(is_in_the_way)))?;
+
         let noun = release.noun();
         let remedy = match state {
             State::Running | State::RollingBack => "wait for its end".to_owned(),
@@ -102,16 +116,18 @@ impl SavedUpdate {
     }
 }
 
+/// Returns whether a rollback may have something to restore on this host.
 fn can_be_restored(row: &UpdateHost) -> bool {
     matches!(row.state, HostState::Updated | HostState::Inconsistent) || has_leftovers(row)
 }
 
-/// Returns true if the host's restore has left packages, which a repetition may be able to restore.
+/// Returns true if the host's restore has left some packages unrestored, which another attempt may be able to restore.
 fn has_leftovers(row: &UpdateHost) -> bool {
     row.state == HostState::Restored && !row.notes.kept.is_empty()
 }
 
-/// Refuses to repeat a rollback after a later update of the same name. Preparing that has deleted the old packages.
+/// Returns the reason why a rollback cannot be repeated after a later update of the same name, if that is the case.
+/// Preparing the later update has deleted the old packages.
 fn obstacle_to_repetition(saved: &SavedUpdate, later: &SavedUpdate) -> Option<String> {
     let Update { id, release, .. } = &later.update;
     if saved.update.state != State::RolledBack || release.name != saved.update.release.name {
@@ -124,6 +140,7 @@ fn obstacle_to_repetition(saved: &SavedUpdate, later: &SavedUpdate) -> Option<St
     Some(format!("was followed by {} {id} on {hosts}, so its old packages are gone: {remedy}", release.noun()))
 }
 
+/// Returns whether the update has changed this host, or may have.
 fn has_changed(row: &UpdateHost) -> bool {
     match row.state {
         HostState::Untouched | HostState::Skipped => false,
@@ -132,7 +149,8 @@ fn has_changed(row: &UpdateHost) -> bool {
     }
 }
 
-/// Returns a later update of which only the row is known, as if it had treated all hosts of an earlier one alike.
+/// Supplies host rows for a later update of which only the main row is known, as if it had treated all hosts of
+/// `earlier` alike.
 pub(super) fn on_hosts_of(earlier: &SavedUpdate, update: Update) -> SavedUpdate {
     let row = |row: &UpdateHost| UpdateHost { state: HostState::Updated, unchanged: update.unchanged, ..row.clone() };
     let hosts = earlier.hosts.iter().map(row).collect();

@@ -1,4 +1,5 @@
-//! The releases that somebody has rolled back, and that `update sync` therefore does not spread again.
+//! Finds the releases that somebody has rolled back on purpose. `update sync`, which installs the latest release on new
+//! and lagging hosts, must not spread them again.
 
 use crate::model::job::JobId;
 use crate::model::update::{HostState, SavedUpdate, State};
@@ -22,7 +23,8 @@ pub fn installs(saved: &SavedUpdate, name: &str, version: &str) -> bool {
     upgrades.any(|upgrade| upgrade.name == name && is_spelling_of(version, &upgrade.new))
 }
 
-/// Users of dnf may leave out a version's epoch and release, and the component then has that shorter form.
+/// Returns whether `short` names the version `full`. Users of dnf may leave out a version's epoch and release, and the
+/// component then has that shorter form.
 fn is_spelling_of(short: &str, full: &str) -> bool {
     let without_epoch = full.split_once(':').map_or(full, |(_, rest)| rest);
     let without_release = without_epoch.rsplit_once('-').map_or(without_epoch, |(version, _)| version);
@@ -33,15 +35,16 @@ fn is_spelling_of(short: &str, full: &str) -> bool {
 pub(super) struct Rollbacks<'a> {
     pub(super) name: &'a str,
     pub(super) hosts: &'a [String],
-    /// The withdrawn updates and patches, and the successful ones since.
+    /// The updates and patches that were rolled back on request, and the successful ones since then.
     pub(super) history: &'a [SavedUpdate],
 }
 
 impl Rollbacks<'_> {
-    /// Returns the update or patch whose rollback forbids spreading a version, which a host has from `source`.
+    /// Returns the update or patch whose rollback forbids spreading `version`, if any. `source` is the update from
+    /// which a host has that version.
     ///
-    /// A rollback on other hosts, such as a rehearsal, does not count against a version that somebody has installed
-    /// here explicitly. It does against a copy that `sync` has made.
+    /// A rollback on other hosts, such as a rehearsal, does not count against a version that somebody has installed on
+    /// these hosts explicitly. It does count against a copy that `sync` has made.
     pub(super) fn forbidding(&self, version: &str, source: &SavedUpdate) -> Option<JobId> {
         let with_version = || self.history.iter().filter(|saved| installs(saved, self.name, version));
         let is_copy = source.update.sync_of.is_some() && source.update.release.version == version;
@@ -52,10 +55,12 @@ impl Rollbacks<'_> {
             let has_other_file = theirs.artifact.as_ref().zip(own.artifact.as_ref()).is_some_and(|(a, b)| a != b);
             theirs.is_patch() || own.version != version || !(has_other_file || theirs.image != own.image)
         };
+
         let concerns_these_hosts = |withdrawn: &&SavedUpdate| {
             let was_changed = |host: &String| withdrawn.host(host).is_some_and(|row| row.state != HostState::Untouched);
             (is_copy && source.update.id > withdrawn.update.id) || self.hosts.iter().any(was_changed)
         };
+
         let was_asked_for_again = |withdrawn: &&SavedUpdate| {
             with_version().any(|later| {
                 let is_later = withdrawn.update.ended_at.is_some_and(|end| later.update.created_at >= end);

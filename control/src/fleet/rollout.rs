@@ -1,4 +1,7 @@
-//! The way of an open update to its end.
+//! Follows an open update to its end.
+//!
+//! The fleet watches the update's job, and tracks the state of each host. After the first failure it halts the job, and
+//! each host that was told to install *owes* a restore of its old version.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,11 +15,13 @@ use crate::model::update::{HostState, SavedUpdate, State, Update, UpdateHost};
 /// An open update.
 #[derive(Debug)]
 pub(super) struct Rollout {
-    /// It has a reason from the first failure on.
+    /// The update's database row. Its `reason` is set from the first failure on.
     pub(super) row: Update,
+    /// The update's hosts, by name.
     pub(super) members: BTreeMap<String, Member>,
+    /// True until the update's own job has ended.
     has_open_job: bool,
-    /// Time at which a restore is due, or an absent host becomes deferred.
+    /// The next time at which a restore is due, or at which an absent host is marked as deferred.
     pub(super) wake_at: Option<Duration>,
 }
 
@@ -24,11 +29,12 @@ pub(super) struct Rollout {
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) row: UpdateHost,
-    /// True while its last restore job is open.
+    /// True while the host's latest restore job is open.
     pub(super) is_restoring: bool,
-    /// Earliest time of its next restore.
+    /// The earliest time of the host's next restore.
     pub(super) retry_at: Duration,
-    /// Number of consecutive restores that ended without a verdict.
+    /// The number of consecutive restores that ended without a verdict: cancelled, not reported, or put off by the
+    /// host.
     pub(super) postponed: u32,
 }
 
@@ -49,7 +55,7 @@ impl Rollout {
 }
 
 impl Fleet {
-    /// Takes an open update into memory.
+    /// Adds an open update to memory, and finds its open restore jobs.
     pub(super) fn add(&mut self, saved: SavedUpdate) {
         let SavedUpdate { update: row, hosts, .. } = saved;
         let mut members = BTreeMap::new();
@@ -59,23 +65,25 @@ impl Fleet {
             let member = Member { row: host, is_restoring: restore.is_some(), retry_at: Duration::ZERO, postponed: 0 };
             members.insert(member.row.host.clone(), member);
         }
+
         let has_open_job = self.engine.is_open(row.id);
         self.touched.insert(row.id);
         self.rollouts.insert(row.id, Rollout { row, members, has_open_job, wake_at: None });
     }
 
-    /// The update's own job has changed.
+    /// Reacts to a change of the update's own job.
     pub(super) fn on_job(&mut self, job: &Job) {
         if job.cancelled_at.is_some() || matches!(job.state, job::State::Failed | job::State::Canceled) {
             self.fail(job.id, job.reason.clone().unwrap_or_default());
         }
+
         if let Some(rollout) = self.rollouts.get_mut(&job.id).filter(|_| !job.state.is_open()) {
             rollout.has_open_job = false;
             self.touched.insert(job.id);
         }
     }
 
-    /// A task of the update's own job has changed.
+    /// Reacts to a change of a task in the update's own job: updates the state of its host, and notes a failure.
     pub(super) fn on_task(&mut self, task: &Task) {
         let is_install = matches!(self.engine.step_of(task), Some(Step::Install(_)));
         self.change_host(task.job, &task.host, |row| {
@@ -90,27 +98,33 @@ impl Fleet {
                 row.reason = row.reason.take().or_else(|| task.reason.clone());
             }
         });
+
         let has_prepared = matches!(self.engine.step_of(task), Some(Step::Prepare(_, release)) if release.is_patch())
             && task.state == job::State::Successful;
         if has_prepared && self.rollouts[&task.job].members[&task.host].row.packages.is_none() {
             self.fail(task.job, format!("{} has not reported its packages: try again", task.host));
         }
+
         if task.state == job::State::Failed {
             let (host, reason) = (&task.host, task.reason.as_deref().unwrap_or_default());
             let names_host = reason.starts_with(&format!("{host} "));
             self.fail(task.job, if names_host { reason.to_owned() } else { format!("{host}: {reason}") });
         }
+
         if !task.state.is_open() {
             self.touched.insert(task.job);
         }
     }
 
-    /// The server's database is an old backup. Its updates may have gone on after it was made, on any of their hosts.
+    /// Fails the open updates of `host`, which has shown that the server's database is an old backup.
+    ///
+    /// The updates may have continued after the backup on any of their hosts, so all unfinished hosts become
+    /// inconsistent.
     pub(super) fn on_old_database(&mut self, now: Now, host: &str) {
         let reason = format!("the server's database is older than the last order of {host}");
         for id in self.updates_of(host) {
             let unfinished = [HostState::Untouched, HostState::Touched, HostState::Updated, HostState::Owed];
-            // Once it rolls back, no further host is told to install.
+            // Once an update rolls back, no further host is told to install, so its untouched hosts are left out.
             let is_running = self.rollouts[&id].row.state == State::Running;
             for host in self.rollouts[&id].hosts_in(&unfinished[usize::from(!is_running)..]) {
                 self.give_up(now, id, &host, reason.clone());
@@ -119,6 +133,8 @@ impl Fleet {
         }
     }
 
+    /// Fails the open updates that have changed a host which has now been enrolled again, and marks that host
+    /// inconsistent.
     pub(super) fn on_enrolled(&mut self, now: Now, host: &str) {
         for id in self.updates_of(host) {
             let state = self.rollouts[&id].members[host].row.state;
@@ -139,6 +155,7 @@ impl Fleet {
             });
             self.touched.insert(id);
         }
+
         self.forget_components(host);
     }
 
@@ -148,7 +165,7 @@ impl Fleet {
         self.rollouts.iter().filter(|(_, rollout)| takes_part(rollout)).map(|(&id, _)| id).collect()
     }
 
-    /// Notes a failure. Only the first one is the update's reason.
+    /// Notes a failure of an update. Only the first failure becomes the update's reason.
     pub(super) fn fail(&mut self, id: JobId, reason: String) {
         if self.rollouts.get(&id).is_some_and(|rollout| rollout.row.reason.is_none()) {
             self.change_update(id, |row| row.reason = Some(reason));
@@ -156,7 +173,7 @@ impl Fleet {
         }
     }
 
-    /// Declares the version of a host uncertain.
+    /// Marks a host as inconsistent, which means that its version is uncertain and it gets no further restores.
     pub(super) fn give_up(&mut self, now: Now, id: JobId, host: &str, reason: String) {
         self.mark_inconsistent(now, id, host, &reason);
         self.change_host(id, host, |row| {
@@ -165,19 +182,23 @@ impl Fleet {
         self.touched.insert(id);
     }
 
-    /// Does all that an update can do now.
+    /// Advances an update as far as it can go now. After a failure it halts the job and starts the restores. It ends
+    /// the update when nothing is left to do.
     pub(super) fn advance(&mut self, now: Now, id: JobId) {
         let Some(rollout) = self.rollouts.get(&id) else { return };
         let has_open_job = rollout.has_open_job;
+
         let Some(reason) = rollout.row.reason.clone() else {
             if !has_open_job {
                 self.end(now, id, State::Successful);
             }
             return;
         };
+
         let changed = rollout.hosts_in(&[HostState::Touched, HostState::Updated]);
         let rolls_back = !changed.is_empty() && !rollout.row.release.no_rollback;
         let event = format!("{}.rolling_back", rollout.row.release.noun());
+
         self.engine.halt(now, id, &reason);
         if rolls_back {
             self.change_update(id, |row| row.state = State::RollingBack);
@@ -185,11 +206,13 @@ impl Fleet {
             changed.iter().for_each(|host| self.change_host(id, host, |row| row.state = HostState::Owed));
         }
         self.restore(now, id);
+
         let rollout = &self.rollouts[&id];
         let has = |state| rollout.members.values().any(|member| member.row.state == state);
         if has(HostState::Owed) || has_open_job {
             return;
         }
+
         let state = match rollout.row.state {
             _ if has(HostState::Inconsistent) => State::Inconsistent,
             State::RollingBack => State::RolledBack,
@@ -206,12 +229,14 @@ impl Fleet {
             (row.state, row.ended_at) = (state, Some(now.wall));
             row.succeeded_at = row.succeeded_at.or((state == State::Successful).then_some(now.wall));
         });
+
         let Some(rollout) = self.rollouts.remove(&id) else { return };
         if state == State::Successful {
             for host in rollout.hosts_in(&[HostState::Updated]) {
                 self.mark_consistent(now, &host, &rollout.row.release.name, None);
             }
         }
+
         let reason = rollout.row.reason.map(|reason| format!(": {reason}")).unwrap_or_default();
         let event = format!("{}.ended", rollout.row.release.noun());
         self.record(now, "server", &event, Some(id), None, format!("{}{reason}", state.name()));
@@ -223,7 +248,7 @@ impl Fleet {
         self.changes.push_back(Change::Update(Box::new(rollout.row.clone())));
     }
 
-    /// Changes the row of a host, and saves it if it differs.
+    /// Changes the row of one of an update's hosts, and saves the row if it has changed.
     pub(super) fn change_host(&mut self, id: JobId, host: &str, change: impl FnOnce(&mut UpdateHost)) {
         let Some(member) = self.rollouts.get_mut(&id).and_then(|rollout| rollout.members.get_mut(host)) else { return };
         let before = member.row.clone();

@@ -1,4 +1,5 @@
-//! Draws the table as a figure: bytes against the difference, one line per cluster size.
+//! Draws the results of `sync-bytes` as a figure: the bytes of an anti-entropy exchange against the number of members
+//! in which the two nodes differ, with one line per cluster size.
 
 use analysis::plot::style::{Axis, Mark, QUALITATIVE, chart, legend, stroke, titled};
 use analysis::plot::{Figure, PlotError};
@@ -6,10 +7,11 @@ use plotters::element::Circle;
 use plotters::series::{DashedLineSeries, LineSeries};
 use plotters::style::Color;
 
-/// A size, and for each difference the bytes of this library and of the full state.
+/// A cluster size and its points. Each point is the number of differing members, the bytes that this library sends, and
+/// the bytes of memberlist's full state.
 pub(crate) type Curve = (u32, Vec<(u32, usize, usize)>);
 
-/// Position of a difference of zero on the logarithmic axis.
+/// The position on the logarithmic axis at which a difference of zero is drawn.
 const NOTHING: f64 = -0.6;
 
 pub(crate) fn figure(curves: &[Curve]) -> Result<Figure, PlotError> {
@@ -25,7 +27,9 @@ pub(crate) fn figure(curves: &[Curve]) -> Result<Figure, PlotError> {
         let marks =
             curves.iter().zip(QUALITATIVE).map(|((size, _), color)| (format!("N = {size}"), color, Mark::Line(4)));
         let rest = legend(&rest, &marks.collect::<Vec<_>>())?;
+
         let place = |d: u32| if d == 0 { NOTHING } else { f64::from(d).log10() };
+        // Both axes hold logarithms. Only powers of ten and the position of zero get a label.
         let decade = |value: &f64| {
             if (value - NOTHING).abs() < 0.01 {
                 "0".to_owned()
@@ -35,6 +39,7 @@ pub(crate) fn figure(curves: &[Curve]) -> Result<Figure, PlotError> {
                 String::new()
             }
         };
+
         let mut chart = chart(
             &rest,
             &Axis {
@@ -45,6 +50,7 @@ pub(crate) fn figure(curves: &[Curve]) -> Result<Figure, PlotError> {
             },
             &Axis { range: 1.0..6.3, title: "bytes (log scale)", label: &decade, labels: 6 },
         )?;
+
         for ((_, points), color) in curves.iter().zip(QUALITATIVE) {
             let ours = points.iter().map(|&(d, bytes, _)| (place(d), (bytes as f64).log10()));
             let full = points.iter().map(|&(d, _, full)| (place(d), (full as f64).log10()));

@@ -1,11 +1,12 @@
-//! Measures the cost of anti-entropy: bytes and datagrams until two nodes of N members that differ in d agree
-//! again, compared with the full state that memberlist exchanges. Prints one table, the same on every machine.
+//! Measures the cost of anti-entropy: the bytes and datagrams that two nodes of an N-member cluster exchange until they
+//! agree again, when their tables differ in d members. It compares them with the full state that HashiCorp's memberlist
+//! exchanges. The printed table is the same on every machine.
 //!
 //! ```sh
 //! cargo run --release -p benches --bin sync-bytes [-- --figure FOLDER]
 //! ```
-//! Each node knows half of the d members that the other does not know. Bytes are UDP payload of both directions,
-//! from the datagram that shows the difference to the last one.
+//! Half of the d members are known only to one node, and half only to the other. Byte counts are the UDP payload in
+//! both directions, from the datagram that reveals the difference to the last datagram.
 
 mod draw;
 
@@ -17,7 +18,7 @@ use benches::{address, datagram, drain, introduce, update};
 use gossip_core::wire::{Message, Sender};
 use gossip_core::{Config, Input, Instant, Node, Setup};
 
-/// Most exchanges until the two nodes must agree.
+/// The maximum number of exchanges after which the two nodes must agree.
 const EXCHANGES_MAX: u32 = 10;
 
 const SIZES: [u32; 3] = [100, 1_000, 10_000];
@@ -32,11 +33,13 @@ fn main() {
             std::process::exit(2);
         }
     };
+
     let mut curves = Vec::new();
     println!(
         "| N | d | bytes, both directions | datagrams | round trips | bytes per item of d | memberlist's full state | ratio |"
     );
     println!("|---:|---:|---:|---:|---:|---:|---:|---:|");
+
     for size in SIZES {
         let differences: BTreeSet<u32> =
             [0, 1, 3, 10, 30, 100, 300, 1_000, 3_000, size].into_iter().filter(|&d| d <= size).collect();
@@ -49,6 +52,7 @@ fn main() {
             } else {
                 format!("{:.1}", cost.bytes as f64 / f64::from(difference))
             };
+
             println!(
                 "| {size} | {difference} | {} | {} | {} | {each} | {full} | {:.4} |",
                 cost.bytes,
@@ -60,6 +64,7 @@ fn main() {
         }
         curves.push((size, points));
     }
+
     if let Some(folder) = folder {
         let written = draw::figure(&curves).and_then(|figure| figure.write(folder.as_ref()));
         if let Err(error) = written {
@@ -69,44 +74,51 @@ fn main() {
     }
 }
 
-/// Cost until the nodes agree.
+/// The traffic that two nodes need until they agree.
 struct Cost {
     bytes: usize,
     datagrams: u32,
+    /// The number of round trips.
     rounds: u32,
 }
 
 impl Cost {
-    /// Measures two nodes. One of them first receives a datagram of the other.
+    /// Measures two nodes of a cluster of `size` whose tables differ in `difference` members.
     fn of(size: u32, difference: u32) -> Self {
         let common: Vec<u32> = (2 + difference..size.max(2 + difference)).collect();
         let half = difference / 2;
         let mut one = node(0, 1, (2..2 + half).chain(common.iter().copied()));
         let mut other = node(1, 0, (2 + half..2 + difference).chain(common.iter().copied()));
+
         let mut now = Instant::from_millis(3_600_000);
         let mut cost = Self { bytes: 0, datagrams: 0, rounds: 0 };
-        // One exchange may leave a rest for the next, since a node limits how much others may ask of it at a time.
+        // One exchange may leave work for the next, because a node limits how much others may ask of it at a time.
         for _ in 0..EXCHANGES_MAX {
             now += Duration::from_secs(60);
             for node in [&mut one, &mut other] {
                 let _ = node.handle(now, Input::Timeout);
                 drain(node, now);
             }
+
             cost.exchange(now, &mut one, &mut other);
             if one.digest() == other.digest() {
                 break;
             }
         }
+
         assert_eq!(one.digest(), other.digest(), "N = {size}, d = {difference}: they do not agree");
         assert_eq!(one.live_members(), other.live_members());
         cost
     }
 
+    /// Starts an exchange by giving `one` a datagram from `other`, and passes datagrams back and forth until both are
+    /// silent.
     fn exchange(&mut self, now: Instant, one: &mut Node<SocketAddr>, other: &mut Node<SocketAddr>) {
-        // Any datagram contains the sender's digest.
+        // Any datagram would do, because each contains its sender's digest.
         let sender = Sender { incarnation: 0, digest: other.digest() };
         let (call, _) = datagram(sender, &Message::Gossip { answer: false }, []);
         self.count(&call);
+
         let mut to_one = vec![call];
         loop {
             let to_other = deliver(one, now, address(1), &to_one);
@@ -114,6 +126,7 @@ impl Cost {
             if to_one.is_empty() && to_other.is_empty() {
                 break;
             }
+
             self.rounds += 1;
             to_other.iter().chain(&to_one).for_each(|bytes| self.count(bytes));
         }
@@ -125,14 +138,15 @@ impl Cost {
     }
 }
 
-/// Makes a node that knows `peer` and `members` and has no updates to send.
+/// Creates a node that knows `peer` and `members`, and has no updates left to send.
 fn node(local: u32, peer: u32, members: impl Iterator<Item = u32>) -> Node<SocketAddr> {
     let start = Instant::from_millis(1);
-    // Prevents the node from sending updates by itself: they are all sent long before the measurement.
+    // With these settings the node sends all its updates long before the measurement, and none during it.
     let config = Config { retransmit_multiplier: 1, probe_interval: Duration::from_secs(86_400), ..Config::lan() };
     let setup = Setup { seed: u64::from(local), ..Setup::new(address(local)) };
     let mut node = Node::new(start, config, &setup).expect("a valid configuration");
     introduce(&mut node, start, address(peer));
+
     let members: Vec<u32> = members.collect();
     let mut rest = &members[..];
     loop {
@@ -144,6 +158,8 @@ fn node(local: u32, peer: u32, members: impl Iterator<Item = u32>) -> Node<Socke
             break;
         }
     }
+
+    // The node runs until it has sent nothing for 50 steps in a row.
     let mut buffer = [0; 1400];
     let mut now = start;
     let mut silent = 0;
@@ -156,10 +172,11 @@ fn node(local: u32, peer: u32, members: impl Iterator<Item = u32>) -> Node<Socke
         }
         while node.poll_event().is_some() {}
     }
+
     node
 }
 
-/// Gives a node these datagrams and returns those that it sends.
+/// Delivers datagrams from `from` to a node, and returns the datagrams that the node sends back.
 fn deliver(node: &mut Node<SocketAddr>, now: Instant, from: SocketAddr, datagrams: &[Vec<u8>]) -> Vec<Vec<u8>> {
     let mut buffer = [0; 1400];
     let mut sent = Vec::new();
@@ -182,6 +199,7 @@ fn full_state(members: u32) -> usize {
     let names: usize =
         ["Name", "Addr", "Port", "Meta", "Incarnation", "State", "Vsn"].iter().map(|name| 1 + name.len()).sum();
     let values = (1 + 10) + (2 + 4) + 3 + 1 + 1 + 1 + (2 + 6);
+
     // Each node is a map of seven fields. The header comes once: a map of three fields, and the type of the
     // message.
     let header = 1 + 1 + ["Nodes", "UserStateLen", "Join"].iter().map(|name| 1 + name.len()).sum::<usize>() + 3 + 1 + 1;

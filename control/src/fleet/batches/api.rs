@@ -1,4 +1,5 @@
-//! Requests and changes of batches.
+//! The fleet's interface for batches, in which one command runs once for each of many items: the requests, and the
+//! database changes that the fleet asks its driver to save.
 
 use crate::model::batch::{Batch, BatchId, Item, NewBatch, Progress};
 
@@ -19,10 +20,10 @@ pub enum Request {
     Retry {
         /// Account that asks.
         who: String,
-        /// The batch as the database has it. Nothing about it may be waiting to be saved.
+        /// The batch as the database has it. No change to this batch may still be waiting to be saved.
         batch: Box<SavedBatch>,
     },
-    /// Gives up an ended batch, with its items and their jobs.
+    /// Deletes an ended batch, with its items and their jobs.
     Remove {
         /// Account that asks.
         who: String,
@@ -31,7 +32,7 @@ pub enum Request {
     },
 }
 
-/// A batch that somebody starts.
+/// A request to start a batch.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Start {
@@ -39,17 +40,17 @@ pub struct Start {
     pub author: String,
     /// The batch. Its `items` and `artifact` are not read: the driver has saved them as `list`.
     pub batch: NewBatch,
-    /// Name and length of a list that the database has.
+    /// The name and the length of the list of items in the database, if the batch has such a list.
     pub list: Option<(String, u32)>,
-    /// Key of the request and the hash of its body. The same author and key mean the same batch.
+    /// The request's idempotency key and the hash of its body. The same author and key mean the same batch.
     pub key: Option<(String, String)>,
-    /// Batch that the database has for this author and key, with the hash of its body. No batch may be waiting to be
-    /// saved.
+    /// The batch that the database already has for this author and key, with the hash of its request's body. Only this
+    /// field detects a repeated request, so no new batch may still be waiting to be saved.
     pub former: Option<(BatchId, String)>,
 }
 
 impl Start {
-    /// Returns a request without a list and without a key.
+    /// Returns a request without a list of items and without an idempotency key.
     #[must_use]
     pub fn new(author: String, batch: NewBatch) -> Self {
         Self { author, batch, list: None, key: None, former: None }
@@ -64,7 +65,7 @@ pub struct SavedBatch {
     pub batch: Batch,
     /// Its state.
     pub progress: Progress,
-    /// For a restart: the rows of its items that are pending or running.
+    /// The rows of the items that are pending or running. They are needed only for a restart.
     pub open_items: Vec<Item>,
 }
 
@@ -80,26 +81,27 @@ impl SavedBatch {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Change {
-    /// Adds a batch, with the key of its request and the hash of that.
+    /// Adds a batch, with its request's idempotency key and the hash of the request's body.
     Add(Box<SavedBatch>, Option<(String, String)>),
     /// Writes the state of a batch.
     Progress(BatchId, Progress),
-    /// Writes an item. The job of a running one belongs to this batch from now on.
+    /// Writes an item. If the item is running, its job belongs to this batch from now on.
     Item(BatchId, Item),
-    /// The event with this number is about this batch.
+    /// Links the event with this number to the batch.
     Event(BatchId, u64),
     /// Hides a batch at once. Its rows may be deleted later.
     Remove(BatchId),
 }
 
-/// Items that the fleet needs from the database, in order. Any number of them will do, unless there are none.
+/// The items that the fleet needs from the database, in order. The driver may supply any number of them, but must
+/// supply at least one if any exist.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Wanted {
     /// The batch.
     pub batch: BatchId,
-    /// Lowest number.
+    /// The lowest item number that is wanted.
     pub from: u32,
-    /// The list that has them. Without one: the batch's rows of items that did not succeed.
+    /// The name of the list to read. With `None`, the driver reads the batch's rows of items that did not succeed.
     pub list: Option<String>,
 }

@@ -1,4 +1,5 @@
-//! Which item starts on which host.
+//! Decides which item of a batch starts on which host. A host has a number of slots, each of which runs one item at a
+//! time.
 
 use std::collections::BTreeSet;
 
@@ -9,23 +10,25 @@ use crate::model::batch::{BatchId, Item};
 use crate::model::job::{self, State};
 use crate::model::time::Now;
 
-/// Most slots of a host.
+/// The maximum number of slots of a host.
 const SLOTS_MAX: u32 = 1024;
 
-/// Most items that run at once. The engine's other room is for jobs.
+/// The maximum number of items that run at once. The rest of the engine's limit on open tasks is left for other jobs.
 const RUNNING_MAX: usize = 50_000;
 
-/// Number of items waiting for a further attempt from which on a batch starts no new one.
+/// A batch starts no new item while this many of its items wait for another attempt.
 const AGAIN_MAX: usize = 1000;
 
-/// The item that a batch has for a host.
+/// The item that a batch offers to a host.
 #[derive(Clone, Copy)]
 enum Choice {
-    /// The one at this index of those that wait for a further attempt.
+    /// The item at this index of `Run::again`, which waits for another attempt.
     Again(usize),
+    /// The next item that has not had its turn.
     Next,
 }
 
+/// The part of a host's facts that gives its default number of slots.
 #[derive(Deserialize)]
 struct Facts {
     processors: u32,
@@ -39,18 +42,21 @@ impl Fleet {
             let waiting = self.batches.open.values().filter(|run| run.progress.pending > 0);
             hosts.extend(waiting.flat_map(|run| run.row.hosts.keys().cloned()));
         }
+
         let mut queue: BTreeSet<(usize, String)> = hosts.into_iter().map(|host| (self.items_on(&host), host)).collect();
         while let Some((load, host)) = queue.pop_first() {
             if self.batches.open.is_empty() || load >= self.slots(&host) as usize {
                 continue;
             }
             let Some((id, choice)) = self.choose(now, &host) else { continue };
+
             if self.batches.running.len() >= RUNNING_MAX || self.engine.check_room(1).is_err() {
                 self.batches.is_full = true;
                 return;
             }
+
             if self.start_item(now, id, choice, &host) {
-                // A host that had to hold back may take a new item now.
+                // The batch may start new items again, so the hosts that were passed over get another chance.
                 let hosts = self.batches.open.get(&id).into_iter().flat_map(|run| run.row.hosts.keys());
                 queue.extend(hosts.filter(|other| **other != host).map(|other| (self.items_on(other), other.clone())));
             }
@@ -62,11 +68,12 @@ impl Fleet {
         self.batches.busy.get(host).map_or(0, BTreeSet::len)
     }
 
+    /// Returns the value of the host's label `slots`, if it has one that is a number.
     fn labelled_slots(&self, host: &str) -> Option<u32> {
         self.engine.host_row(host)?.labels.get("slots")?.parse().ok()
     }
 
-    /// Returns the number of items that a host may run at once.
+    /// Returns the number of items that a host may run at once: its label `slots`, or else its number of processors.
     fn slots(&mut self, host: &str) -> u32 {
         let slots = self.labelled_slots(host).or_else(|| self.batches.processors.get(host).copied());
         let slots = slots.unwrap_or_else(|| {
@@ -78,7 +85,7 @@ impl Fleet {
         slots.min(SLOTS_MAX)
     }
 
-    /// Returns whether a host belongs to a batch. One of the same name in another cluster does not.
+    /// Returns whether a host belongs to a batch. A host with the same name in another cluster does not.
     pub(super) fn belongs(&self, run: &Run, host: &str) -> bool {
         self.engine.host_row(host).is_some_and(|row| run.row.hosts.get(host) == Some(&row.cluster))
     }
@@ -92,14 +99,17 @@ impl Fleet {
             && run.records.get(host).is_none_or(|record| record.rests_until <= now.steady)
     }
 
-    /// Returns what a host would start: an item of the batch that has the fewest running.
+    /// Chooses the next item for a host. Of the batches that offer one, it takes the batch with the fewest running
+    /// items.
     fn choose(&self, now: Now, host: &str) -> Option<(BatchId, Choice)> {
         let runs = self.batches.open.values().filter(|run| run.progress.pending > 0 && self.serves(now, run, host));
         let offers = runs.filter_map(|run| Some((run, self.offer(now, run, host)?)));
         offers.min_by_key(|(run, _)| run.progress.running).map(|(run, choice)| (run.row.id, choice))
     }
 
-    /// An item returns to a host where it has failed only if it has failed on all that serve its batch.
+    /// Returns the item that a batch would run on a host, preferring items that wait for another attempt.
+    ///
+    /// An item returns to a host on which it has failed only if it has failed on all hosts that serve the batch.
     fn offer(&self, now: Now, run: &Run, host: &str) -> Option<Choice> {
         let has_tried = |item: &Item, host: &str| item.host == host || item.earlier_hosts.iter().any(|it| it == host);
         let mut serving = None;
@@ -107,21 +117,26 @@ impl Fleet {
             let find = || run.row.hosts.keys().filter(|other| self.serves(now, run, other)).collect::<Vec<_>>();
             !has_tried(item, host) || serving.get_or_insert_with(find).iter().all(|other| has_tried(item, other))
         };
+
         let has_next = !run.ahead.is_empty() || run.is_dry() && run.counts();
         let next = (has_next && run.again.len() < AGAIN_MAX).then_some(Choice::Next);
         run.again.iter().position(fits).map(Choice::Again).or(next)
     }
 
-    /// Returns whether the batch may start new items again because of this start.
+    /// Starts the chosen item on a host. Returns true if this takes the batch below `AGAIN_MAX`, so that it may start
+    /// new items again.
     fn start_item(&mut self, now: Now, id: BatchId, choice: Choice, host: &str) -> bool {
         let Some(run) = self.batches.change(id) else { return false };
         let was_blocked = run.again.len() == AGAIN_MAX;
+
         let (number, item, earlier_hosts) = run.take(choice);
         let slot = run.row.template().has_slot().then(|| run.free_slot());
         let (action, options) = run.row.work(&item, number, slot.unwrap_or(0));
+
         let (progress, row) = (&mut run.progress, &run.row);
         (progress.pending, progress.running) = (progress.pending - 1, progress.running + 1);
         (progress.state, progress.reason) = (State::Running, None);
+
         let stage = job::Stage {
             job: 0,
             number: 0,
@@ -134,16 +149,18 @@ impl Fleet {
         };
         let job =
             self.engine.submit_item(now, &row.author, format!("batch {id} item {number}"), (stage, options), host);
+
         let item =
             Item { number, item, state: State::Running, reason: None, job, host: host.into(), earlier_hosts, slot };
         self.save_batch(Change::Item(id, item.clone()));
         self.batches.add_running(id, item);
+
         was_blocked
     }
 }
 
 impl Run {
-    /// Returns the lowest value of `{%}` that no running item has.
+    /// Returns the lowest slot number from 1 that no running item uses. It replaces `{%}` in the item's command.
     fn free_slot(&self) -> u32 {
         let count = self.slots.len() as u32;
         let has_gap = self.slots.last().is_some_and(|&last| last > count);
@@ -151,7 +168,7 @@ impl Run {
         has_gap.then(gap).flatten().unwrap_or(count + 1)
     }
 
-    /// Takes an item. Returns its number, its text, and the hosts of its attempts so far.
+    /// Takes the chosen item. Returns its number, its text, and the hosts of its attempts so far.
     fn take(&mut self, choice: Choice) -> (u32, String, Vec<String>) {
         if let Choice::Again(index) = choice
             && let Some(Item { number, item, host, mut earlier_hosts, .. }) = self.again.remove(index)
@@ -159,6 +176,8 @@ impl Run {
             earlier_hosts.push(host);
             return (number, item, earlier_hosts);
         }
+
+        // In a batch without a list, the text of an item is its number.
         let (number, item) = self.ahead.pop_front().unwrap_or_else(|| (self.read, self.read.to_string()));
         let next = number + 1;
         (self.read, self.progress.next) = (self.read.max(next), next);

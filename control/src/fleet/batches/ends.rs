@@ -1,4 +1,5 @@
-//! The ends of attempts and of batches.
+//! Handles the end of an item's attempt and the end of a whole batch. It decides whether an item is tried again, pauses
+//! hosts that keep failing, and gives up on absent hosts.
 
 use std::time::Duration;
 
@@ -7,27 +8,31 @@ use crate::model::batch::{BatchId, Item};
 use crate::model::job::{JobId, State, Task};
 use crate::model::time::Now;
 
-/// A host that fails so many items in a row while another one succeeds gets none of that batch for this time.
+/// The number of consecutive failed items after which a host is paused, if another host succeeds with the same batch.
 const FAILURES_MAX: u32 = 5;
+/// How long a paused host gets no items of that batch.
 const REST: Duration = Duration::from_secs(60);
 
-/// Time without a session after which a host's items run elsewhere, if they have attempts left. Membership does not
-/// know every host, so it may never call this one dead.
+/// How long a host may be without a session before its items run elsewhere, if they have attempts left. Gossip
+/// membership does not know every host, so it may never declare this host dead.
 const ABSENCE: Duration = Duration::from_secs(60);
 
 impl Run {
+    /// Returns whether an item may have another attempt.
     fn may_repeat(&self, item: &Item) -> bool {
         item.earlier_hosts.len() < self.row.retries as usize
             && self.progress.cancelled_at.is_none()
             && !self.has_failed_enough()
     }
 
+    /// Returns whether the batch has reached its limit `max_failures`.
     fn has_failed_enough(&self) -> bool {
         self.row.max_failures.is_some_and(|max| self.progress.failed >= max)
     }
 }
 
 impl Fleet {
+    /// Counts the outcome of an item's attempt, and queues the item again if it failed and may be repeated.
     pub(super) fn on_item_ended(&mut self, now: Now, task: &Task) {
         let batches = &mut self.batches;
         let Some((id, mut item)) = batches.running.remove(&task.job) else { return };
@@ -35,9 +40,11 @@ impl Fleet {
             batches.busy.remove(&task.host);
         }
         batches.freed.insert(task.host.clone());
+
         let Some(run) = batches.change(id) else { return };
         let is_repeated = task.state == State::Failed && run.may_repeat(&item);
         (item.state, item.reason) = (if is_repeated { State::Pending } else { task.state }, task.reason.clone());
+
         run.progress.running -= 1;
         if let Some(slot) = &item.slot {
             run.slots.remove(slot);
@@ -48,53 +55,63 @@ impl Fleet {
             State::Canceled => &mut run.progress.canceled,
             State::Pending | State::Running => &mut run.progress.pending,
         } += 1;
+
         let failures = (run.has_failed_enough() && run.progress.pending > 0).then_some(run.progress.failed);
         if is_repeated {
             run.again.push_back(item.clone());
             batches.is_stirred = true;
         }
+
         self.save_batch(Change::Item(id, item));
         if let Some(failures) = failures {
             let plural = if failures == 1 { "" } else { "s" };
             self.drop_pending(id, &format!("stopped after {failures} failed item{plural}"));
         }
-        // A lost attempt says nothing about the command on that host.
+
+        // An attempt without a reported result says nothing about whether the command works on that host.
         if task.reported_at.is_some() && task.state != State::Canceled {
             self.judge_host(now, id, &task.host, task.state == State::Successful);
         }
     }
 
-    /// Lets a host rest that keeps failing while another one succeeds. It would otherwise use up the items fastest.
+    /// Notes a host's result, and pauses the host if it keeps failing while another one succeeds. A failing host would
+    /// otherwise use up the items fastest.
     fn judge_host(&mut self, now: Now, id: BatchId, host: &str, has_succeeded: bool) {
         let Some(run) = self.batches.open.get_mut(&id) else { return };
         let record = run.records.entry(host.to_owned()).or_default();
         if record.rests_until > now.steady {
             return;
         }
+
         (record.is_sound, record.failures) = (has_succeeded, if has_succeeded { 0 } else { record.failures + 1 });
         let failures = record.failures;
         let is_connected = |other: &str| self.engine.absent_since(other).is_none();
         if failures < FAILURES_MAX || !run.records.iter().any(|(other, it)| it.is_sound && is_connected(other)) {
             return;
         }
+
         let until = now.steady + REST;
         run.records.entry(host.to_owned()).and_modify(|record| (record.failures, record.rests_until) = (0, until));
         self.batches.alarms.insert((until, host.to_owned()));
         self.batches.is_stirred = true;
+
         let detail = format!("{host} failed {failures} items in a row, and gets none for {} s", REST.as_secs());
         self.record_batch(now, "server", "batch.host_resting", id, Some(host), &detail);
     }
 
+    /// Sets an alarm for the time at which a host without a session has been absent for too long.
     pub(super) fn watch_absence(&mut self, host: &str) {
         if let Some(since) = self.engine.absent_since(host).filter(|_| !self.batches.open.is_empty()) {
             self.batches.alarms.insert((since + ABSENCE, host.to_owned()));
         }
     }
 
+    /// Abandons the items that have attempts left on a host that has been absent for too long.
     pub(super) fn give_up_absent(&mut self, now: Now, host: &str) {
         if self.engine.absent_since(host).is_none_or(|since| since + ABSENCE > now.steady) {
             return;
         }
+
         let may_repeat = |job: &JobId| {
             let (id, item) = &self.batches.running[job];
             self.batches.open.get(id).is_some_and(|run| run.may_repeat(item))
@@ -105,23 +122,24 @@ impl Fleet {
         }
     }
 
-    /// Cancels the items that wait.
+    /// Cancels the waiting items of a batch.
     pub(super) fn drop_pending(&mut self, id: BatchId, reason: &str) {
         let Some(run) = self.batches.change(id) else { return };
         run.progress.canceled += std::mem::take(&mut run.progress.pending);
         run.progress.reason = Some(reason.to_owned());
+
         run.ahead.clear();
         for item in std::mem::take(&mut run.again) {
             self.save_batch(Change::Item(id, Item { state: State::Canceled, ..item }));
         }
     }
 
-    /// The database lacks items that wait.
+    /// Cancels the waiting items of a batch because the database no longer has them.
     pub(super) fn lose_items(&mut self, id: BatchId) {
         self.drop_pending(id, "the database has lost its list of items");
     }
 
-    /// Ends a batch that has no open item. Otherwise notes what it waits for.
+    /// Ends a batch that has no open item. For a batch with waiting items, it updates the reason why they wait.
     pub(super) fn conclude_batch(&mut self, now: Now, id: BatchId) {
         let Some(run) = self.batches.open.get(&id) else { return };
         let progress = &run.progress;
@@ -136,6 +154,7 @@ impl Fleet {
             } else {
                 Some("waits for one of its hosts to connect")
             };
+
             if progress.reason.as_deref() != obstacle
                 && let Some(run) = self.batches.change(id)
             {
@@ -149,6 +168,7 @@ impl Fleet {
     fn end_batch(&mut self, now: Now, id: BatchId) {
         let Some(Run { row, mut progress, .. }) = self.batches.open.remove(&id) else { return };
         self.batches.unsaved.remove(&id);
+
         let missing = row.count - progress.successful;
         (progress.state, progress.reason) = match progress.reason.take() {
             _ if missing == 0 => (State::Successful, None),
@@ -157,6 +177,7 @@ impl Fleet {
             None => (State::Failed, Some(format!("{missing} of {} items did not succeed", row.count))),
         };
         progress.ended_at = Some(now.wall);
+
         let reason = progress.reason.as_ref().map(|reason| format!(", {reason}")).unwrap_or_default();
         let detail = format!("{}{reason}", progress.state.name());
         self.save_batch(Change::Progress(id, progress));

@@ -1,9 +1,11 @@
-//! Batches: each attempt of an item is a job with one task, which starts when a host has a free slot.
+//! Runs batches, in which one command runs once for each of many items. Each attempt of an item is a job with one task,
+//! which starts when a host has a free slot (room for one running item).
 //!
-//! Waiting items stay in the database. The fleet holds only the next few of each batch, those that run, and those that
-//! wait for a further attempt. The jobs of items leave no events, so a batch of any size is a few lines of history.
+//! Waiting items stay in the database. The fleet holds only the next few items of each batch, the running items, and
+//! the items that wait for another attempt. The jobs of items record no events, so a batch of any size adds only a few
+//! events to the history.
 //!
-//! `tests/batches.rs` has a case for each rule.
+//! `tests/batches.rs` has a test case for each rule.
 
 mod api;
 mod dispatch;
@@ -28,23 +30,23 @@ pub(super) struct Batches {
     open: BTreeMap<BatchId, Run>,
     /// The highest number of a batch that ever existed.
     last: BatchId,
-    /// Number of the engine's waiting effects that were read.
+    /// The number of the engine's queued effects that have already been read for batches.
     pub(super) seen: usize,
     /// Running items, by their job.
     running: BTreeMap<JobId, (BatchId, Item)>,
     /// The jobs of running items, by their host.
     busy: BTreeMap<String, BTreeSet<JobId>>,
-    /// Processors of hosts, as far as their facts were read.
+    /// The number of processors of each host, cached from the facts that its agent has reported.
     processors: BTreeMap<String, u32>,
-    /// Hosts that may have got a free slot.
+    /// The hosts on which a slot may have become free.
     freed: BTreeSet<String>,
-    /// True if any host may be able to start something.
+    /// True if a change may allow items to start on any host, so that the next dispatch must check all hosts.
     is_stirred: bool,
     /// True if an item could not start because too many tasks are open.
     is_full: bool,
-    /// Times at which to look at a host again: its rest or the patience with its absence ends.
+    /// The times at which to check a host again, because its pause after failures ends or its absence times out.
     alarms: BTreeSet<(Duration, String)>,
-    /// Batches for which something has changed during this input.
+    /// The batches that the current input has affected.
     touched: BTreeSet<BatchId>,
     /// Batches whose progress the driver has not taken yet.
     unsaved: BTreeSet<BatchId>,
@@ -55,34 +57,37 @@ pub(super) struct Batches {
 struct Run {
     row: Batch,
     progress: Progress,
-    /// The next items that have not had their turn.
+    /// The numbers and texts of the next items that have not had their turn.
     ahead: VecDeque<(u32, String)>,
-    /// Number from which to read items when those are used up.
+    /// The item number from which to read on when `ahead` is used up.
     read: u32,
-    /// Items that wait for a further attempt.
+    /// The items that wait for another attempt.
     again: VecDeque<Item>,
-    /// Recent results of its hosts. A restart forgets them.
+    /// The recent results of each host in this batch. A restart forgets them.
     records: BTreeMap<String, Record>,
-    /// The values of `{%}` that its running items have.
+    /// The slot numbers that the running items use for the placeholder `{%}` in their command.
     slots: BTreeSet<u32>,
 }
 
+/// The recent results of one host in one batch.
 #[derive(Debug, Default)]
 struct Record {
     /// Number of items that the host has failed in a row.
     failures: u32,
-    /// True if its last item succeeded.
+    /// True if the host's last item succeeded.
     is_sound: bool,
+    /// The steady time until which the host gets no items of this batch, after too many failures.
     rests_until: Duration,
 }
 
 impl Batches {
+    /// Takes the next unsaved progress of a batch.
     pub(super) fn poll_change(&mut self) -> Option<Change> {
         let id = self.unsaved.pop_first()?;
         Some(Change::Progress(id, self.open.get(&id)?.progress.clone()))
     }
 
-    /// Returns items that must come from the database before the next transaction.
+    /// Returns the items that the driver must fetch from the database before the next transaction, if any.
     pub(super) fn wanted(&self) -> Option<Wanted> {
         let run = self.open.values().find(|run| run.is_dry() && !run.counts())?;
         let list = run.row.list.clone().filter(|_| run.read >= run.progress.fresh);
@@ -93,13 +98,13 @@ impl Batches {
         self.alarms.first().map(|&(at, _)| at)
     }
 
-    /// The facts of a host may have changed.
+    /// Forgets the cached number of processors of a host whose facts may have changed, and has its slots checked again.
     pub(super) fn on_facts(&mut self, host: &str) {
         self.processors.remove(host);
         self.freed.insert(host.to_owned());
     }
 
-    /// Returns an open batch whose progress is about to change.
+    /// Returns an open batch for modification, and marks it as affected and its progress as unsaved.
     fn change(&mut self, id: BatchId) -> Option<&mut Run> {
         let run = self.open.get_mut(&id)?;
         self.touched.insert(id);
@@ -123,22 +128,24 @@ impl Batches {
 }
 
 impl Run {
-    /// Returns whether it has items that wait in the database, and none at hand.
+    /// Returns whether the batch has items waiting for their turn, but none of them is in memory.
     fn is_dry(&self) -> bool {
         self.ahead.is_empty() && self.progress.pending as usize > self.again.len()
     }
 
-    /// Returns whether the next items are numbers that never ran, which need no database.
+    /// Returns whether the next items can be generated without the database, because they are plain numbers that have
+    /// never run.
     fn counts(&self) -> bool {
         self.row.list.is_none() && self.read >= self.progress.fresh
     }
 }
 
 impl Fleet {
-    /// Goes on with the open batches that were saved, before the driver has taken any effect.
+    /// Resumes the open batches that were saved. It must be called before the driver has taken any effect.
     pub(super) fn add_batches(&mut self, batches: Vec<SavedBatch>, last: BatchId) {
-        // Loading the engine may have ended tasks of items, so its effects are read again.
+        // Loading the engine may have ended tasks of items, so `seen` is reset and the engine's effects are read again.
         self.batches = Batches { last, ..Batches::default() };
+
         for SavedBatch { batch, progress, open_items } in batches {
             let id = batch.id;
             self.batches.add(batch, progress);
@@ -154,39 +161,49 @@ impl Fleet {
         }
     }
 
+    /// Accepts the items that the driver has fetched from the database.
     pub(super) fn on_items(&mut self, wanted: &Wanted, items: Vec<(u32, String)>) {
         let Some(run) = self.batches.open.get_mut(&wanted.batch).filter(|run| run.is_dry()) else { return };
+
         run.ahead = items.into_iter().filter(|(number, _)| (wanted.from..run.row.count).contains(number)).collect();
         match run.ahead.back() {
             Some(&(last, _)) => run.read = last + 1,
+            // No earlier item is left to retry, so the batch continues with those that have never started.
             None if run.read < run.progress.fresh => run.read = run.progress.fresh,
             None => self.lose_items(wanted.batch),
         }
+
         self.batches.is_stirred = true;
     }
 
-    /// Lets the batches go on after an input.
+    /// Advances the batches after an input: handles due alarms and ended items, starts new items, and ends finished
+    /// batches.
     pub(super) fn settle_batches(&mut self, now: Now) {
         while let Some((_, host)) = self.batches.alarms.first().filter(|(at, _)| *at <= now.steady).cloned() {
             self.batches.alarms.pop_first();
             self.batches.is_stirred = true;
             self.give_up_absent(now, &host);
         }
+
         self.read_item_effects(now);
         if self.batches.is_stirred {
             self.batches.touched.extend(self.batches.open.keys());
         }
+
         self.dispatch(now);
         self.read_item_effects(now);
+
         while let Some(id) = self.batches.touched.pop_first() {
             self.conclude_batch(now, id);
         }
     }
 
+    /// Reacts to the rows that the engine has queued for saving since the last call.
     fn read_item_effects(&mut self, now: Now) {
         while let Some(effect) = self.engine.effect(self.batches.seen) {
             self.batches.seen += 1;
             let Effect::Save(change) = effect else { continue };
+
             match change {
                 engine::Change::Task(task) if !task.state.is_open() => {
                     self.batches.is_stirred |= std::mem::take(&mut self.batches.is_full);
@@ -216,6 +233,7 @@ impl Fleet {
         self.changes.push_back(super::Change::Batch(change));
     }
 
+    /// Records an event in the history, and links it to the batch.
     fn record_batch(&mut self, now: Now, who: &str, what: &str, id: BatchId, host: Option<&str>, detail: &str) {
         let separator = if detail.is_empty() { "" } else { ": " };
         self.record(now, who, what, None, host, format!("batch {id}{separator}{detail}"));

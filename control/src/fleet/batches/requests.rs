@@ -1,4 +1,5 @@
-//! Starting, cancelling, retrying and removing batches.
+//! Handles the requests that start, cancel, retry and remove batches. A batch runs one command once for each of many
+//! items.
 
 use super::{Change, Fleet, Request, SavedBatch, Start};
 use crate::engine::{Answer, Problem, Refusal, refuse};
@@ -7,10 +8,10 @@ use crate::model::job::{JobId, State};
 use crate::model::text;
 use crate::model::time::Now;
 
-/// Most batches that may be open at once.
+/// The maximum number of batches that may be open at once.
 const OPEN_MAX: usize = 100;
 
-/// Longest key of a request, and most of a command that history has, in bytes.
+/// The maximum length in bytes of a request's idempotency key, and of the command as the history shows it.
 const TEXT_MAX: usize = 256;
 
 impl Fleet {
@@ -31,6 +32,7 @@ impl Fleet {
     fn start_batch(&mut self, now: Now, start: Start) -> Result<BatchId, Refusal> {
         let Start { author, batch: new, list, key, former } = start;
         let invalid = |detail| refuse(Problem::Invalid, detail);
+
         if let Some((key, hash)) = &key {
             text::check("the key of the request", key, TEXT_MAX).map_err(invalid)?;
             if let Some((id, known)) = former {
@@ -38,19 +40,23 @@ impl Fleet {
                 return if known == *hash { Ok(id) } else { Err(refuse(Problem::Conflict, detail)) };
             }
         }
+
         let (list, length) = list.unzip();
         let count = length.or(new.count).unwrap_or(0);
         batch::check_count("the batch", count as usize).map_err(invalid)?;
         new.check_command(list.is_some()).map_err(invalid)?;
+
         let chosen = new.on.choose(self.engine.host_rows()).map_err(|detail| invalid(format!("`on`: {detail}")))?;
         let rows = chosen.iter().filter_map(|host| self.engine.host_row(host));
         let hosts = rows.map(|row| (row.name.clone(), row.cluster.clone())).collect();
         self.engine.check_agents(&chosen, &new.action(), &new.options)?;
         self.check_batch_room()?;
+
         self.batches.last += 1;
         let (id, timeout, retries) = (self.batches.last, new.timeout(), new.retries);
         let detail = format!("{count} × {}", text::clean(&new.command.join(" "), TEXT_MAX));
         self.record_batch(now, &author, "batch.started", id, None, &detail);
+
         let NewBatch { command, options, env_file, placeholder, expand, max_failures, .. } = new;
         let row = Batch {
             id,
@@ -68,6 +74,7 @@ impl Fleet {
             expand,
             max_failures,
         };
+
         let progress = round(count, 0, 0);
         self.save_batch(Change::Add(Box::new(SavedBatch::new(row.clone(), progress.clone())), key));
         self.batches.add(row, progress);
@@ -89,16 +96,19 @@ impl Fleet {
         if run.progress.cancelled_at.is_some() {
             return Ok(id);
         }
+
         run.progress.cancelled_at = Some(now.wall);
         self.drop_pending(id, reason);
         self.record_batch(now, who, "batch.cancelled", id, None, "");
+
         let running = self.batches.running.iter().filter(|(_, (batch, _))| *batch == id);
         let jobs: Vec<JobId> = running.map(|(&job, _)| job).collect();
         self.engine.cancel_items(now, who, &jobs);
         Ok(id)
     }
 
-    /// A host has had orders that the database does not know, so items that seem to wait may have run.
+    /// Cancels all open batches after the database has turned out to be an old backup. `host` has had orders that the
+    /// database does not know, so items that seem to be waiting may already have run.
     pub(in crate::fleet) fn cancel_batches_for_old_database(&mut self, now: Now, host: &str) {
         let reason = format!("the server's database is older than the last order of {host}: more items may have run");
         for id in self.batches.open.keys().copied().collect::<Vec<_>>() {
@@ -106,18 +116,22 @@ impl Fleet {
         }
     }
 
+    /// Reopens an ended batch for the items that did not succeed.
     fn retry_batch(&mut self, now: Now, who: &str, saved: SavedBatch) -> Result<BatchId, Refusal> {
         let SavedBatch { batch: row, progress: old, .. } = saved;
         let (id, left) = (row.id, row.count - old.successful);
+
         self.check_ended(id)?;
         if left == 0 {
             return Err(refuse(Problem::Conflict, format!("batch {id} has nothing to retry: all its items succeeded")));
         }
+
         let is_there = |(host, cluster)| self.engine.host_row(host).is_some_and(|row| row.cluster == cluster);
         if !row.hosts.iter().map(|(host, cluster)| (host.as_str(), cluster.as_str())).any(is_there) {
             return Err(refuse(Problem::Conflict, format!("all hosts of batch {id} were removed: start a new one")));
         }
         self.check_batch_room()?;
+
         self.record_batch(now, who, "batch.retried", id, None, &format!("{left} of {} items", row.count));
         self.batches.add(row, round(left, old.successful, old.fresh));
         self.batches.unsaved.insert(id);
@@ -125,7 +139,8 @@ impl Fleet {
     }
 }
 
-/// Returns the progress of a batch that begins at its first item.
+/// Returns the progress of a batch that starts, or starts again, at its first item. Items from the number `fresh` on
+/// have never started.
 fn round(pending: u32, successful: u32, fresh: u32) -> Progress {
     Progress {
         state: State::Pending,

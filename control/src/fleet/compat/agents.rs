@@ -1,15 +1,18 @@
-//! Updates on agents of the release 0.1.2.
+//! Adapts an update of Hearsay itself to hosts whose agent is still of release 0.1.2.
 
 use crate::model::release::Release;
 
-/// The package restarts the agent's unit, but ignores a failure.
+/// A shell check that fails if the agent belongs to the unit `hearsay-host` and that unit is not active. The package
+/// restarts the unit, but ignores a failure to do so.
 const AGENT_RUNS: &str = "if grep -qs '/hearsay-host.service$' /proc/self/cgroup && \
                           ! systemctl --quiet is-active hearsay-host; then echo the agent does not run; exit 1; fi";
 
-/// Adds a check of the agent to an update of Hearsay itself. Later agents also check that by themselves.
+/// Returns the release as it is sent to the hosts. For an update of Hearsay itself, this adds a check that the agent is
+/// running. Agents of later releases also check that by themselves.
 pub(in crate::fleet) fn for_hosts(release: &Release) -> Release {
     let check = format!("{AGENT_RUNS}; {}", release.check.as_deref().unwrap_or("true"));
     let checked = Release { check: Some(check), ..release.clone() };
+
     if release.is_hearsay() && release.newer_fields().is_empty() && checked.check().is_ok() {
         checked
     } else {

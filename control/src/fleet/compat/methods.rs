@@ -1,4 +1,5 @@
-//! The methods of release 0.1.2, one for each kind of input and of output.
+//! The fleet's methods from release 0.1.2, one for each kind of input and of output. They remain so that drivers
+//! written for that release keep working.
 
 use crate::engine::{self, Call, Effect, Engine};
 use crate::fleet::batches::{self, SavedBatch, Wanted};
@@ -10,9 +11,9 @@ use crate::model::time::Now;
 use crate::model::update::SavedUpdate;
 use crate::services::{Operation, Service};
 
-/// Parts of [`resume`](Self::resume), [`handle_input`](Self::handle_input) and [`drain`](Self::drain). A driver that
-/// takes the outputs one by one must poll all five kinds before each transaction, beginning with
-/// [`poll_wanted`](Self::poll_wanted).
+/// These methods each do a part of [`resume`](Self::resume), [`handle_input`](Self::handle_input) or
+/// [`drain`](Self::drain). A driver that takes the outputs one by one must poll all five kinds before each transaction,
+/// beginning with [`poll_wanted`](Self::poll_wanted).
 impl Fleet {
     /// Like [`resume`](Self::resume), with only updates and components.
     #[must_use]
@@ -32,7 +33,7 @@ impl Fleet {
         Self::resume(now, engine, Saved { updates, components, services, operations, ..Saved::default() })
     }
 
-    /// Goes on with the open batches that were saved. Call it right after [`load`](Self::load), with rows of the same
+    /// Resumes the open batches that were saved. Call it right after [`load`](Self::load), with rows of the same
     /// transaction. `last` is the highest number of a batch that ever existed.
     pub fn load_batches(&mut self, now: Now, batches: Vec<SavedBatch>, last: BatchId) {
         self.add_batches(batches, last);
@@ -69,7 +70,7 @@ impl Fleet {
         self.handle_input(now, Input::Items(wanted.clone(), items));
     }
 
-    /// Returns items that the fleet needs. It asks for the same ones until it gets them.
+    /// Returns the batch items that the fleet needs from the database. It asks for the same items until it gets them.
     #[must_use]
     pub fn poll_wanted(&self) -> Option<Wanted> {
         self.batches.wanted()

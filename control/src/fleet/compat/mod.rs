@@ -1,4 +1,5 @@
-//! Support for the agents and the drivers of earlier releases.
+//! Keeps the fleet compatible with earlier releases: with their agents, and with drivers (callers of the fleet) that
+//! use their methods.
 
 mod agents;
 mod methods;

@@ -1,8 +1,10 @@
-//! The operations of services.
+//! Runs the operations of services, such as adding a service or changing its settings. A service is software such as
+//! ZooKeeper or Redis, and a *member* is one of its roles on one host.
 //!
 //! An operation is one exclusive job, whose `stages` depend on its kind. If it fails, each member that was told to
-//! change owes a restore, and is part of rollback jobs until one succeeds there. A change of membership is not rolled
-//! back: it takes effect at one stage, and can be repeated until then. `tests/services/` has the cases.
+//! change owes a restore (a *debt*), and takes part in rollback jobs until one succeeds on that member. A change of
+//! membership is not rolled back: it takes effect at one stage (its *switch*), and can be repeated until then. The test
+//! cases are in `tests/services/`.
 
 mod catch_up;
 mod comparison;
@@ -32,20 +34,20 @@ use crate::services::{self, Debt, Deployment, Facts, Kind, Member, Operation, Re
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Begin {
-    /// The service as it shall be.
+    /// The service as it should be after the operation.
     pub draft: Draft,
-    /// The draft's rendered files.
+    /// The configuration files that were rendered from the draft.
     pub deployment: Deployment,
-    /// A random ticket.
+    /// A random name by which the hosts know the operation.
     pub ticket: Ticket,
-    /// Key of the request and the hash of its body. The same author and key mean the same operation.
+    /// The request's idempotency key and the hash of its body. The same author and key mean the same operation.
     pub key: Option<(String, String)>,
-    /// Job that the database has for this author and key, with the hash of its body.
+    /// The job that the database already has for this author and key, with the hash of its request's body.
     pub former: Option<(JobId, String)>,
 }
 
 impl Begin {
-    /// Returns a request without a key.
+    /// Returns a request without an idempotency key.
     #[must_use]
     pub fn new(draft: Draft, deployment: Deployment, ticket: Ticket) -> Self {
         Self { draft, deployment, ticket, key: None, former: None }
@@ -73,12 +75,14 @@ type Key = (String, String);
 #[derive(Debug, Default)]
 pub(super) struct Services {
     rows: BTreeMap<Key, Service>,
+    /// The open operations, by the number of their job.
     open: BTreeMap<JobId, Open>,
-    /// Operations for which something has changed during this input.
+    /// The operations that the current input has affected.
     touched: BTreeSet<JobId>,
-    /// By host, service and role: the state of a member's last event.
+    /// The state that the history last recorded for each member, by host, service and role.
     told: BTreeMap<(String, String, String), services::State>,
-    /// The hosts, each with a service, that got a job to catch up in their present session.
+    /// The pairs of host and service for which a catch-up job was started in the host's current session. Such a job
+    /// applies a promotion or removal that the host missed while it was absent.
     caught_up: BTreeSet<(String, Key)>,
     changes: VecDeque<ServiceChange>,
 }
@@ -86,14 +90,15 @@ pub(super) struct Services {
 /// An open operation.
 #[derive(Debug)]
 struct Open {
-    /// It has a reason from the first failure on.
+    /// The operation's database row. Its `reason` is set from the first failure on.
     row: Operation,
-    /// Its own job or its latest rollback job, until the fleet has read that one's end.
+    /// The operation's own job or its latest rollback job. It is `None` once the fleet has seen that job end.
     job: Option<JobId>,
     /// Earliest time of the next rollback job.
     retry_at: Duration,
-    /// Number of rollback jobs that have left debts.
+    /// The number of rollback jobs after which some members still owed a restore.
     attempts: u32,
+    /// The time at which the operation must be advanced again, even without an input.
     wake_at: Option<Duration>,
 }
 
@@ -106,7 +111,7 @@ impl Services {
         self.open.values().filter_map(|open| open.wake_at).min()
     }
 
-    /// Returns the operation of an open job.
+    /// Returns the operation to which an open job belongs.
     fn owner(&self, job: JobId) -> Option<JobId> {
         self.open.iter().find(|(_, open)| open.job == Some(job)).map(|(&id, _)| id)
     }
@@ -116,8 +121,10 @@ impl Services {
         let Some(open) = self.open.get_mut(&id) else { return };
         let before = open.row.clone();
         change(&mut open.row);
+
         if open.row != before {
-            // A stage changes the row once for each of its hosts, and the row grows with them.
+            // Only the newest version of the row is saved, because a stage changes the row once for each of its hosts,
+            // and the row grows with their number.
             self.changes.retain(|waiting| !matches!(waiting, ServiceChange::Operation(row) if row.id == id));
             self.changes.push_back(ServiceChange::Operation(Box::new(open.row.clone())));
         }
@@ -129,25 +136,28 @@ impl Services {
         self.changes.push_back(ServiceChange::Service(Box::new(row.clone())));
     }
 
-    /// Notes a failure. Only the first one is the operation's reason.
+    /// Notes a failure of an operation. Only the first failure becomes the operation's reason.
     fn fail(&mut self, id: JobId, reason: String) {
         self.change_operation(id, |row| row.reason = row.reason.take().or(Some(reason)));
         self.touched.insert(id);
     }
 
+    /// Reacts to a change of the job of operation `id`, or of one of its rollback jobs.
     fn on_job(&mut self, id: JobId, job: &Job) {
         if job.id == id && (job.cancelled_at.is_some() || matches!(job.state, job::State::Failed)) {
             self.fail(id, job.reason.clone().unwrap_or_default());
         }
+
         if let Some(open) = self.open.get_mut(&id).filter(|_| !job.state.is_open()) {
             open.job = None;
             self.touched.insert(id);
         }
     }
 
-    /// A task of an operation's own job has changed.
+    /// Reacts to a change of a task in an operation's own job: notes its debt, its progress and its failure.
     fn on_task(&mut self, task: &Task, verb: Verb, role: &str) {
         let (id, host) = (task.job, &task.host);
+
         let is_new = |row: &Operation| !row.debts.iter().any(|debt| debt.host == *host && debt.role == role);
         let row = &self.open[&id].row;
         let needs_undo = match verb {
@@ -158,13 +168,15 @@ impl Services {
             let debt = Debt { host: host.clone(), role: role.to_owned(), failures: 0, reason: None };
             self.change_operation(id, |row| row.debts.push(debt));
         }
+
         self.note_progress(task, verb, role);
         if verb == Verb::Promote && task.state == job::State::Successful {
             let note = task.reason.clone().filter(|note| !note.is_empty());
             self.change_operation(id, |row| row.notes = note.into_iter().collect());
-            // A cancellation must not take back what has happened.
+            // The switch happens at once, because a cancellation must not take back a promotion that has happened.
             self.switch(id);
         }
+
         if task.state == job::State::Failed {
             let reason = task.reason.as_deref().unwrap_or_default();
             let names_host = reason.starts_with(&format!("{host} "));
@@ -178,16 +190,19 @@ fn key(operation: &Operation) -> Key {
 }
 
 impl Fleet {
-    /// Goes on from the services and open operations that were saved. The engine must just have been loaded from the
-    /// same transaction, and nothing else may have happened to it.
+    /// Resumes the services and open operations that were saved. The engine must just have been loaded from the same
+    /// transaction, and nothing else may have happened to it.
     pub(super) fn add_services(&mut self, services: Vec<Service>, operations: Vec<Operation>) {
         self.services.rows = services.into_iter().map(|row| ((row.cluster.clone(), row.name.clone()), row)).collect();
+
         for host in self.engine.host_rows() {
             let reports = Facts::of(host).services.into_iter();
             self.services.told.extend(reports.map(|it| ((host.name.clone(), it.service, it.role), it.state)));
         }
+
         for row in operations {
-            // The end of a job and its consequences are saved together.
+            // The end of a job is saved together with its consequences, so a running operation has yet to see its job
+            // end.
             let latest = row.rollbacks.last().copied().unwrap_or(row.id);
             let job = (row.state == State::Running || self.engine.is_open(latest)).then_some(latest);
             self.services.touched.insert(row.id);
@@ -195,7 +210,7 @@ impl Fleet {
         }
     }
 
-    /// Reads what the engine saves in one of its waiting effects.
+    /// Reacts to the engine's queued effect at `index`, if it saves a row that concerns services.
     pub(super) fn read_for_services(&mut self, now: Now, index: usize) {
         let Some(engine::Effect::Save(change)) = self.engine.effect(index) else { return };
         match change {
@@ -206,17 +221,20 @@ impl Fleet {
                     self.services.postpone(now, id);
                 }
             }
+
             engine::Change::Stage(stage) if stage.state == job::State::Successful => {
                 let switch = self.services.open.get(&stage.job).and_then(|open| open.row.switch.as_ref());
                 if switch.is_some_and(|switch| switch.stage == stage.number) {
                     self.services.switch(stage.job);
                 }
             }
+
             engine::Change::Task(task) => {
                 let Some(Step::Service(step)) = self.engine.step_of(task) else { return };
                 if let Some(host) = self.engine.host_row(&task.host).filter(|_| task.state == job::State::Successful) {
                     self.services.on_caught_up(&host.cluster, &host.name, step);
                 }
+
                 let Some(id) = self.services.owner(task.job) else { return };
                 if task.job == id {
                     self.services.on_task(task, step.verb, &step.role);
@@ -224,17 +242,19 @@ impl Fleet {
                     self.services.on_undo_ended(id, task, &step.role);
                 }
             }
+
             engine::Change::Event(event) => self.services.on_event(event),
             _ => {}
         }
     }
 
-    /// Lets one operation go on for which something has changed. Returns false if there is none.
+    /// Advances one operation that an input has affected or whose timer is due. Returns false if there is none.
     pub(super) fn advance_services(&mut self, now: Now) -> bool {
         let is_due = |open: &Open| open.wake_at.is_some_and(|at| at <= now.steady);
         let due = self.services.open.iter().find(|(_, open)| is_due(open)).map(|(&id, _)| id);
         let Some(id) = self.services.touched.pop_first().or(due) else { return false };
         let Some(open) = self.services.open.get_mut(&id) else { return true };
+
         open.wake_at = None;
         match (open.row.reason.clone(), open.job) {
             (Some(reason), Some(job)) if job == id => self.engine.halt(now, id, &reason),
@@ -252,14 +272,17 @@ impl Fleet {
             row.debts.retain(|_| state != State::Successful);
         });
         let Some(Open { row, .. }) = self.services.open.remove(&id) else { return };
+
         let reason = row.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
         let detail = format!("{} {} {}{reason}", row.kind.name(), row.service, state.name());
         self.record(now, "server", "service.ended", Some(id), None, detail);
+
         let (key, is_done) = (key(&row), state == State::Successful);
         if row.kind == Kind::Remove && is_done {
             self.services.rows.remove(&key);
             return self.services.changes.push_back(ServiceChange::Remove(key));
         }
+
         self.services.change_service(&key, |service| {
             let has_grown = members::drop_unused(service, &row);
             if (is_done || has_grown) && service.deployment != row.target {
@@ -267,10 +290,11 @@ impl Fleet {
             }
             service.established |= is_done && matches!(row.kind, Kind::Add | Kind::Start) && row.skipped.is_empty();
         });
+
         self.catch_up(now, &key);
     }
 
-    /// Returns a host, unless it has left the cluster.
+    /// Returns the row of a host, unless the host is no longer in this cluster.
     fn host_in(&self, cluster: &str, name: &str) -> Option<&Host> {
         self.engine.host_row(name).filter(|host| host.cluster == cluster)
     }
@@ -280,10 +304,12 @@ impl Fleet {
         Report::of(self.host_in(&service.cluster, &member.host), is_connected, &service.name, member.folder())
     }
 
-    /// Makes an event of each member whose state has changed, and lets the host catch up.
+    /// Applies the latest facts of a host: records an event for each member whose state has changed, and lets the host
+    /// catch up on a promotion or removal that it has missed.
     pub(super) fn on_service_facts(&mut self, now: Now, host: &str) {
         let Some(row) = self.engine.host_row(host).filter(|_| !self.services.rows.is_empty()) else { return };
         let cluster = row.cluster.clone();
+
         for Report { service, role, state, detail, .. } in Facts::of(row).services {
             let (key, is_it) =
                 ((cluster.clone(), service.clone()), |it: &Member| it.host == host && it.folder() == role);
@@ -291,17 +317,20 @@ impl Fleet {
                 continue;
             };
             let Some(member) = known.members.iter().find(|member| is_it(member)) else { continue };
+
             let text = format!("{service} {}: {detail}", member.role).trim_end_matches([':', ' ']).to_owned();
             let has_admission = known.version().recipe.stack.manifest.role(&member.role).is_ok_and(Role::has_admission);
             if state == services::State::Healthy && !has_admission && !self.services.open.contains_key(&known.operation)
             {
                 self.services.change_member(&key, is_it, |member| member.joining = false);
             }
+
             let before = self.services.told.insert((host.to_owned(), service, role), state);
             if before.unwrap_or(services::State::Stopped) != state {
                 self.record(now, host, &format!("service.{}", state.name()), None, Some(host), text);
             }
         }
+
         let is_late =
             |it: &Service| it.members.iter().filter(|it| it.behind).chain(&it.departed).any(|it| it.host == host);
         let late: Vec<Key> =
