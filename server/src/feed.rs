@@ -1,7 +1,8 @@
-//! Passes what the driver has saved to those who follow it, so that they need not read the database again.
+//! Passes the changes that the driver thread has saved to the tasks that follow a job, so that they need not read the
+//! database again. It also signals new events and changes of hosts and webhooks.
 //!
-//! A subscriber holds only the newest version of each row. So a slow one delays nobody, and its memory is bounded by
-//! the size of its job.
+//! A subscriber holds only the newest version of each row. A slow subscriber therefore delays nobody, and its memory is
+//! bounded by the size of its job.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -18,34 +19,36 @@ use crate::store::Write;
 #[derive(Debug, Default)]
 pub(crate) struct Feed {
     subscribers: Mutex<HashMap<JobId, Vec<Weak<Subscriber>>>>,
-    /// Changes after each transaction that has events.
+    /// Signals each transaction that adds events or may change access rights.
     pub(crate) events: watch::Sender<()>,
-    /// Changes after each transaction that writes a host.
+    /// Signals each transaction that writes a host.
     pub(crate) hosts: watch::Sender<()>,
-    /// Changes after each transaction that writes a webhook.
+    /// Signals each transaction that writes a webhook.
     pub(crate) webhooks: watch::Sender<()>,
 }
 
+/// Collects the changes of one job for one follower.
 #[derive(Debug)]
 pub(crate) struct Subscriber {
-    /// The only host that it follows.
+    /// If set, only the tasks and logs of this host are collected.
     host: Option<String>,
     changes: Mutex<Changes>,
     notify: Notify,
 }
 
-/// The changes of a job. Tasks and logs have their stage and host as the key.
+/// The changes of a job that a subscriber has not yet taken. Tasks and logs are keyed by stage number and host.
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
     pub(crate) job: Option<Job>,
     pub(crate) stages: BTreeMap<u32, State>,
     pub(crate) tasks: BTreeMap<(u32, String), Task>,
     pub(crate) logs: BTreeMap<(u32, String), Log>,
-    /// True if somebody may have lost the right to see the job.
+    /// True if an account may have lost the right to see the job.
     pub(crate) access: bool,
 }
 
 impl Changes {
+    /// Returns whether no row or log has changed. It ignores `access`.
     pub(crate) fn is_empty(&self) -> bool {
         self.job.is_none() && self.stages.is_empty() && self.tasks.is_empty() && self.logs.is_empty()
     }
@@ -56,19 +59,22 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Feed {
-    /// Collects the changes of a job until the result is dropped. Read the job after this call, to miss nothing.
+    /// Returns a subscriber that collects the changes of a job until it is dropped. Read the job only after this call,
+    /// so that no change is missed.
     pub(crate) fn subscribe(&self, job: JobId, host: Option<String>) -> Arc<Subscriber> {
         let subscriber = Arc::new(Subscriber { host, changes: Mutex::default(), notify: Notify::new() });
+
         let mut all = lock(&self.subscribers);
         all.retain(|_, subscribers| {
             subscribers.retain(|subscriber| subscriber.strong_count() > 0);
             !subscribers.is_empty()
         });
+
         all.entry(job).or_default().push(Arc::downgrade(&subscriber));
         subscriber
     }
 
-    /// Announces a transaction that was committed.
+    /// Passes the writes of a committed transaction to the subscribers.
     pub(crate) fn publish(&self, writes: &[Write]) {
         let (mut has_events, mut access) = (false, false);
         for write in writes {
@@ -80,7 +86,7 @@ impl Feed {
                 Write::Change(Change::Task(task)) => self.tell(task.job, Some(&task.host), |it| {
                     it.tasks.insert((task.stage, task.host.clone()), task.clone());
                 }),
-                // A host that has moved to another cluster has other viewers.
+                // This event may mean that the host has moved to another cluster, which has different viewers.
                 Write::Change(Change::Event(event)) if event.what == What::HostLabelled => access = true,
                 Write::Change(Change::Event(_)) | Write::Fleet(fleet::Change::Event(_)) => has_events = true,
                 Write::Change(Change::RemoveHost(_)) | Write::Access(_) | Write::RemoveJob(_) => access = true,
@@ -89,6 +95,7 @@ impl Feed {
                 _ => {}
             }
         }
+
         if access {
             let jobs: Vec<JobId> = lock(&self.subscribers).keys().copied().collect();
             jobs.into_iter().for_each(|job| self.tell(job, None, |it| it.access = true));
@@ -98,13 +105,15 @@ impl Feed {
         }
     }
 
-    /// Announces the present length of a log.
+    /// Passes the current length of a log to the subscribers of its job.
     pub(crate) fn publish_log(&self, log: &Log) {
         if log.end() > 0 {
             self.tell(log.job, Some(&log.host), |it| drop(it.logs.insert((log.stage, log.host.clone()), log.clone())));
         }
     }
 
+    /// Applies `change` to the pending changes of each subscriber of a job, and wakes it. If `host` is given,
+    /// subscribers that follow only another host are skipped.
     fn tell(&self, job: JobId, host: Option<&str>, change: impl Fn(&mut Changes)) {
         for subscriber in lock(&self.subscribers).get(&job).into_iter().flatten().filter_map(Weak::upgrade) {
             if host.zip(subscriber.host.as_deref()).is_none_or(|(host, wanted)| host == wanted) {

@@ -1,7 +1,9 @@
-//! Puts the changes and the output of a job in order for one reader.
+//! Orders the state changes and the output of a job into a sequence of items for one reader, such as a client of the
+//! API that follows the job.
 //!
-//! Stages come one after another. Within a stage all hosts are live, and the final state of a task follows all its
-//! output. The cost is linear: each call looks only at the tasks that have changed.
+//! Stages are emitted one after another. Within a stage, the output of all hosts is emitted as it arrives, and the
+//! final state of a task follows all its output. The total cost is linear, because each call looks only at the tasks
+//! that have changed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -15,20 +17,20 @@ use control::model::job::{Job, Stage, State, Task};
 use crate::feed::Changes;
 use crate::logs::{Log, Part};
 
-/// Longest piece of output, in bytes.
+/// The maximum size of one item of output, in bytes.
 const PART: u64 = 64 * 1024;
 
-/// Bytes of output after which a batch ends.
+/// The number of output bytes after which one poll returns.
 const BATCH: usize = 256 * 1024;
 
-/// Time for the next part of a log to arrive after the end of its task.
+/// The timeout for the next part of a log to arrive after its task has ended. The missing rest then becomes a gap.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Something that the reader is told.
+/// One entry of the sequence that the reader receives.
 #[derive(Debug)]
 pub(crate) enum Item {
     Job(Job),
-    /// A stage begins, on this many hosts.
+    /// The start of a stage, with the number of its hosts.
     Stage(Stage, usize),
     Task(Task),
     Output {
@@ -47,20 +49,24 @@ pub(crate) enum Item {
     End,
 }
 
-/// The moment at which the items end.
+/// The point at which the sequence of items ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Until {
-    /// With what there is now.
+    /// After everything that exists now, without waiting.
     Now,
+    /// When all followed tasks have ended.
     TasksEnd,
+    /// When the whole job has ended.
     JobEnds,
 }
 
+/// Tracks how much of a job one reader has received.
 #[derive(Debug)]
 pub(crate) struct Follower {
     job: Job,
+    /// True if the current row of the open job has been emitted.
     is_job_told: bool,
-    /// The stages that have not been told completely.
+    /// The stages that have not been emitted completely.
     stages: VecDeque<StageProgress>,
     until: Until,
 }
@@ -68,75 +74,87 @@ pub(crate) struct Follower {
 #[derive(Debug)]
 struct StageProgress {
     row: Stage,
+    /// True if the start of the stage has been emitted.
     is_told: bool,
-    /// Offset in each log at which the output stops.
+    /// The offset in each log at which the output is cut off.
     limit: u64,
-    /// The tasks that have not been told completely.
+    /// The tasks that have not been emitted completely, by host.
     tasks: BTreeMap<String, Progress>,
-    /// Hosts about which there may be something to tell.
+    /// The hosts that may have something new to emit.
     dirty: BTreeSet<String>,
-    /// The host that had the last turn.
+    /// The host that was served last in the round robin.
     last: String,
-    /// Hosts whose task has ended before its log has arrived.
+    /// The hosts whose task has ended, but whose log has not fully arrived.
     incomplete: BTreeSet<String>,
 }
 
+/// Tracks how much of one task has been emitted.
 #[derive(Debug)]
 struct Progress {
     row: Task,
-    /// The open state that was told last.
+    /// The open state (pending or running) that was emitted last.
     told: Option<State>,
     log: Log,
+    /// The offset in the log up to which output has been emitted.
     offset: u64,
     /// Time of the last change of the row or the log.
     changed: Instant,
 }
 
 impl Follower {
-    /// Begins with the tasks that `saved` has, which are sorted by stage. It lists their logs, so it blocks.
+    /// Starts following the tasks in `saved`, which must be sorted by stage. At most `limit` bytes of each log are
+    /// emitted. It blocks, because it lists the tasks' log files.
     pub(crate) fn open(data: &Path, saved: SavedJob, until: Until, limit: u64) -> io::Result<Self> {
         let SavedJob { job, stages: rows, tasks } = saved;
         let (mut stages, changed) = (VecDeque::new(), Instant::now());
         for tasks in tasks.chunk_by(|a, b| a.stage == b.stage) {
             let Ok(index) = rows.binary_search_by_key(&tasks[0].stage, |row| row.number) else { continue };
+
             let progress = |(row, log): (&Task, Log)| {
                 (row.host.clone(), Progress { row: row.clone(), told: None, log, offset: 0, changed })
             };
             let tasks: BTreeMap<_, _> = tasks.iter().zip(Log::open_all(data, tasks)?).map(progress).collect();
+
             let (row, dirty) = (rows[index].clone(), tasks.keys().cloned().collect());
             let (last, incomplete) = (String::new(), BTreeSet::new());
             stages.push_back(StageProgress { row, is_told: false, limit, tasks, dirty, last, incomplete });
         }
+
         Ok(Self { job, is_job_told: false, stages, until })
     }
 
-    /// Leaves out the output of the stages that fit.
+    /// Omits the output of each stage for which `fits` returns true.
     pub(crate) fn hide(&mut self, fits: impl Fn(&Stage) -> bool) {
         self.stages.iter_mut().filter(|stage| fits(&stage.row)).for_each(|stage| stage.limit = 0);
     }
 
-    /// Lets the output of the first task begin at an offset, which counts from the end if it is negative. Returns it.
+    /// Starts the output of the first task at `offset`, which counts from the end if it is negative. Returns the
+    /// resulting absolute offset.
     pub(crate) fn seek(&mut self, offset: i64) -> u64 {
         let Some(task) = self.stages.front_mut().and_then(|stage| stage.tasks.values_mut().next()) else { return 0 };
         task.offset = u64::try_from(offset).unwrap_or_else(|_| task.log.end().saturating_sub(offset.unsigned_abs()));
         task.offset
     }
 
-    /// Takes changes. They may be older than what `open` has read, so nothing that has ended opens again.
+    /// Applies changes that the driver has saved. They may be older than what `open` has read, so an ended job or task
+    /// never reopens, a stage never returns to pending, and a log never shrinks.
     pub(crate) fn apply(&mut self, changes: Changes, now: Instant) {
         if let Some(job) = changes.job.filter(|job| self.job.state.is_open() && *job != self.job) {
             (self.job, self.is_job_told) = (job, false);
         }
+
         for (number, state) in changes.stages {
             if let Some(stage) = self.stage(number).filter(|_| state != State::Pending) {
                 stage.row.state = state;
             }
         }
+
         for ((stage, host), row) in changes.tasks {
             if let Some(task) = self.touch(stage, host, now).filter(|task| rank(&row) >= rank(&task.row)) {
                 task.row = row;
             }
         }
+
         for ((stage, host), log) in changes.logs {
             if let Some(task) = self.touch(stage, host, now).filter(|task| log.end() > task.log.end()) {
                 task.log = log;
@@ -149,6 +167,7 @@ impl Follower {
         self.stages.get_mut(index)
     }
 
+    /// Marks a task as changed and returns it. Returns `None` if the task is not followed, or no longer.
     fn touch(&mut self, stage: u32, host: String, now: Instant) -> Option<&mut Progress> {
         let stage = self.stage(stage)?;
         let task = stage.tasks.get_mut(&host)?;
@@ -157,48 +176,55 @@ impl Follower {
         Some(task)
     }
 
-    /// Returns the time at which [`poll`](Self::poll) has something to tell without a change.
+    /// Returns the time at which [`poll`](Self::poll) will have items even without a change, because the wait for a log
+    /// times out.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let stage = self.stages.front()?;
         stage.incomplete.iter().map(|host| stage.tasks[host].changed + PATIENCE).min()
     }
 
-    /// Returns the next items, or none if it has to wait. It reads logs, so it blocks.
+    /// Returns the next items. An empty list means that the caller has to wait. It blocks, because it reads logs.
     pub(crate) fn poll(&mut self, now: Instant) -> io::Result<Vec<Item>> {
         let mut items = Vec::new();
         let is_open = self.job.state.is_open();
         if is_open && !std::mem::replace(&mut self.is_job_told, true) {
             items.push(Item::Job(self.job.clone()));
         }
+
         let mut room = BATCH;
         while let Some(stage) = self.stages.front_mut() {
             let follow = self.until != Until::Now;
             if follow && stage.row.state == State::Pending && stage.tasks.values().any(|it| it.row.state.is_open()) {
                 return Ok(items);
             }
+
             stage.poll(now, follow, follow && is_open, &mut room, &mut items)?;
             if !stage.tasks.is_empty() {
                 return Ok(items);
             }
             self.stages.pop_front();
         }
+
         if !is_open {
             items.push(Item::Job(self.job.clone()));
         }
         if !is_open || self.until != Until::JobEnds {
             items.push(Item::End);
         }
+
         Ok(items)
     }
 }
 
-/// Returns how far a task has come.
+/// Returns a key that orders the versions of a task's row by the task's progress.
 fn rank(task: &Task) -> (bool, bool, bool, bool) {
     (!task.state.is_open(), task.reported_at.is_some(), task.started_at.is_some(), task.start_by.is_some())
 }
 
 impl StageProgress {
-    /// Tells what there is until `room` is used up. With `take_turns` no host's output holds up that of the others.
+    /// Emits the stage's available items, until `room` bytes of output are used up. With `follow` it keeps waiting for
+    /// open tasks. With `take_turns` the hosts are served round robin, so that no host's output delays that of the
+    /// others.
     fn poll(
         &mut self,
         now: Instant,
@@ -210,17 +236,22 @@ impl StageProgress {
         if !std::mem::replace(&mut self.is_told, true) {
             items.push(Item::Stage(self.row.clone(), self.tasks.len()));
         }
+
+        // Revisit the tasks whose log has not arrived within the timeout.
         self.dirty.extend(self.incomplete.extract_if(.., |host| now >= self.tasks[host].changed + PATIENCE));
+
         while *room > 0 {
             let later = self.dirty.range::<str, _>((Bound::Excluded(self.last.as_str()), Bound::Unbounded)).next();
             let Some(host) = later.filter(|_| take_turns).or(self.dirty.first()).cloned() else { break };
             self.last.clone_from(&host);
             let Some(task) = self.tasks.get_mut(&host) else { break };
+
             task.tell_open_state(follow, items);
             if task.offset < task.log.end().min(self.limit) {
                 *room = room.saturating_sub(task.read(self.limit, items)?);
                 continue;
             }
+
             self.dirty.remove(&host);
             let is_complete = task.row.state.is_open() || task.log.end() >= task.row.log_bytes;
             if !is_complete && now < task.changed + PATIENCE {
@@ -231,11 +262,14 @@ impl StageProgress {
                 self.tasks.remove(&host);
             }
         }
+
         Ok(())
     }
 }
 
 impl Progress {
+    /// Emits the task's row if it is open and its state has changed. When following, a task is not emitted before it is
+    /// due.
     fn tell_open_state(&mut self, follow: bool, items: &mut Vec<Item>) {
         let has_turn = self.row.start_by.is_some();
         if self.row.state.is_open()
@@ -246,6 +280,7 @@ impl Progress {
         }
     }
 
+    /// Emits the final row of an ended task, preceded by a gap for any output that is missing.
     fn tell_end(&mut self, limit: u64, items: &mut Vec<Item>) {
         if !self.row.state.is_open() {
             self.skip_to(self.row.log_bytes.min(limit), items);
@@ -253,6 +288,7 @@ impl Progress {
         }
     }
 
+    /// Emits a gap up to the offset `end`, unless the output has already reached it.
     fn skip_to(&mut self, end: u64, items: &mut Vec<Item>) {
         if end > self.offset {
             let (stage, host) = (self.row.stage, self.row.host.clone());
@@ -261,18 +297,20 @@ impl Progress {
         }
     }
 
-    /// Tells the next part of the log, and returns its length.
+    /// Emits the next part of the log, and returns its length in bytes.
     fn read(&mut self, limit: u64, items: &mut Vec<Item>) -> io::Result<usize> {
         let Part { offset, mut data } = self.log.read(self.offset, PART as usize)?;
         self.skip_to(offset.min(limit), items);
         data.truncate(usize::try_from(limit.saturating_sub(offset)).unwrap_or(usize::MAX));
-        // A character that is cut in two goes with the next part, so that text stays text.
+
+        // Leave an incomplete UTF-8 character for the next part, so that each part of a text is valid text.
         if let Err(error) = str::from_utf8(&data)
             && error.error_len().is_none()
             && error.valid_up_to() > 0
         {
             data.truncate(error.valid_up_to());
         }
+
         let length = data.len();
         if length > 0 {
             self.offset += length as u64;

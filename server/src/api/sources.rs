@@ -1,4 +1,5 @@
-//! The health of the sources of jobs.
+//! The API route and the metric for the health of job sources. A source is a system other than the API from which the
+//! server takes jobs: Kafka, Redis or the drop folder.
 
 use axum::extract::State;
 use axum::routing::get;
@@ -17,7 +18,8 @@ pub(super) fn routes() -> Routes {
 /// `GET /api/sources`
 async fn list(State(app): Shares, Extension(account): Extension<Account>) -> Json<Vec<Report>> {
     let mut reports = app.sources.reports();
-    // The details have addresses, paths and the names of other people's jobs.
+    // Only a viewer of all clusters gets the details, because they contain addresses, paths and the names of other
+    // people's jobs.
     if account.need(Role::Viewer, ALL).is_err() {
         let notes = reports.iter_mut().flat_map(|it| it.problem.iter_mut().chain(&mut it.loss));
         notes.for_each(|note| note.detail = None);
@@ -25,6 +27,7 @@ async fn list(State(app): Shares, Extension(account): Extension<Account>) -> Jso
     Json(reports)
 }
 
+/// Appends a Prometheus gauge with the health of each source.
 pub(super) fn add_metrics(app: &App, text: &mut String) {
     let value = |it: Report| (format!("source=\"{}\"", it.name), usize::from(it.state == health::State::Healthy));
     let values = app.sources.reports().into_iter().map(value);

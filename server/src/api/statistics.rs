@@ -1,4 +1,4 @@
-//! Statistics for people, and metrics for Prometheus.
+//! The API routes that return statistics for people and metrics for Prometheus.
 
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -23,10 +23,13 @@ use crate::store::Store;
 use crate::store::readers::Lane;
 use crate::store::statistics::{By, Statistic};
 
+/// The query parameters of `GET /api/statistics`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Wish {
+    /// The property by which the statistics are grouped.
     by: By,
+    /// The length of the period to cover, up to now. The default is all history.
     #[serde(default, with = "duration::option")]
     since: Option<Duration>,
 }
@@ -47,6 +50,7 @@ pub(super) async fn metrics(
     Extension(account): Extension<Account>,
 ) -> Result<impl IntoResponse, Problem> {
     account.need(Role::Viewer, ALL)?;
+
     let read = |store: &Store| Ok((store.hosts()?, store.jobs_by_state()?, store.open_tasks_by_state()?));
     let (hosts, jobs, tasks) = app.read_in(Lane::List, read).await?;
     let connected = app.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).len();
@@ -70,17 +74,21 @@ pub(super) async fn metrics(
         "Tasks of open jobs by state.",
         by_state(&tasks, &[Pending, Running].map(job::State::name)),
     );
+
     super::sources::add_metrics(&app, &mut text);
     super::webhooks::add_metrics(&app, &mut text);
     add_updates(&app, &mut text).await?;
     super::services::add_metrics(&app, &account, &mut text).await?;
+
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text))
 }
 
+/// Appends the gauges for updates, patches and the health of components.
 async fn add_updates(app: &App, text: &mut String) -> Result<(), Problem> {
     use update::State::{Failed, Inconsistent, RolledBack, RollingBack, Running, Successful};
     let read = |store: &Store| Ok((store.updates_by_state(false)?, store.updates_by_state(true)?, store.components()?));
     let (updates, patches, mut components) = app.read_in(Lane::List, read).await?;
+
     let states = [Running, Successful, Failed, RollingBack, RolledBack, Inconsistent].map(update::State::name);
     gauge(
         text,
@@ -89,8 +97,9 @@ async fn add_updates(app: &App, text: &mut String) -> Result<(), Problem> {
         by_state(&updates, &states),
     );
     gauge(text, "patches", "Patches of the last 90 days by state.", by_state(&patches, &states));
+
     app.mark_absent(&mut components);
-    // Neither kind of name has a character that a label must escape.
+    // Names of hosts and components cannot contain a character that needs escaping in a Prometheus label.
     let health = components.iter().map(|HostComponent { host, component, .. }| {
         (format!("host=\"{host}\",component=\"{}\"", component.name), usize::from(component.state == Health::Healthy))
     });
@@ -98,7 +107,8 @@ async fn add_updates(app: &App, text: &mut String) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Returns the labels and counts of some states, also of those that nothing has.
+/// Returns the Prometheus label and the count for each of `states`. A state that is missing from `rows` has the
+/// count 0.
 fn by_state(rows: &[(String, u64)], states: &[&str]) -> Vec<(String, usize)> {
     let count = |state: &str| rows.iter().find(|(name, _)| name == state).map_or(0, |(_, count)| *count as usize);
     states.iter().map(|state| (format!("state=\"{state}\""), count(state))).collect()

@@ -1,4 +1,4 @@
-//! Limits and headers of all streaming responses.
+//! The limits and headers that all streaming responses of the API share, such as those that follow a job or events.
 
 use std::io;
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::App;
 
-/// Most responses that follow something. The listener's other connections stay free for short requests.
+/// The maximum number of concurrent streams. It keeps the listener's remaining connections free for short requests.
 const STREAMS_MAX: usize = 1536;
 
-/// Longest silence of a stream with heartbeats. Proxies close idle responses, nginx after 60 s. It is also the longest
-/// time between two checks of the reader's token.
+/// The longest time for which a stream with heartbeats stays silent. Proxies close idle responses, nginx after 60 s. It
+/// is also the longest interval between two checks of the reader's token.
 pub(super) const HEARTBEAT: Duration = Duration::from_secs(10);
 
 pub(super) const NDJSON: &str = "application/x-ndjson";
@@ -27,13 +27,14 @@ pub(crate) fn stream_permits() -> Arc<Semaphore> {
 }
 
 impl App {
+    /// Returns a permit to hold for the life of a stream, or a 503 error if too many streams are open.
     pub(super) fn admit_stream(&self) -> Result<OwnedSemaphorePermit, Problem> {
         let detail = || format!("{STREAMS_MAX} clients follow jobs or events already: try again later");
         Arc::clone(&self.streams).try_acquire_owned().map_err(|_| Problem::new(503, "too many streams", detail()))
     }
 }
 
-/// Returns a response that proxies pass on as it comes.
+/// Returns a streaming response, with headers that keep proxies from buffering or caching it.
 pub(super) fn respond(
     content_type: &'static str,
     body: impl Stream<Item = io::Result<Vec<u8>>> + Send + 'static,
@@ -46,7 +47,7 @@ pub(super) fn respond(
     (headers, Body::from_stream(body)).into_response()
 }
 
-/// Breaks off a response whose status has been sent.
+/// Converts an API error into an IO error, which aborts a response whose status has already been sent.
 pub(super) fn abort(problem: Problem) -> io::Error {
     io::Error::other(problem.detail)
 }

@@ -1,4 +1,7 @@
-//! `update sync`: brings hosts to the latest release among them.
+//! The server's side of `hearsay update sync`, which installs the latest release of a component on the hosts that lag
+//! behind. A component is a named piece of software, and a release is one version of it.
+//!
+//! The module also finds the hosts to which a sync has copied a release that was later rolled back.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,6 +28,7 @@ use crate::secret;
 use crate::store::readers::Lane;
 use crate::store::{self, Store};
 
+/// The request body of a sync.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Request {
@@ -35,16 +39,17 @@ pub(crate) struct Request {
     pub(crate) skip_absent: bool,
 }
 
+/// The response to a sync.
 #[derive(Serialize)]
 pub(crate) struct Synced {
-    /// A repeated request has none.
+    /// The plan of the sync. It is `None` if the request repeated an idempotency key.
     #[serde(flatten)]
     plan: Option<Plan>,
-    /// There is none if no host is lagging.
+    /// The update that the sync started or previewed. It is `None` if no host is lagging.
     pub(crate) update: Option<Started>,
 }
 
-/// Hosts that still have a rolled back release, because a sync has brought it to them.
+/// The hosts that still have a release after its rollback, because a sync installed it on them.
 #[derive(Serialize)]
 pub(super) struct SyncedCopy {
     /// The update that the sync started.
@@ -54,13 +59,15 @@ pub(super) struct SyncedCopy {
     hosts: Vec<String>,
 }
 
-/// Returns the copies of what an update or a patch has installed, as far as an account sees them.
+/// Returns the copies that later syncs have made of what `original`, an update or patch, installed. It considers only
+/// the updates whose hosts `account` may all see.
 fn copies_of(store: &Store, original: &SavedUpdate, account: &str) -> store::Result<Vec<SyncedCopy>> {
     let mut holders = store.components()?;
     holders.retain(|row| installs(original, &row.component.name, &row.component.version));
 
     let mut copies = Vec::new();
     for name in BTreeSet::from_iter(holders.iter().map(|row| &row.component.name)) {
+        // An update is standing if it succeeded and is still the latest successful update on one of its hosts.
         for saved in store.standing_updates(name, account)? {
             let Update { id, sync_of, release, .. } = &saved.update;
             if sync_of.is_none() || *id < original.update.id || !installs(original, name, &release.version) {
@@ -75,6 +82,7 @@ fn copies_of(store: &Store, original: &SavedUpdate, account: &str) -> store::Res
             }
         }
     }
+
     Ok(copies)
 }
 
@@ -102,7 +110,8 @@ impl App {
         Ok(view)
     }
 
-    /// Brings the lagging hosts of a component to its latest release for an account, or tells what that would do.
+    /// Brings the lagging hosts of the component `name` to its latest release, on behalf of an account. A dry run only
+    /// reports what would happen.
     pub(crate) async fn sync(
         self: &Arc<Self>,
         account: Account,
@@ -114,15 +123,18 @@ impl App {
         let hash = || secret::hash(&serde_json::to_string(&(&name, &request)).unwrap_or_default());
         let key = key.map(|key| (key.to_owned(), hash()));
         self.narrow(&account, vec![&mut request.on]).await?;
-        // Once that update has run, the plan is another one.
+
+        // A repeated request is answered before planning, because the plan changes once its update has run.
         if let Some((id, hash)) = self.earlier(&account, key.as_ref()).await?.filter(|_| !dry_run) {
             if key.is_some_and(|(_, own)| own != hash) {
                 return Err(Problem::new(409, "conflict", format!("the key belongs to job {id}: use a new key")));
             }
+
             let mut view = self.update(id).await?;
             view.replayed = true;
             return Ok(Synced { plan: None, update: Some(Started::Update(Box::new(view))) });
         }
+
         let (component, reader) = (name.clone(), account.name.clone());
         let read = move |store: &Store| {
             let updates = store.standing_updates(&component, &reader)?;
@@ -131,30 +143,35 @@ impl App {
         };
         let (hosts, updates, history, mut components) = self.read_in(Lane::List, read).await?;
         components.retain(|row| row.component.name == name);
+
         let hosts = Vec::from_iter(choose(&account, &hosts, Some(&request.on))?);
         let requester = (account.name, draw_ticket()?);
         let planned = sync::plan_after_rollbacks(&name, &hosts, &updates, &history, &components, requester);
         let (plan, start) = planned.map_err(problem)?;
         let Some(mut start) = start else { return Ok(Synced { plan: Some(plan), update: None }) };
+
         let update = &mut start.update;
         self.keep_stored_files(&mut update.release).await?;
         (update.canary, update.parallel) =
             (request.canary.unwrap_or(update.canary), request.parallel.or(update.parallel));
         (update.skip_absent, start.key) = (request.skip_absent, key);
+
         let started = self.submit_update(start, dry_run, false).await?;
         Ok(Synced { plan: Some(plan), update: Some(started) })
     }
 
-    /// Requires the file of a release, and drops those of old versions that are gone. An operator of a host with the
-    /// release may use them.
+    /// Checks that the artifact of a release is still stored, and drops the files of its previous versions that are
+    /// not. It does not check who uploaded them, because any operator of a host with the release may use them.
     async fn keep_stored_files(&self, release: &mut Release) -> Result<(), Problem> {
         let is_stored = async |sha256| tokio::fs::try_exists(self.artifacts.path(sha256)).await.unwrap_or(false);
+
         if let Some(artifact) = &release.artifact
             && !is_stored(artifact).await
         {
             let detail = format!("the file of {} is gone: upload it with `hearsay artifact add`", release.title());
             return Err(Problem::new(409, "conflict", detail));
         }
+
         let mut stored = Vec::new();
         for file in release.previous_files() {
             stored.extend(is_stored(file).await.then(|| file.clone()));
@@ -163,6 +180,8 @@ impl App {
         Ok(())
     }
 
+    /// Returns the services, health check and arguments that a new update inherits from the previous release on its
+    /// hosts.
     pub(super) async fn inheritance(
         self: &Arc<Self>,
         account: &Account,
@@ -171,7 +190,8 @@ impl App {
         let (name, reader) = (update.release.name.clone(), account.name.clone());
         let (hosts, updates) =
             self.read(move |store| Ok((store.hosts()?, store.standing_updates(&name, &reader)?))).await?;
-        // The start explains a wrong choice of hosts.
+
+        // An invalid choice of hosts is ignored here, because starting the update reports it.
         let hosts = Vec::from_iter(choose(account, &hosts, Some(&update.on)).unwrap_or_default());
         Ok(sync::inheritance(&update.release, &hosts, &updates))
     }

@@ -1,4 +1,7 @@
-//! Updates.
+//! The API routes that start, list, cancel and roll back updates. An update installs one version of a component on many
+//! hosts.
+//!
+//! A patch (an upgrade of installed packages) is stored as an update, so the routes for patches share these methods.
 
 use std::sync::Arc;
 
@@ -27,7 +30,7 @@ use crate::secret;
 use crate::store::readers::Lane;
 use crate::store::updates::UpdateFilter;
 
-/// Most updates of one response. Each has all its hosts.
+/// The maximum number of updates in one response. It is low because each update lists all its hosts.
 const LIST_MAX: u64 = 100;
 
 /// An update as the API shows it.
@@ -35,12 +38,12 @@ const LIST_MAX: u64 = 100;
 pub(crate) struct View {
     #[serde(flatten)]
     pub(super) saved: SavedUpdate,
-    /// Its own job, and the latest restore jobs of its hosts.
+    /// The update's own job, and the latest restore jobs of its hosts.
     jobs: Vec<JobId>,
-    /// True in the response to a request whose key had this update already.
+    /// True if the request repeated an idempotency key, and so returned an existing update.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) replayed: bool,
-    /// After a rollback on request: the hosts that keep the release, since a sync has given it to them.
+    /// The hosts that keep the release after a requested rollback, because a sync installed it on them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) copies: Vec<SyncedCopy>,
 }
@@ -50,10 +53,12 @@ pub(crate) struct View {
 #[serde(untagged)]
 pub(crate) enum Started {
     Update(Box<View>),
+    /// The result of a dry run.
     Preview(Box<Preview>),
 }
 
 impl Started {
+    /// Returns the number of the update, or `None` for a dry run.
     pub(crate) fn id(&self) -> Option<JobId> {
         if let Self::Update(view) = self { Some(view.saved.update.id) } else { None }
     }
@@ -74,7 +79,8 @@ impl From<SavedUpdate> for View {
     }
 }
 
-/// The rows of updates are also those of patches. Released clients do not know that kind, so each has its own routes.
+/// Selects the routes of either updates or patches. Both are stored in the same rows, but released clients do not know
+/// the kind of update that a patch is, so patches have routes of their own.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Family {
     Updates,
@@ -86,8 +92,8 @@ impl App {
         self.read(move |store| store.update(id)).await?.map(View::from).ok_or_else(|| problem(no_update(id)))
     }
 
-    /// Reads the number of an update on all of whose hosts the account has a role. One that it does not see is not
-    /// there.
+    /// Parses `text` as the number of an update or patch, and checks that the account has `role` in the clusters of all
+    /// its hosts. An update that the account may not see is reported as not found.
     pub(super) async fn check_update(
         self: &Arc<Self>,
         account: &Account,
@@ -100,6 +106,7 @@ impl App {
         };
         let missing = |detail| Problem::new(404, "not found", detail);
         let id = text.parse().map_err(|_| missing(format!("`{text}` is not the number of {article} {noun}")))?;
+
         let (clusters, name) = self.read(move |it| Ok((it.clusters_of_update(id)?, it.name_of_update(id)?))).await?;
         if clusters.is_empty() || clusters.iter().any(|cluster| account.need(Role::Viewer, cluster).is_err()) {
             return Err(missing(format!("there is no {noun} {id}: `hearsay {noun} {list}` lists them")));
@@ -107,6 +114,7 @@ impl App {
         if (name.as_deref() == Some(patch::NAME)) != (family == Family::Patches) {
             return Err(missing(format!("there is no {noun} {id}: see `hearsay {other} show {id}`")));
         }
+
         clusters.iter().try_for_each(|cluster| account.need(role, cluster)).map(|()| id)
     }
 
@@ -116,7 +124,7 @@ impl App {
         Ok(updates.into_iter().map(View::from).collect())
     }
 
-    /// Returns the job that a request with this key has started, and the hash of that request.
+    /// Returns the job that an earlier request with the same idempotency key started, and the hash of that request.
     pub(super) async fn earlier(
         self: &Arc<Self>,
         account: &Account,
@@ -126,7 +134,7 @@ impl App {
         self.read(move |store| request.map_or(Ok(None), |(author, key)| store.request(&author, &key))).await
     }
 
-    /// Starts an update or a patch that an account has sent, or tells what it would do.
+    /// Starts an update or a patch on behalf of an account. A dry run only reports what would happen.
     pub(crate) async fn start_update(
         self: &Arc<Self>,
         account: Account,
@@ -136,22 +144,27 @@ impl App {
     ) -> Result<Started, Problem> {
         let hash = || secret::hash(&serde_json::to_string(&update).unwrap_or_default());
         let key = key.map(|key| (key.to_owned(), hash()));
+
         self.narrow(&account, vec![&mut update.on]).await?;
         update.release.check().map_err(|detail| invalid(&detail))?;
+
         let (earlier, release) = (self.earlier(&account, key.as_ref()).await?, &update.release);
         let files = release.artifact.iter().map(|it| ("artifact", it));
-        // A repeated request gets its update although the artifact has been deleted since.
+        // A repeated request skips this check, so that it gets its update even if the artifact has been deleted since.
         for (field, artifact) in files.chain(release.previous_files().map(|it| ("previous", it))) {
             if dry_run || earlier.is_none() {
                 self.check_artifact(&account, artifact, field).await?;
             }
         }
+
         let inherited = if release.inherit { Some(self.inheritance(&account, &update).await?) } else { None };
         let mut start = Start::new(account.name, update, draw_ticket()?);
         (start.key, start.inherited) = (key, inherited);
         self.submit_update(start, dry_run, earlier.is_some()).await
     }
 
+    /// Sends a checked update to the driver thread, which starts it or, in a dry run, previews it. `replayed` says that
+    /// the request repeats an idempotency key.
     pub(super) async fn submit_update(
         self: &Arc<Self>,
         start: Start,
@@ -163,6 +176,7 @@ impl App {
                 self.ask(|reply| Message::Preview(Box::new(start.update), reply)).await?,
             )));
         }
+
         let Answer::Job(id) = self.ask(|reply| Message::Update(Request::Start(Box::new(start)), reply)).await? else {
             return Err(broken("the update has no number"));
         };
@@ -182,6 +196,7 @@ impl App {
     }
 }
 
+/// Generates a ticket: a random name for an update, which stays unique even if the update's number is reused.
 pub(super) fn draw_ticket() -> Result<Ticket, Problem> {
     Ok((u128::from_le_bytes(secret::draw().map_err(broken)?) as u64).into())
 }
@@ -220,27 +235,31 @@ pub(super) async fn start(
     Ok((started.status(), Json(started)).into_response())
 }
 
-/// Handles `POST /api/updates` for the host whose agent relays it, as the account with this token.
+/// Handles a `POST /api/updates` that the agent of `host` has relayed. The update applies only to that host, and runs
+/// as the account whose token is in the request.
 pub(crate) async fn start_on_host(app: Arc<App>, host: String, request: UpdateRequest) -> Result<Response, Problem> {
     let UpdateRequest { token, body, idempotency_key, dry_run } = request;
     let account = app.account(secret::hash(&token)).await.map_err(|problem| match problem.status {
         401 => Problem::new(401, "no valid token", "send an operator's token in this header").at("Hearsay-Token"),
         _ => problem,
     })?;
+
     let Body(mut fields) = Body::<Map<String, Value>>::from_request(extract::Request::new(body.into()), &()).await?;
     if fields.insert("on".to_owned(), host.into()).is_some() {
         return Err(invalid("`on` is not allowed: an agent updates only its own host"));
     }
     let body = Body::from_request(extract::Request::new(Value::from(fields).to_string().into()), &()).await?;
+
     let mut headers = HeaderMap::new();
     if !idempotency_key.is_empty() {
         headers
             .insert("idempotency-key", idempotency_key.parse().map_err(|_| invalid("`Idempotency-Key` is no text"))?);
     }
+
     start(State(app), Extension(account), Parameters(Options { dry_run }), headers, body).await
 }
 
-/// Returns the response to a release that is not valid. The first name in the text is that of the field.
+/// Returns a 400 error that points to the field which `detail` names first in backticks.
 fn invalid(detail: &str) -> Problem {
     Problem::new(400, "not valid", detail).at(detail.split('`').nth(1).unwrap_or_default())
 }

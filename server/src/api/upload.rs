@@ -1,4 +1,7 @@
-//! `PUT /api/artifacts/{sha256}`: the only route whose body is not read in advance.
+//! Handles `PUT /api/artifacts/{sha256}`, which uploads an artifact: a file that the server stores under its SHA-256.
+//! An upload can be split over several requests, and resumed after an interruption.
+//!
+//! This is the only route whose body is streamed instead of being read in advance.
 
 use std::sync::Arc;
 
@@ -24,13 +27,16 @@ use crate::files::sink::{BATCH, STALL};
 use crate::files::{blocking, disk_problem};
 use crate::store::artifacts::Change;
 
-/// Longest body that is read although it is refused.
+/// The largest body, in bytes, that the server still reads to its end after refusing the request.
 const DRAINED_MAX: u64 = 32 << 20;
 
+/// The query parameters of a request that sends only a section of the file.
 #[derive(Clone, Copy, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Section {
+    /// The position in the file at which the body begins.
     offset: Option<u64>,
+    /// The size of the whole file.
     size: Option<u64>,
 }
 
@@ -45,27 +51,31 @@ pub(super) async fn put(
     let length = body.size_hint().exact();
     let mut body = body.into_data_stream();
     let result = async { app.upload(&account, name(&account, &text)?, section, length, &mut body).await }.await;
-    // A client that is still sending would get a reset connection in place of the reason.
+
+    // Drain a refused body. Otherwise a client that is still sending would see a connection reset instead of the error.
     let is_sending = !headers.contains_key(header::EXPECT) && length.is_some_and(|length| length <= DRAINED_MAX);
     if is_sending && result.as_ref().is_err_and(|problem| problem.status != 408) {
         let _ = timeout(STALL, async { while let Some(Ok(_)) = body.next().await {} }).await;
     }
+
     result.map(|it| (if it.received == it.size { StatusCode::CREATED } else { StatusCode::ACCEPTED }, Json(it)))
 }
 
 impl Section {
-    /// Returns the size of the file, if it is known before the end of a body of this length.
+    /// Validates the section, and returns the size of the whole file if it is known in advance. `length` is the
+    /// declared length of the body.
     fn size(self, length: Option<u64>) -> Result<Option<u64>, Problem> {
         if self.offset.is_some() && self.size.is_none() {
             return Err(wrong("size", "a part needs the size of the whole file: write ?offset=N&size=TOTAL"));
         }
+
         let size = self.size.or(length);
         check_end(self.offset.unwrap_or(0).saturating_add(length.unwrap_or(0)), size)?;
         Ok(size)
     }
 }
 
-/// Refuses bytes past the end of the file, and a file past the limit.
+/// Fails if the position `end` is past the file's `size`, or if the file exceeds the size limit of artifacts.
 fn check_end(end: u64, size: Option<u64>) -> Result<(), Problem> {
     match size.unwrap_or(end) {
         size if size > SIZE_MAX => {
@@ -77,11 +87,13 @@ fn check_end(end: u64, size: Option<u64>) -> Result<(), Problem> {
     }
 }
 
+/// Returns a 400 error that points to a field of the request.
 fn wrong(field: &str, detail: impl std::fmt::Display) -> Problem {
     Problem::new(400, "not valid", detail).at(field)
 }
 
 impl App {
+    /// Takes the exclusive right to write the account's upload of a file. Fails while another request holds it.
     pub(super) fn claim_upload(&self, account: &Account, sha256: &Digest) -> Result<Claim, Problem> {
         let parts = &self.artifacts.parts;
         parts.claim(parts.path(sha256, &account.name)).ok_or_else(|| {
@@ -91,6 +103,8 @@ impl App {
         })
     }
 
+    /// Receives one request's section of a file. Once the file is complete, verifies its checksum and adds it as an
+    /// artifact.
     async fn upload(
         self: &Arc<Self>,
         account: &Account,
@@ -101,17 +115,21 @@ impl App {
     ) -> Result<Status, Problem> {
         let size = section.size(length)?;
         let claim = self.claim_upload(account, &sha256)?;
+
+        // An empty body at the end of an artifact that the account already has only renews its retention time.
         if let Some(size) = size.filter(|&size| section.offset == Some(size) && length == Some(0))
             && self.usable(account, &sha256).await? == Some(size)
         {
             self.change_artifact(Change::Renew(sha256.clone(), wall())).await?;
             return Ok(Status { sha256, size, received: size });
         }
+
         let mut part = receive(open(claim, section.offset, size).await?, size, body).await?;
         let received = part.sink.length();
         if let Some(size) = size.filter(|&size| received < size) {
             return Ok(Status { sha256, size, received });
         }
+
         let found = part.sink.digest();
         if found != sha256 {
             part.is_resumable = false;
@@ -122,13 +140,15 @@ impl App {
                 format!("the content has the SHA-256 {found}, so it was dropped: send it again"),
             ));
         }
+
         self.add_artifact(part, sha256, account.name.clone()).await?;
         info!(account = account.name, sha256 = %found, size = received, "added an artifact");
         Ok(Status { sha256: found, size: received, received })
     }
 }
 
-/// Opens the part at an offset, which must be its end. Without one the upload starts anew.
+/// Opens the partial file at `offset`, which must equal the number of bytes received so far. Without an offset the
+/// upload starts from the beginning.
 async fn open(claim: Claim, offset: Option<u64>, size: Option<u64>) -> Result<Part, Problem> {
     let open = move || {
         let received = claim.extent().filter(|extent| Some(extent.size) == size).map_or(0, |extent| extent.received);
@@ -141,10 +161,11 @@ async fn open(claim: Claim, offset: Option<u64>, size: Option<u64>) -> Result<Pa
     blocking(open).await.map_err(|error| disk_problem(&error))?
 }
 
-/// Appends a body to a part. The bytes before an interruption stay.
+/// Appends a request body to a partial file. If the body is interrupted, the bytes received so far are still written.
 async fn receive(mut part: Part, size: Option<u64>, body: &mut BodyDataStream) -> Result<Part, Problem> {
     let mut batch = Vec::new();
     loop {
+        // `end` is `Some` once the body has ended or failed.
         let end = match timeout(STALL, body.next()).await {
             Ok(Some(Ok(bytes))) => {
                 batch.extend_from_slice(&bytes);
@@ -156,12 +177,14 @@ async fn receive(mut part: Part, size: Option<u64>, body: &mut BodyDataStream) -
                 Some(Err(Problem::new(408, "the body does not come", detail)))
             }
         };
+
         check_end(part.sink.length() + batch.len() as u64, size)?;
         if batch.len() >= BATCH || end.is_some() {
             let write = move || part.sink.append(&batch).map(|()| (part, batch));
             (part, batch) = blocking(write).await.map_err(|error| disk_problem(&error))?;
             batch.clear();
         }
+
         if let Some(end) = end {
             return end.map(|()| part);
         }

@@ -1,4 +1,5 @@
-//! Webhooks. They report events of all clusters, so only an admin of all clusters sees or changes them.
+//! The API routes that manage webhooks, the URLs to which the server posts events that need attention. Webhooks report
+//! events of all clusters, so only an admin of all clusters may see or change them.
 
 use std::sync::Arc;
 
@@ -46,13 +47,16 @@ impl App {
 /// `GET /api/webhooks`
 async fn list(State(app): Shares, Extension(account): Extension<Account>) -> Result<Json<Vec<Value>>, Problem> {
     account.need(Role::Admin, ALL)?;
+
     let view = |(name, webhook): (String, Option<Webhook>)| match webhook {
         Some(webhook) => app.view_webhook(&webhook),
+        // The key that encrypts this webhook's row is missing, so only its name and health are known.
         None => {
             let health::Report { state, problem, .. } = app.webhooks.report(&name);
             json!({ "name": name, "state": state, "problem": problem })
         }
     };
+
     Ok(Json(app.read(Store::webhooks).await?.into_iter().map(view).collect()))
 }
 
@@ -63,10 +67,13 @@ async fn add(
     Body(settings): Body<Edit>,
 ) -> Result<(StatusCode, Json<Value>), Problem> {
     account.need(Role::Admin, ALL)?;
+
     let webhook = Webhook::new(account.name.clone(), wall(), settings);
     let webhook = Box::new(webhook.map_err(|detail| Problem::new(400, "not valid", detail))?);
+
     let mut view = app.view_webhook(&webhook);
     view["secret"] = webhook.secret.as_str().into();
+
     app.ask(|reply| Message::Webhook(account.name, Request::Add(webhook), reply)).await?;
     Ok((StatusCode::CREATED, Json(view)))
 }
@@ -89,7 +96,7 @@ async fn edit(
     Body(settings): Body<Edit>,
 ) -> Result<Json<Value>, Problem> {
     account.need(Role::Admin, ALL)?;
-    // This names a missing key.
+    // Reading the webhook first gives a specific error if the key that encrypts its row is missing.
     app.webhook(name.clone()).await?;
     app.ask(|reply| Message::Webhook(account.name, Request::Edit(name.clone(), Box::new(settings)), reply)).await?;
     Ok(Json(app.view_webhook(&app.webhook(name).await?)))
@@ -116,6 +123,7 @@ async fn test(
     Ok(Json(json!({ "delivered": failure.is_none(), "detail": failure })))
 }
 
+/// Appends a Prometheus gauge with the number of failing webhooks.
 pub(super) fn add_metrics(app: &App, text: &mut String) {
     let failing = app.webhooks.reports().iter().filter(|report| report.state == health::State::Failing).count();
     gauge(text, "webhooks_failing", "Webhooks whose last attempt failed.", [(String::new(), failing)]);

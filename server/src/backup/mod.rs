@@ -1,7 +1,8 @@
-//! Backups of a server that may be running.
+//! Writes and restores backups of the control server, for `hearsay server backup` and `hearsay server restore`. The
+//! server may be running while a backup is written.
 //!
-//! A backup is a tar archive, compressed with gzip. Its first entry is [`MANIFEST`]. The others are the files of the
-//! data folder, with an SQLite database whatever kind the server uses.
+//! A backup is a tar archive, compressed with gzip. Its first entry is [`MANIFEST`]. The other entries are the files of
+//! the data folder. They include the database in SQLite format, even if the server uses PostgreSQL.
 
 mod restore;
 mod write;
@@ -21,22 +22,24 @@ pub use write::back_up;
 
 const MANIFEST: &str = "hearsay-backup.json";
 
-/// Version of the archive. The database in it has its own.
+/// The version of the archive format. The database in the archive has a version of its own.
 const FORMAT: u32 = 1;
 
-/// File in the data folder that names its database, without a password.
+/// The file in the data folder that records which database the server last used. It contains no password.
 const DATABASE_NOTE: &str = "last-database";
 
-/// Its content for the SQLite database in the folder, wherever that is moved.
+/// The file name of the SQLite database in the data folder. `DATABASE_NOTE` holds this name instead of a path, so that
+/// it stays valid when the folder is moved.
 const OWN_DATABASE: &str = "hearsay.db";
 
-/// File in the data folder that is there until a restore is complete.
+/// The marker file that exists in the data folder until a restore is complete.
 const UNFINISHED: &str = "restore-unfinished";
 
 #[derive(Serialize, Deserialize)]
 struct Manifest {
     format: u32,
     created_at: Time,
+    /// The number of the newest job in the backup.
     #[serde(default)]
     last_job: u64,
 }
@@ -45,30 +48,32 @@ struct Manifest {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Backup {
-    /// Time at which its database was read.
+    /// The time at which the database was read for the backup.
     pub created_at: Time,
-    /// The database that was read or filled, without a password.
+    /// The database that was backed up or restored into, without a password.
     pub database: String,
-    /// Number of its hosts.
+    /// The number of hosts in the backup.
     pub hosts: u64,
-    /// Number of its newest job.
+    /// The number of the newest job in the backup.
     pub last_job: u64,
-    /// Number of its files beside the database.
+    /// The number of files in the backup, not counting the database.
     pub files: u64,
     /// Warnings for the user.
     pub warnings: Vec<String>,
 }
 
+/// Returns the text that identifies a database in the file `DATABASE_NOTE`.
 fn note(place: &Place) -> String {
     if place.is_sqlite() { OWN_DATABASE.to_owned() } else { place.to_string() }
 }
 
-/// Returns the database that the server of a folder has used last. Older releases did not note it.
+/// Returns the database that the server last used with this data folder. Older releases did not record it.
 fn last_database(data: &Path) -> Option<String> {
     fs::read_to_string(data.join(DATABASE_NOTE)).ok().map(|text| text.trim().to_owned())
 }
 
-/// Notes the database of a server that starts, so that no backup takes a stale one for it.
+/// Records which database a starting server uses, so that a backup cannot copy an outdated database by mistake. Warns
+/// if the database has changed.
 pub(crate) fn note_database(place: &Place) -> Result<(), Error> {
     match last_database(&place.data) {
         Some(last) if last == note(place) => return Ok(()),
@@ -78,10 +83,11 @@ pub(crate) fn note_database(place: &Place) -> Result<(), Error> {
         ),
         None => {}
     }
+
     Ok(write_secret(&place.data.join(DATABASE_NOTE), &format!("{}\n", note(place)))?)
 }
 
-/// Refuses a folder that a restore has filled only in part.
+/// Fails if a restore into this data folder was interrupted.
 pub(crate) fn check_complete(data: &Path) -> Result<(), Error> {
     if data.join(UNFINISHED).exists() {
         return Err(Error(format!(

@@ -1,4 +1,5 @@
-//! Restores a backup into an empty data folder, and an empty database if it is not the folder's own.
+//! Restores a backup of the control server into an empty data folder. If the server uses PostgreSQL, the tables go into
+//! an empty database there.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read};
@@ -16,16 +17,16 @@ use crate::driver::wall;
 use crate::store::{Place, Store, preflight};
 use crate::{Error, IDENTITY, files};
 
-/// Longest manifest, in bytes.
+/// The maximum size of a manifest, in bytes.
 const MANIFEST_MAX: u64 = 4096;
 
-/// Most open jobs that a warning names.
+/// The maximum number of open jobs that a warning lists.
 const NAMED_JOBS_MAX: usize = 20;
 
 type Input = GzDecoder<BufReader<File>>;
 
-/// Restores a backup into a data folder that is missing or empty. With a URL the tables go into that database, which
-/// must be empty too. A failure leaves the folder empty.
+/// Restores a backup into a data folder that is missing or empty. If `database` is a URL, the tables go into that
+/// database, which must be empty too. A failure leaves the folder empty.
 ///
 /// # Errors
 /// The backup is damaged or of a newer version, or a target is in use or cannot be written.
@@ -39,14 +40,18 @@ pub fn restore(file: &Path, data: &Path, database: Option<String>) -> Result<Bac
         let (file, format) = (file.display(), manifest.format);
         return Err(Error(format!("{file} has the format {format} of a newer release: install that release")));
     }
+
     let _lock = lock(data)?;
     let unusable = |error| Error(format!("cannot restore into {}: {error}", data.display()));
-    // Without this a refusal would leave a lock that the folder's owner cannot open.
+    // Otherwise a restore that root starts and that is refused would leave a lock file that the folder's owner cannot
+    // open.
     give_to_owner(data, &data.join("lock")).map_err(unusable)?;
+
     if !data.join(UNFINISHED).exists() && !contents(data).map_err(unusable)?.is_empty() {
         let data = data.display();
         return Err(Error(format!("{data} is not empty: move it away, and delete it once the restore has worked")));
     }
+
     let refused = |error| Error(format!("cannot restore into the database {place}: {error}"));
     let target = (!place.is_sqlite()).then(|| Store::open_empty(&place)).transpose().map_err(refused)?;
 
@@ -56,6 +61,8 @@ pub fn restore(file: &Path, data: &Path, database: Option<String>) -> Result<Bac
         Error(format!("cannot restore {} into {}: {}", file.display(), data.display(), explain(&error)))
     });
     let restored = restored.and_then(|files| finish(&place, target.as_ref(), &manifest, files));
+
+    // If the folder cannot be emptied after a failure, the marker stays, so that no server starts with it.
     if restored.is_err() && clear(data).is_err() {
         return restored;
     }
@@ -63,6 +70,7 @@ pub fn restore(file: &Path, data: &Path, database: Option<String>) -> Result<Bac
     restored
 }
 
+/// Returns the manifest of a backup, or `None` if the file is not a readable backup.
 pub(super) fn manifest_of(file: &Path) -> Option<Manifest> {
     open(file).and_then(|mut archive| read_manifest(&mut archive.entries()?)).ok()
 }
@@ -77,6 +85,7 @@ fn read_manifest(entries: &mut Entries<'_, Input>) -> io::Result<Manifest> {
     manifest.ok_or_else(|| io::Error::other("it is not a file that `hearsay server backup` has written"))
 }
 
+/// Describes an error during unpacking. An error that does not come from the operating system means a damaged backup.
 fn explain(error: &io::Error) -> String {
     match error.raw_os_error() {
         Some(_) => error.to_string(),
@@ -84,7 +93,7 @@ fn explain(error: &io::Error) -> String {
     }
 }
 
-/// Returns what is in a data folder beside the files of this module.
+/// Returns the entries of a data folder, except for the lock, `lost+found` and the marker of an unfinished restore.
 fn contents(data: &Path) -> io::Result<Vec<PathBuf>> {
     let mut paths = files::entries(data)?;
     paths.retain(|path| ["lock", "lost+found", UNFINISHED].iter().all(|name| *path != data.join(name)));
@@ -96,7 +105,7 @@ fn clear(data: &Path) -> io::Result<()> {
     contents(data)?.iter().try_for_each(remove)
 }
 
-/// Writes the files, and returns their number without the database.
+/// Extracts the files into the data folder, and returns their number, not counting the database.
 fn unpack(entries: Entries<'_, Input>, data: &Path) -> io::Result<u64> {
     let mut count: u64 = 0;
     for entry in entries {
@@ -105,6 +114,7 @@ fn unpack(entries: Entries<'_, Input>, data: &Path) -> io::Result<u64> {
         if !entry.header().entry_type().is_file() || !path.components().all(|it| matches!(it, Component::Normal(_))) {
             return Err(io::Error::other(format!("{path:?} is not a file below the data folder")));
         }
+
         let target = data.join(path);
         fs::DirBuilder::new().recursive(true).mode(0o700).create(base::atomic::folder_of(&target))?;
         let mut file = File::options().write(true).create_new(true).mode(0o600).open(target)?;
@@ -113,30 +123,35 @@ fn unpack(entries: Entries<'_, Input>, data: &Path) -> io::Result<u64> {
         }
         count += 1;
     }
+
     match [OWN_DATABASE, IDENTITY].into_iter().find(|name| !data.join(name).exists()) {
         Some(name) => Err(io::Error::other(format!("it has no {name}"))),
         None => Ok(count - 1),
     }
 }
 
-/// Reads to the end, where gzip has its checksum.
+/// Reads the archive to its end, so that the decoder verifies gzip's checksum.
 fn verify(archive: Archive<Input>) -> io::Result<()> {
     io::copy(&mut archive.into_inner(), &mut io::sink()).map(drop)
 }
 
-/// Brings the unpacked database to the present version, and to its place.
+/// Migrates the unpacked database to the current version, and copies it into `target` if there is one. Open batches are
+/// cancelled, so that their items do not run twice.
 fn finish(place: &Place, target: Option<&Store>, manifest: &Manifest, files: u64) -> Result<Backup, Error> {
     let (data, own) = (&place.data, Place::sqlite(&place.data));
     let failed = |error: &dyn std::fmt::Display| Error(format!("cannot restore into {place}: {error}"));
+
     preflight::check(&own, true)?;
     let mut store = Store::open(&own)?;
     let cancelled = store.prevent_repetition(wall()).map_err(|error| failed(&error))?;
     let open_jobs = store.all_open_jobs().map_err(|error| failed(&error))?;
     let contents = store.contents().map_err(|error| failed(&error))?;
+
     note_database(place)?;
     target.map_or(Ok(()), |target| store.copy_into(target)).map_err(|error| failed(&error))?;
     drop(store);
     tidy(data, place.is_sqlite()).map_err(|error| failed(&error))?;
+
     let warning = |batch| {
         format!(
             "batch {batch} was open and is cancelled, since its other items may have run after the backup. If they \
@@ -150,7 +165,8 @@ fn finish(place: &Place, target: Option<&Store>, manifest: &Manifest, files: u64
     Ok(Backup { created_at: manifest.created_at, database, hosts, last_job, files, warnings })
 }
 
-/// Names the jobs that may fail when their hosts connect.
+/// Returns a warning that lists the open jobs, which may fail when their hosts connect. Returns `None` if there are
+/// none.
 fn open_jobs_warning(jobs: &[JobId]) -> Option<String> {
     let named: Vec<String> = jobs.iter().take(NAMED_JOBS_MAX).map(JobId::to_string).collect();
     let more = if jobs.len() > named.len() { format!(" and {} more", jobs.len() - named.len()) } else { String::new() };
@@ -164,26 +180,29 @@ fn open_jobs_warning(jobs: &[JobId]) -> Option<String> {
     })
 }
 
-/// Deletes the databases that are not needed, and makes the rest durable and the server's.
+/// Deletes the database files that are not needed, gives the other files to the folder's owner, and syncs them to disk.
+/// `keeps_database` is true if the server will use the SQLite database.
 fn tidy(data: &Path, keeps_database: bool) -> io::Result<()> {
     for path in contents(data)? {
         let rest = path.file_name().and_then(|name| name.to_str()?.strip_prefix(OWN_DATABASE));
-        // After a dot comes the version of a migration's copy.
+        // A suffix with a dot marks the copy that a migration has made. The version follows the dot.
         if rest.is_some_and(|rest| !keeps_database || rest.starts_with('.')) {
             fs::remove_file(path)?;
         } else {
             give_to_owner(data, &path)?;
         }
     }
+
     Ok(rustix::fs::syncfs(File::open(data)?)?)
 }
 
-/// Lets the owner of the data folder have what root has written there.
+/// Gives `path` recursively to the owner of the data folder, if the restore runs as root.
 fn give_to_owner(data: &Path, path: &Path) -> io::Result<()> {
     let owner = fs::metadata(data)?;
     if !rustix::process::geteuid().is_root() || owner.uid() == 0 {
         return Ok(());
     }
+
     lchown(path, Some(owner.uid()), Some(owner.gid()))?;
     if fs::symlink_metadata(path)?.is_dir() {
         files::entries(path)?.iter().try_for_each(|path| give_to_owner(data, path))?;

@@ -1,4 +1,7 @@
-//! Writes a backup: first a copy of the database, then the files, which only grow or go.
+//! Writes a backup of the control server, which may be running.
+//!
+//! The database is copied first. The files can be read afterwards, because the server only appends to them or deletes
+//! them.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -17,22 +20,25 @@ use crate::driver::wall;
 use crate::store::{Place, Store};
 use crate::{Error, IDENTITY, files, opening};
 
-/// Writes a backup of the server with this data folder and the URL of its database, if it has one. The server may be
-/// running. The file is private, and is replaced only by a complete backup.
+/// Writes a backup of the server with this data folder to `file`. `database` is the URL of the server's database,
+/// unless it uses SQLite. The server may be running. Only its owner can read `file`, and only a complete backup
+/// replaces it.
 ///
 /// # Errors
-/// Something cannot be read or written, or the database is not that of the folder.
+/// Something cannot be read or written, or the database is not the one that the data folder was last used with.
 pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Backup, Error> {
     let place = Place::new(database, data)?;
     check_source(&place)?;
     let (file, earlier) = &check_target(data, file)?;
     let unwritten = |error| Error(format!("cannot write the backup {}: {error}", file.display()));
     let scratch = Scratch::beside(file).map_err(unwritten)?;
+
     let (created_at, unreadable) = (wall(), |error| Error(format!("cannot copy the database {place}: {error}")));
     let source = Store::open_source(&place).map_err(unreadable)?;
     if let Some(lost) = source.unreadable().map_err(unreadable)? {
         return Err(Error(format!("a backup would be incomplete, so none is written: {}", opening::describe(&lost))));
     }
+
     let mut snapshot = source.snapshot(&place, &scratch.folder).map_err(unreadable)?;
     let contents = snapshot.contents().map_err(unreadable)?;
     if let Some(newer) = earlier.as_ref().map(|it| it.last_job).filter(|&newer| newer > contents.last_job) {
@@ -50,17 +56,21 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
     let manifest = serde_json::json!(Manifest { format: FORMAT, created_at, last_job: contents.last_job }).to_string();
     archive.append(Path::new(MANIFEST), manifest.len() as u64, manifest.as_bytes()).map_err(unwritten)?;
     archive.add(Path::new("")).map_err(unwritten)?;
+
     let gone = snapshot.drop_artifacts(|name| archive.artifacts.contains(Path::new(name.as_str())));
     let warning = |name| format!("the artifact {name} is left out: its file is gone");
     let warnings = gone.map_err(unreadable)?.iter().map(warning).collect();
-    // This moves its write-ahead log into the file.
+
+    // Closing the snapshot merges its write-ahead log into the database file.
     drop(snapshot);
     let files = archive.files;
     archive.finish(&scratch.folder.join(OWN_DATABASE)).and_then(|()| draft.commit()).map_err(unwritten)?;
+
     let (database, hosts, last_job) = (place.to_string(), contents.hosts, contents.last_job);
     Ok(Backup { created_at, database, hosts, last_job, files, warnings })
 }
 
+/// Checks that the data folder belongs to a server, is completely restored, and was last used with this database.
 fn check_source(place: &Place) -> Result<(), Error> {
     let data = place.data.display();
     match File::open(place.data.join(IDENTITY)) {
@@ -70,6 +80,7 @@ fn check_source(place: &Place) -> Result<(), Error> {
         }
         Err(error) => return Err(Error(format!("cannot read {data}: {error}. Run this as the server's user or root"))),
     }
+
     check_complete(&place.data)?;
     match last_database(&place.data).filter(|last| *last != note(place)) {
         None => Ok(()),
@@ -84,17 +95,20 @@ fn check_source(place: &Place) -> Result<(), Error> {
     }
 }
 
-/// Returns the path to write, which is behind any symbolic link, and the manifest of the backup that is there.
+/// Checks that `file` may be written. Returns its path with symbolic links resolved, and the manifest of the backup
+/// that it currently holds, if any.
 fn check_target(data: &Path, file: &Path) -> Result<(PathBuf, Option<Manifest>), Error> {
     let refuse = |problem| Err(Error(format!("{} {problem}: name another file for the backup", file.display())));
     if file == Path::new("-") || fs::metadata(file).is_ok_and(|target| !target.is_file()) {
         return refuse("is not a regular file");
     }
+
     let target = fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
     let folders = fs::canonicalize(folder_of(&target)).and_then(|folder| Ok((folder, fs::canonicalize(data)?)));
     if folders.is_ok_and(|(folder, data)| folder.starts_with(data)) {
         return refuse("is in the data folder");
     }
+
     let earlier = restore::manifest_of(&target);
     if earlier.is_none() && fs::metadata(&target).is_ok_and(|old| old.len() > 0) {
         return refuse("exists, and is not a backup of a server");
@@ -102,27 +116,32 @@ fn check_target(data: &Path, file: &Path) -> Result<(PathBuf, Option<Manifest>),
     Ok((target, earlier))
 }
 
-/// A private folder for the copy of the database and the unfinished archive. It is deleted with this value.
+/// A private folder for the copy of the database and the unfinished archive. It is deleted when this value is dropped.
 struct Scratch {
     folder: PathBuf,
     _lock: File,
 }
 
 impl Scratch {
+    /// Creates and locks the folder next to the backup's file.
     fn beside(file: &Path) -> io::Result<Self> {
         use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+
         let folder = file.with_added_extension("hearsay-new");
         match fs::DirBuilder::new().mode(0o700).create(&folder) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
             _ => {}
         }
+
         let found = fs::symlink_metadata(&folder)?;
         if !found.is_dir() || found.uid() != rustix::process::geteuid().as_raw() || found.mode() & 0o077 != 0 {
             return Err(io::Error::other(format!("{} is in the way: remove it", folder.display())));
         }
+
         let lock = File::open(&folder)?;
         lock.try_lock().map_err(|_| io::Error::other("another backup is writing it"))?;
-        // What a backup that was killed has left.
+
+        // A backup that was killed may have left files.
         files::entries(&folder)?.iter().try_for_each(fs::remove_file)?;
         Ok(Self { folder, _lock: lock })
     }
@@ -134,12 +153,15 @@ impl Drop for Scratch {
     }
 }
 
+/// A backup archive that is being written.
 struct Archive<'a, W: Write> {
     tar: Builder<GzEncoder<W>>,
     data: &'a Path,
-    /// The newest job of the database's copy.
+    /// The newest job in the copy of the database. The files of later jobs are left out.
     last_job: u64,
+    /// The number of files added from the data folder.
     files: u64,
+    /// The names of the artifacts that have been added.
     artifacts: BTreeSet<PathBuf>,
 }
 
@@ -150,18 +172,19 @@ impl<W: Write> Archive<'_, W> {
         match (names.next(), names.next()) {
             (Some("lock" | "lost+found" | DATABASE_NOTE | MANIFEST), _) | (Some("artifacts"), Some("parts")) => false,
             (Some("logs" | "fetched"), Some(job)) => job.parse::<u64>().ok().is_none_or(|job| job <= self.last_job),
-            // The live database, and the copies of migrations.
+            // Leave out the live database, the copies that migrations have made, and temporary files.
             (Some(name), _) => !name.starts_with(OWN_DATABASE) && !name.ends_with(".hearsay-new"),
             (None, _) => true,
         }
     }
 
-    /// Adds a file or a folder, unless the server has deleted it meanwhile. It follows symbolic links.
+    /// Adds a file, or a folder recursively, unless the server has deleted it meanwhile. Symbolic links are followed.
     fn add(&mut self, path: &Path) -> io::Result<()> {
         let full = self.data.join(path);
         let locate = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", full.display()));
         let opened =
             fs::metadata(&full).and_then(|found| Ok((found.is_file().then(|| File::open(&full)).transpose()?, found)));
+
         match opened {
             Err(error) if error.kind() == io::ErrorKind::NotFound && !full.is_symlink() => Ok(()),
             Err(error) => Err(locate(error)),
@@ -181,11 +204,12 @@ impl<W: Write> Archive<'_, W> {
         }
     }
 
-    /// Takes as many bytes as the file has now.
+    /// Appends a file up to its current length. Bytes that the server writes later are left out.
     fn append_file(&mut self, path: &Path, file: File) -> io::Result<()> {
         let length = file.metadata()?.len();
         let mut content = file.take(length);
         self.append(path, length, &mut content)?;
+
         if content.into_inner().stream_position()? < length {
             return Err(io::Error::other("it has shrunk meanwhile: try again"));
         }
@@ -200,11 +224,13 @@ impl<W: Write> Archive<'_, W> {
         self.tar.append_data(&mut header, path, content)
     }
 
+    /// Appends the copy of the database as the last entry, and completes the archive.
     fn finish(mut self, database: &Path) -> io::Result<()> {
-        // SQLite does not report a failure to merge its log at the close, but then keeps that file.
+        // SQLite does not report a failure to merge its write-ahead log on closing, but it then keeps the log's file.
         if database.with_extension("db-wal").try_exists()? {
             return Err(io::Error::other("the copy of the database is incomplete: check that the disk has room"));
         }
+
         self.append_file(Path::new(OWN_DATABASE), File::open(database)?)?;
         self.tar.into_inner()?.finish()?.flush()
     }
@@ -221,8 +247,10 @@ mod tests {
             let (tar, data) = (Builder::new(GzEncoder::new(io::sink(), Compression::fast())), folder.path());
             Archive { tar, data, last_job: 0, files: 0, artifacts: BTreeSet::new() }.finish(&data.join(OWN_DATABASE))
         };
+
         let store = Store::open(&Place::sqlite(folder.path())).unwrap();
         assert!(finish().unwrap_err().to_string().contains("incomplete"));
+
         drop(store);
         finish().unwrap();
     }

@@ -1,22 +1,26 @@
-//! Decides when a host is lost. Membership alone misses a stopped agent, a host by SSH, and a host that died while the
-//! server was down. It has no IO and no clock.
+//! Decides when the driver reports a host as lost: the host has no session, and either gossip considers it dead or a
+//! timeout has passed.
+//!
+//! Gossip membership alone would miss a stopped agent, a host that is managed by SSH, and a host that died while the
+//! server was down. This module does no IO and reads no clock.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use control::model::event::What;
 
-/// Kind of the event.
+/// The kind of the event that records a lost host.
 pub(crate) const LOST: &str = "host.lost";
 
-/// Time without a session after which a host is lost.
+/// The time without a session after which a host is lost.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The hosts that have no session and are not lost yet, each with the time since which it has none.
+/// The hosts that have no session but are not lost yet, each with the time at which its absence began.
 #[derive(Debug, Default)]
 pub(super) struct Absences(BTreeMap<String, Duration>);
 
 impl Absences {
+    /// Starts tracking `hosts` as absent since `now`.
     pub(super) fn new(now: Duration, hosts: Vec<String>) -> Self {
         Self(hosts.into_iter().map(|host| (host, now)).collect())
     }
@@ -29,10 +33,12 @@ impl Absences {
         }
     }
 
-    /// Returns the hosts that are lost now, each with the reason. `alive` is what membership says.
+    /// Removes and returns the hosts that are now lost, each with the reason. `alive` says for each member of the
+    /// gossip network whether it is alive.
     pub(super) fn take_lost(&mut self, now: Duration, alive: &BTreeMap<String, bool>) -> Vec<(String, &'static str)> {
         let is_dead = |host: &String| alive.get(host) == Some(&false);
         let lost = self.0.extract_if(.., |host, since| is_dead(host) || now.saturating_sub(*since) >= PATIENCE);
+
         let reason = |host| if is_dead(host) { "not connected, and dead by gossip" } else { "not connected for 60 s" };
         let lost: Vec<String> = lost.map(|(host, _)| host).collect();
         lost.iter().map(|host| (host.clone(), reason(host))).collect()
@@ -48,11 +54,14 @@ mod tests {
         let (at, names) = (Duration::from_secs, ["back", "dead", "removed", "silent"].map(str::to_owned));
         let mut absences = Absences::new(at(0), names.to_vec());
         let alive = BTreeMap::from([("back".to_owned(), false), ("dead".to_owned(), false)]);
+
         absences.on_event(at(1), What::HostConnected, "back");
         absences.on_event(at(1), What::HostRemoved, "removed");
+
         let mut lost =
             |now| absences.take_lost(at(now), &alive).into_iter().map(|it| it.0).collect::<Vec<_>>().join(" ");
         assert_eq!([lost(2), lost(59), lost(60), lost(600)], ["dead", "", "silent", ""]);
+
         absences.on_event(at(700), What::HostConnected, "silent");
         absences.on_event(at(710), What::HostDisconnected, "silent");
         assert_eq!([769, 770].map(|now| absences.take_lost(at(now), &alive).len()), [0, 1]);

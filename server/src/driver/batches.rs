@@ -1,4 +1,7 @@
-//! Requests about batches, completed with what the database has.
+//! The driver's handling of requests about batches. A batch runs one command for each of many items.
+//!
+//! The driver adds the rows that a request needs from the database, and passes it to the fleet, the state machine that
+//! decides about it.
 
 use control::engine::{Answer, Problem, Refusal};
 use control::fleet::Input;
@@ -11,10 +14,11 @@ use crate::store::batches::Chunk;
 use crate::store::{self, Write};
 
 pub(crate) enum Message {
+    /// A request for the fleet.
     Request(Request),
-    /// Retries a batch for an account.
+    /// Retries a batch on behalf of the named account.
     Retry(String, BatchId),
-    /// Saves a part of a list.
+    /// Saves a part of a list of items.
     List(Vec<Chunk>),
 }
 
@@ -24,8 +28,9 @@ pub(crate) fn no_batch(id: BatchId) -> Refusal {
 
 impl Driver {
     pub(super) fn take_batch(&mut self, message: Message, reply: Reply<Answer>) -> store::Result<()> {
-        // The rows must be there in their last state.
+        // Save pending changes first, so that the rows read below are current.
         self.flush();
+
         let mut request = match message {
             Message::Request(request) => request,
             Message::Retry(who, id) => {
@@ -40,19 +45,23 @@ impl Driver {
                 return Ok(());
             }
         };
+
         match &mut request {
             Request::Start(start) => {
+                // Look up whether an earlier request with this idempotency key has started a batch.
                 let former = start.key.as_ref().map(|(key, _)| self.store.batch_request(&start.author, key));
                 start.former = former.transpose()?.flatten();
             }
+            // Make the next clean-up due at once.
             Request::Remove { .. } => self.cleaned = None,
             _ => {}
         }
+
         self.pass_request(Waiting::Reply(reply), |id| Input::Batch(id, request));
         Ok(())
     }
 
-    /// Refuses to retry the job of an item. Its batch would not learn the result.
+    /// Returns a refusal if the job runs an item of a batch, because the batch would not learn the result of a retry.
     pub(super) fn refuse_item_retry(&self, job: JobId) -> store::Result<Option<Refusal>> {
         let detail = |batch| format!("job {job} is an item of batch {batch}: `hearsay batch retry {batch}` repeats it");
         Ok(self.store.batch_of_job(job)?.map(|batch| Refusal { problem: Problem::Conflict, detail: detail(batch) }))

@@ -1,4 +1,4 @@
-//! Checks the join token of a machine that wants to become a host.
+//! The driver's handling of enrolment, in which a machine presents a join token to become a host.
 
 use control::engine::{Answer, Enrolment, Problem, Refusal, Request};
 use control::session::grpc::proto;
@@ -8,6 +8,7 @@ use crate::secret;
 use crate::store::{self, Purpose, Token};
 
 impl Driver {
+    /// Checks the machine's key and join token, and then asks the engine to add the host.
     pub(super) fn enrol(&mut self, request: proto::EnrolRequest, reply: Reply<Answer>) -> store::Result<()> {
         let proto::EnrolRequest { secret, name, machine, key, last_order } = request;
         let (hash, key_hash) = (secret::hash(&secret), secret::hash(&key));
@@ -16,23 +17,28 @@ impl Driver {
             let _ = reply.send(Err(Refusal { problem: Problem::Invalid, detail }));
             return Ok(());
         }
+
         if self.store.host_of_key(&key_hash)?.is_some_and(|host| host == name) {
-            // The answer to the first request was lost.
+            // The host is already enrolled with this key. It repeats its request because the first answer was lost.
             let _ = reply.send(Ok(Answer::Done));
             return Ok(());
         }
+
         let token = self.store.token(&hash)?.filter(|token| token.expires_at > wall());
         let Some(Token { purpose: Purpose::Join { cluster, host, uses_left: 1.. }, .. }) = token else {
             let detail = "the join token is unknown, used up or too old: make a new one with `hearsay host add`";
             let _ = reply.send(Err(Refusal { problem: Problem::Missing, detail: detail.to_owned() }));
             return Ok(());
         };
+
         if let Some(host) = host.as_ref().filter(|&host| *host != name) {
             let detail =
                 format!("the join token is for {host}, and not for {name}: name the host so, or make another token");
             let _ = reply.send(Err(Refusal { problem: Problem::Invalid, detail }));
             return Ok(());
         }
+
+        // A token that names a host replaces any existing host of that name.
         let (used_order, replaces) = (self.store.used_order(&name)?, host.is_some());
         let enrolment = Enrolment { host: name, cluster, machine, key_hash, last_order, used_order, replaces };
         self.ask(Request::Enrol(enrolment), Waiting::Enrol(hash, reply));

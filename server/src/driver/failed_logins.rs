@@ -1,14 +1,16 @@
-//! Limits the events about wrong passwords, which anybody can cause. It has no IO and no clock.
+//! Limits the rate at which the driver records events for failed logins, because anybody can cause them. Failures
+//! beyond the limit are only counted. This module does no IO and reads no clock.
 
 use std::time::Duration;
 
-/// Kind of the events.
+/// The kind of the events that record failed logins.
 pub(super) const FAILED: &str = "login.failed";
 
-/// Most failures in a period that get an event of their own.
+/// The maximum number of failures in one period that each get an event of their own.
 const SINGLE_MAX: u64 = 10;
 const PERIOD: Duration = Duration::from_secs(60);
 
+/// The count of failed logins in the current period.
 #[derive(Debug, Default)]
 pub(super) struct FailedLogins {
     /// Time of the period's first failure.
@@ -26,7 +28,8 @@ impl FailedLogins {
         self.count <= SINGLE_MAX
     }
 
-    /// Ends a period that is over, or any if the server ends. Returns the number of its failures without an event.
+    /// Ends the period if its time is over or the server is stopping, and returns the number of its failures that got
+    /// no event. Returns 0 while the period continues.
     pub(super) fn take_rest(&mut self, now: Duration, is_ending: bool) -> u64 {
         let is_over = is_ending || now.saturating_sub(self.since) >= PERIOD;
         if is_over { std::mem::take(&mut self.count).saturating_sub(SINGLE_MAX) } else { 0 }
@@ -40,11 +43,13 @@ mod tests {
     #[test]
     fn a_flood_is_counted_in_few_events() {
         let (mut logins, mut single, mut rests) = (FailedLogins::default(), 0, Vec::new());
+
         for now in (0..130).map(Duration::from_secs) {
             rests.extend(Some(logins.take_rest(now, false)).filter(|&rest| rest > 0));
             single += (0..5).filter(|_| logins.admit(now)).count();
         }
         rests.push(logins.take_rest(Duration::from_secs(130), true));
+
         assert_eq!((single, rests), (30, vec![290, 290, 40]));
     }
 }

@@ -1,4 +1,7 @@
-//! Messages from outside services. The position after a message is saved in the transaction of its job or its answer.
+//! The driver's handling of messages from job sources: Kafka, Redis and the drop folder.
+//!
+//! A position records how far the server has read a source. The position after a message is saved in the same
+//! transaction as the message's job or answer.
 
 use control::engine::{self, Call, Submission};
 use control::model::options::JobOptions;
@@ -8,15 +11,17 @@ use super::{Driver, Reply};
 use crate::store::inbox::{Answer, Change, Position};
 use crate::store::{self, Write};
 
-/// Kinds of the events of an [`Answer`].
+/// The kind of the event for an [`Answer`] that refuses a message.
 pub(crate) const REFUSED: &str = "inbox.refused";
+/// The kind of the event for an answer to a message whose key already has a job.
 pub(crate) const REPEATED: &str = "inbox.repeated";
 
 pub(crate) enum Message {
-    /// Submits a job that has a key. If the engine refuses it, the position stays.
+    /// Submits a job that has an idempotency key. If the engine refuses the job, the position is not saved.
     Submit(Box<(Submission, JobOptions)>, Option<Position>, Reply<engine::Answer>),
-    /// Answers a message of an account.
+    /// Records the answer to a message that started no job. The string is the name of the source's account.
     Answer(String, Answer, Option<Position>, Reply<engine::Answer>),
+    /// Saves positions without a job or an answer.
     Save(Vec<Position>, Reply<engine::Answer>),
 }
 
@@ -28,8 +33,10 @@ impl Driver {
                 let (author, (key, hash)) = (submission.author.clone(), submission.key.clone().unwrap_or_default());
                 submission.former = self.store.request(&author, &key)?;
                 self.call(Call::Submit(submission, options), reply);
+
                 let Some(position) = position else { return Ok(()) };
-                // The engine replies, after the same transaction.
+                // The engine's answer is sent to `reply` after the same transaction, so this write gets a dummy
+                // channel.
                 (Change::PositionAfterJob { position, author, key, hash }, oneshot::channel().0)
             }
             Message::Answer(who, answer, position, reply) => {
@@ -40,6 +47,7 @@ impl Driver {
             }
             Message::Save(positions, reply) => (Change::Positions(positions), reply),
         };
+
         self.writes.push((Write::Inbox(change), reply));
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! Messages of other threads for the driver, and its responses.
+//! The messages that other threads send to the driver, and its replies. The driver is the thread that owns the server's
+//! state machine and writes the database.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -17,62 +18,64 @@ use crate::schedules::{Note, Schedule};
 use crate::store::accounts::Change;
 use crate::store::{artifacts, schedules, webhooks};
 
-/// Answer to a request. It is dropped if the request could not be saved.
+/// The channel for the answer to a request. The driver drops it if the request could not be saved.
 pub(crate) type Reply<T> = oneshot::Sender<Result<T, Refusal>>;
 
-/// Messages for an agent, and at the end the reason for it.
+/// An item in the stream to an agent: a message, or finally the reason why the session ends.
 pub(crate) type Outgoing = Result<proto::ToHost, Status>;
 
-/// Something that the driver has to do.
+/// A request or notification for the driver. A `String` in first place is the name of the account that asks.
 pub(crate) enum Message {
     /// A request that the engine answers.
     Request(Request, Reply<Answer>),
-    /// The same for a request with options.
+    /// A request with job options that the engine answers.
     Call(Call, Reply<Answer>),
-    /// Retries a job for an account.
+    /// Retries a job.
     Retry(String, JobId, Reply<Answer>),
-    /// Removes a job for an account.
+    /// Removes a job.
     RemoveJob(String, JobId, Reply<Answer>),
     /// A request about an update.
     Update(fleet::Request, Reply<Answer>),
     /// A request about a stack or a service.
     Service(super::services::Request, Reply<Answer>),
-    /// Rolls back an update for an account.
+    /// Rolls back an update.
     RollBack(String, JobId, Reply<Answer>),
     /// Asks what an update would do.
     Preview(Box<NewUpdate>, Reply<Preview>),
-    /// Something about a batch.
+    /// A request about a batch.
     Batch(super::batches::Message, Reply<Answer>),
-    /// Changes accounts or tokens, for an account.
+    /// Changes accounts or tokens.
     Access(String, Change, Reply<Answer>),
     /// Changes the rows of artifacts.
     Artifact(artifacts::Change, Reply<Answer>),
-    /// Changes a schedule, with events about it.
+    /// Changes a schedule, and records events about it.
     Schedule(Box<(Schedule, schedules::Change)>, Vec<Note>, Reply<Answer>),
-    /// A message from an outside service, or a position in one.
+    /// A message from a job source such as Kafka, or a position up to which a source has been read.
     Inbox(super::inbox::Message),
-    /// Changes a webhook, for an account.
+    /// Changes a webhook.
     Webhook(String, webhooks::Request, Reply<Answer>),
-    /// A wrong password from an address, for an account unless there is none with that name.
+    /// Reports a failed login from an address. The account's name is `None` if no such account exists.
     FailedLogin(Option<String>, IpAddr),
-    /// Makes a machine a host.
+    /// Enrols a machine as a host.
     Enrol(proto::EnrolRequest, Reply<Answer>),
     /// Opens a session.
     Open(Opening),
-    /// A message in a session.
+    /// A message that an agent has sent in its session.
     FromHost(SessionId, FromHost),
     /// A session is over.
     Closed(SessionId),
-    /// The log of an order is safe on disk, so the agent may forget the order.
+    /// The log of the order (a task sent to a host) with this number is synced to disk, so the agent may forget the
+    /// order.
     LogSafe(SessionId, u64),
-    /// Members of the gossip network, with whether they are alive.
+    /// The members of the gossip network by name. The value is true if the member is alive.
     Members(BTreeMap<String, bool>),
-    /// The server ends.
+    /// Stops the driver.
     End,
 }
 
-/// The wish of an agent for a session.
+/// An agent's request to open a session.
 pub(crate) struct Opening {
+    /// The secret key that identifies the host.
     pub(crate) key: String,
     pub(crate) hello: Hello,
     pub(crate) answer: oneshot::Sender<Result<Opened, Status>>,
@@ -82,11 +85,11 @@ pub(crate) struct Opening {
 pub(crate) struct Opened {
     pub(crate) id: SessionId,
     pub(crate) outgoing: mpsc::Receiver<Outgoing>,
-    /// Ends with the session.
+    /// Resolves when the driver ends the session.
     pub(crate) end: oneshot::Receiver<()>,
 }
 
-/// Name of a host, and a number that no other session has.
+/// Identifies a session by its host's name and a number that no other session has.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SessionId {
     pub(super) host: Arc<str>,
@@ -97,7 +100,7 @@ pub(crate) fn no_job(id: JobId) -> Refusal {
     Refusal { problem: Problem::Missing, detail: format!("there is no job {id}: `hearsay job ls` lists the jobs") }
 }
 
-/// Returns a refusal as agents get it.
+/// Converts a refusal into the gRPC status that an agent receives.
 pub(crate) fn status(refusal: Refusal) -> Status {
     let Refusal { problem, detail } = refusal;
     match problem {

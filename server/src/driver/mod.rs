@@ -1,4 +1,8 @@
-//! The thread that drives the engine: it saves what the engine decided, and only then lets anybody know.
+//! The driver: the one thread of the control server that owns the fleet, the database and the task logs.
+//!
+//! The fleet is the state machine that decides about hosts, jobs, updates, services and batches. It wraps the engine,
+//! which knows only hosts and jobs. The driver passes messages from other threads to the fleet, and saves its decisions
+//! in one transaction before it sends anything to agents or clients.
 
 mod absences;
 pub(crate) mod batches;
@@ -44,49 +48,55 @@ use sessions::{Candidate, Session};
 pub(crate) use task_logs::save_logs;
 pub(crate) use updates::no_update;
 
-/// Most messages that wait for the driver, and most that share a transaction.
+/// The maximum number of messages in the driver's queue, and in one transaction.
 pub(crate) const BATCH: usize = 64;
 
-/// Pause after a failure of the database.
+/// The delay before each attempt to reload the state after a failure of the database.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Somebody who waits for an answer of the engine.
+/// A caller that waits for the fleet's answer to a request.
 enum Waiting {
+    /// An ordinary request.
     Reply(Reply<Answer>),
-    /// With the hash of the join token.
+    /// A machine that enrols as a host, with the hash of its join token.
     Enrol(String, Reply<Answer>),
+    /// An agent that opens a session.
     Open(Candidate),
 }
 
-/// News of the driver for the API.
+/// The in-memory state that the API's handlers read without asking the driver.
 #[derive(Debug, Default)]
 pub(crate) struct Shared {
     /// Hosts with a session.
     pub(crate) connected: Mutex<BTreeSet<String>>,
-    /// Members of the gossip network, with whether they are alive.
+    /// The members of the gossip network by name. The value is true if the member is alive.
     pub(crate) alive: Mutex<BTreeMap<String, bool>>,
-    /// Saved changes, for those who follow them.
+    /// The feed of saved changes, for tasks that follow jobs or events.
     pub(crate) feed: Feed,
 }
 
 pub(crate) struct Driver {
     fleet: Fleet,
     store: Store,
+    /// The server's data folder.
     data: PathBuf,
+    /// The origin of the fleet's monotonic time.
     start: Instant,
     inputs: mpsc::Receiver<Message>,
     shared: Arc<Shared>,
+    /// The open sessions of agents, by host name.
     sessions: HashMap<String, Session>,
+    /// The callers that wait for an answer, by request number.
     waiting: HashMap<u64, Waiting>,
-    /// Changes that the engine does not know, with those who wait for them.
+    /// Unsaved changes that bypass the fleet, each with the reply to send once it is saved.
     writes: Vec<(Write, Reply<Answer>)>,
-    /// Complete logs, on their way to the thread that makes them safe.
+    /// Sends complete task logs, each with its session and order number, to the thread that syncs them to disk.
     finished: Sender<(SessionId, u64, Log)>,
     absences: Absences,
     failed_logins: FailedLogins,
-    /// Time of the last clean-up.
+    /// The time of the last clean-up of old jobs. `None` means that a clean-up is due.
     cleaned: Option<Instant>,
-    /// Number of the last request or session.
+    /// The last number that was given to a request or a session.
     last: u64,
     is_ending: bool,
 }
@@ -111,6 +121,7 @@ impl Driver {
         let (sessions, waiting) = (HashMap::new(), HashMap::new());
         let start = Instant::now();
         let writes = Vec::new();
+
         Self {
             fleet,
             store,
@@ -134,9 +145,10 @@ impl Driver {
         Now { wall: wall(), steady: self.start.elapsed() }
     }
 
-    /// Works until the server ends. `runtime` is this thread's own.
+    /// Handles messages and timeouts until the server stops. `runtime` must be a runtime for this thread alone.
     pub(crate) fn run(mut self, runtime: &Runtime) {
         self.flush();
+
         while !self.is_ending {
             let mut batch = Vec::new();
             let next = self.fleet.poll_timeout().map(|at| tokio::time::Instant::from_std(self.start + at));
@@ -147,20 +159,24 @@ impl Driver {
                     None => drop(received.await),
                 }
             });
+
             for message in batch {
                 match self.take(message) {
-                    // It is no fault of the database. The dropped reply refuses the request.
+                    // A missing encryption key is not a failure of the database. Dropping the reply has refused the
+                    // request.
                     Err(error) if error.is_missing_key() => warn!("a request was refused: {error}"),
                     Err(error) => self.recover(&error),
                     Ok(()) => {}
                 }
             }
+
             self.record_further_failed_logins();
             self.fleet.handle_input(self.now(), Input::Timeout);
             self.flush();
         }
     }
 
+    /// Handles one message. The resulting changes are saved by the next `flush`.
     fn take(&mut self, message: Message) -> store::Result<()> {
         match message {
             Message::Request(request, reply) => self.ask(request, Waiting::Reply(reply)),
@@ -172,6 +188,7 @@ impl Driver {
                 }
                 self.call(call, reply);
             }
+
             Message::Retry(who, id, reply) => self.retry(who, id, reply)?,
             Message::RemoveJob(who, id, reply) => self.remove_job(&who, id, reply)?,
             Message::Update(request, reply) => self.request_update(request, reply)?,
@@ -185,11 +202,13 @@ impl Driver {
             Message::Inbox(message) => self.take_inbox(message)?,
             Message::Webhook(who, request, reply) => self.change_webhook(&who, request, reply)?,
             Message::FailedLogin(account, from) => self.record_failed_login(account.as_deref(), from),
+
             Message::Enrol(request, reply) => {
-                // Another machine may just have used the same token.
+                // Save pending changes first, because another machine may just have used the same join token.
                 self.flush();
                 self.enrol(request, reply)?;
             }
+
             Message::Open(opening) => self.open(opening)?,
             Message::FromHost(id, message) => {
                 if self.is_current(&id) {
@@ -201,7 +220,9 @@ impl Driver {
                     self.send(&id.host, ToHost::Forget(order));
                 }
             }
+
             Message::Members(members) => {
+                // This message arrives regularly, so it also triggers the driver's periodic work.
                 self.store.check()?;
                 self.record_lost_hosts(&members);
                 for (host, is_alive) in members {
@@ -209,6 +230,7 @@ impl Driver {
                 }
                 self.clean();
             }
+
             Message::End => self.is_ending = true,
             Message::Closed(id) => {
                 if self.is_current(&id) {
@@ -220,28 +242,32 @@ impl Driver {
         Ok(())
     }
 
+    /// Passes a request to the engine. `waiting` gets the answer.
     fn ask(&mut self, request: Request, waiting: Waiting) {
         self.pass_request(waiting, |id| Input::Request { id, request }.into());
     }
 
+    /// Passes a request with job options to the fleet. `reply` gets the answer.
     fn call(&mut self, call: Call, reply: Reply<Answer>) {
         self.pass_request(Waiting::Reply(reply), |id| fleet::Input::Call(id, call));
     }
 
-    /// Gives the fleet a request with a new number, by which the answer finds who waits for it.
+    /// Passes a request to the fleet under a new number, which later matches the answer to the waiting caller.
     fn pass_request(&mut self, waiting: Waiting, request: impl FnOnce(u64) -> fleet::Input) {
         self.last += 1;
         self.waiting.insert(self.last, waiting);
         self.fleet.handle_input(self.now(), request(self.last));
     }
 
+    /// Checks a change of accounts or tokens by the account `who`, and queues it for saving.
     fn change_access(&mut self, who: String, change: accounts::Change, reply: Reply<Answer>) -> store::Result<()> {
-        // An earlier change may forbid this one.
+        // Save pending changes first, because one of them may forbid this change.
         self.flush();
         if let Some(refusal) = self.store.refuse(&change)? {
             let _ = reply.send(Err(refusal));
             return Ok(());
         }
+
         if let Some((what, detail)) = change.event() {
             self.fleet.handle_input(self.now(), Input::Note { who, what, detail });
         }
@@ -250,7 +276,7 @@ impl Driver {
     }
 
     fn change_artifact(&mut self, change: store::artifacts::Change, reply: Reply<Answer>) -> store::Result<()> {
-        // A job that is not saved yet may use it.
+        // Save pending changes first, because an unsaved job may use the artifact.
         self.flush();
         match self.store.refuse_artifact(&change)? {
             Some(refusal) => drop(reply.send(Err(refusal))),
@@ -259,14 +285,15 @@ impl Driver {
         Ok(())
     }
 
-    /// Retries a job, but only once: the answer to the first request may have been lost.
+    /// Retries a job. A job can be retried only once, because a client may repeat a request whose answer was lost.
     fn retry(&mut self, who: String, id: JobId, reply: Reply<Answer>) -> store::Result<()> {
-        // The rows must be there in their last state.
+        // Save pending changes first, so that the rows read below are current.
         self.flush();
         if let Some(refusal) = self.refuse_item_retry(id)? {
             let _ = reply.send(Err(refusal));
             return Ok(());
         }
+
         let refusal = match (self.store.retry_of(id)?, self.store.job(id)?) {
             (None, Some(job)) => {
                 let options = self.store.options(id)?;
@@ -279,17 +306,21 @@ impl Driver {
             }
             (None, None) => no_job(id),
         };
+
         let _ = reply.send(Err(refusal));
         Ok(())
     }
 
-    /// Saves all that the engine decided, and then carries it out.
+    /// Saves the fleet's decisions and the queued writes in one transaction, and then sends the resulting messages and
+    /// replies. If saving fails, it calls `recover` instead.
     fn flush(&mut self) {
         let now = self.now();
         let (mut changes, effects) = match self.store.drain(&mut self.fleet, now) {
             Ok(drained) => drained,
             Err(error) => return self.recover(&error),
         };
+
+        // A successful enrolment uses up its join token in the same transaction.
         for effect in &effects {
             if let Effect::Answer { id, answer: Ok(_) } = effect
                 && let Some(Waiting::Enrol(token, _)) = self.waiting.get(id)
@@ -297,13 +328,15 @@ impl Driver {
                 changes.push(Write::UseToken(token.clone()));
             }
         }
+
         let (writes, replies): (Vec<Write>, Vec<Reply<Answer>>) = self.writes.drain(..).unzip();
         changes.extend(writes);
         if let Err(error) = self.store.write(&changes) {
             return self.recover(&error);
         }
+
         for change in &changes {
-            // Another database may have had a job with this number.
+            // The data folder may have logs of a job with the same number, from a database that was used earlier.
             if let Write::Change(engine::Change::Job(Job { id, state: State::Pending, .. })) = change {
                 match logs::set_aside(&self.data, *id) {
                     Ok(None) => {}
@@ -312,8 +345,10 @@ impl Driver {
                 }
             }
         }
+
         self.watch_sessions(&changes);
         self.shared.feed.publish(&changes);
+
         for reply in replies {
             let _ = reply.send(Ok(Answer::Done));
         }
@@ -322,6 +357,7 @@ impl Driver {
         }
     }
 
+    /// Performs one effect of the fleet, after the changes that belong to it have been saved.
     fn carry_out(&mut self, effect: Effect) {
         match effect {
             Effect::Save(_) => {}
@@ -344,15 +380,17 @@ impl Driver {
         }
     }
 
-    /// Goes on from what was saved last. Nobody was told anything else.
+    /// Recovers from a failure of the database by reloading the fleet from the last saved state. This is safe because
+    /// no unsaved change has been announced. It blocks until loading works or the server stops.
     fn recover(&mut self, error: &store::Failure) {
         if self.store.check().is_err() {
-            // The lock is lost with the connection, so another server may use the database by now.
+            // The database lock is lost with the connection, so another server may be using the database by now.
             if !std::mem::replace(&mut self.is_ending, true) {
                 error!(%error, "the connection to the database is lost: this server ends");
             }
             return;
         }
+
         error!(%error, "cannot use the database: all sessions end, and changes are refused until it works");
         self.writes.clear();
         self.waiting.clear();
@@ -360,12 +398,15 @@ impl Driver {
         for (_, session) in self.sessions.drain() {
             let _ = session.outgoing.try_send(Err(Status::unavailable("the server cannot save: see its log")));
         }
+
         loop {
             thread::sleep(PAUSE);
-            // Their senders learn it from the dropped answers.
+
+            // Discard queued messages. Their senders see the failure when the reply channels are dropped.
             while let Ok(message) = self.inputs.try_recv() {
                 self.is_ending |= matches!(message, Message::End);
             }
+
             match self.store.load() {
                 Ok(mut saved) => {
                     self.absences = Absences::new(self.now().steady, std::mem::take(&mut saved.expected));

@@ -1,4 +1,4 @@
-//! Removes an ended job.
+//! The driver's handling of a request to remove a job that has ended.
 
 use control::engine::Answer;
 use control::model::job::JobId;
@@ -6,22 +6,24 @@ use control::model::job::JobId;
 use super::{Driver, Reply};
 use crate::store::{self, Write};
 
-/// Kind of the event.
+/// The kind of the event that records the removal.
 const REMOVED: &str = "job.removed";
 
 impl Driver {
     pub(super) fn remove_job(&mut self, who: &str, id: JobId, reply: Reply<Answer>) -> store::Result<()> {
-        // The rows must be there in their last state.
+        // Save pending changes first, so that the rows read below are current.
         self.flush();
         if let Some(refusal) = self.store.refuse_removal(id)? {
             let _ = reply.send(Err(refusal));
             return Ok(());
         }
-        // A host may still be sending output.
+
+        // Drop the job's open logs, because a host may still be sending output.
         self.sessions.values_mut().for_each(|session| session.logs.retain(|_, log| log.job != id));
         self.fleet.note(self.now(), who, REMOVED, Some(id), String::new());
         self.writes.push((Write::RemoveJob(id), reply));
-        // No later message may read the rows, and write them back.
+
+        // Save at once, so that no later message can read the job's rows and write them back.
         self.flush();
         self.store.forget_deleted();
         Ok(())

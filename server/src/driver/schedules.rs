@@ -1,4 +1,5 @@
-//! Changes of schedules, each in one transaction with its events.
+//! The driver's handling of changes to schedules. Each change is saved in one transaction with the events that describe
+//! it.
 
 use control::engine::Answer;
 

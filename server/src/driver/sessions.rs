@@ -1,4 +1,7 @@
-//! The sessions of agents: how they open, carry messages and end.
+//! The driver's side of sessions, the connections that agents keep to the server. It opens and ends them, and passes
+//! their messages to and from the engine, the state machine for hosts and jobs.
+//!
+//! An order is the numbered message that tells a host to run a task.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, PoisonError};
@@ -14,36 +17,39 @@ use crate::logs::Log;
 use crate::secret;
 use crate::store::{self, Purpose, Token};
 
-/// Most messages that wait for an agent. One that takes no more loses its session.
+/// The maximum number of messages queued for one agent. An agent whose queue is full loses its session.
 const OUTGOING_MAX: usize = 200_000;
 
-/// Bytes of logs that may be on their way in a session.
+/// The maximum number of log bytes that an agent may send before the server confirms them.
 const LOG_WINDOW: u32 = 256 * 1024;
 
 pub(super) struct Session {
     pub(super) number: u64,
     pub(super) outgoing: mpsc::Sender<Outgoing>,
-    /// Logs of its orders, as far as they were used.
+    /// The task logs that have been opened in this session, by order number.
     pub(super) logs: HashMap<u64, Log>,
-    /// The highest order that is known to have reached the agent. Later ones have no log yet.
+    /// The highest order number that is known to have reached the agent. Later orders have no log yet.
     pub(super) newest_order: u64,
-    /// Dropped to end the session. Without it no message may follow.
+    /// Dropping this sender ends the session. Once it is `None`, no further message may be sent.
     end: Option<oneshot::Sender<()>>,
 }
 
-/// A session about which the engine has yet to decide.
+/// A requested session that the engine has not yet accepted or refused.
 pub(super) struct Candidate {
     host: Arc<str>,
     last_order: u64,
+    /// The saved length of the log of each order that the agent still has open.
     logs: Vec<LogSaved>,
     answer: oneshot::Sender<Result<Opened, Status>>,
 }
 
 impl Driver {
+    /// Returns whether this session is still open, and has not been replaced by a newer session of its host.
     pub(super) fn is_current(&self, id: &SessionId) -> bool {
         self.sessions.get(&*id.host).is_some_and(|session| session.number == id.number)
     }
 
+    /// Authenticates an agent by its key, and asks the engine whether the session may open.
     pub(super) fn open(&mut self, opening: Opening) -> store::Result<()> {
         let Opening { key, hello, answer } = opening;
         let hash = secret::hash(&key);
@@ -58,21 +64,23 @@ impl Driver {
             }));
             return Ok(());
         };
+
         let (mut former, mut logs) = (Vec::new(), Vec::new());
-        // The engine refuses more.
+        // The engine refuses a host with more open orders than this, so further ones need not be read.
         for &order in hello.open_orders.iter().take(OPEN_TASKS_MAX).collect::<BTreeSet<_>>() {
             let Some(row) = self.store.former(&host, order)? else { continue };
             let log = Log::open(&self.data, &row.task);
             logs.push(LogSaved { order, offset: log.map_or(0, |log| log.end()) });
             former.push(row);
         }
+
         let waiting =
             Waiting::Open(Candidate { host: host.as_str().into(), last_order: hello.last_order, logs, answer });
         self.ask(Request::Open { host, key_hash: hash, hello, former }, waiting);
         Ok(())
     }
 
-    /// Handles a message of a session.
+    /// Handles a message that a host has sent in its session.
     pub(super) fn hear(&mut self, host: &str, message: FromHost) -> store::Result<()> {
         let input = match message {
             FromHost::Hello(_) => {
@@ -86,20 +94,24 @@ impl Driver {
                 Input::Log { host: host.to_owned(), order, saved }
             }
             FromHost::Result(result) => {
+                // Appending nothing only returns the saved length of the log.
                 let Some(saved) = self.append(host, result.order, 0, &[])? else { return Ok(()) };
                 let former = self.store.former(host, result.order)?;
                 Input::Result { host: host.to_owned(), result, saved, former }
             }
         };
+
         self.fleet.handle_input(self.now(), input);
         Ok(())
     }
 
+    /// Opens a session that the engine has accepted, or sends the refusal to the agent.
     pub(super) fn begin_session(&mut self, candidate: Candidate, decision: Result<Answer, Refusal>) {
         let Candidate { host, last_order, logs, answer } = candidate;
         if let Err(refusal) = decision {
             return drop(answer.send(Err(status(refusal))));
         }
+
         self.last += 1;
         let (number, name) = (self.last, host.to_string());
         let ((outgoing, receiver), (end, ended)) = (mpsc::channel(OUTGOING_MAX), oneshot::channel());
@@ -107,20 +119,22 @@ impl Driver {
         self.sessions.insert(name.clone(), session);
         self.connected().insert(name.clone());
         info!(host = name, "connected");
+
         self.send(&name, ToHost::Welcome(Welcome { log_window: LOG_WINDOW, logs }));
-        // The task that waits for this always tells the end of the session.
+        // The task that receives this answer always reports the end of the session with `Message::Closed`.
         let _ = answer.send(Ok(Opened { id: SessionId { host, number }, outgoing: receiver, end: ended }));
     }
 
+    /// Queues a message for a host, if it has a session. Ends the session if the message cannot be queued.
     pub(super) fn send(&mut self, host: &str, message: ToHost) {
         let Some(session) = self.sessions.get_mut(host).filter(|session| session.end.is_some()) else { return };
         if session.outgoing.try_send(Ok(message.into())).is_err() {
-            // A later order must not pass this one. `Message::Closed` follows.
+            // End the session, so that no later order overtakes the lost message. `Message::Closed` follows.
             session.end = None;
         }
     }
 
-    /// Ends a session for a reason that the engine does not know yet.
+    /// Ends a session on the driver's own initiative, sends the reason to the agent, and notifies the engine.
     pub(super) fn hang_up(&mut self, host: &str, reason: Status) {
         if let Some(session) = self.forget_session(host) {
             let _ = session.outgoing.try_send(Err(reason));
@@ -128,6 +142,7 @@ impl Driver {
         }
     }
 
+    /// Removes and returns the session of a host, without notifying the engine.
     pub(super) fn forget_session(&mut self, host: &str) -> Option<Session> {
         self.connected().remove(host);
         info!(host, "disconnected");

@@ -1,4 +1,7 @@
-//! Writes the output that agents send, and confirms it when it is safe.
+//! Writes the output of tasks, as agents send it, to log files.
+//!
+//! An agent keeps each order (a task as sent to its host) with its log until the server tells it to forget the order.
+//! The driver does so only once the log is synced to disk.
 
 use std::collections::hash_map::Entry;
 use std::sync::mpsc::Receiver;
@@ -12,8 +15,8 @@ use super::{Driver, Message, SessionId};
 use crate::logs::{self, Log};
 use crate::store;
 
-/// Makes complete logs safe, and tells the driver. The disk takes milliseconds for each, which the driver does not
-/// have.
+/// Syncs complete logs to disk, and notifies the driver of each. It runs on a thread of its own, because each sync
+/// takes milliseconds, which the driver cannot spare.
 pub(crate) fn save_logs(finished: Receiver<(SessionId, u64, Log)>, driver: &mpsc::Sender<Message>) {
     for (id, order, log) in finished {
         if let Err(error) = log.sync() {
@@ -26,7 +29,8 @@ pub(crate) fn save_logs(finished: Receiver<(SessionId, u64, Log)>, driver: &mpsc
 }
 
 impl Driver {
-    /// Appends to the log of an order, and returns the length that is saved. Ends the session if that is impossible.
+    /// Appends to the log of an order, and returns the log's saved length. Returns `None` if the host has no session,
+    /// or if the log cannot be written, which ends the session.
     pub(super) fn append(&mut self, host: &str, order: u64, offset: u64, data: &[u8]) -> store::Result<Option<u64>> {
         let Some(session) = self.sessions.get_mut(host) else { return Ok(None) };
         let log = match session.logs.entry(order) {
@@ -37,16 +41,20 @@ impl Driver {
                     Ok(place.insert(Log::empty(&self.data, &former.task)))
                 }
                 Some(former) => Log::open(&self.data, &former.task).map(|log| place.insert(log)),
-                // The agent may drop the log of an order that the database does not have.
+                // The database does not have this order. Confirm the data without storing it, so that the agent can
+                // drop the log.
                 None => return Ok(Some(offset.saturating_add(data.len() as u64))),
             },
         };
-        // The database needs the rest of the disk. The log gets a gap.
+
+        // When the disk is nearly full, skip the data and leave a gap in the log, because the database needs the
+        // remaining space.
         let (offset, data) = if data.is_empty() || logs::has_room(&self.data) {
             (offset, data)
         } else {
             (offset.saturating_add(data.len() as u64), &[][..])
         };
+
         match log.and_then(|log| log.append(offset, data).map(|()| &*log)) {
             Ok(log) => {
                 self.shared.feed.publish_log(log);
@@ -63,13 +71,14 @@ impl Driver {
         }
     }
 
-    /// Lets an agent forget an order when its log is safe.
+    /// Tells an agent to forget an order. If the order has a log with content, that happens only after the log is
+    /// synced.
     pub(super) fn finish_log(&mut self, host: &str, order: u64) {
         let Some(session) = self.sessions.get_mut(host) else { return };
         match session.logs.remove(&order) {
             Some(log) if log.end() > 0 => {
                 let id = SessionId { host: host.into(), number: session.number };
-                // Without its thread the log stays at the agent.
+                // If the syncing thread has stopped, the agent simply keeps the log.
                 let _ = self.finished.send((id, order, log));
             }
             _ => self.send(host, ToHost::Forget(order)),

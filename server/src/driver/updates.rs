@@ -1,4 +1,5 @@
-//! Requests about updates, completed with what the database has.
+//! The driver's handling of requests about updates. It adds the rows that a request needs from the database, and passes
+//! it to the fleet, the state machine that decides about it.
 
 use control::engine::{Answer, Problem, Refusal};
 use control::fleet::{Input, Request};
@@ -13,22 +14,25 @@ pub(crate) fn no_update(id: JobId) -> Refusal {
 
 impl Driver {
     pub(super) fn request_update(&mut self, mut request: Request, reply: Reply<Answer>) -> store::Result<()> {
+        // Look up whether an earlier request with this idempotency key has started a job.
         if let Request::Start(start) = &mut request
             && let Some((key, _)) = &start.key
         {
             start.former = self.store.request(&start.author, key)?;
         }
+
         self.pass_request(Waiting::Reply(reply), |id| Input::Update(id, request));
         Ok(())
     }
 
     pub(super) fn roll_back(&mut self, who: String, id: JobId, reply: Reply<Answer>) -> store::Result<()> {
-        // The rows must be there in their last state.
+        // Save pending changes first, so that the rows read below are current.
         self.flush();
         let Some(update) = self.store.update(id)? else {
             let _ = reply.send(Err(no_update(id)));
             return Ok(());
         };
+
         let later = self.store.later_updates(&update.update)?;
         self.request_update(Request::RollBackHosts { who, update: Box::new(update), later }, reply)
     }

@@ -1,4 +1,5 @@
-//! Records what the engine does not see: lost hosts and wrong passwords.
+//! Records the events that the driver notices itself, because the engine (the state machine for hosts and jobs) does
+//! not see them: lost hosts and failed logins.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,10 +13,11 @@ use super::absences::LOST;
 use super::failed_logins::FAILED;
 use crate::store::Write;
 
-/// Stands for a name that no account has, which may be a password in the wrong field.
+/// Replaces a login name that belongs to no account, because it may be a password typed into the wrong field.
 const UNKNOWN: &str = "(unknown)";
 
 impl Driver {
+    /// Updates the set of absent hosts from the events that have just been saved.
     pub(super) fn watch_sessions(&mut self, saved: &[Write]) {
         let now = self.now().steady;
         for write in saved {
@@ -26,8 +28,9 @@ impl Driver {
     }
 
     pub(super) fn record_lost_hosts(&mut self, alive: &BTreeMap<String, bool>) {
-        // A host may just have connected.
+        // Save pending changes first, because a host may just have connected.
         self.flush();
+
         let now = self.now();
         for (host, reason) in self.absences.take_lost(now.steady, alive) {
             self.fleet.note_host(now, LOST, &host, reason.to_owned());
@@ -43,6 +46,7 @@ impl Driver {
         }
     }
 
+    /// Records one summary event for the failed logins that exceeded the rate limit, once their period is over.
     pub(super) fn record_further_failed_logins(&mut self) {
         if let rest @ 1.. = self.failed_logins.take_rest(self.now().steady, self.is_ending) {
             let detail = format!("{rest} further failed logins within a minute");

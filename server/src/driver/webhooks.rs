@@ -1,4 +1,4 @@
-//! Changes of webhooks.
+//! The driver's handling of requests to add, change or remove a webhook. Each change is saved together with an event.
 
 use control::engine::Answer;
 
@@ -8,8 +8,9 @@ use crate::store::{self, Write};
 
 impl Driver {
     pub(super) fn change_webhook(&mut self, who: &str, request: Request, reply: Reply<Answer>) -> store::Result<()> {
-        // An earlier change may forbid this one.
+        // Save pending changes first, because one of them may forbid this change.
         self.flush();
+
         match self.store.change_webhook(request)? {
             Ok(change) => {
                 let (what, detail) = match &change {

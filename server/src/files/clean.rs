@@ -1,4 +1,5 @@
-//! Deletes unused artifacts, abandoned uploads and the files of old `get` jobs.
+//! The server's background task that deletes unused artifacts, abandoned uploads, and the files that old `get` jobs
+//! have fetched from hosts.
 
 use std::fs;
 use std::io;
@@ -19,10 +20,10 @@ use crate::store::artifacts::Artifact;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// Time for which an artifact stays after its last upload or job.
+/// The time for which an artifact is kept after its last upload or its last use by a job.
 const UNUSED_MAX: Duration = DAY.saturating_mul(30);
 
-/// Time between two clean-ups.
+/// The interval between two clean-ups.
 const PAUSE: Duration = Duration::from_secs(600);
 
 /// Cleans up for as long as the server runs.
@@ -35,28 +36,34 @@ pub(crate) async fn clean(app: Arc<App>) {
                 warn!("cannot delete old files: {}", problem.detail);
             }
         }
+
         tokio::time::sleep(PAUSE).await;
     }
 }
 
-/// A file without a row stays: the database may be an empty or an older one.
+/// Deletes the artifacts that have expired and are not in use. A file without a database row is kept, because the
+/// database may be an empty or older one.
 async fn clean_artifacts(app: &Arc<App>) -> Result<(), Problem> {
     let rows = app.read(|store| store.artifacts(None, None, u64::MAX)).await?;
-    // `update sync` needs the files of the versions that hosts have.
+
+    // Keep the artifacts of the versions that hosts currently have, because `update sync` needs them.
     let standing = app.read(|store| store.releases(true)).await?;
     let is_standing = |sha256: &_| standing.iter().any(|update| update.release.artifact.as_ref() == Some(sha256));
+
     for sha256 in rows.into_iter().filter(is_expired).map(|row| row.sha256).filter(|it| !is_standing(it)) {
-        // It may have been uploaded since.
+        // Check again under the lock, because the artifact may have been uploaded again meanwhile.
         let _held = app.artifacts.catalogue.lock().await;
         let name = sha256.clone();
         if app.read(move |store| store.artifact(&name, None)).await?.is_some_and(|row| is_expired(&row)) {
             match app.remove_under_lock(sha256.clone(), None).await {
                 Ok(()) => info!(%sha256, "deleted an unused artifact"),
+                // An open job, a stack, a service or a schedule still uses the artifact.
                 Err(problem) if problem.status == 409 => {}
                 Err(problem) => return Err(problem),
             }
         }
     }
+
     Ok(())
 }
 
@@ -64,6 +71,7 @@ fn is_expired(artifact: &Artifact) -> bool {
     artifact.uploaded_at.max(artifact.used_at.unwrap_or(Time(0))) < ago(UNUSED_MAX)
 }
 
+/// Deletes the fetched files of jobs that ended more than a day ago or no longer exist.
 async fn clean_fetched(app: &Arc<App>) -> Result<(), Problem> {
     let folder = app.data.join(fetched::FOLDER);
     for job in names::<JobId>(folder.clone()).await? {
@@ -79,13 +87,13 @@ fn ago(time: Duration) -> Time {
     Time(wall().0.saturating_sub(time.as_secs() * 1000))
 }
 
-/// Returns the names in a folder that have the form of this type.
+/// Returns the names in a folder that parse as `T`.
 async fn names<T: FromStr>(folder: PathBuf) -> Result<Vec<T>, Problem> {
     let paths = blocking(move || entries(&folder)).await.map_err(|error| disk_problem(&error))?;
     Ok(paths.iter().filter_map(|path| path.file_name()?.to_str()?.parse().ok()).collect())
 }
 
-/// Returns the paths in a folder, which may be missing.
+/// Returns the paths in a folder. A missing folder counts as empty.
 pub(crate) fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
     match fs::read_dir(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),

@@ -1,4 +1,5 @@
-//! The files of `get` tasks, on their way from a host to an operator.
+//! Stores the files that `get` tasks fetch from hosts, so that an operator can download them. Each task has a folder
+//! with the content in `file` and its attributes in `about`.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -12,10 +13,10 @@ use super::parts::Claim;
 use super::sink::Sink;
 use super::sync_names;
 
-/// The folder below the server's.
+/// The folder for fetched files, within the server's data folder.
 pub(super) const FOLDER: &str = "fetched";
 
-/// A complete file's attributes. It is written last.
+/// The attributes of a fetched file. They are written last, so their presence shows that the file is complete.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct About {
     pub(crate) sha256: Digest,
@@ -23,11 +24,12 @@ pub(crate) struct About {
     pub(crate) mode: u32,
 }
 
-/// A file that a host is sending. It is deleted unless it is kept.
+/// A file that a host is still sending. It is deleted on drop, unless `keep` has succeeded.
 pub(crate) struct Arrival {
     pub(crate) sink: Sink,
     folder: PathBuf,
     is_kept: bool,
+    /// Keeps a second attempt from writing the same folder.
     _claim: Claim,
 }
 
@@ -45,7 +47,7 @@ pub(crate) fn remove(folder: &Path) -> io::Result<()> {
 }
 
 impl Arrival {
-    /// Begins a file of about this size, in place of an earlier attempt.
+    /// Starts a file of about `size` bytes, replacing any earlier attempt. Fails if the disk has no room for it.
     pub(crate) fn begin(folder: PathBuf, claim: Claim, size: u64) -> io::Result<Self> {
         remove(&folder)?;
         fs::create_dir_all(&folder)?;
@@ -54,13 +56,17 @@ impl Arrival {
         Ok(arrival)
     }
 
+    /// Completes the file: writes its attributes, and syncs everything to disk.
     pub(crate) fn keep(mut self, mode: u32) -> io::Result<()> {
         self.sink.sync()?;
+
         let about = About { sha256: self.sink.digest(), size: self.sink.length(), mode: mode & 0o777 };
         let path = self.folder.join("about");
         let mut file = File::create(&path)?;
         file.write_all(&serde_json::to_vec(&about)?)?;
         file.sync_all()?;
+
+        // The four levels are the task's folder, the job's folder, `fetched` and the data folder.
         sync_names(&path, 4)?;
         self.is_kept = true;
         Ok(())
@@ -70,7 +76,7 @@ impl Arrival {
 impl Drop for Arrival {
     fn drop(&mut self) {
         if !self.is_kept {
-            // The clean-up tries again.
+            // If this fails, the periodic clean-up tries again.
             let _ = remove(&self.folder);
         }
     }

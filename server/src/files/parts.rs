@@ -1,4 +1,5 @@
-//! Unfinished uploads. Each account has its own, so that nobody completes or spoils that of another.
+//! Stores unfinished uploads of artifacts, called parts, so that a later request can resume them. Each account has its
+//! own parts, so that nobody can complete or corrupt the upload of another account.
 
 use std::collections::{HashMap, HashSet};
 use std::fs;
@@ -14,9 +15,11 @@ use super::sink::{Progress, Sink};
 use super::{remove, sync_names};
 use crate::secret;
 
-/// Most checksums that are kept between requests. A part without one is read again.
+/// The maximum number of running checksums that are kept between requests. A part without one is read again on
+/// resuming.
 const PAUSED_MAX: usize = 1024;
 
+/// The folder of all unfinished uploads.
 pub(crate) struct Parts {
     folder: PathBuf,
     state: Mutex<State>,
@@ -24,25 +27,28 @@ pub(crate) struct Parts {
 
 #[derive(Default)]
 struct State {
+    /// The paths for which a `Claim` exists.
     claimed: HashSet<PathBuf>,
+    /// The length and running checksum of each part that is waiting for its next request.
     paused: HashMap<PathBuf, Progress>,
 }
 
-/// The right to change a part. It moves with the work, so it lasts as long as a write whose caller has left.
+/// The exclusive right to change a part. It is moved into the blocking work, so it lasts until a write has ended, even
+/// if the request was dropped.
 pub(crate) struct Claim {
     parts: Arc<Parts>,
     path: PathBuf,
 }
 
-/// An open part.
+/// A part that is open for writing.
 pub(crate) struct Part {
     pub(crate) sink: Sink,
     claim: Claim,
-    /// False if it is of no use to a later request.
+    /// False if no later request can continue the part. It is then deleted on drop.
     pub(crate) is_resumable: bool,
 }
 
-/// The size of an upload, and the offset at which it goes on.
+/// The total size of an upload, and the offset at which it resumes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Extent {
     pub(crate) size: u64,
@@ -59,17 +65,17 @@ impl Parts {
     }
 
     pub(crate) fn path(&self, sha256: &Digest, account: &str) -> PathBuf {
-        // Some file systems ignore letter case, and names of accounts do not.
+        // The account's name is hashed because names are case-sensitive, and some file systems are not.
         self.folder.join(format!("{sha256}.{}", &secret::hash(account)[..16]))
     }
 
-    /// Returns nothing while somebody else has the claim.
+    /// Claims a path. Returns `None` while another claim on it exists.
     pub(crate) fn claim(self: &Arc<Self>, path: PathBuf) -> Option<Claim> {
         let is_free = self.state().claimed.insert(path.clone());
         is_free.then(|| Claim { parts: Arc::clone(self), path })
     }
 
-    /// Deletes the parts that nobody has written for a time.
+    /// Deletes the parts that have not been written for the time `kept`, and the size files that have no part.
     pub(super) fn clean(self: &Arc<Self>, kept: Duration) -> io::Result<()> {
         for path in entries(&self.folder)? {
             let part = if path.extension().is_some_and(|end| end == "size") { path.with_extension("") } else { path };
@@ -81,11 +87,13 @@ impl Parts {
     }
 }
 
+/// Returns the path of the file that stores the total size of an upload.
 fn size_path(part: &Path) -> PathBuf {
     part.with_added_extension("size")
 }
 
-/// Returns how far the upload at a path has come. The last byte counts only once all is verified.
+/// Returns the progress of the upload at a path, or `None` if there is nothing to resume. The last byte is never
+/// counted, because an upload is complete only once its checksum is verified.
 pub(crate) fn extent(part: &Path) -> Option<Extent> {
     let size: u64 = fs::read_to_string(size_path(part)).ok()?.parse().ok()?;
     Some(Extent { size, received: fs::metadata(part).ok()?.len().min(size.checked_sub(1)?) })
@@ -96,12 +104,14 @@ impl Claim {
         extent(&self.path)
     }
 
-    /// Opens the part for the bytes from `offset` on. Without a size it cannot be resumed.
+    /// Opens the part for writing from `offset` on. `size` is the total size, without which the upload cannot be
+    /// resumed.
     pub(crate) fn open(self, offset: u64, size: Option<u64>) -> io::Result<Part> {
         fs::create_dir_all(&self.parts.folder)?;
         let known = self.parts.state().paused.remove(&self.path);
         let mut part = Part { sink: Sink::open(&self.path, offset, known)?, claim: self, is_resumable: offset > 0 };
         part.sink.check_room(size.unwrap_or(0).saturating_sub(offset))?;
+
         if let (0, Some(size)) = (offset, size) {
             fs::write(size_path(&part.claim.path), size.to_string())?;
             part.is_resumable = true;
@@ -122,11 +132,12 @@ impl Drop for Claim {
 }
 
 impl Part {
-    /// Gives it its lasting name.
+    /// Syncs the complete file and renames it to its final path.
     pub(super) fn keep_as(mut self, path: &Path) -> io::Result<()> {
         self.is_resumable = false;
         self.sink.sync()?;
         fs::rename(&self.claim.path, path)?;
+        // The two levels are the folder of artifacts, which may be new, and the data folder.
         sync_names(path, 2)
     }
 }
@@ -134,9 +145,10 @@ impl Part {
 impl Drop for Part {
     fn drop(&mut self) {
         let Some(progress) = self.sink.progress().filter(|_| self.is_resumable) else {
-            // The clean-up tries again.
+            // If this fails, the periodic clean-up tries again.
             return drop(self.claim.discard());
         };
+
         let mut state = self.claim.parts.state();
         if state.paused.len() < PAUSED_MAX {
             state.paused.insert(self.claim.path.clone(), progress);

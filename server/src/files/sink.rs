@@ -1,4 +1,5 @@
-//! A file that grows, with its checksum.
+//! An append-only file that computes its SHA-256 as it grows, and checks that the disk has room. It receives uploaded
+//! artifacts and the files that hosts send.
 
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
@@ -9,26 +10,27 @@ use std::time::Duration;
 use control::model::digest::Digest;
 use sha2::{Digest as _, Sha256};
 
-/// Longest silence of somebody who sends a file. Until then nobody else can resume it.
+/// The timeout for a sender that has stopped sending a file. Until it expires, no other request can resume the file.
 pub(crate) const STALL: Duration = Duration::from_secs(20);
 
-/// Bytes that are collected for one write.
+/// The number of bytes that callers collect before they write.
 pub(crate) const BATCH: usize = 256 << 10;
 
-/// Bytes between two syncs, so that the last one is short. Disk space is checked as often.
+/// The number of bytes between two syncs, which keeps the final sync short. Free disk space is checked at the same
+/// interval.
 const SYNC_EVERY: u64 = 16 << 20;
 
-/// Bytes that files leave free for the database and the logs.
+/// The disk space, in bytes, that must stay free for the database and the logs.
 const RESERVE: u64 = 64 << 20;
 
 pub(crate) struct Sink {
     file: File,
     progress: Progress,
-    /// False after a failed write, of which a part may be in the file.
+    /// False after a failed write, which may have left some of its bytes in the file.
     is_intact: bool,
 }
 
-/// A length, and the checksum of the bytes up to it.
+/// The number of bytes written so far, and their running checksum.
 #[derive(Clone, Default)]
 pub(super) struct Progress {
     length: u64,
@@ -36,10 +38,12 @@ pub(super) struct Progress {
 }
 
 impl Sink {
-    /// Opens a file, and cuts it off at `offset`. It reads what is before that, unless `known` has the same length.
+    /// Opens or creates a file, and truncates it to `offset`. The remaining content is read to compute its checksum,
+    /// unless `known` already covers exactly that length.
     pub(super) fn open(path: &Path, offset: u64, known: Option<Progress>) -> io::Result<Self> {
         let mut file = File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;
         file.set_len(offset)?;
+
         let mut progress = known.filter(|known| known.length == offset).unwrap_or_default();
         file.seek(SeekFrom::Start(progress.length))?;
         let mut buffer = vec![0; super::CHUNK];
@@ -47,10 +51,11 @@ impl Sink {
             progress.hash.update(&buffer[..length]);
             progress.length += length as u64;
         }
+
         Ok(Self { file, progress, is_intact: true })
     }
 
-    /// Fails unless the disk has room for so many more bytes.
+    /// Fails unless the disk has room for `bytes` more bytes in addition to the reserve.
     pub(super) fn check_room(&self, bytes: u64) -> io::Result<()> {
         let disk = rustix::fs::fstatvfs(&self.file)?;
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
@@ -58,6 +63,7 @@ impl Sink {
         if disk.f_blocks == 0 || free >= bytes.saturating_add(RESERVE) {
             return Ok(());
         }
+
         let (needed, reserve, free) = (bytes.div_ceil(1 << 20), RESERVE >> 20, free >> 20);
         let detail = format!("{needed} MiB and a reserve of {reserve} MiB are needed, and {free} MiB are free");
         Err(io::Error::new(io::ErrorKind::StorageFull, detail))
@@ -69,10 +75,12 @@ impl Sink {
         self.file.write_all(bytes)?;
         self.progress.hash.update(bytes);
         self.progress.length += bytes.len() as u64;
+
         if before / SYNC_EVERY != self.progress.length / SYNC_EVERY {
             self.file.sync_data()?;
             self.check_room(0)?;
         }
+
         self.is_intact = true;
         Ok(())
     }
@@ -85,6 +93,7 @@ impl Sink {
         <[u8; 32]>::from(self.progress.hash.clone().finalize()).into()
     }
 
+    /// Returns the state from which writing can resume, or `None` after a failed write.
     pub(super) fn progress(&self) -> Option<Progress> {
         self.is_intact.then(|| self.progress.clone())
     }

@@ -1,4 +1,7 @@
-//! The state of each source of jobs or each webhook, for the API and the metrics.
+//! Tracks the health of each job source (Kafka, Redis, the drop folder) or each webhook, for the API and the metrics.
+//!
+//! The work with a source is divided into named parts, such as reading one partition. The source is failing while any
+//! part is.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -7,21 +10,22 @@ use control::model::text;
 use control::model::time::Time;
 use serde::Serialize;
 
-/// Longest text of a problem, in bytes. It may quote the source.
+/// The maximum length of a problem's text, in bytes. The text may quote the outside service.
 const TEXT_MAX: usize = 1000;
 
-/// The sources that are configured, by name.
+/// The health of each configured source or webhook, by name.
 #[derive(Debug, Default)]
 pub(crate) struct Health(Mutex<BTreeMap<String, Source>>);
 
 #[derive(Debug, Default)]
 pub(super) struct Source {
     has_worked: bool,
-    /// The parts of its work that fail, each since its first failure and with its latest.
+    /// The parts that are failing, each with the time of its first failure and the text of its latest.
     failures: BTreeMap<String, Note>,
     loss: Option<Note>,
 }
 
+/// The time and description of a failure or a loss of messages.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct Note {
     at: Time,
@@ -42,7 +46,7 @@ pub(crate) struct Report {
     pub(crate) state: State,
     /// The failure that has lasted longest.
     pub(crate) problem: Option<Note>,
-    /// The last time that messages were gone before they were read.
+    /// The most recent time that messages disappeared before the server had read them.
     pub(crate) loss: Option<Note>,
 }
 
@@ -51,7 +55,7 @@ impl Health {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a source if it is new, and changes it.
+    /// Applies `change` to a source, which is added first if it is new.
     pub(super) fn change(&self, name: &str, change: impl FnOnce(&mut Source)) {
         change(self.sources().entry(name.to_owned()).or_default());
     }
@@ -86,6 +90,7 @@ impl Source {
         self.failures.insert(part.to_owned(), Note::new(since, detail));
     }
 
+    /// Clears the failure of a part, because the part has stopped or succeeded.
     pub(super) fn on_end(&mut self, part: &str) {
         self.failures.remove(part);
     }
@@ -114,12 +119,15 @@ mod tests {
     fn a_source_fails_while_any_of_its_parts_does() {
         let mut source = Source::default();
         assert_eq!(source.report("kafka").state, State::Starting);
+
         source.on_failure(Time(1), "write", "full");
         source.on_failure(Time(2), "read", "gone");
         source.on_failure(Time(3), "write", "still full");
         assert_eq!(source.report("kafka").problem, Some(Note::new(Time(1), "still full")));
+
         source.on_success("write");
         assert_eq!(source.report("kafka").state, State::Failing);
+
         source.on_end("read");
         assert_eq!(source.report("kafka").state, State::Healthy);
     }

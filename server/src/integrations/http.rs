@@ -1,4 +1,4 @@
-//! Sends one HTTP request to an outside service. It follows no redirect.
+//! Sends one HTTP request to an outside service, for webhooks and the adviser. It follows no redirects.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use tokio_rustls::rustls::ClientConfig;
 
 pub(super) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Posts JSON to `HOST:PORT`. `head` has the path and further headers.
+/// Posts JSON to `server`, which is `HOST:PORT`. `head` supplies the path and any further headers.
 pub(super) async fn post(
     server: &str,
     tls: Option<&Arc<ClientConfig>>,
@@ -28,8 +28,9 @@ pub(super) async fn post(
         .header(CONTENT_TYPE, "application/json")
         .header(USER_AGENT, concat!("hearsay/", env!("CARGO_PKG_VERSION")))
         .body(Full::new(Bytes::from(json)))?;
+
     let (mut sender, connection) = http1::handshake(TokioIo::new(tls::connect(server, tls).await?)).await?;
-    // It ends when the response, or the wait for it, is dropped.
+    // This task ends when the response is dropped, or the future that waits for it.
     tokio::spawn(connection);
     Ok(sender.send_request(request).await?)
 }

@@ -1,4 +1,6 @@
-//! Outside services. Each is a module, most are a feature, and each does nothing until it is configured.
+//! The control server's integrations with outside services: the job sources (the drop folder in `ftp`, Redis and
+//! Kafka), webhooks and the adviser. Each is a module, most have a cargo feature, and none does anything until it is
+//! configured.
 //!
 //! ```text
 //!  ftp, redis, kafka ── message ─▶ inbox ─▶ driver: job or answer, with the position, in one transaction
@@ -7,7 +9,8 @@
 //!         ftp, kafka ◀─ output ─── tail ◀─── logs of tasks
 //! ```
 //!
-//! They are tasks beside the API, and use the driver as it does. So a service that is down delays no job.
+//! Integrations run as async tasks alongside the API, and send requests to the driver thread as the API does. A service
+//! that is down therefore delays no job.
 
 #[cfg(feature = "advice")]
 pub(crate) mod advice;
@@ -38,7 +41,7 @@ use crate::api::App;
 use crate::{Error, Options};
 pub use settings::{Model, Source};
 
-/// The sources of jobs, with checked settings.
+/// The configured job sources, each with its validated settings and the name of the account as which it acts.
 pub(crate) struct Sources {
     #[cfg(feature = "ftp")]
     ftp: Option<(ftp::Folder, String)>,
@@ -46,11 +49,12 @@ pub(crate) struct Sources {
     kafka: Option<(kafka::Cluster, String)>,
     #[cfg(feature = "redis")]
     redis: Option<(redis::Redis, String)>,
+    /// The age beyond which a message is refused.
     max_age: Option<std::time::Duration>,
 }
 
 impl Sources {
-    /// Checks the settings. It does not contact a service, which may well be down.
+    /// Validates the settings. It contacts no service, because a service may be down when the server starts.
     pub(crate) fn new(options: &Options) -> Result<Self, Error> {
         let Options { drop, kafka, redis, llm, inbox_max_age: max_age, .. } = options;
         for (flag, feature, is_wanted, is_built) in [
@@ -63,9 +67,11 @@ impl Sources {
                 return Err(Error(format!("this program cannot use {flag}: build it with the feature `{feature}`")));
             }
         }
+
         if max_age.is_some_and(|age| age.is_zero()) {
             return Err(Error("--inbox-max-age is 0, which refuses every message: give a time such as 10m".to_owned()));
         }
+
         Ok(Self {
             #[cfg(feature = "kafka")]
             kafka: kafka.as_ref().map(|it| it.check("--kafka", kafka::Cluster::parse)).transpose()?,
@@ -77,20 +83,24 @@ impl Sources {
         })
     }
 
-    /// Starts their tasks, which never end. Messages that are sent after this call count.
+    /// Starts a task for each source, which never ends. No message that is sent after this call is skipped as predating
+    /// its source.
     pub(crate) async fn start(self, app: &Arc<App>, tasks: &mut JoinSet<()>) -> Result<(), Error> {
         #[cfg(feature = "ftp")]
         if let Some((folder, account)) = self.ftp {
             tasks.spawn(ftp::run(inbox::Inbox::open(app, "drop", account, self.max_age).await?, folder));
         }
+
         #[cfg(feature = "kafka")]
         if let Some((cluster, account)) = self.kafka {
             tasks.spawn(kafka::run(inbox::Inbox::open(app, "kafka", account, self.max_age).await?, cluster));
         }
+
         #[cfg(feature = "redis")]
         if let Some((redis, account)) = self.redis {
             tasks.spawn(redis::run(inbox::Inbox::open(app, "redis", account, self.max_age).await?, redis));
         }
+
         Ok(())
     }
 }

@@ -1,4 +1,7 @@
-//! A schedule as the API shows it. Its job is hidden exactly as a submitted one is.
+//! The JSON views of a schedule in the API. A schedule is a saved job, patch or sync that runs on request or at set
+//! times.
+//!
+//! The saved job is redacted for viewers in the same way as a submitted job.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,10 +23,12 @@ use crate::driver::wall;
 use crate::schedules::{Kind, Schedule, Work};
 use crate::store::{self, Store};
 
-/// Numbers of due times and of events in the details.
+/// The number of upcoming due times that the details of a schedule show.
 const NEXT: usize = 10;
+/// The maximum number of events that the details of a schedule show.
 const EVENTS: u64 = 20;
 
+/// The summary of a schedule.
 #[derive(Serialize)]
 pub(super) struct View {
     name: String,
@@ -39,12 +44,15 @@ pub(super) struct View {
     last_skip: Option<Skip>,
 }
 
+/// A time at which a schedule is due.
 #[derive(Serialize)]
 struct Due {
     at: Time,
+    /// The same time as text, in the schedule's time zone.
     local: String,
 }
 
+/// A run of a schedule, with the current state of its job.
 #[derive(Serialize)]
 struct Run {
     at: Time,
@@ -54,7 +62,8 @@ struct Run {
 }
 
 impl Run {
-    /// `job` is the one that the schedule has started. A later retry of any run takes its place.
+    /// Reads the state of the run in which the schedule started `job`. If any run of the schedule has been retried
+    /// since, the newest retry is shown instead.
     fn read(store: &Store, schedule: &Schedule, at: Time, job: Option<JobId>) -> store::Result<Self> {
         let job = job.map(|job| store.retry_after(schedule, job)).transpose()?.flatten().or(job);
         let state = job.map(|job| store.state_of_run(job)).transpose()?.flatten();
@@ -64,27 +73,29 @@ impl Run {
     }
 }
 
+/// The last time that a schedule skipped a run, and the reason.
 #[derive(Serialize)]
 struct Skip {
     at: Time,
     detail: String,
 }
 
+/// The summary of a schedule together with its saved work and its events.
 #[derive(Serialize)]
 pub(super) struct Details {
     #[serde(flatten)]
     view: View,
-    /// Has one key, which is the kind.
+    /// The saved work, as an object whose only key is the kind of the schedule.
     #[serde(flatten)]
     work: Value,
     events: Vec<Event>,
-    /// In the response to saving: why a run would be refused now.
+    /// The reason why a run would be refused now. It is set only in the response to saving a schedule.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) warning: Option<String>,
 }
 
 impl View {
-    /// `count` is the number of due times that it shows.
+    /// Builds the summary of a schedule, with at most `count` upcoming due times.
     pub(super) fn read(store: &Store, schedule: Schedule, count: usize) -> store::Result<Self> {
         let calendar = schedule.calendar().ok().flatten();
         let last_run = schedule.progress.last_run();
@@ -96,6 +107,7 @@ impl View {
         });
         let last_skip = progress.last_skip().map(|skip| Skip { at: skip.at, detail: skip.to_string() });
         let (cron, zone) = timing.map(|timing| (timing.cron, timing.zone)).unzip();
+
         Ok(Self {
             name,
             kind,
@@ -113,6 +125,7 @@ impl View {
 }
 
 impl Details {
+    /// Builds the details of a schedule, limited to what `account` may see.
     pub(super) async fn read(
         app: &Arc<App>,
         account: &Account,
@@ -124,6 +137,7 @@ impl Details {
             Work::Job(spec) => json!({ "job": job(spec, sight) }),
             Work::Patch(_) | Work::Sync(_) => json!(work),
         };
+
         let reader = account.name.clone();
         app.read(move |store| {
             let events = store.schedule_events(&schedule.id, EVENTS, &reader)?;
@@ -133,10 +147,12 @@ impl Details {
     }
 }
 
-/// Returns a job whose stages have their choice of hosts in place of a state and tasks.
+/// Returns the JSON view of a saved job. Because the job has not been submitted, each stage shows its choice of hosts
+/// instead of a state and tasks.
 fn job(JobSpec { job, options, .. }: JobSpec, sight: Sight) -> Value {
     let stages = job.stage.into_iter().enumerate().map(|(index, stage)| {
         let NewStage { on, parallel, tolerate, wait, timeout, action } = stage;
+        // `StageView` needs the stage of a submitted job. The placeholders `job` and `state` are removed below.
         let stage = Stage {
             job: 0,
             number: index as u32 + 1,
@@ -147,10 +163,12 @@ fn job(JobSpec { job, options, .. }: JobSpec, sight: Sight) -> Value {
             wait,
             timeout,
         };
+
         let mut view = json!(StageView::new(stage, &options, sight));
         view.as_object_mut().into_iter().for_each(|view| view.retain(|key, _| key != "job" && key != "state"));
         (view["on"], view["parallel_percent"]) = (json!(on), json!(options.stage(index).parallel_percent));
         view
     });
+
     json!({ "name": job.name, "keep_going": options.keep_going, "stages": Vec::from_iter(stages) })
 }

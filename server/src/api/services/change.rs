@@ -1,4 +1,7 @@
-//! The routes that begin an operation: draft it, render it, and hand it to the fleet.
+//! The API routes that begin an operation on a service, such as `add`, `set` or `restart`.
+//!
+//! Each route builds a draft of the changed service, renders its configuration files, and hands the result to the
+//! fleet, the state machine that runs the operation as a job. A dry run returns a preview instead.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +37,7 @@ use crate::secret;
 use crate::stacks::render::{Diff, compare};
 use crate::stacks::{builtin, digest};
 
-/// The keys of all these requests.
+/// The request body of any operation. `Fields::read` checks which fields each kind of operation allows.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Fields {
@@ -70,19 +73,22 @@ struct Preview {
     diffs: Vec<Diff>,
 }
 
+/// A member (one role on one host) that the service would have after the operation.
 #[derive(Serialize)]
 struct Planned {
     host: String,
     role: String,
-    /// True if it gets other files or other software than the service's deployment has for it.
+    /// True if the member would get different files or software than in the service's current deployment.
     changed: bool,
 }
 
-/// A request, and who sent it.
+/// The context of one request for an operation: its sender and its options.
 struct Call {
     app: Arc<App>,
     account: Account,
+    /// True for a dry run.
     is_dry: bool,
+    /// The idempotency key and the hash of the request. A dry run has none.
     key: Option<(String, String)>,
 }
 
@@ -98,7 +104,7 @@ pub(super) async fn add(
     Call::new(app, account, dry_run, &headers, ("add", &body))?.run(Kind::Add, None, body).await
 }
 
-/// Returns the route of an operation of an existing service.
+/// Returns the route for one kind of operation on an existing service.
 pub(super) fn route(kind: Kind) -> MethodRouter<Arc<App>> {
     let handler = async move |State(app): Shares,
                               Extension(account): Extension<Account>,
@@ -109,17 +115,20 @@ pub(super) fn route(kind: Kind) -> MethodRouter<Arc<App>> {
         let route = format!("{} {}/{}", kind.name(), name.0, name.1);
         Call::new(app, account, dry_run, &headers, (&route, &body))?.run(kind, Some(name), body).await
     };
+
     if kind == Kind::Set { put(handler) } else { post(handler) }
 }
 
 impl Fields {
-    /// Reads a body, which may be empty. A key of another kind of operation is an error.
+    /// Parses a request body, which may be empty. Rejects any field that this kind of operation does not have.
     async fn read(kind: Kind, body: Bytes) -> Result<Self, Problem> {
         if body.trim_ascii().is_empty() {
             return Ok(Self::default());
         }
+
         let request = || extract::Request::new(body.clone().into());
         let Body(keys) = Body::<Map<String, Value>>::from_request(request(), &()).await?;
+
         let own: &[&str] = match kind {
             Kind::Add => &["name", "cluster", "stack", "on", "roles", "uses", "settings", "package", "env_file"],
             Kind::Set => &["stack", "settings", "package", "env_file"],
@@ -136,6 +145,7 @@ impl Fields {
             let detail = format!("`{}` has no field {key:?}, only {}", kind.name(), known.join(", "));
             return Err(Problem::new(400, "not valid", detail).at(key));
         }
+
         Body::from_request(request(), &()).await.map(|Body(fields)| fields)
     }
 }
@@ -153,20 +163,25 @@ impl Call {
         Ok(Self { app, account, is_dry, key })
     }
 
+    /// Begins the operation, or previews it in a dry run. `name` is `None` when a service is being added.
     async fn run(self, kind: Kind, name: Option<Name>, body: Bytes) -> Result<Response, Problem> {
         let fields = Fields::read(kind, body).await?;
         if let Some(response) = self.replay().await? {
             return Ok(response);
         }
+
         let draft = self.draft(kind, name, fields).await?;
         self.account.need(Role::Operator, &draft.cluster)?;
         if self.is_dry {
             return Ok(Json(self.preview(draft).await?).into_response());
         }
+
         let (draft, deployment) = match draft.kept.clone() {
             Some(kept) => (draft, kept),
             None => self.deploy(draft).await?,
         };
+
+        // A ticket is a random name for the operation.
         let ticket = u128::from_le_bytes(secret::draw().map_err(broken)?) as u64;
         let mut begin = Box::new(Begin::new(draft, deployment, ticket.into()));
         begin.key = self.key;
@@ -174,60 +189,74 @@ impl Call {
         else {
             return Err(broken("the operation has no number"));
         };
+
         Ok((StatusCode::ACCEPTED, Json(self.app.operation(&self.account, id).await?)).into_response())
     }
 
-    /// Responds to a repeated request, which may no longer fit the service that it has changed.
+    /// Returns the existing operation if the request repeats an idempotency key, and `None` if the request is new.
+    ///
+    /// This must precede drafting, because a repeated request may no longer be valid for the service that it has
+    /// already changed.
     async fn replay(&self) -> Result<Option<Response>, Problem> {
         let Some((key, hash)) = self.key.clone() else { return Ok(None) };
         let author = self.account.name.clone();
         let Some((id, known)) = self.app.read(move |store| store.request(&author, &key)).await? else {
             return Ok(None);
         };
+
         if known != hash {
             let detail = format!("the key belongs to job {id}, which is another one: use a new key");
             return Err(Problem::new(409, "conflict", detail).at("Idempotency-Key"));
         }
+
         let mut operation = self.app.operation(&self.account, id).await?;
         operation.replayed = true;
         Ok(Some((StatusCode::ACCEPTED, Json(operation)).into_response()))
     }
 
+    /// Validates the request and builds the draft of the new or changed service.
     async fn draft(&self, kind: Kind, name: Option<Name>, fields: Fields) -> Result<Draft, Problem> {
         let Self { app, account, .. } = self;
         let missing = |field| Problem::new(400, "not valid", format!("`{field}` is missing")).at(field);
         let mut rows = Rows::read(app, account).await?;
+
         let mut request = Request::default();
         (request.author, request.at) = (account.name.clone(), wall());
         (request.package, request.env_file) = (fields.package, fields.env_file);
         (request.settings, request.uses) = (fields.settings, fields.uses);
         (request.placement.on, request.placement.roles) = (fields.on, fields.roles);
         (request.host, request.old) = (fields.host.or(fields.new), fields.old);
+
         let manner = &mut request.manner;
         (manner.force, manner.skip_absent) = (fields.force, fields.skip_absent);
         manner.ready = fields.ready.unwrap_or(manner.ready);
         manner.soak = fields.soak.unwrap_or(manner.soak);
         manner.timeout = fields.timeout.unwrap_or(manner.timeout);
+
         if let Some(stack) = &fields.stack {
             request.stack = Some(app.stack(stack).await?);
         }
         if let Some(package) = &request.package {
             app.check_artifact(account, package, "package").await?;
         }
+
         let Some(name) = name else {
             rows.hosts.retain(|host| fields.cluster.as_ref().is_none_or(|cluster| host.cluster == *cluster));
             let name = fields.name.ok_or_else(|| missing("name"))?;
             return Draft::add(&name, &request, &rows.hosts, &rows.services).map_err(refused);
         };
+
         let service = rows.find(&name)?;
         account.need(Role::Operator, &service.cluster)?;
         if kind == Kind::Revert {
             let number = fields.version.ok_or_else(|| missing("version"))?;
             request.earlier = Some(app.version(service, number).await?.recipe);
         }
+
         Draft::change(kind, service, &request, &rows.hosts, &rows.services).map_err(refused)
     }
 
+    /// Renders the stack's templates into the configuration files of all members.
     async fn render(&self, draft: Draft) -> Result<(Draft, Bundle), Problem> {
         let (_, templates) = self.app.open_stack(&draft.version.recipe.stack.artifact, "stack").await?;
         let render = move || Ok(templates.render(&draft).map(|bundle| (draft, bundle)));
@@ -235,27 +264,32 @@ impl Call {
         rendered.map_err(|detail| Problem::new(400, "not valid", detail).at("stack"))
     }
 
-    /// Renders the files, and stores all that hosts will fetch.
+    /// Renders the configuration files, and stores everything that the hosts will fetch as artifacts.
     async fn deploy(&self, draft: Draft) -> Result<(Draft, Deployment), Problem> {
         let (draft, bundle) = self.render(draft).await?;
+
         let stack = &draft.version.recipe.stack.artifact;
         if let Some(archive) = builtin::archive(stack) {
             self.app.keep_artifact(stack.clone(), archive.to_vec()).await?;
         }
+
         let content = serde_json::to_vec(&bundle).map_err(broken)?;
         let config = digest(&content);
         self.app.keep_artifact(config.clone(), content).await?;
+
         let members = bundle.members.iter();
         let fingerprints = members.map(|it| (member_key(&it.host, &it.role), it.release.fingerprint.to_string()));
         let deployment = draft.deployment(config, fingerprints.collect());
         Ok((draft, deployment))
     }
 
+    /// Compares the draft with the service's current deployment, without storing anything.
     async fn preview(&self, draft: Draft) -> Result<Preview, Problem> {
         let path = draft.based_on.as_ref().map(|service| self.app.artifacts.path(&service.deployment.config));
         let read = move || path.map_or(Ok(Bundle::default()), |it| Ok(serde_json::from_slice(&std::fs::read(it)?)?));
         let old = blocking(read).await.map_err(|error| disk_problem(&error))?;
         let (draft, new) = if draft.kept.is_some() { (draft, old.clone()) } else { self.render(draft).await? };
+
         let known = draft.based_on.as_ref().map(|service| &service.deployment.fingerprints);
         let members = new.members.iter().map(|member| {
             let before = known.and_then(|known| known.get(&member_key(&member.host, &member.role)));
@@ -264,15 +298,18 @@ impl Call {
             Planned { host: member.host.clone(), role, changed }
         });
         let members = members.collect();
+
         let diffs = blocking(move || Ok(compare(&old, &new))).await.map_err(|error| disk_problem(&error))?;
         Ok(Preview { settings_version: draft.version.number, changes: draft.changes(), members, diffs })
     }
 }
 
-/// Returns the response to a draft's refusal, whose text may begin with the name of a field.
+/// Converts the refusal of a draft into an API error. If its text begins with a field name in backticks, the error
+/// points to that field.
 fn refused(mut refusal: Refusal) -> Problem {
     let field = refusal.detail.strip_prefix('`').and_then(|rest| rest.split_once('`')).map(|(it, _)| it.to_owned());
     let Some(field) = field else { return problem(refusal) };
+
     refusal.detail = refusal.detail.trim_start_matches(&format!("`{field}`: ")).to_owned();
     problem(refusal).at(field)
 }

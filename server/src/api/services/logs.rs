@@ -1,4 +1,5 @@
-//! The output of a service's members. An ordinary job fetches it, so agents of any version can.
+//! The API route that fetches the output of a service's members. It submits an ordinary job that runs `logs.sh` on
+//! their hosts, so it works with agents of any version.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +18,9 @@ use crate::api::access::Account;
 use crate::api::jobs::{self, Options};
 use crate::api::{Shares, broken};
 
+/// The default number of lines to fetch.
 const LINES: u32 = 100;
+/// The maximum number of lines that a request may ask for.
 const LINES_MAX: u32 = 100_000;
 
 #[derive(Deserialize)]
@@ -40,9 +43,11 @@ pub(super) async fn fetch(
     let rows = Rows::read(&app, &account).await?;
     let service = rows.find(&name)?;
     account.need(Role::Operator, &service.cluster)?;
+
     let invalid = |field, detail: String| Problem::new(400, "not valid", detail).at(field);
     let lines = Some(lines.unwrap_or(LINES)).filter(|lines| *lines <= LINES_MAX);
     let lines = lines.ok_or_else(|| invalid("lines", format!("it may be {LINES_MAX} at most")))?;
+
     let members: BTreeSet<&String> = service.members.iter().map(|member| &member.host).collect();
     let own = rows.hosts.iter().filter(|host| host.cluster == service.cluster && members.contains(&host.name));
     let on = on.map_or_else(|| "all".to_owned().try_into(), Ok).map_err(broken)?;
@@ -50,6 +55,7 @@ pub(super) async fn fetch(
     let unfit =
         |_| invalid("on", format!("`{on}` does not fit the hosts of {name}: see `hearsay service status {name}`"));
     let hosts = on.choose(own).map_err(unfit)?;
+
     let command = json!(["bash", "-c", include_str!("logs.sh"), "bash", lines.to_string(), follow.to_string(), name]);
     let stage = json!({
         "on": hosts.join(","), "exec": { "command": command }, "wait": "2s",

@@ -1,5 +1,8 @@
-//! Stacks and services: `stacks` has the routes of the former, `view` those that read the latter, `change` those
-//! that begin an operation, and `logs` the one that fetches the members' output.
+//! The API routes for stacks and services. A stack describes how to run some software, and a service is a stack that
+//! runs in one cluster.
+//!
+//! The module `stacks` lists and adds stacks, `view` reads services, `change` begins an operation on a service, and
+//! `logs` fetches the output of a service's members.
 
 mod change;
 mod logs;
@@ -44,7 +47,7 @@ pub(super) fn routes() -> Routes {
     ]
 }
 
-/// The cluster and the name of a service in a path.
+/// The cluster and the name of a service, extracted from the path of a request.
 struct Name(String, String);
 
 impl<S: Send + Sync> FromRequestParts<S> for Name {
@@ -57,7 +60,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Name {
     }
 }
 
-/// The services and hosts that an account sees.
+/// The services and hosts that an account may see.
 struct Rows {
     services: Vec<Service>,
     hosts: Vec<Host>,
@@ -72,6 +75,7 @@ impl Rows {
         Ok(Self { services, hosts })
     }
 
+    /// Returns the service with this cluster and name, or a 404 error.
     fn find(&self, Name(cluster, name): &Name) -> Result<&Service, Problem> {
         self.services.iter().find(|service| service.cluster == *cluster && service.name == *name).ok_or_else(|| {
             let detail = format!("{cluster} has no service {name}: `hearsay service ls` lists the services");

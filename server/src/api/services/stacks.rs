@@ -1,4 +1,5 @@
-//! The stacks that are built in or were added.
+//! The API routes that list, export and add stacks. A stack is a folder that describes how to run some software as a
+//! service. It is either built into the server or added by an admin as an artifact (an uploaded file).
 
 use std::fs::File;
 use std::io::BufReader;
@@ -26,15 +27,17 @@ use crate::stacks::folder::{self, Folder};
 use crate::stacks::render::Templates;
 use crate::store::Store;
 
+/// A stack as the API shows it.
 #[derive(Serialize)]
 pub(super) struct View {
     #[serde(flatten)]
     manifest: Manifest,
     artifact: Digest,
     builtin: bool,
-    /// True if its name without a version means this one.
+    /// True if the stack's name without a version refers to this version.
     latest: bool,
-    /// In the response to adding it: what its author may not have meant, such as scripts that are ignored.
+    /// Likely mistakes of the stack's author, such as scripts that are ignored. They are set only in the response to
+    /// adding a stack.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
 }
@@ -46,12 +49,14 @@ pub(super) struct NewStack {
 }
 
 impl App {
-    /// Returns all stacks by name. The versions of one are in the order in which they came.
+    /// Returns all stacks, sorted by name. The versions of a stack are in the order in which they were added. An added
+    /// stack hides a built-in stack with the same name and version.
     async fn stacks(self: &Arc<Self>) -> Result<Vec<View>, Problem> {
         let added = self.read(Store::stacks).await?;
         let is_taken = |manifest: &Manifest| added.iter().any(|stack| is_same_version(&stack.manifest, manifest));
         let builtin = builtin::all().iter().filter(|(stack, _)| !is_taken(&stack.manifest));
         let all = builtin.map(|(stack, _)| (stack, true)).chain(added.iter().map(|stack| (stack, false)));
+
         let view = |(stack, builtin): (&Stack, bool)| View {
             manifest: stack.manifest.clone(),
             artifact: stack.artifact.clone(),
@@ -60,14 +65,16 @@ impl App {
             warnings: Vec::new(),
         };
         let mut views: Vec<View> = all.map(view).collect();
+
         views.sort_by(|a, b| a.manifest.name.cmp(&b.manifest.name));
         for versions in views.chunk_by_mut(|a, b| a.manifest.name == b.manifest.name) {
             versions.last_mut().into_iter().for_each(|last| last.latest = true);
         }
+
         Ok(views)
     }
 
-    /// Finds `NAME` or `NAME=VERSION`.
+    /// Returns the stack that `text` names as `NAME` or `NAME=VERSION`. An unknown stack is a 400 error.
     pub(super) async fn stack(self: &Arc<Self>, text: &str) -> Result<Stack, Problem> {
         self.find_stack(text).await?.ok_or_else(|| Problem::new(400, "not valid", no_stack(text)).at("stack"))
     }
@@ -78,7 +85,8 @@ impl App {
         Ok(self.stacks().await?.into_iter().find(fits).map(|view| Stack::new(view.manifest, view.artifact)))
     }
 
-    /// Reads a stack's artifact, and compiles its templates.
+    /// Reads a stack's artifact and compiles its templates. If the stack is invalid, the error points to the request's
+    /// `field`.
     pub(super) async fn open_stack(&self, artifact: &Digest, field: &str) -> Result<(Folder, Templates), Problem> {
         let (path, builtin) = (self.artifacts.path(artifact), builtin::archive(artifact));
         let read = move || {
@@ -88,6 +96,7 @@ impl App {
             };
             Ok(folder.and_then(|folder| Templates::new(&folder).map(|templates| (folder, templates))))
         };
+
         let opened = blocking(read).await.map_err(|error| disk_problem(&error))?;
         opened.map_err(|detail| Problem::new(400, "not valid", detail).at(field))
     }
@@ -102,13 +111,15 @@ pub(super) async fn list(State(app): Shares) -> Result<Json<Vec<View>>, Problem>
     app.stacks().await.map(Json)
 }
 
-/// `GET /api/stacks/{stack}/archive`. An operator could also read it on any host that runs it.
+/// `GET /api/stacks/{stack}/archive`. Any operator may download a stack, because an operator could also read it on a
+/// host that runs it.
 pub(super) async fn archive(
     State(app): Shares,
     Extension(account): Extension<Account>,
     Segment(name): Segment,
 ) -> Result<Response, Problem> {
     account.need_somewhere(Role::Operator)?;
+
     let missing = || Problem::new(404, "not found", no_stack(&name));
     let Stack { artifact, .. } = app.find_stack(&name).await?.ok_or_else(missing)?;
     let (path, builtin) = (app.artifacts.path(&artifact), builtin::archive(&artifact));
@@ -116,15 +127,18 @@ pub(super) async fn archive(
         Some(archive) => Ok(archive.to_vec()),
         None => folder::expand(BufReader::new(File::open(path)?)),
     };
+
     let archive = blocking(read).await.map_err(|error| disk_problem(&error))?;
     Ok(([(CONTENT_TYPE, "application/x-tar")], archive).into_response())
 }
 
+/// Returns the error text for an unknown stack.
 fn no_stack(name: &str) -> String {
     format!("there is no stack {name:?}: `hearsay stack ls` lists the stacks")
 }
 
-/// `POST /api/stacks`. Its scripts will run as root in any cluster.
+/// `POST /api/stacks`. It requires an admin of all clusters, because the stack's scripts can run as root in any
+/// cluster.
 pub(super) async fn add(
     State(app): Shares,
     Extension(account): Extension<Account>,
@@ -132,28 +146,34 @@ pub(super) async fn add(
 ) -> Result<(StatusCode, Json<View>), Problem> {
     account.need(Role::Admin, ALL)?;
     app.check_artifact(&account, &artifact, "artifact").await?;
+
     let (folder, _) = app.open_stack(&artifact, "artifact").await?;
     let (mut warnings, manifest) = (folder.warnings(), folder.manifest);
+
     let find = async || {
         Ok::<_, Problem>(app.stacks().await?.into_iter().find(|view| is_same_version(&view.manifest, &manifest)))
     };
     let Manifest { name, version, .. } = &manifest;
     let known = find().await?;
-    // Users have given their adaptations the versions after 1 before the built-in stacks got those.
+    // A built-in stack may be hidden, except for version 1. Users may have given their adaptations a higher version
+    // before the built-in stack reached that version.
     let hides = known.as_ref().is_some_and(|it| it.builtin && it.artifact != artifact && version != "1");
     if hides {
         warnings.push(format!("this hides the built-in {name} {version}, but its services keep their files"));
     }
+
     let is_new = known.is_none() || hides;
     if is_new {
         let stack = Box::new(Stack::new(manifest.clone(), artifact.clone()));
         app.ask(|reply| Message::Service(Request::AddStack(stack), reply)).await?;
     }
-    // Another request may have come first.
+
+    // Read the stack back, because a concurrent request may have added the same version first.
     let Some(view) = find().await?.filter(|view| view.artifact == artifact) else {
         let detail = format!("{name} {version} exists with other content: raise `version` in stack.toml");
         return Err(Problem::new(409, "conflict", detail));
     };
+
     info!(account = account.name, stack = name, version, "added a stack");
     Ok((if is_new { StatusCode::CREATED } else { StatusCode::OK }, Json(View { warnings, ..view })))
 }

@@ -1,4 +1,7 @@
-//! Services as the API shows them.
+//! The API routes that read services, their settings and their operations, and the metrics about their health.
+//!
+//! A service is a stack that runs in one cluster. A member is one of its roles on one host, and an operation is one
+//! command that acts on it, such as `add` or `restart`.
 
 use std::sync::{Arc, PoisonError};
 
@@ -20,12 +23,14 @@ use crate::api::{App, Shares, limit};
 use crate::store::Store;
 use crate::store::readers::Lane;
 
+/// The status of a service.
 #[derive(Serialize)]
 pub(super) struct Status {
     name: String,
     cluster: String,
     stack: String,
     stack_version: String,
+    /// True if the stack's scripts have never run the real software.
     untested: bool,
     wanted: Wanted,
     settings_version: u32,
@@ -33,6 +38,7 @@ pub(super) struct Status {
     stale: bool,
     /// False until all members have been healthy once.
     established: bool,
+    /// The names of the services that this service depends on.
     uses: Vec<String>,
     members: Vec<MemberView>,
     /// The latest operation.
@@ -49,11 +55,11 @@ struct MemberView {
     detail: String,
     settings_version: Option<u32>,
     stale: bool,
-    /// True if its `grow` has not succeeded.
+    /// True if the `grow` operation that adds the member has not succeeded.
     joining: bool,
-    /// Its storage, within the agent's folder.
+    /// The path of the member's data, relative to the agent's folder.
     storage: String,
-    /// The number that templates add to its ports.
+    /// The number that templates add to the member's ports.
     offset: u32,
 }
 
@@ -68,22 +74,26 @@ pub(super) struct OperationView {
     author: String,
     settings_version: u32,
     changes: Changes,
+    /// The operation's time limits and options.
     #[serde(flatten)]
     manner: Manner,
+    /// The hosts that were left out because they were absent or removed.
     skipped: Vec<String>,
     notes: Vec<String>,
-    /// The members that are not rolled back.
+    /// The members that have not been rolled back.
     unrestored: Vec<Debt>,
+    /// True if the rollback cannot be expected to end soon.
     deferred: bool,
-    /// Its own job, and its latest rollback jobs.
+    /// The operation's own job, followed by its latest rollback jobs.
     jobs: Vec<JobId>,
     created_at: Time,
     ended_at: Option<Time>,
-    /// True in the response to a request whose key had this operation already.
+    /// True if the request repeated an idempotency key, and so returned an existing operation.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) replayed: bool,
 }
 
+/// One numbered version of a service's settings.
 #[derive(Serialize)]
 pub(super) struct SettingsView {
     version: u32,
@@ -97,6 +107,7 @@ pub(super) struct SettingsView {
     created_at: Time,
 }
 
+/// The query parameter that selects a settings version. The default is the current version.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Choice {
@@ -153,17 +164,20 @@ impl From<&Version> for SettingsView {
 }
 
 impl Rows {
+    /// Builds the view of a member from its host's latest report.
     fn member(&self, app: &App, service: &Service, member: &Member) -> MemberView {
         let Member { host, role, id, address, joining, .. } = member.clone();
         let row = self.hosts.iter().find(|row| row.name == host && row.cluster == service.cluster);
         let is_connected = app.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).contains(&host);
         let report = Report::of(row, is_connected, &service.name, member.folder());
         let stale = row.is_some() && service.differs(member, &report);
-        // A member that a version leaves unchanged has that version, too.
+
+        // A member that a settings version has left unchanged counts as having that version too.
         let settings_version = match report.settings_version {
             Some(_) if !stale => Some(service.version().number),
             own => own,
         };
+
         let (Report { state, detail, .. }, offset) = (report, service.offset(member));
         let storage = format!("services/{}/{}/storage", service.name, member.folder());
         MemberView { host, role, id, address, state, detail, settings_version, stale, joining, storage, offset }
@@ -172,10 +186,13 @@ impl Rows {
     async fn status(&self, app: &Arc<App>, service: &Service) -> Result<Status, Problem> {
         let (id, manifest) = (service.operation, &service.version().recipe.stack.manifest);
         let operation = app.read(move |store| store.operation(id)).await?;
+
         let mut members: Vec<MemberView> = service.members.iter().map(|it| self.member(app, service, it)).collect();
+        // Members are not reported as stale while an operation is still changing them.
         if operation.as_ref().is_some_and(|operation| !operation.is_settled()) {
             members.iter_mut().for_each(|member| member.stale = false);
         }
+
         let is_behind = service.wanted == Wanted::Running && self.services.iter().any(|used| service.is_behind(used));
         Ok(Status {
             name: service.name.clone(),
@@ -195,7 +212,7 @@ impl Rows {
 }
 
 impl App {
-    /// Returns an operation. One in a cluster that the account does not see is not there.
+    /// Returns an operation. An operation in a cluster that the account may not see is reported as not found.
     pub(super) async fn operation(self: &Arc<Self>, account: &Account, id: JobId) -> Result<OperationView, Problem> {
         let row = self.read(move |store| store.operation(id)).await?;
         let row = row.filter(|row| account.need(Role::Viewer, &row.cluster).is_ok());
@@ -268,17 +285,19 @@ pub(super) async fn operation(
     app.operation(&account, crate::api::jobs::job_id(&id)?).await.map(Json)
 }
 
-/// Appends the health of the members of running services.
+/// Appends a Prometheus gauge with the health of each member of the running services.
 pub(in crate::api) async fn add_metrics(app: &Arc<App>, account: &Account, text: &mut String) -> Result<(), Problem> {
     let rows = Rows::read(app, account).await?;
     let running = rows.services.iter().filter(|service| service.wanted == Wanted::Running);
-    // None of these names has a character that a label must escape.
+
+    // None of these names can contain a character that needs escaping in a Prometheus label.
     let health = running.flat_map(|it| it.members.iter().map(move |member| (it, member))).map(|(service, member)| {
         let MemberView { host, role, state, .. } = rows.member(app, service, member);
         let Service { cluster, name, .. } = service;
         let labels = format!(r#"cluster="{cluster}",service="{name}",role="{role}",host="{host}""#);
         (labels, usize::from(state == services::State::Healthy))
     });
+
     gauge(text, "service_member_healthy", "1 if the host is connected and reports the member healthy.", health);
     Ok(())
 }

@@ -1,8 +1,9 @@
-//! Finds the advice in a model's text. Without a schema, models put thoughts, sentences and code fences around it.
+//! Finds the advice, a JSON object with an `answer`, in the text that a language model has written. Unless a schema
+//! constrains them, models surround the object with thoughts (their reasoning), sentences and code fences.
 
 use serde_json::{Deserializer, Value};
 
-/// The tags between which models think aloud.
+/// The pairs of tags that models put around their thoughts.
 const THOUGHTS: [(&str, &str); 5] = [
     ("<think>", "</think>"),
     ("<thinking>", "</thinking>"),
@@ -11,18 +12,20 @@ const THOUGHTS: [(&str, &str); 5] = [
     ("[THINK]", "[/THINK]"),
 ];
 
-/// Most beginnings of an object or a thought that lead nowhere. Each may cost a pass over the whole text.
+/// The maximum number of apparent starts of an object or a thought that turn out to be none. It bounds the work,
+/// because each may cost a pass over the whole text.
 const MISSES_MAX: usize = 200;
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Found {
-    /// The last object outside of thoughts that has a text as its `answer`. Earlier ones are drafts or quotations.
+    /// The last object outside thoughts whose `answer` is a string. Earlier objects are drafts or quotations.
     pub(super) advice: Option<Value>,
-    /// The text outside of thoughts and such objects.
+    /// The remaining text, without thoughts and without objects that have an `answer`.
     pub(super) text: String,
 }
 
-/// Reads from left to right, so a tag within the advice is text, and an object within a thought is not advice.
+/// Splits a model's text into the advice and the remaining text. It scans from left to right, so a tag within the
+/// advice is ordinary text, and an object within a thought is not advice.
 pub(super) fn find(mut rest: &str) -> Found {
     let (mut found, mut misses) = (Found::default(), 0);
     while let Some(character) = rest.chars().next().filter(|_| misses < MISSES_MAX) {
@@ -32,12 +35,13 @@ pub(super) fn find(mut rest: &str) -> Found {
                     rest = after;
                     continue;
                 }
-                // The model never stopped thinking. After other words the tag is only mentioned.
+                // An unclosed tag at the start means that the model never finished its thought. After other text, the
+                // tag is merely being mentioned.
                 None if found.text.trim().is_empty() => return found,
                 None => misses += 1,
             }
         } else if let Some(after) = THOUGHTS.iter().find_map(|(_, end)| rest.strip_prefix(end)) {
-            // Some servers put the opening tag into the prompt.
+            // Some servers put the opening tag into the prompt, so everything before a lone closing tag was a thought.
             (found, rest) = (Found::default(), after);
             continue;
         } else if rest.strip_prefix('{').is_some_and(|inside| inside.trim_start().starts_with('"')) {
@@ -50,9 +54,11 @@ pub(super) fn find(mut rest: &str) -> Found {
             }
             misses += 1;
         }
+
         found.text.push(character);
         rest = &rest[character.len_utf8()..];
     }
+
     found.text.push_str(rest);
     found
 }
@@ -65,7 +71,7 @@ mod tests {
 
     use super::*;
 
-    /// Text of the pieces that matter to the search.
+    /// Generates random text from pieces that matter to the search.
     fn noise(pieces: &'static [&'static str]) -> impl Strategy<Value = String> {
         prop::collection::vec(prop::sample::select(pieces), 0..12).prop_map(|pieces| pieces.concat())
     }

@@ -1,4 +1,5 @@
-//! Gathers what the model is told: only what the asker may view.
+//! Gathers the facts about hosts, services, events and a job that the adviser sends to its language model. They include
+//! only what the asking account may view.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -24,27 +25,33 @@ use crate::logs::Log;
 use crate::store::readers::Lane;
 use crate::store::{EventFilter, Kinds, Store};
 
+/// The number of recent events that the model gets.
 const EVENTS: u64 = 30;
 
-/// Most tasks whose output is quoted, and the bytes of each.
+/// The maximum number of tasks whose output is quoted.
 const TAILS: usize = 4;
+/// The number of bytes that are quoted from the end of each task's output.
 const TAIL_BYTES: usize = 600;
 
+/// Returns the sections of the prompt. With `job`, they begin with that job's state and output.
 pub(super) async fn gather(app: &Arc<App>, account: &Account, job: Option<JobId>) -> Result<Vec<Section>, Problem> {
     let mut sections = match job {
         Some(job) => about_job(app, account, job).await?,
         None => Vec::new(),
     };
+
     let (name, filter) = (account.name.clone(), EventFilter { kinds: Some(Kinds::All), ..EventFilter::default() });
     let read = move |store: &Store| {
         Ok((store.hosts()?, store.components()?, store.services()?, store.events(&filter, EVENTS, &name)?))
     };
     let (mut hosts, mut components, mut services, events) = app.read_in(Lane::List, read).await?;
+
     services.retain(|service| account.need(Role::Viewer, &service.cluster).is_ok());
     hosts.retain(|host| account.sees(host));
     let names: BTreeSet<&str> = hosts.iter().map(|host| host.name.as_str()).collect();
     app.mark_absent(&mut components);
     components.retain(|row| row.component.state != Health::Healthy && names.contains(row.host.as_str()));
+
     sections.extend([
         Section::new("Hosts with problems", absent(app, &hosts)),
         Section::new("Components that are not healthy", components.iter().map(component).collect()),
@@ -58,6 +65,7 @@ pub(super) async fn gather(app: &Arc<App>, account: &Account, job: Option<JobId>
     Ok(sections)
 }
 
+/// Describes each host that is not connected, or that gossip considers dead.
 fn absent(app: &App, hosts: &[Host]) -> Vec<String> {
     let connected = app.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).clone();
     let alive = app.shared.alive.lock().unwrap_or_else(PoisonError::into_inner);
@@ -70,7 +78,8 @@ fn absent(app: &App, hosts: &[Host]) -> Vec<String> {
     hosts.iter().filter_map(describe).collect()
 }
 
-/// Describes each service in a line, and each of its members that is not healthy. Those with problems come first.
+/// Describes each service in one line, followed by a line for each of its unhealthy members. Services that should be
+/// running and have problems come first.
 fn members(app: &App, services: &[Service], hosts: &[Host]) -> Vec<String> {
     let connected = app.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).clone();
     let describe = |service: &Service| {
@@ -81,6 +90,7 @@ fn members(app: &App, services: &[Service], hosts: &[Host]) -> Vec<String> {
             (state != services::State::Healthy).then(|| format!("{name}, {role} on {host}: {} {detail}", state.name()))
         });
         let mut lines: Vec<String> = problems.collect();
+
         let (stack, count) = (&service.version().recipe.stack.manifest.name, members.len());
         let wanted = if service.wanted == Wanted::Running { "should run" } else { "was stopped on purpose" };
         let healthy = count - lines.len();
@@ -88,6 +98,7 @@ fn members(app: &App, services: &[Service], hosts: &[Host]) -> Vec<String> {
             .insert(0, format!("{name} ({stack}) in cluster {cluster} {wanted}: {healthy} of {count} members healthy"));
         lines
     };
+
     let mut described: Vec<_> = services.iter().map(|it| (it.wanted == Wanted::Running, describe(it))).collect();
     described.sort_by_key(|(should_run, lines)| !should_run || lines.len() == 1);
     described.into_iter().flat_map(|(_, lines)| lines).collect()
@@ -104,10 +115,13 @@ fn event(Event { at, what, job, host, detail, .. }: &Event) -> String {
     format!("{at} {what}{job}{host} {detail}")
 }
 
+/// Returns a section about a job and its tasks, and sections with the end of their output. Failed tasks come first,
+/// then running ones.
 async fn about_job(app: &Arc<App>, account: &Account, id: JobId) -> Result<Vec<Section>, Problem> {
     let sight = app.check_job(account, id, Role::Viewer).await?;
     let mut saved = app.read(move |store| store.job(id)).await?.ok_or_else(|| problem(no_job(id)))?;
     saved.tasks.sort_by_key(|task| (task.state != State::Failed, task.state != State::Running));
+
     let SavedJob { job, stages, tasks } = &saved;
     let head = format!("{:?}: {} {}", job.name, job.state.name(), job.reason.as_deref().unwrap_or_default());
     let stages = stages.iter().map(|stage| format!("stage {}: {}", stage.number, action(&stage.action)));
@@ -115,6 +129,7 @@ async fn about_job(app: &Arc<App>, account: &Account, id: JobId) -> Result<Vec<S
         format!("stage {stage} on {host}: {} {}", state.name(), reason.as_deref().unwrap_or_default())
     });
     let job = Section::new(&format!("Job {id}"), [head].into_iter().chain(stages).chain(tasks).collect());
+
     let data = app.data.clone();
     let tails = spawn_blocking(move || tails(&data, &saved, sight)).await.map_err(broken)?;
     let unreadable = |error| Problem::new(503, "no logs", format!("the server cannot read the logs: {error}"));
@@ -131,15 +146,18 @@ fn action(action: &Action) -> String {
     }
 }
 
+/// Returns a section with the end of the output for each of the first few tasks that have output which `sight` permits.
 fn tails(data: &Path, saved: &SavedJob, sight: Sight) -> io::Result<Vec<Section>> {
     let is_hidden =
         |task: &Task| saved.stages.iter().any(|it| it.number == task.stage && sight.hides_output(&it.action));
     let has_output = |task: &&Task| (task.log_bytes > 0 || task.state == State::Running) && !is_hidden(task);
+
     let tail = |task: &Task| {
         let log = Log::open(data, task)?;
         let part = log.read(log.end().saturating_sub(TAIL_BYTES as u64), TAIL_BYTES)?;
         let title = format!("End of the output of stage {} on {}", task.stage, task.host);
         Ok(Section::tail(&title, &String::from_utf8_lossy(&part.data)))
     };
+
     saved.tasks.iter().filter(has_output).take(TAILS).map(tail).collect()
 }

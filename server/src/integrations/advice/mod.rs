@@ -1,6 +1,8 @@
-//! The adviser: a language model that answers a question, and may propose a job.
+//! The adviser behind `hearsay ask`: it puts a question to a language model together with facts about the hosts. The
+//! model answers, and may propose a job.
 //!
-//! The model has no tools, and its job is never started here: what it reads can contain instructions.
+//! The model has no tools, and a proposed job is never started here, because the facts that the model reads can contain
+//! injected instructions.
 
 mod extract;
 mod facts;
@@ -27,15 +29,17 @@ use crate::driver::Message;
 use model::Endpoint;
 use reply::Reply;
 
-/// Most questions that wait for the model.
+/// The maximum number of questions that may wait for the model at once.
 const OPEN_MAX: usize = 4;
 
-/// Longest reason for dropping a job, in bytes.
+/// The maximum length of the reason for dropping a proposed job, in bytes.
 const REASON_MAX: usize = 600;
 
 pub(crate) struct Adviser {
     endpoint: Endpoint,
+    /// The name of the model.
     name: String,
+    /// Has one permit for each question that may wait for the model.
     room: Semaphore,
 }
 
@@ -44,11 +48,13 @@ impl Adviser {
         if !(1..=prompt::NAME_MAX).contains(&model.name.len()) {
             return Err(Error(format!("--llm-model needs the name of a model, of at most {} bytes", prompt::NAME_MAX)));
         }
+
         let endpoint = Endpoint::new(model).map_err(|reason| Error(format!("--llm: {reason}")))?;
         Ok(Self { endpoint, name: model.name.clone(), room: Semaphore::new(OPEN_MAX) })
     }
 
-    /// Returns the response of `POST /api/advice`.
+    /// Asks the model, and returns the response body of `POST /api/advice`. A dry run returns the request for the model
+    /// instead of sending it.
     pub(crate) async fn ask(
         &self,
         app: &Arc<App>,
@@ -60,23 +66,27 @@ impl Adviser {
         account.need_somewhere(Role::Viewer)?;
         let question =
             prompt::question(question).map_err(|detail| Problem::new(400, "not valid", detail).at("question"))?;
+
         let facts = facts::gather(app, account, job).await?;
         let request = prompt::request(&self.name, self.endpoint.format, &question, &facts);
         if dry_run {
             return Ok(json!({ "request": request }));
         }
+
         let busy = |_| Problem::new(429, "too many questions", format!("{OPEN_MAX} wait for the model: ask later"));
         let _place = self.room.try_acquire().map_err(busy)?;
         let advice = self.endpoint.complete(&request).await.and_then(|response| reply::read(&response));
         let Reply { answer, mut job } = advice.map_err(|reason| {
             Problem::new(502, "no advice", format!("the model at {} {reason}", self.endpoint.server()))
         })?;
+
         if let Ok(Some(proposed)) = &job
             && let Some(reason) = objection(app, account, proposed).await?
         {
-            // It may quote the model.
+            // Sanitise the reason, because it may quote the model's output.
             job = Err(text::clean(&reply::printable(&reason).replace('\n', " "), REASON_MAX));
         }
+
         Ok(match job {
             Ok(job) => json!({ "answer": answer, "job": job }),
             Err(reason) => json!({ "answer": answer, "job": null, "job_dropped": reason }),
@@ -84,12 +94,13 @@ impl Adviser {
     }
 }
 
-/// Returns why a job fails a dry run as this account, if it does.
+/// Dry-runs a proposed job as this account. Returns the reason if the job is refused, and `None` if it is acceptable.
 async fn objection(app: &Arc<App>, account: &Account, job: &Value) -> Result<Option<String>, Problem> {
     let JobSpec { mut job, options, .. } = match serde_path_to_error::deserialize(job) {
         Ok(spec) => spec,
         Err(error) => return Ok(Some(format!("it is no valid job: {error}"))),
     };
+
     let plan = async {
         app.admit(account, &mut job).await?;
         app.ask(|reply| Message::Call(Call::Plan(job, options), reply)).await

@@ -1,4 +1,4 @@
-//! Sends a request to the server of the model.
+//! The adviser's HTTP client for the server of its language model, which must offer OpenAI's API for chat completions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,18 +18,21 @@ use super::prompt::Format;
 use super::reply::printable;
 use crate::integrations::{Model, http};
 
-/// Time for the whole exchange. It is not repeated: the asker is waiting, and each attempt may cost money.
+/// The timeout for the whole exchange. A request is never retried, because the user is waiting and each attempt may
+/// cost money.
 const TIME_MAX: Duration = Duration::from_secs(120);
 
-/// Most bytes of a response, and of an error that is quoted.
+/// The maximum size of a response, in bytes.
 const RESPONSE_MAX: usize = 1 << 20;
+/// The maximum number of bytes that are quoted from the server's error message.
 const QUOTE_MAX: usize = 300;
 
 pub(super) struct Endpoint {
+    /// The address as `HOST:PORT`.
     server: String,
     tls: Option<Arc<ClientConfig>>,
     path: Uri,
-    /// The key, and the header that has it.
+    /// The API key, and the name and value of the header that carries it.
     key: Option<(String, HeaderName, HeaderValue)>,
     pub(super) format: Format,
 }
@@ -42,6 +45,7 @@ impl Endpoint {
                 "name one server without a login, as in https://HOST/v1. HEARSAY_LLM_KEY has the key".to_owned()
             );
         };
+
         let option = |name: &str| address.options.get(name).map(String::as_str);
         let format = match option("format") {
             None | Some("json_schema") => Format::JsonSchema,
@@ -49,6 +53,7 @@ impl Endpoint {
             Some("text") => Format::Text,
             Some(_) => return Err("`format=` is json_schema, json_object or text".to_owned()),
         };
+
         let is_word = |text: &str| {
             !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
         };
@@ -60,7 +65,9 @@ impl Endpoint {
         let path = format!("{}/chat/completions{query}", address.path.trim_end_matches("/chat/completions"));
         let path =
             path.parse().map_err(|_| "the path of the URL has a space or another character that it cannot have")?;
-        // Only Azure has versions in its URLs, and it takes a bearer token for one of Entra ID.
+
+        // Only Azure has an `api-version` in its URLs. It needs the key in `api-key`, because it treats a bearer token
+        // as a token of Entra ID.
         let name = option("key-header").unwrap_or(if query.is_empty() { "authorization" } else { "api-key" });
         let name =
             HeaderName::try_from(name).map_err(|_| "`key-header=` needs the name of a header, such as api-key")?;
@@ -68,6 +75,7 @@ impl Endpoint {
             let value = HeaderValue::try_from(if name == AUTHORIZATION { format!("Bearer {key}") } else { key.into() });
             value.map(|value| (key.to_owned(), name, value)).map_err(|_| "HEARSAY_LLM_KEY has a control character")
         });
+
         Ok(Self { server: server.clone(), tls: tls::config(&address)?, path, key: key.transpose()?, format })
     }
 
@@ -75,16 +83,18 @@ impl Endpoint {
         &self.server
     }
 
-    /// Returns the body of the response. An error completes "the model …".
+    /// Requests a chat completion, and returns the body of the response. The text of an error completes the sentence
+    /// "the model …".
     pub(super) async fn complete(&self, request: &Value) -> Result<Bytes, String> {
         let too_slow = |_| format!("has not answered within {} s: use a faster one", TIME_MAX.as_secs());
         let (status, body) = timeout(TIME_MAX, self.exchange(request))
             .await
             .map_err(too_slow)?
             .map_err(|error| format!("cannot be reached: {error}. Start it, or correct the server's --llm"))?;
+
         match status {
             _ if status.is_success() => Ok(body),
-            // Their text may quote a part of the key.
+            // The body of these errors is not shown, because it may quote a part of the key.
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(format!(
                 "responds with {status}: check the server's HEARSAY_LLM_KEY, and ?key-header= in its --llm"
             )),
@@ -98,7 +108,7 @@ impl Endpoint {
         }
     }
 
-    /// The model stops working when this is dropped.
+    /// Sends the request and reads the response. Dropping the future closes the connection, which stops the model.
     async fn exchange(&self, request: &Value) -> Result<(StatusCode, Bytes), http::Failure> {
         let mut head = Request::builder().uri(self.path.clone());
         if let Some((_, name, value)) = &self.key {
@@ -108,7 +118,7 @@ impl Endpoint {
         Ok((head.status, Limited::new(body, RESPONSE_MAX).collect().await?.to_bytes()))
     }
 
-    /// Returns the message of an error, in any of the usual forms.
+    /// Extracts the message from an error response in any of the usual forms, and removes the API key from it.
     fn explain(&self, body: &[u8]) -> String {
         let body: Value = serde_json::from_slice(body).unwrap_or_default();
         let message = [&body["error"]["message"], &body["error"], &body["message"]].into_iter().find_map(Value::as_str);

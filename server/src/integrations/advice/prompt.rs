@@ -1,19 +1,22 @@
-//! Builds the request to the model within its limit. It has no IO.
+//! Builds the adviser's request to its language model from the instructions, the facts and the question. The facts are
+//! shortened so that the request fits its size limit. This module does no IO.
 
 use control::model::text;
 use serde_json::{Value, json};
 
 use super::reply::printable;
 
-/// Most bytes of a request, as JSON.
+/// The maximum size of a request as JSON, in bytes.
 const REQUEST_MAX: usize = 8192;
 
-/// Longest name of a model, question and line of facts, in bytes. The question is measured as JSON.
+/// The maximum length of a model's name, in bytes.
 pub(super) const NAME_MAX: usize = 200;
+/// The maximum length of a question, in bytes after encoding as JSON.
 const QUESTION_MAX: usize = 2000;
+/// The maximum length of one line of facts, in bytes.
 const LINE_MAX: usize = 600;
 
-/// Room for the line that counts what a section leaves out.
+/// The bytes reserved in each section for the line that says how many lines were omitted.
 const OMISSION: usize = 32;
 
 const INSTRUCTIONS: &str = "\
@@ -25,7 +28,8 @@ const INSTRUCTIONS: &str = "\
     {\"answer\":\"TEXT\",\"job\":{\"name\":\"TEXT\",\"stage\":[{\"on\":\"HOSTS\",\
     \"exec\":{\"command\":[\"PROGRAM\",\"ARGUMENT\"]}}]}}";
 
-/// The way in which a request demands JSON, beside its instructions. Servers refuse what they do not know.
+/// The `response_format` with which a request demands JSON, in addition to its instructions. It is configurable because
+/// servers refuse formats that they do not know.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Format {
     JsonSchema,
@@ -33,33 +37,36 @@ pub(super) enum Format {
     Text,
 }
 
-/// Facts of one kind, the most important first.
+/// A titled list of facts of one kind, with the most important first.
 #[derive(Debug)]
 pub(super) struct Section {
     title: String,
     lines: Vec<String>,
-    /// True for output, whose last lines matter most.
+    /// True for a task's output, whose last lines matter most. They are then stored in reverse order.
     is_reversed: bool,
 }
 
 impl Section {
     pub(super) fn new(title: &str, lines: Vec<String>) -> Self {
-        // On one line, so that no fact looks like a title.
+        // Each fact is put on one line, so that no part of it looks like a title.
         let clean = |line: String| text::clean(printable(&line).replace('\n', " ").trim_end(), LINE_MAX);
         let lines = lines.into_iter().map(|line| format!("- {}\n", clean(line))).collect();
         Self { title: format!("{title}:\n"), lines, is_reversed: false }
     }
 
+    /// Creates a section from a task's output. When it is shortened, the last lines are kept.
     pub(super) fn tail(title: &str, output: &str) -> Self {
         Self { is_reversed: true, ..Self::new(title, output.lines().rev().map(str::to_owned).collect()) }
     }
 
+    /// Renders the section with only its `count` most important lines.
     fn text(&self, count: usize) -> String {
         let omission = match (self.lines.len() - count, count) {
             (0, 0) => "- none\n".to_owned(),
             (0, _) => String::new(),
             (more, _) => format!("- ({more} more)\n"),
         };
+
         let mut lines: Vec<&str> = self.lines[..count].iter().chain([&omission]).map(String::as_str).collect();
         if self.is_reversed {
             lines.reverse();
@@ -68,11 +75,12 @@ impl Section {
     }
 }
 
-/// Returns the bytes that a text adds to a string of JSON.
+/// Returns the number of bytes that a text takes inside a JSON string.
 fn cost(text: &str) -> usize {
     json!(text).to_string().len() - 2
 }
 
+/// Removes unprintable characters from a question, and checks that it is neither empty nor too long.
 pub(super) fn question(text: &str) -> Result<String, String> {
     let question = printable(text).trim().to_owned();
     match cost(&question) {
@@ -82,10 +90,12 @@ pub(super) fn question(text: &str) -> Result<String, String> {
     }
 }
 
-/// Returns the body of a chat completion. The sections take turns, line by line, until it is full.
+/// Returns the body of a request for a chat completion. The sections take turns to add one line each, until the request
+/// is full.
 pub(super) fn request(model: &str, format: Format, question: &str, sections: &[Section]) -> Value {
     let fixed: usize = sections.iter().map(|section| cost(&section.title) + OMISSION).sum();
     let mut room = REQUEST_MAX.saturating_sub(body(model, format, question, "").to_string().len() + fixed);
+
     let mut counts = vec![0; sections.len()];
     for turn in 0..sections.iter().map(|section| section.lines.len()).max().unwrap_or(0) {
         for (section, count) in sections.iter().zip(&mut counts).filter(|(_, count)| **count == turn) {
@@ -94,6 +104,7 @@ pub(super) fn request(model: &str, format: Format, question: &str, sections: &[S
             }
         }
     }
+
     let facts: String = sections.iter().zip(counts).map(|(section, count)| section.text(count)).collect();
     body(model, format, question, &facts)
 }
@@ -106,6 +117,7 @@ fn body(model: &str, format: Format, question: &str, facts: &str) -> Value {
             { "role": "user", "content": format!("{facts}Question: {question}") },
         ],
     });
+
     body["response_format"] = match format {
         Format::JsonSchema => json!({ "type": "json_schema", "json_schema": { "name": "advice", "schema": schema() } }),
         Format::JsonObject => json!({ "type": "json_object" }),
@@ -114,14 +126,17 @@ fn body(model: &str, format: Format, question: &str, facts: &str) -> Value {
     body
 }
 
+/// Returns the JSON schema of the model's reply.
 fn schema() -> Value {
     let object = |properties: Value| {
         let required: Vec<&String> = properties.as_object().into_iter().flat_map(|it| it.keys()).collect();
         json!({ "type": "object", "required": required, "properties": properties, "additionalProperties": false })
     };
-    // Without these limits a small model goes on until its context is full.
+
+    // Without these limits, a small model keeps writing until its context is full.
     let string = |max: u32| json!({ "type": "string", "maxLength": max });
     let list = |items: Value, max: u32| json!({ "type": "array", "items": items, "minItems": 1, "maxItems": max });
+
     let stage = object(json!({ "on": string(200), "exec": object(json!({ "command": list(string(300), 16) })) }));
     let job = object(json!({ "name": string(60), "stage": list(stage, 3) }));
     let answer = json!({ "type": "string", "minLength": 20, "maxLength": 1200 });
@@ -145,8 +160,10 @@ mod tests {
         let lines = |word: &str| (0..5000).map(|i| format!("{word}{i} \"ä\"\u{1b}\n{}", "\\".repeat(i % 90))).collect();
         let output = format!("{}last", "line\n".repeat(5000));
         let sections = [Section::new("A", lines("a")), Section::new("B", lines("b")), Section::tail("C", &output)];
+
         let request =
             request(&"m".repeat(NAME_MAX), Format::JsonSchema, &question(&"\"".repeat(1000)).unwrap(), &sections);
+
         assert!((REQUEST_MAX - 200..=REQUEST_MAX).contains(&request.to_string().len()));
         let text = request["messages"][1]["content"].as_str().unwrap();
         assert!(

@@ -1,11 +1,12 @@
-//! Reads what the model has written, which may be anything. It has no IO.
+//! Parses the response of the adviser's language model into an answer and a proposed job. The model's output is
+//! untrusted and may be anything. This module does no IO.
 
 use control::model::text;
 use serde_json::Value;
 
 use super::extract::{self, Found};
 
-/// Longest answer, in bytes.
+/// The maximum length of an answer, in bytes.
 const ANSWER_MAX: usize = 16 << 10;
 
 /// Returns whether a character controls a terminal, reorders the text around it, or cannot be seen.
@@ -14,6 +15,7 @@ fn is_unsafe(character: char) -> bool {
         || matches!(character, '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
+/// Returns the text without control characters and invisible characters. Line breaks and tabs stay.
 pub(super) fn printable(text: &str) -> String {
     text.replace(is_unsafe, "")
 }
@@ -22,21 +24,23 @@ pub(super) fn printable(text: &str) -> String {
 #[derive(Debug, PartialEq)]
 pub(super) struct Reply {
     pub(super) answer: String,
-    /// The job that it has proposed, or why that is dropped.
+    /// The job that the model has proposed, if any, or the reason why the proposal was dropped.
     pub(super) job: Result<Option<Value>, String>,
 }
 
-/// Reads a chat completion. An error completes "the model …".
+/// Parses a chat completion. The text of an error completes the sentence "the model …".
 pub(super) fn read(response: &[u8]) -> Result<Reply, String> {
     let response: Value = serde_json::from_slice(response).unwrap_or_default();
     let choice = &response["choices"][0];
     let content = content(&choice["message"]);
+
     if let ("", Some(message)) = (content.as_str(), response["error"]["message"].as_str()) {
         return Err(format!("responds with an error: {}", text::clean(&printable(message), 300)));
     }
     if !choice["message"].is_object() && !choice["finish_reason"].is_string() {
         return Err("does not respond with a chat completion: does --llm end with /v1?".to_owned());
     }
+
     let Found { advice, text } = extract::find(&content);
     let (answer, job) = match (&advice, choice["finish_reason"].as_str()) {
         (Some(advice), _) => (advice["answer"].as_str().unwrap_or_default(), proposal(&advice["job"])),
@@ -46,11 +50,13 @@ pub(super) fn read(response: &[u8]) -> Result<Reply, String> {
         (None, Some("content_filter")) => {
             return Err("was cut off by its content filter: ask in other words, or without --job".to_owned());
         }
+        // The model apparently tried to propose a job, but its JSON is broken.
         (None, _) if text.contains("\"stage\"") => {
             (text.as_str(), Err("the reply is no valid JSON with `answer` and `job`: ask again".to_owned()))
         }
         (None, _) => (text.as_str(), Ok(None)),
     };
+
     let answer = text::clean(printable(answer).trim(), ANSWER_MAX);
     if answer.is_empty() {
         return Err("has given an empty answer: ask again".to_owned());
@@ -58,7 +64,8 @@ pub(super) fn read(response: &[u8]) -> Result<Reply, String> {
     Ok(Reply { answer, job })
 }
 
-/// Returns the text of a message. Its content may be a list of parts, of which some are thoughts.
+/// Returns the text of a message, or its refusal if it has no text. The content may be a list of parts, of which the
+/// model's reasoning is skipped.
 fn content(message: &Value) -> String {
     let parts = message["content"].as_array().map_or(std::slice::from_ref(&message["content"]), Vec::as_slice);
     let texts = parts.iter().filter_map(|part| match part["type"].as_str() {
@@ -70,6 +77,7 @@ fn content(message: &Value) -> String {
     if text.is_empty() { message["refusal"].as_str().unwrap_or_default().to_owned() } else { text }
 }
 
+/// Checks the `job` field of a reply. Returns `None` if no job is proposed, and the reason if the job must be dropped.
 fn proposal(job: &Value) -> Result<Option<Value>, String> {
     match job {
         Value::Null => Ok(None),
@@ -80,7 +88,7 @@ fn proposal(job: &Value) -> Result<Option<Value>, String> {
     }
 }
 
-/// Returns whether a person who reads a job sees all of it.
+/// Returns whether a job has no control or invisible characters, so that a person who reviews it sees all of it.
 fn is_reviewable(value: &Value) -> bool {
     match value {
         Value::String(text) => !text.contains(is_unsafe),
@@ -103,10 +111,12 @@ mod tests {
         read(json!({ "choices": [choice] }).to_string().as_bytes())
     }
 
+    /// Returns a reply with an answer and no job.
     fn only(answer: &str) -> Reply {
         Reply { answer: answer.to_owned(), job: Ok(None) }
     }
 
+    /// Returns the reply that `ADVICE` should produce.
     fn advised() -> Reply {
         Reply { answer: "a".to_owned(), job: Ok(Some(json!({ "name": "n" }))) }
     }
@@ -136,6 +146,7 @@ mod tests {
         ] {
             assert_eq!(reply(text.replace("ADVICE", ADVICE), "stop"), Ok(advised()), "{text}");
         }
+
         assert_eq!(reply(format!("<think>{ADVICE}</think>\nRestart it."), "stop"), Ok(only("Restart it.")));
         assert_eq!(reply("The log has <think>.", "stop"), Ok(only("The log has <think>.")));
     }
@@ -149,6 +160,7 @@ mod tests {
             { "type": "thinking", "thinking": [{ "type": "text", "text": "hm" }] },
             { "type": "text", "text": end },
         ]);
+
         assert_eq!(reply(parts, "stop"), Ok(advised()));
         assert_eq!(reply(json!([begin, { "text": end }]), "stop"), Ok(advised()));
         assert_eq!(reply(json!([{ "type": "refusal", "refusal": "No." }]), "stop"), Ok(only("No.")));
@@ -161,10 +173,12 @@ mod tests {
         for content in [json!(null), json!(""), json!([]), json!(r#"{"answer":"a"#), json!(thinking)] {
             assert!(reply(content.clone(), "length").unwrap_err().contains("cut off"), "{content}");
         }
+
         assert!(reply(Value::Null, "content_filter").unwrap_err().contains("content filter"));
         for content in [Value::Null, json!(thinking)] {
             assert!(reply(content, "stop").unwrap_err().contains("empty answer"));
         }
+
         assert_eq!(reply(format!("{ADVICE}\n\n\n"), "length"), Ok(advised()));
     }
 
@@ -177,6 +191,7 @@ mod tests {
         ] {
             assert!(reply(text, "stop").unwrap().job.unwrap_err().contains(reason), "{text}");
         }
+
         assert_eq!(reply(r#"{"answer":"a","job":{}}"#, "stop"), Ok(only("a")));
     }
 }

@@ -1,7 +1,8 @@
-//! The files of a drop folder. All functions block.
+//! The file operations of the drop folder, from which the server takes uploaded jobs. Uploads arrive in `in/`, jobs in
+//! progress are kept in `work/`, and results go to `out/`. All functions block.
 //!
-//! Uploaders can put anything into `in/` and `out/`. So no link there is followed, and jobs are read and results
-//! written in `work/`.
+//! Uploaders can put anything into `in/` and `out/`. The server therefore follows no link there, and reads jobs and
+//! writes results only in its private `work/`.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, ErrorKind, Read as _, Write as _};
@@ -15,12 +16,13 @@ use rustix::fs::OFlags;
 use super::names::{self, Marked, Work};
 use crate::integrations::inbox::{BYTES_MAX, Content};
 
-/// The most by which the times of files lag behind the clock, in milliseconds: a tick of the kernel.
+/// The maximum time by which file timestamps lag behind the clock, in milliseconds: one tick of the kernel.
 const TICK: u64 = 10;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Folder(PathBuf);
 
+/// Treats "not found" as success.
 fn unless_missing(result: io::Result<()>) -> io::Result<()> {
     result.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
@@ -32,12 +34,14 @@ fn remove(path: &Path) -> io::Result<()> {
     }))
 }
 
+/// Returns the names in a folder, except for names that are not UTF-8.
 fn list(folder: &Path) -> io::Result<Vec<String>> {
     let names = fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name().into_string().ok()));
     names.filter_map(Result::transpose).collect()
 }
 
-/// Reads at most one byte more than a job may have. It follows no link and waits for no pipe.
+/// Reads a file up to one byte beyond the size limit of a job, so that the caller can detect an oversized file. It
+/// neither follows a link nor blocks on a pipe.
 fn read_plain(path: &Path) -> io::Result<Vec<u8>> {
     let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
     let (file, mut bytes) = (OpenOptions::new().read(true).custom_flags(flags).open(path)?, Vec::new());
@@ -45,11 +49,12 @@ fn read_plain(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 impl Folder {
-    /// Makes the folders that are missing. Existing ones keep their owner and mode.
+    /// Opens a drop folder, and creates the subfolders that are missing. Existing ones keep their owner and mode.
     pub(crate) fn open(path: &str) -> Result<Self, String> {
         if path.is_empty() {
             return Err("the path is empty: name a folder".to_owned());
         }
+
         let root = Self(PathBuf::from(path));
         fs::create_dir_all(path).map_err(|error| format!("cannot make the folder {path}: {error}"))?;
         if !root.0.join("work").exists() && list(&root.0.join("out")).is_ok_and(|files| !files.is_empty()) {
@@ -58,6 +63,7 @@ impl Folder {
                  accept that with mkdir -m 2700 {path}/work"
             ));
         }
+
         for (name, mode) in [("in", 0o2770), ("out", 0o2770), ("work", 0o2700)] {
             let folder = root.0.join(name);
             let made = match DirBuilder::new().mode(0o700).create(&folder) {
@@ -66,6 +72,7 @@ impl Folder {
             };
             let (found, shown) = (made.and_then(|()| fs::symlink_metadata(&folder)), folder.display());
             let found = found.map_err(|error| format!("cannot make the folder {shown}: {error}"))?;
+
             if !found.is_dir() {
                 return Err(format!("{shown} is a file or a link, and must be a folder: remove it"));
             }
@@ -73,6 +80,7 @@ impl Folder {
                 return Err(format!("{shown} is open to other users, who could change jobs: chmod 2700 {shown}"));
             }
         }
+
         Ok(root)
     }
 
@@ -87,36 +95,40 @@ impl Folder {
         Ok(found)
     }
 
-    /// Returns the markers with the times of their upload, the oldest first.
+    /// Returns the markers (the files `NAME.ready`) with their upload times, the oldest first.
     pub(super) fn marked(&self) -> io::Result<Vec<(Time, Marked)>> {
         let folder = self.0.join("in");
         let dated = |marked: Marked| {
-            // Clients can set the time of the last modification, and some do so by default.
+            // Use the ctime, because clients can set the modification time, and some do so by default.
             let file = fs::symlink_metadata(folder.join(&marked.marker)).ok()?;
             let time = u64::try_from(file.ctime() * 1000 + file.ctime_nsec() / 1_000_000).ok()?;
             Some((Time(time + TICK), marked))
         };
+
         let mut found: Vec<_> = names::marked(&list(&folder)?).into_iter().filter_map(dated).collect();
         found.sort_by(|a, b| (a.0, &a.1.name).cmp(&(b.0, &b.1.name)));
         Ok(found)
     }
 
-    /// Deletes the results that a name has had.
+    /// Deletes the result and the logs that an earlier job of this name has left in `out/`.
     pub(super) fn forget(&self, name: &str) -> io::Result<()> {
         let (out, prefix) = (self.0.join("out"), format!("{name}."));
         remove(&out.join(format!("{name}.json")))?;
+
         // `a.b.h1.log` may belong to the job `a` on the host `b.h1`, or to the job `a.b`.
         let is_of_other = |file: &str| {
             let mut ends = file.match_indices('.').map(|(at, _)| at).filter(|&at| at > name.len());
             ends.any(|at| out.join(format!("{}.json", &file[..at])).exists())
         };
+
         let logs = list(&out)?.into_iter().filter(|file| {
             file.strip_suffix(".log").is_some_and(|stem| stem.starts_with(&prefix) && !is_of_other(stem))
         });
         logs.into_iter().try_for_each(|file| remove(&out.join(file)))
     }
 
-    /// Renames the result of a name, unless it is a refusal. Returns whether the name has renamed results.
+    /// Keeps the existing result of a name by renaming it, unless it is a refusal. Returns whether any renamed result
+    /// of this name exists.
     pub(super) fn keep_result(&self, name: &str) -> io::Result<bool> {
         let result = self.0.join("out").join(format!("{name}.json"));
         if result.symlink_metadata().is_ok() && !read_plain(&result).is_ok_and(|bytes| super::is_refusal(&bytes)) {
@@ -132,6 +144,7 @@ impl Folder {
         if upload.symlink_metadata().is_ok() {
             return Ok(());
         }
+
         unless_missing(fs::rename(self.0.join("work").join(file), upload))
     }
 
@@ -140,12 +153,13 @@ impl Folder {
         fs::rename(self.0.join("in").join(file), self.0.join("work").join(work.file()))
     }
 
-    /// Deletes a marker, and makes that and the move of its job survive a power failure.
+    /// Deletes a marker, and syncs the folders so that the deletion and the move of its job survive a power failure.
     pub(super) fn unmark(&self, marker: &str) -> io::Result<()> {
         remove(&self.0.join("in").join(marker))?;
         sync_folder(&self.0.join("work")).and_then(|()| sync_folder(&self.0.join("in")))
     }
 
+    /// Reads and parses a job in `work/`. A file that cannot be read becomes content that will be refused.
     pub(super) fn read(&self, work: &Work) -> Content {
         let path = self.0.join("work").join(work.file());
         let read = || {
@@ -155,13 +169,14 @@ impl Folder {
             }
             Ok(Content::read(&read_plain(&path)?, work.format))
         };
+
         read().unwrap_or_else(|error: io::Error| {
             let remedy = "uploads must be readable by the server's group, as with the umask 007";
             Content::wrong(format!("the server cannot read the job: {error}: {remedy}"))
         })
     }
 
-    /// Begins the files that become the result of a job. What an earlier attempt has left goes.
+    /// Creates an empty folder in `work/` for the files of a job's result. It removes what an earlier attempt has left.
     pub(super) fn draft(&self, key: &str) -> io::Result<Draft> {
         let folder = self.0.join("work").join(key);
         remove(&folder)?;
@@ -175,7 +190,7 @@ impl Folder {
     }
 }
 
-/// The files of a result, while they are in `work/`.
+/// The files of a result while they are being written in `work/`.
 #[derive(Debug, Clone)]
 pub(super) struct Draft {
     folder: PathBuf,
@@ -187,11 +202,12 @@ impl Draft {
         OpenOptions::new().append(true).create(true).open(self.folder.join(file))?.write_all(bytes)
     }
 
-    /// Moves the logs into `out/`, and then `NAME.json`.
+    /// Moves the logs into `out/`, and `NAME.json` last, so that its presence shows that the result is complete.
     pub(super) fn publish(&self, name: &str, json: &str) -> io::Result<()> {
         let (mut files, result) = (list(&self.folder)?, format!("{name}.json"));
         self.append(&result, format!("{json}\n").as_bytes())?;
         files.push(result);
+
         for file in files {
             let (from, to) = (self.folder.join(&file), self.out.join(&file));
             fs::set_permissions(&from, Permissions::from_mode(0o640))?;
@@ -199,6 +215,7 @@ impl Draft {
             // A folder may be in the way.
             fs::rename(&from, &to).or_else(|_| remove(&to).and_then(|()| fs::rename(&from, &to)))?;
         }
+
         sync_folder(&self.out)?;
         fs::remove_dir(&self.folder)
     }

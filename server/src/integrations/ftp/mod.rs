@@ -1,7 +1,9 @@
-//! The drop folder, which any FTP or SFTP server may fill.
+//! The drop folder: a source of jobs that any FTP or SFTP server may fill. An uploader puts a job file into `in/`,
+//! followed by a marker `NAME.ready` which says that the upload is complete.
 //!
-//! A job moves from `in/` to `work/` under a new name, which is its key, and stays there until its result is in `out/`.
-//! So a restart submits it again, and gets the job that it has already.
+//! The server moves the job to `work/`, under a new name that contains its idempotency key. The file stays there until
+//! the job's result is in `out/`. After a restart the server submits the file again, and the key returns the existing
+//! job.
 
 mod folder;
 mod names;
@@ -25,23 +27,26 @@ use crate::secret;
 pub(super) use folder::Folder;
 use names::{Marked, Work};
 
-/// Time between two looks into `in/`. Notifications would miss uploads to a network file system.
+/// The interval at which `in/` is polled. File system notifications would miss uploads to a network file system.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Most jobs without a result. Further ones wait in `in/`.
+/// The maximum number of jobs that have no result yet. Further jobs wait in `in/`.
 const OPEN_MAX: usize = 1000;
 
+/// Polls the drop folder, and submits the jobs in it.
 struct Watcher {
     inbox: Arc<Inbox>,
     folder: Folder,
     /// Names of the jobs in `work/`.
     open: BTreeSet<String>,
-    /// Each returns the name of its job.
+    /// The tasks that write results. Each returns the name of its job.
     results: JoinSet<String>,
-    /// Markers that could not be handled. Each is reported once, and not tried again until it is uploaded again.
+    /// The markers that could not be handled, by upload time and file name. Each is reported once, and is retried only
+    /// after it has been uploaded again.
     stuck: BTreeSet<(Time, String)>,
 }
 
+/// Watches the drop folder for as long as the server runs, and starts over after each failure.
 pub(super) async fn run(inbox: Arc<Inbox>, folder: Folder) {
     let part = Part::new(&inbox, format!("use the drop folder {}", folder.path().display()));
     part.retry(|| {
@@ -56,6 +61,7 @@ impl Watcher {
         for work in blocking(&self.folder, Folder::unfinished).await? {
             self.submit(work).await?;
         }
+
         loop {
             let marked = blocking(&self.folder, Folder::marked).await?;
             let mut stuck = BTreeSet::new();
@@ -67,6 +73,7 @@ impl Watcher {
             }
             self.stuck = stuck;
             part.succeed();
+
             sleep(INTERVAL).await;
             while let Some(name) = self.results.try_join_next() {
                 self.open.remove(&name?);
@@ -74,29 +81,34 @@ impl Watcher {
         }
     }
 
-    /// Handles a marker, unless it has to wait. Returns false if that is impossible.
+    /// Handles a marker that was uploaded at the time `at`. Its job waits in `in/` if the name is in use or too many
+    /// jobs are open. Returns false only if handling the marker has failed.
     async fn take(&mut self, at: Time, marked: Marked) -> Result<bool, Trouble> {
         let (is_open, marker) = (self.open.contains(&marked.name), marked.marker.clone());
         if marked.job.is_ok() && (is_open || self.open.len() >= OPEN_MAX) {
             return Ok(true);
         }
+
         let random = secret::draw().map_err(|error| Trouble(error.to_string()))?;
         let (work, result) =
             blocking(&self.folder, move |folder| Ok(claim(folder, at, random, marked, is_open))).await?;
         if let Err(error) = &result {
             warn!(marker, %error, "cannot handle a marker in the drop folder");
         }
+
         if let Some(work) = work {
             self.submit(work).await?;
         }
         Ok(result.is_ok())
     }
 
+    /// Submits a job from `work/`, and spawns a task that writes its result.
     async fn submit(&mut self, work: Work) -> Result<(), Trouble> {
         let same = work.clone();
         let content = blocking(&self.folder, move |folder| Ok(folder.read(&same))).await?;
         let message = Message { id: work.key.clone(), sent_at: work.marked_at, was_waiting: true, content };
         let outcome = self.inbox.take(&message, None).await;
+
         let (inbox, folder) = (Arc::clone(&self.inbox), self.folder.clone());
         self.open.insert(work.name.clone());
         self.results.spawn(async move {
@@ -108,8 +120,10 @@ impl Watcher {
     }
 }
 
-/// Moves a marked job into `work/`, or answers why there is none. Then it deletes the marker. The job is returned even
-/// if that fails.
+/// Moves a marked job into `work/`, or writes a refusal to `out/` if that is not possible. Then it deletes the marker.
+/// `is_open` says that a job of this name has no result yet.
+///
+/// Returns the moved job, if any, and the result of the other steps. The job is returned even if they fail.
 fn claim(folder: &Folder, at: Time, random: [u8; 16], marked: Marked, is_open: bool) -> (Option<Work>, io::Result<()>) {
     let Marked { name, marker, job } = marked;
     let work = job.and_then(|(file, format)| {
@@ -117,8 +131,9 @@ fn claim(folder: &Folder, at: Time, random: [u8; 16], marked: Marked, is_open: b
         let claimed = folder.forget(&name).and_then(|()| folder.claim(&file, &work));
         claimed.map(|()| work).map_err(|error| format!("the server cannot take in/{file}: {error}"))
     });
+
     let answered = match &work {
-        // A marker of an open job was left by a crash, or uploaded twice.
+        // No refusal is written for the name of an open job. Its marker was left by a crash, or uploaded twice.
         Err(detail) if !is_open => folder.keep_result(&name).and_then(|kept| {
             let earlier = kept.then(|| format!(". Earlier results of this name start at out/{name}.json.replaced-1"));
             let detail = format!("{detail}{}", earlier.unwrap_or_default());
@@ -126,6 +141,7 @@ fn claim(folder: &Folder, at: Time, random: [u8; 16], marked: Marked, is_open: b
         }),
         _ => Ok(()),
     };
+
     (work.ok(), answered.and(folder.unmark(&marker)))
 }
 
@@ -133,12 +149,13 @@ fn refused(detail: &str) -> Value {
     json!(Problem::new(400, "refused", detail))
 }
 
+/// Returns whether the content of a result file is an error that `refused` has produced.
 fn is_refusal(result: &[u8]) -> bool {
     let result: Value = serde_json::from_slice(result).unwrap_or_default();
     result["detail"].as_str().is_some_and(|detail| result == refused(detail))
 }
 
-/// Works with files on another thread.
+/// Runs blocking file IO on another thread, with a clone of `place` (a folder or a draft).
 async fn blocking<P: Clone + Send + 'static, T: Send + 'static>(
     place: &P,
     work: impl FnOnce(&P) -> io::Result<T> + Send + 'static,

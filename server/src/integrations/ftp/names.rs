@@ -1,4 +1,7 @@
-//! The names of files in a drop folder. It has no IO.
+//! Parses and builds the names of files in the drop folder, from which the server takes uploaded jobs.
+//!
+//! An uploader writes `in/NAME.toml` or `in/NAME.json`, and then the marker `in/NAME.ready`. The server renames the job
+//! into `work/`. This module does no IO.
 
 use std::collections::BTreeMap;
 
@@ -6,19 +9,20 @@ use control::model::time::Time;
 
 use crate::integrations::inbox::Format;
 
-/// Longest NAME, in bytes. With a key or a host it must fit the 255 bytes of a file's name.
+/// The maximum length of NAME, in bytes. Together with a key or a host name, it must fit into a file name of 255 bytes.
 const NAME_MAX: usize = 150;
 
-/// A marker in `in/`.
+/// A marker in `in/`, with the job that it marks as complete.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Marked {
     pub(super) name: String,
+    /// The file name of the marker.
     pub(super) marker: String,
-    /// The file of its job, or why there is none.
+    /// The file name and format of the job, or the reason why the marker has no usable job.
     pub(super) job: Result<(String, Format), String>,
 }
 
-/// A job in `work/`: `KEY.NAME.FORMAT`. The key has the time of the marker and a random number.
+/// A job in `work/`, whose file is named `KEY.NAME.FORMAT`. The key consists of the marker's time and a random number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Work {
     pub(super) key: String,
@@ -42,7 +46,8 @@ pub(super) fn marked(files: &[String]) -> Vec<Marked> {
     for (file, (name, extension)) in parts() {
         jobs.entry(name).or_default().extend(format(extension).map(|format| (file.clone(), format)));
     }
-    // Some clients upload under a hidden name first.
+
+    // Hidden files are ignored, because some clients upload under a hidden name first.
     let markers = parts().filter(|(file, (_, end))| end.eq_ignore_ascii_case("ready") && !file.starts_with('.'));
     let marked = markers.map(|(marker, (name, _))| {
         let job = match &jobs[name][..] {

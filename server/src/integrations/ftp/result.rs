@@ -1,4 +1,5 @@
-//! Writes what became of a job into `out/`.
+//! Writes the result of a job from the drop folder into `out/`: a log for each host, and `NAME.json` with the ended job
+//! or an error.
 
 use std::io;
 use std::sync::Arc;
@@ -16,10 +17,11 @@ use crate::integrations::inbox::{Inbox, Outcome};
 use crate::integrations::retry::Trouble;
 use crate::integrations::tail::Tail;
 
-/// Waits for the end of a job, writes its result, and deletes it from `work/`.
+/// Waits until a job has ended, writes its result, and deletes the job's file from `work/`.
 pub(super) async fn write(inbox: &Arc<Inbox>, folder: &Folder, work: &Work, outcome: &Outcome) -> Result<(), Trouble> {
     let key = work.key.clone();
     let draft = blocking(folder, move |folder| folder.draft(&key)).await?;
+
     let result = match outcome {
         Outcome::Job(job) => match follow(inbox, &draft, &work.name, *job).await {
             Ok(job) => job,
@@ -30,18 +32,20 @@ pub(super) async fn write(inbox: &Arc<Inbox>, folder: &Folder, work: &Work, outc
         },
         Outcome::Refused(problem) => json!(problem),
         Outcome::Skipped => {
-            // It may have been meant for another program.
+            // Return the file to `in/`, because it may have been meant for another program.
             let work = work.clone();
             blocking(folder, move |folder| folder.give_back(&work)).await?;
             refused("the job was marked before the server first used this folder: upload its marker again")
         }
     };
+
     let work = work.clone();
     blocking(folder, move |folder| draft.publish(&work.name, &result.to_string()).and_then(|()| folder.release(&work)))
         .await
 }
 
-/// Copies the output of a job, and returns the job when it has ended.
+/// Copies the output of a job into the draft of its result until the job ends. Returns the ended job as the API shows
+/// it.
 async fn follow(inbox: &Arc<Inbox>, draft: &Draft, name: &str, job: JobId) -> Result<Value, Problem> {
     let mut tail = Tail::open(inbox, job).await?;
     while !tail.has_ended() {
@@ -50,10 +54,12 @@ async fn follow(inbox: &Arc<Inbox>, draft: &Draft, name: &str, job: JobId) -> Re
         let copied = blocking(draft, move |draft| items.iter().try_for_each(|item| copy(draft, &name, item))).await;
         copied.map_err(|trouble| Problem::new(503, "not saved", trouble))?;
     }
+
     let sight = inbox.app.check_job(&inbox.account().await?, job, Role::Viewer).await?;
     Ok(json!(inbox.app.job(job, sight).await?.0))
 }
 
+/// Appends an item to the log of its host. A task that has started gets a log even if it has no output.
 fn copy(draft: &Draft, name: &str, item: &Item) -> io::Result<()> {
     let append = |host: &str, bytes: &[u8]| draft.append(&format!("{name}.{host}.log"), bytes);
     match item {

@@ -1,14 +1,15 @@
-//! Reads a message: the body of `POST /api/jobs` or `{"cancel":7}`, with an optional `key`.
+//! Parses a message from a job source (Kafka, Redis or the drop folder). A message is either the body of `POST
+//! /api/jobs` or `{"cancel":7}`, with an optional idempotency `key`.
 
 use control::model::job::JobId;
 use control::model::spec::JobSpec;
 use gossip_node::http::Problem;
 use serde_json::{Map, Value};
 
-/// Longest message, in bytes: that of a request to the API.
+/// The maximum size of a message, in bytes. It equals the limit for a request to the API.
 pub(crate) const BYTES_MAX: usize = 1 << 20;
 
-/// Longest key, in bytes: that of the engine.
+/// The maximum length of a key, in bytes. It equals the limit in the job engine.
 const KEY_MAX: usize = 256;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,15 +18,17 @@ pub(crate) enum Format {
     Toml,
 }
 
+/// The action that a message requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Wish {
     Submit(JobSpec),
     Cancel(JobId),
 }
 
+/// A parsed message: its key, and either its request or the reason why it is invalid.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Content {
-    /// A wrong message has its key too, if that can be read, so that its sender finds the refusal.
+    /// The idempotency key. An invalid message keeps it if it is readable, so that the sender can find the refusal.
     pub(super) key: Option<String>,
     pub(super) wish: Result<Wish, Problem>,
 }
@@ -36,6 +39,7 @@ impl Content {
             Ok(fields) => fields,
             Err(problem) => return Self { key: None, wish: Err(problem) },
         };
+
         let is_key = |key: &str| {
             (1..=KEY_MAX).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ')
         };
@@ -46,7 +50,7 @@ impl Content {
         }
     }
 
-    /// Returns the content of a message that its source could not read.
+    /// Returns the content for a message that is invalid or unreadable, with the reason for its refusal.
     pub(crate) fn wrong(detail: String) -> Self {
         Self { key: None, wish: Err(not_valid(detail)) }
     }
@@ -56,21 +60,24 @@ fn not_valid(detail: impl std::fmt::Display) -> Problem {
     Problem::new(400, "not valid", detail)
 }
 
+/// Decodes a message into its top-level fields.
 fn fields(bytes: &[u8], format: Format) -> Result<Map<String, Value>, Problem> {
     if bytes.len() > BYTES_MAX {
         let detail = format!("the message has more than {BYTES_MAX} bytes: send files as artifacts");
         return Err(Problem::new(413, "too long", detail));
     }
+
     let text = base::text::decode(bytes)
         .map_err(|error| not_valid(format_args!("the message is not UTF-8 at line {}: save it as such", error.line)))?;
     let value = match format {
         Format::Json => serde_json::from_str(&text).map_err(|error| format!("the message is not JSON: {error}")),
-        // The whole error would quote the line, which may hold a secret.
+        // Report only the message and the line number. The full error would quote the line, which may hold a secret.
         Format::Toml => toml::from_str(&text).map_err(|error| {
             let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
             format!("the message is not TOML: {} at line {}", error.message(), before.matches('\n').count() + 1)
         }),
     };
+
     match value.map_err(not_valid)? {
         Value::Object(fields) => Ok(fields),
         _ => Err(not_valid("the message is not a JSON object: send one job, such as {\"stage\":[…]}")),
@@ -82,6 +89,7 @@ fn wish(mut fields: Map<String, Value>) -> Result<Wish, Problem> {
         let wrong = || not_valid("`cancel` takes the number of a job, and no other field than `key`");
         return job.as_u64().filter(|_| fields.is_empty()).map(Wish::Cancel).ok_or_else(wrong);
     }
+
     serde_path_to_error::deserialize(Value::Object(fields)).map(Wish::Submit).map_err(|error| {
         match error.path().to_string().as_str() {
             "." => not_valid(error.inner()),
@@ -99,6 +107,7 @@ mod tests {
         let json = br#"{"key":"k","stage":[{"on":"h1","exec":{"script":"a\nb\n"}}]}"#;
         let expected = Content::read(json, Format::Json);
         assert!(matches!((expected.key.as_deref(), &expected.wish), (Some("k"), Ok(Wish::Submit(_)))));
+
         let toml = "key = 'k'\n[[stage]]\non = 'h1'\nexec.script = '''\na\nb\n'''\n";
         let windows = format!("\u{feff}{}", toml.replace('\n', "\r\n"));
         let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -123,6 +132,7 @@ mod tests {
             let problem = wish.unwrap_err();
             assert!(found.as_deref() == key && problem.detail.contains(detail), "{found:?}: {problem:?}");
         }
+
         let problem = Content::read(b"name = 'a'\nkey = secret", Format::Toml).wish.unwrap_err();
         assert!(problem.detail.ends_with("at line 2") && !problem.detail.contains("secret"), "{problem:?}");
     }

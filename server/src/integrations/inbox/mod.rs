@@ -1,4 +1,7 @@
-//! The way of a message from any source to its job or its answer.
+//! Handles the messages of all job sources (Kafka, Redis and the drop folder). A message starts or cancels a job, or
+//! gets an answer which says that it was refused or is a repeat.
+//!
+//! A position is a named value in the database that records how far a source has been read or written.
 
 mod content;
 mod rules;
@@ -29,37 +32,40 @@ pub(super) use content::{BYTES_MAX, Content, Format};
 pub(super) use rules::Message;
 use rules::{Decision, Known, Rules, refusal};
 
+/// The default age beyond which a message is refused.
 const MAX_AGE: Duration = Duration::from_secs(600);
 
-/// Longest text of a refusal, in bytes. It may quote the message.
+/// The maximum length of a refusal's text, in bytes. The text may quote the message.
 const DETAIL_MAX: usize = 1000;
 
-/// Names of the positions that tell when a source was first configured: the time, and the last event.
+/// The name of the position that stores the time at which a source was first configured.
 const SINCE: &str = "since";
+/// The name of the position that stores the number of the last event at that time.
 pub(super) const SINCE_EVENT: &str = "since-event";
 
 /// The outcome of a message.
 #[derive(Debug)]
 pub(super) enum Outcome {
-    /// It is from before the source was first configured.
+    /// The message was sent before the source was first configured.
     Skipped,
-    /// It has started, repeated or cancelled this job.
+    /// The message has started, repeated or cancelled this job.
     Job(JobId),
     Refused(Problem),
 }
 
-/// The server's side of one source.
+/// Handles the messages of one source.
 pub(super) struct Inbox {
     pub(super) app: Arc<App>,
     pub(super) source: &'static str,
+    /// The name of the account as which the source acts.
     pub(super) account: String,
     rules: Rules,
-    /// One message at a time, so that of two with the same key the second is answered as repeated.
+    /// Serialises the messages, so that the second of two with the same key is answered as a repeat.
     turn: Mutex<()>,
 }
 
 impl Inbox {
-    /// Opens the inbox of a source, and notes the moment if it is new.
+    /// Opens the inbox of a source. On the source's first use, it records the time and the last event.
     pub(super) async fn open(
         app: &Arc<App>,
         source: &'static str,
@@ -69,6 +75,7 @@ impl Inbox {
         let rules = Rules { since: wall(), restored: Time(0), max_age: max_age.unwrap_or(MAX_AGE) };
         let mut inbox = Self { app: Arc::clone(app), source, account, rules, turn: Mutex::new(()) };
         let failed = |problem: Problem| Error(format!("cannot set up --{source}: {}", problem.detail));
+
         let positions = inbox.positions().await.map_err(failed)?;
         let time = |name| positions.get(name).and_then(|time| time.parse().ok()).map(Time);
         inbox.rules.restored = time(RESTORED).unwrap_or_default();
@@ -80,14 +87,17 @@ impl Inbox {
                 inbox.save(first).await.map_err(failed)?;
             }
         }
+
         if let Err(problem) = inbox.author().await {
             warn!("--{source}-account: {}. Until then all messages are refused", problem.detail);
         }
+
+        // Register the source, so that the API lists it from the start.
         app.sources.change(source, |_| ());
         Ok(Arc::new(inbox))
     }
 
-    /// Warns that messages are gone which were not read.
+    /// Reports that messages have disappeared from the source before the server read them.
     #[cfg(any(feature = "kafka", feature = "redis"))]
     pub(super) fn report_loss(&self, detail: &str) {
         warn!("{detail}");
@@ -110,12 +120,12 @@ impl Inbox {
         self.ask(|reply| driver::inbox::Message::Save(positions, reply)).await.map(drop)
     }
 
-    /// Returns the account with its present roles.
+    /// Returns the source's account with its current roles.
     pub(super) async fn account(&self) -> Result<Account, Problem> {
         self.app.account_named(self.account.clone()).await
     }
 
-    /// Returns the account if it may start jobs.
+    /// Returns the source's account, or an error if it does not exist or may not start jobs.
     async fn author(&self) -> Result<Account, Problem> {
         let (name, account) = (self.account.clone(), self.account().await?);
         if self.app.read(move |store| store.accounts(Some(&name))).await?.is_empty() {
@@ -123,14 +133,17 @@ impl Inbox {
             let detail = format!("there is no account {}: {remedy}", self.account);
             return Err(refusal(403, &detail));
         }
+
         account.need_somewhere(Role::Operator).map(|()| account)
     }
 
-    /// Handles a message, and saves the position after it. It waits while the server is full or cannot save.
+    /// Handles a message, and saves `position`, the position after it. It keeps retrying while the server is at its
+    /// limit of open tasks or cannot save.
     pub(super) async fn take(&self, message: &Message, position: Option<Position>) -> Outcome {
         if self.rules.skips(message) {
             return Outcome::Skipped;
         }
+
         let mut has_warned = false;
         loop {
             match self.attempt(message, position.as_ref()).await {
@@ -144,7 +157,8 @@ impl Inbox {
         }
     }
 
-    /// Fails only for a reason that may pass.
+    /// Makes one attempt to handle a message. An error is always temporary, because a refusal is returned as an
+    /// outcome.
     async fn attempt(&self, message: &Message, position: Option<&Position>) -> Result<Outcome, Problem> {
         let _turn = self.turn.lock().await;
         let (source, author) = (self.source, self.account.clone());
@@ -152,6 +166,7 @@ impl Inbox {
         let read =
             move |store: &Store| Ok(Known { job: store.request(&author, &key)?, answer: store.answer(source, &id)? });
         let known = self.app.read(read).await?;
+
         let result = match self.rules.decide(wall(), message, known) {
             Decision::Done(result) => {
                 self.save(position.into_iter().cloned().collect()).await?;
@@ -162,6 +177,7 @@ impl Inbox {
             Decision::Submit(spec, hash) => self.submit(spec, (message.key().to_owned(), hash), position).await,
             Decision::Cancel(job) => self.cancel(job, position).await,
         };
+
         match result {
             Ok(job) => Ok(Outcome::Job(job)),
             Err(problem) if matches!(problem.status, 429 | 503) => Err(problem),
@@ -173,6 +189,7 @@ impl Inbox {
         }
     }
 
+    /// Submits a job. `key` is its idempotency key and the hash of its request.
     async fn submit(
         &self,
         spec: &JobSpec,
@@ -181,6 +198,7 @@ impl Inbox {
     ) -> Result<JobId, Problem> {
         let JobSpec { mut job, options, .. } = spec.clone();
         self.app.admit(&self.author().await?, &mut job).await?;
+
         let job = Box::new((Submission { author: self.account.clone(), job, key: Some(key), former: None }, options));
         match self.ask(|reply| driver::inbox::Message::Submit(job, position.cloned(), reply)).await? {
             engine::Answer::Job(job) => Ok(job),
@@ -188,13 +206,15 @@ impl Inbox {
         }
     }
 
+    /// Answers a message whose key already belongs to `job`.
     async fn repeat(&self, message: &Message, job: JobId, position: Option<&Position>) -> Result<JobId, Problem> {
         self.app.check_job(&self.account().await?, job, Role::Viewer).await?;
         let detail = format!("the key belongs to job {job}: nothing new starts");
         self.answer(message, Some(job), 202, detail, position).await.map(|()| job)
     }
 
-    /// Cancelling twice does no harm, so the position has a transaction of its own.
+    /// Cancels a job. The position is saved in a separate transaction, because cancelling twice after a crash does no
+    /// harm.
     async fn cancel(&self, job: JobId, position: Option<&Position>) -> Result<JobId, Problem> {
         self.app.check_job(&self.author().await?, job, Role::Operator).await?;
         let request = Request::Cancel { who: self.account.clone(), job };
@@ -202,6 +222,7 @@ impl Inbox {
         self.save(position.into_iter().cloned().collect()).await.map(|()| job)
     }
 
+    /// Saves the answer to a message that started no job, together with the position.
     async fn answer(
         &self,
         message: &Message,

@@ -1,4 +1,5 @@
-//! Decides what becomes of a message. It has no IO and no clock.
+//! Decides whether a message from a job source (Kafka, Redis or the drop folder) is carried out, skipped, refused or
+//! answered as a repeat. This module does no IO and reads no clock.
 
 use std::time::Duration;
 
@@ -15,40 +16,45 @@ use crate::store::inbox::Answer;
 /// A message as its source has read it.
 #[derive(Debug, Clone)]
 pub(crate) struct Message {
-    /// The same whenever this message is read, and different for any other. It is also the default key.
+    /// An ID that is the same each time this message is read, and differs for any other message. It is also the default
+    /// idempotency key.
     pub(crate) id: String,
     pub(crate) sent_at: Time,
-    /// True if it was waiting when the server began to read its place from the start. Only such a message can be from
-    /// before the source was configured: a later one with such a time has a wrong clock, and deserves an answer.
+    /// True if the message was already there when the server began to read its stream, partition or folder from the
+    /// start. Only such a message can predate the source's configuration. A later message with so old a timestamp comes
+    /// from a wrong clock, and deserves an answer.
     pub(crate) was_waiting: bool,
     pub(crate) content: Content,
 }
 
-/// The database's rows about a message.
+/// What the database already knows about a message.
 #[derive(Debug, Default)]
 pub(super) struct Known {
-    /// The job of its key, with the hash of that job's request.
+    /// The job that has the message's key, with the hash of that job's request.
     pub(super) job: Option<(JobId, String)>,
+    /// The answer that this same message has already received.
     pub(super) answer: Option<Answer>,
 }
 
+/// The times by which a message is judged too old.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Rules {
     /// Time at which the source was first configured.
     pub(super) since: Time,
-    /// Time at which the database was restored from a backup, which does not know the messages after it.
+    /// The time at which the database was restored from a backup. The database does not know the messages that were
+    /// handled after the backup.
     pub(super) restored: Time,
     pub(super) max_age: Duration,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Decision<'a> {
-    /// It was handled before, with this result.
+    /// The message was handled before, with this result.
     Done(Result<JobId, Problem>),
     Refuse(Problem),
     /// Another message with this key has started this job.
     Repeat(JobId),
-    /// With the hash of the request.
+    /// Submit this job. The string is the hash of its request.
     Submit(&'a JobSpec, String),
     Cancel(JobId),
 }
@@ -59,7 +65,7 @@ impl Message {
     }
 }
 
-/// Returns a refusal as it is saved: only its status and its text.
+/// Returns a refusal with only the parts that are saved: its status and its text.
 pub(super) fn refusal(status: u16, detail: &str) -> Problem {
     Problem::new(status, "refused", detail)
 }
@@ -74,7 +80,9 @@ impl Rules {
         if let Some(Answer { job, status, detail, .. }) = known.answer {
             return Decision::Done(job.ok_or_else(|| refusal(status, &detail)));
         }
+
         let decision = match (&message.content.wish, known.job) {
+            // The default key is the message's ID, so this very message has started the job.
             (_, Some((job, _))) if message.content.key.is_none() => return Decision::Done(Ok(job)),
             (Err(problem), _) => return Decision::Refuse(problem.clone()),
             (Ok(Wish::Cancel(job)), _) => Decision::Cancel(*job),
@@ -87,11 +95,12 @@ impl Rules {
                 return Decision::Refuse(refusal(409, &detail));
             }
         };
+
         let (sent_at, max_age) = (message.sent_at, duration::format(self.max_age));
         let detail = if now.since(sent_at) > self.max_age {
             format!("the message is from {sent_at}, more than {max_age} ago: send it again if it is still wanted")
         } else if sent_at.since(now) > self.max_age {
-            // It would not become too old.
+            // A message that is dated far ahead is refused, because it would not expire in time.
             format!("the message is dated {sent_at}, more than {max_age} from now: correct the sender's clock")
         } else if sent_at < self.restored {
             let restored = self.restored;
@@ -99,6 +108,7 @@ impl Rules {
         } else {
             return decision;
         };
+
         Decision::Refuse(refusal(400, &detail))
     }
 }
@@ -152,9 +162,11 @@ mod tests {
         let first = message(REBOOT, NOW.0);
         let Decision::Submit(_, hash) = RULES.decide(NOW, &first, Known::default()) else { panic!() };
         let known = || Known { job: Some((7, hash.clone())), answer: None };
+
         assert_eq!(RULES.decide(NOW, &message(REBOOT, 0), known()), Decision::Repeat(7));
         assert!(refused(&message(&REBOOT.replace("h1", "h2"), NOW.0), known()).contains("belongs to job 7"));
-        // With the default key it is the same message, read again.
+
+        // A message with the default key that already has a job is the same message, read again.
         assert_eq!(RULES.decide(NOW, &message("changed", 0), known()), Decision::Done(Ok(7)));
     }
 
@@ -163,6 +175,7 @@ mod tests {
         let (id, key, detail) = ("m".to_owned(), "k".to_owned(), "no host h1".to_owned());
         let answer = Some(Answer { source: "redis", message: id, key, job: None, status: 400, detail });
         let message = message(REBOOT, NOW.0);
+
         let decision = RULES.decide(NOW, &message, Known { job: None, answer });
         assert_eq!(decision, Decision::Done(Err(refusal(400, "no host h1"))));
     }

@@ -1,4 +1,4 @@
-//! The side of a program that reaches the server only through Kafka.
+//! A client for programs that reach the control server only through Kafka, such as `hearsay exec --via`.
 
 use std::fmt;
 
@@ -15,25 +15,28 @@ use super::{Log, Status};
 use crate::Error;
 use crate::integrations::retry::Trouble;
 
-/// Time for which a fetch waits, in milliseconds. The partitions are read in step, so this is also the added delay.
+/// The time for which a fetch waits for new records, in milliseconds. All partitions are read in lockstep, so this is
+/// also the delay that is added to a message.
 const WAIT: i32 = 100;
 
-/// Sends messages to the server, and reads the topics `status` and `logs`. After an error it connects again.
+/// Sends messages to the server, and reads the topics `status` and `logs`. After an error, the next call reconnects.
 pub struct Client {
     cluster: Cluster,
     link: Option<Link>,
-    /// For each partition that is read: the next offset, and the end at the time of [`Client::start`].
+    /// For each partition that is read: its topic, its number, the next offset, and its end offset at the time of
+    /// [`Client::start`].
     offsets: Vec<(Topic, i32, i64, i64)>,
 }
 
+/// The producers and partitions of a working connection.
 struct Link {
     tasks: Producer,
     commands: Producer,
-    /// Those of `status` come first.
+    /// The partitions to read, with those of the topic `status` first.
     read: Vec<Partition>,
 }
 
-/// The place at which a [`Client`] begins to read.
+/// The position at which a [`Client`] begins to read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Start {
@@ -43,22 +46,23 @@ pub enum Start {
     Now,
 }
 
-/// A message of the server.
+/// A message from the server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Received {
-    /// One of the topic `status`.
+    /// A message from the topic `status`.
     Status(Status),
-    /// One of the topic `logs`.
+    /// A message from the topic `logs`.
     Log(Log),
 }
 
-/// A message that the brokers have.
+/// Identifies a message that the brokers have accepted.
 #[derive(Debug, Clone)]
 pub struct Sent(String);
 
 impl Sent {
-    /// Returns whether a status refuses this very message, or calls it repeated. Others may have the same key.
+    /// Returns whether a status answers exactly this message, as refused or as repeated. The key would not show that,
+    /// because other messages may have the same key.
     #[must_use]
     pub fn is_answered_by(&self, status: &Status) -> bool {
         status.message.as_ref().is_some_and(|id| id.starts_with(&self.0))
@@ -72,7 +76,7 @@ impl From<Trouble> for Error {
 }
 
 impl Client {
-    /// Returns a client for a URL as that of [`Options::kafka`](crate::Options::kafka). It does not connect yet.
+    /// Returns a client for a URL in the form of [`Options::kafka`](crate::Options::kafka). It does not connect yet.
     ///
     /// # Errors
     /// The URL is wrong, or its `ca` cannot be read.
@@ -80,7 +84,7 @@ impl Client {
         Ok(Self { cluster: Cluster::parse(url).map_err(Error)?, link: None, offsets: Vec::new() })
     }
 
-    /// Sets the place from which [`receive`](Self::receive) reads.
+    /// Sets the position from which [`receive`](Self::receive) reads.
     ///
     /// # Errors
     /// No broker responds, or a topic is missing.
@@ -92,6 +96,7 @@ impl Client {
             let next = if start == Start::Now { end } else { partition.oldest().await? };
             offsets.push((partition.topic, partition.number, next, end));
         }
+
         (self.offsets, self.link) = (offsets, Some(link));
         Ok(())
     }
@@ -106,44 +111,51 @@ impl Client {
             Some(_) => (Topic::Commands, &mut link.commands),
             None => (Topic::Tasks, &mut link.tasks),
         };
+
         let offset = producer.write(vec![(None, message)]).await?.unwrap_or_default();
         self.link = Some(link);
         Ok(Sent(id_without_time(&self.cluster.name(topic), 0, offset)))
     }
 
-    /// Returns the next messages, or none after a moment. It leaves out those of other programs. Nothing is lost if it
-    /// fails or is cancelled.
+    /// Returns the next messages, or an empty list after a short wait. Records that other programs have written are
+    /// skipped. No message is lost if the call fails or is cancelled.
     ///
     /// # Errors
     /// No broker responds.
     pub async fn receive(&mut self) -> Result<Vec<Received>, Error> {
         let link = self.link().await?;
+
+        // Work on a copy, so that a failed or cancelled call leaves the offsets unchanged.
         let mut offsets = self.offsets.clone();
         for &Partition { topic, number, .. } in &link.read {
             if !offsets.iter().any(|it| (it.0, it.1) == (topic, number)) {
                 offsets.push((topic, number, 0, 0));
             }
         }
+
         let reads = offsets.iter_mut().filter_map(|(topic, number, next, end)| {
             let partition = link.read.iter().find(|it| (it.topic, it.number) == (*topic, *number))?;
             Some(read(partition, next, end))
         });
         let received = try_join_all(reads.collect::<Vec<_>>()).await?;
+
         (self.offsets, self.link) = (offsets, Some(link));
         Ok(received.into_iter().flatten().collect())
     }
 
-    /// Returns whether all messages were received that the topics had at the time of [`start`](Self::start).
+    /// Returns whether all messages that the topics held at the time of [`start`](Self::start) have been received.
     #[must_use]
     pub fn has_caught_up(&self) -> bool {
         self.offsets.iter().all(|(.., next, end)| next >= end)
     }
 
-    /// Takes the connection. The caller puts it back unless it has failed.
+    /// Takes the existing connection, or opens a new one. The caller puts it back only after success, so a failure
+    /// leads to a new connection.
     async fn link(&mut self) -> Result<Link, Trouble> {
         if let Some(link) = self.link.take() {
             return Ok(link);
         }
+
         let connection = Connection::new(&self.cluster);
         let layout = connection.layout().await?;
         if let Some(missing) = Topic::ALL.into_iter().find(|topic| !layout.contains_key(topic)) {
@@ -152,6 +164,7 @@ impl Client {
                 "there is no topic {name}: start the server with --kafka and the same prefix"
             )));
         }
+
         let mut read = Vec::new();
         for topic in [Topic::Status, Topic::Logs] {
             read.extend(layout[&topic].iter().map(|&number| Partition::new(&connection, topic, number)));
@@ -161,16 +174,20 @@ impl Client {
     }
 }
 
+/// Fetches and parses the next messages of a partition, and advances the offset `next`. `goal` is the offset at which
+/// the client has caught up. If `next` is out of range, it is reset to the oldest offset.
 async fn read(partition: &Partition, next: &mut i64, goal: &mut i64) -> Result<Vec<Received>, Trouble> {
     let Fetched::Page(page, end) = partition.fetch(*next, WAIT).await? else {
         *next = partition.oldest().await?;
         return Ok(Vec::new());
     };
+
     // Compaction may have deleted all records from here to the goal.
     if page.next == *next && end >= *goal {
         *goal = page.next.min(*goal);
     }
     *next = page.next;
+
     let parse = |body: &Body| match (body, partition.topic) {
         (Body::Value(value), Topic::Status) => serde_json::from_slice(value).map(Received::Status).ok(),
         (Body::Value(value), _) => serde_json::from_slice(value).map(Received::Log).ok(),

@@ -1,4 +1,5 @@
-//! The settings in a URL of Kafka.
+//! Parses a `kafka://` URL into the settings for a Kafka cluster: its brokers, TLS, the login and the names of the
+//! topics.
 
 use std::sync::Arc;
 
@@ -8,9 +9,11 @@ use tokio_rustls::rustls::ClientConfig;
 
 use super::sasl::{Login, Mechanism};
 
-/// Longest prefix of the topics. It is part of default keys.
+/// The maximum length of the prefix of topic names. The limit exists because the prefix is part of a message's default
+/// idempotency key.
 const PREFIX_MAX: usize = 128;
 
+/// The four topics. The server reads `Tasks` and `Commands`, and writes `Status` and `Logs`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Topic {
     Tasks,
@@ -19,7 +22,7 @@ pub(super) enum Topic {
     Logs,
 }
 
-/// The brokers of a URL, and how to talk to them.
+/// The brokers of a Kafka cluster, and the settings for connecting to them.
 #[derive(Clone)]
 pub(crate) struct Cluster {
     pub(super) brokers: Vec<String>,
@@ -38,16 +41,19 @@ impl Cluster {
         if !address.path.is_empty() {
             return Err("the URL has a path: the topics have fixed names, which ?prefix= extends".to_owned());
         }
+
         let prefix = address.options.get("prefix").cloned().unwrap_or_default();
         if prefix.len() > PREFIX_MAX || !prefix.bytes().all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it)) {
             return Err(format!("`prefix=` may have up to {PREFIX_MAX} letters, digits, `.`, `_` and `-`"));
         }
+
         let mechanism = |name: &String| Mechanism::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(name));
         let login = match (address.options.get("sasl").map(mechanism), address.login.clone()) {
             (None, None) => None,
             (Some(Some(mechanism)), Some((user, password))) => Some(Login { mechanism, user, password }),
             _ => return Err("a login needs USER:PASSWORD@ and ?sasl=plain, scram-sha-256 or scram-sha-512".to_owned()),
         };
+
         Ok(Self { tls: tls::config(&address)?, brokers: address.servers, prefix, login })
     }
 
@@ -72,6 +78,7 @@ mod tests {
         assert_eq!(cluster.brokers, ["b1:9092", "b2:1"]);
         assert_eq!(cluster.name(Topic::Commands), "ops.admin_commands");
         assert!(cluster.login.is_some_and(|it| it.mechanism == Mechanism::ScramSha512 && it.password == "p@ss"));
+
         for url in ["kafka://ci:x@b1", "kafka://b1?sasl=plain", "kafka://ci:x@b1?sasl=gssapi"] {
             assert!(Cluster::parse(url).err().unwrap().contains("a login needs"), "{url}");
         }

@@ -1,16 +1,17 @@
-//! Decompresses the records of a batch, up to a limit.
+//! Decompresses the records of a Kafka record batch with gzip, snappy, lz4 or zstd, up to a size limit.
 
 use std::io::{self, Read};
 
 use bytes::{Buf as _, Bytes};
 
-/// Most bytes of a batch's records. A megabyte can expand to gigabytes.
+/// The maximum size of a batch's decompressed records, in bytes. Without a limit, a megabyte could expand to gigabytes.
 const BYTES_MAX: usize = 64 << 20;
 
-/// Java's producer writes snappy in blocks, after this mark and two versions. librdkafka writes one block without it.
+/// The magic bytes of snappy's Xerial framing. Java's producer writes them, two version numbers, and then several
+/// blocks. librdkafka writes a single block without this framing.
 const XERIAL: &[u8] = b"\x82SNAPPY\0";
 
-/// Returns the records of a batch. `codec` is the number in its attributes.
+/// Returns the decompressed records of a batch. `codec` is the compression number in the batch's attributes.
 pub(super) fn decompress(codec: i16, data: Bytes) -> io::Result<Bytes> {
     let records = match codec {
         0 => return Ok(data),
@@ -41,6 +42,7 @@ fn snappy(data: &[u8]) -> io::Result<Vec<u8>> {
     let Some(mut blocks) = data.strip_prefix(XERIAL).and_then(|rest| rest.get(8..)) else {
         return append_block(&mut records, data).map(|()| records);
     };
+
     while !blocks.is_empty() {
         let length = blocks.try_get_u32()? as usize;
         append_block(&mut records, blocks.split_off(..length).ok_or(io::ErrorKind::UnexpectedEof)?)?;

@@ -1,4 +1,5 @@
-//! The way to all brokers of a cluster: sockets that are used again, and what the brokers have told about the topics.
+//! The connection to all brokers of a Kafka cluster. It keeps a pool of sockets (`Wire`s) for each broker, and the
+//! latest metadata about the topics and their leaders.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,20 +18,21 @@ use super::cluster::{Cluster, Topic};
 use super::wire::{Api, Wire, check};
 use crate::integrations::retry::Trouble;
 
-/// Time for a request, with the connection and the login that it may need.
+/// The timeout of a request, including the connecting and logging in that it may need.
 const CALL_MAX: Duration = Duration::from_secs(15);
 
-/// Time that a broker gets for its own part of a request, in milliseconds.
+/// The timeout that a request gives the broker for its own work, in milliseconds.
 pub(super) const BROKER_MAX: i32 = 10_000;
 
-/// Most sockets to one broker. A fetch that waits occupies one.
+/// The maximum number of sockets to one broker. A waiting fetch occupies a socket.
 const WIRES_MAX: usize = 32;
 
-/// Most brokers that are asked for metadata, and the lead that each has over the next.
+/// The maximum number of brokers that one request for metadata tries.
 const ASKED_MAX: usize = 8;
+/// The delay before a request for metadata also tries the next broker.
 const LEAD: Duration = Duration::from_millis(300);
 
-/// The partitions of each topic that exists.
+/// The partition numbers of each topic that exists.
 pub(super) type Layout = BTreeMap<Topic, Vec<i32>>;
 
 pub(super) struct Connection {
@@ -39,16 +41,20 @@ pub(super) struct Connection {
     pools: Mutex<BTreeMap<String, Arc<Pool>>>,
 }
 
+/// The latest metadata about the cluster.
 #[derive(Default)]
 struct Known {
-    /// `HOST:PORT` by number.
+    /// The `HOST:PORT` of each broker, by broker ID.
     brokers: BTreeMap<i32, String>,
     controller: i32,
+    /// The broker ID of the leader, by topic and partition number.
     leaders: BTreeMap<(Topic, i32), i32>,
-    /// Counts the requests for metadata. The brokers take turns, since one that is cut off has old news.
+    /// Counts the requests for metadata. The brokers take turns at being asked first, because a broker that is cut off
+    /// from the others has outdated metadata.
     turn: usize,
 }
 
+/// The sockets to one broker.
 struct Pool {
     permits: Semaphore,
     idle: Mutex<Vec<Wire>>,
@@ -56,9 +62,9 @@ struct Pool {
 
 /// The failure of a request.
 pub(super) enum Failure {
-    /// The broker cannot be reached, or does not lead the partition. Another one may.
+    /// The broker cannot be reached, or does not lead the partition. Another broker may succeed.
     Elsewhere(Trouble),
-    /// The request was refused, or its fate is unknown.
+    /// The request was refused, or its outcome is unknown.
     Final(Trouble),
 }
 
@@ -79,7 +85,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Connection {
-    /// It connects when it is used.
+    /// Creates a connection. Sockets are opened only when they are needed.
     pub(super) fn new(cluster: &Cluster) -> Arc<Self> {
         Arc::new(Self { cluster: cluster.clone(), known: Mutex::default(), pools: Mutex::default() })
     }
@@ -98,15 +104,18 @@ impl Connection {
         known.brokers.get(known.leaders.get(&(topic, number))?).cloned()
     }
 
+    /// Sends a request to a broker over a pooled socket. `build` creates the request for the API version that is used.
     pub(super) async fn call<R: Api>(&self, broker: &str, build: impl Fn(i16) -> R) -> Result<R::Response, Failure> {
         let new = || Arc::new(Pool { permits: Semaphore::new(WIRES_MAX), idle: Mutex::default() });
         let pool = Arc::clone(lock(&self.pools).entry(broker.to_owned()).or_insert_with(new));
         let _permit = pool.permits.acquire().await;
+
         let deadline = Instant::now() + CALL_MAX;
         let silent = || Trouble(format!("no response within {} s", CALL_MAX.as_secs()));
-        // Callers name the brokers of the URL.
+        // Errors name the broker, unless it is the URL's only one, because callers already name the brokers of the URL.
         let is_only = self.cluster.brokers == [broker];
         let named = |trouble| if is_only { trouble } else { Trouble(format!("{broker}: {trouble}")) };
+
         let mut wire = match pool.take() {
             Some(wire) => wire,
             None => {
@@ -114,6 +123,7 @@ impl Connection {
                 opened.unwrap_or_else(|_| Err(silent())).map_err(|trouble| Failure::Elsewhere(named(trouble)))?
             }
         };
+
         let response = timeout_at(deadline, wire.call(build)).await.unwrap_or_else(|_| Err(silent()));
         if wire.is_usable() {
             lock(&pool.idle).push(wire);
@@ -121,22 +131,26 @@ impl Connection {
         Ok(response.map_err(named)?)
     }
 
-    /// Asks the brokers for the topics and their leaders.
+    /// Refreshes the metadata, and returns the partitions of each topic that exists.
     pub(super) async fn layout(&self) -> Result<Layout, Trouble> {
         self.learn(&self.metadata(&Topic::ALL, false).await?)
     }
 
+    /// Asks several brokers for metadata, with staggered starts, and returns the first response.
     async fn metadata(&self, topics: &[Topic], may_create: bool) -> Result<MetadataResponse, Trouble> {
         let build = |version| {
             let topics = topics.iter().map(|&it| MetadataRequestTopic::default().with_name(Some(self.topic_name(it))));
             let request = MetadataRequest::default().with_topics(Some(topics.collect()));
+            // Before version 4, the request cannot forbid the creation of topics.
             request.with_allow_auto_topic_creation(may_create || version < 4)
         };
+
         let ask = |(broker, place): (String, u32)| async move {
             sleep(LEAD * place).await;
             self.call(&broker, build).await
         };
         let mut attempts: FuturesUnordered<_> = self.take_turn().into_iter().zip(0..).map(ask).collect();
+
         let mut troubles = Vec::new();
         while let Some(result) = attempts.next().await {
             match result {
@@ -147,20 +161,24 @@ impl Connection {
         Err(Trouble(troubles.join("; ")))
     }
 
-    /// Returns the brokers to ask next, of those in the URL and those that they have named.
+    /// Returns the brokers in the order in which to ask them next: those in the URL, and those known from metadata.
     fn take_turn(&self) -> Vec<String> {
         let (mut known, mut brokers) = (lock(&self.known), self.cluster.brokers.clone());
         brokers.extend(known.brokers.values().filter(|it| !self.cluster.brokers.contains(it)).cloned());
+
         let first = known.turn % brokers.len();
         known.turn = known.turn.wrapping_add(1);
         brokers.rotate_left(first);
-        // Before the first response nobody knows which of them is alive.
+
+        // Before the first response all brokers are tried, because it is unknown which of them are alive.
         if !known.brokers.is_empty() {
             brokers.truncate(ASKED_MAX);
         }
         brokers
     }
 
+    /// Stores the brokers and leaders of a metadata response, drops the pools of brokers that are gone, and returns the
+    /// layout.
     fn learn(&self, metadata: &MetadataResponse) -> Result<Layout, Trouble> {
         let mut leaders = BTreeMap::new();
         for topic in Topic::ALL {
@@ -172,41 +190,49 @@ impl Connection {
                 leaders.extend(found.partitions.iter().map(|it| ((topic, it.partition_index), it.leader_id.0)));
             }
         }
+
         let mut layout = Layout::new();
         leaders.keys().for_each(|&(topic, number)| layout.entry(topic).or_default().push(number));
+
         let address = |host: &str, port| match host.parse::<std::net::Ipv6Addr>() {
             Ok(_) => format!("[{host}]:{port}"),
             Err(_) => format!("{host}:{port}"),
         };
         let brokers: BTreeMap<_, _> =
             metadata.brokers.iter().map(|it| (it.node_id.0, address(&it.host, it.port))).collect();
+
         lock(&self.pools).retain(|it, _| brokers.values().chain(&self.cluster.brokers).any(|broker| broker == it));
         let mut known = lock(&self.known);
         *known = Known { brokers, controller: metadata.controller_id.0, leaders, turn: known.turn };
         Ok(layout)
     }
 
-    /// Creates a topic with one partition, which keeps its messages in order, and the broker's number of replicas.
+    /// Creates a topic with one partition, so that its messages stay in order, and with the broker's default number of
+    /// replicas.
     pub(super) async fn create(&self, topic: Topic) -> Result<(), Trouble> {
         let Err(trouble) = self.ask_controller_for(topic).await else { return Ok(()) };
-        // Some brokers create a topic only when it is first used. It has no leader at first.
+
+        // Some brokers create a topic only when it is first used. Such a topic has no leader at first.
         let is_coming = |code| code == 0 || code == ResponseError::LeaderNotAvailable.code();
         let metadata = self.metadata(&[topic], true).await?;
         if metadata.topics.iter().any(|it| is_coming(it.error_code)) { Ok(()) } else { Err(trouble) }
     }
 
+    /// Asks the controller to create a topic. A topic that already exists counts as success.
     async fn ask_controller_for(&self, topic: Topic) -> Result<(), Trouble> {
         let (controller, brokers) = {
             let known = lock(&self.known);
             (known.brokers.get(&known.controller).cloned(), known.brokers.len())
         };
+
         let build = |version| {
-            // Before Kafka 2.4 a request cannot ask for the default.
+            // Before Kafka 2.4, a request cannot ask for the default number of replicas with -1.
             let replicas = if version >= 4 { -1 } else { brokers.min(3) as i16 };
             let topic = CreatableTopic::default().with_name(self.topic_name(topic)).with_num_partitions(1);
             let topics = vec![topic.with_replication_factor(replicas)];
             CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(BROKER_MAX)
         };
+
         let controller = controller.ok_or_else(|| Trouble("the cluster has no controller".to_owned()))?;
         let results = self.call(&controller, build).await?.topics;
         let mut new = results.iter().filter(|it| it.error_code != ResponseError::TopicAlreadyExists.code());
@@ -215,6 +241,7 @@ impl Connection {
 }
 
 impl Pool {
+    /// Takes an idle socket that is still usable, if there is one.
     fn take(&self) -> Option<Wire> {
         let mut idle = lock(&self.idle);
         idle.retain_mut(Wire::is_usable);

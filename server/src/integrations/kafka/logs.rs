@@ -1,7 +1,8 @@
-//! Writes the output of jobs to the topic `logs`.
+//! Writes the output of jobs to the Kafka topic `logs`.
 //!
-//! Two kinds of positions make that survive a restart: the last event that was examined for jobs that start, and for
-//! each job whose output is not complete, how much of each task's output is written.
+//! Two kinds of positions, saved in the database, let the writer resume after a restart. One is the last event that was
+//! checked for starting jobs. The other exists for each job whose output is not completely written, and records how
+//! much of each task's output has been written.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,11 +21,12 @@ use crate::integrations::retry::{Part, Trouble};
 use crate::integrations::tail::Tail;
 use crate::store::inbox::Position;
 
-/// Pause while jobs run without new output, and the shortest time between two transactions.
+/// The polling interval while jobs are running but have no new output.
 const IDLE: Duration = Duration::from_millis(50);
+/// The minimum interval between two transactions that save the positions.
 const SAVE: Duration = Duration::from_secs(1);
 
-/// Beginning of the name of a job's position.
+/// The prefix of the name of a job's position. The job's number follows it.
 const JOB: &str = "logs of ";
 
 /// A piece of a task's output.
@@ -37,9 +39,10 @@ pub struct Log {
     pub stage: u32,
     /// The host.
     pub host: String,
-    /// Offset of the first byte in the task's output. A piece may come twice, and a jump means that output was lost.
+    /// The offset of the first byte in the task's output. A piece may arrive twice, and a jump means that output was
+    /// lost.
     pub offset: u64,
-    /// At most 64 KiB. JSON has them in base64.
+    /// The bytes of output, at most 64 KiB. In JSON they are encoded as base64.
     #[serde(with = "base64_text")]
     pub data: Vec<u8>,
     /// True for the empty piece that ends the output of each task that has started.
@@ -60,12 +63,13 @@ mod base64_text {
     }
 }
 
-/// By stage and host: the offset up to which the output is written, or nothing once its last piece is.
+/// The offset up to which each task's output has been written, by stage and host. It is `None` once the task's last
+/// piece is written.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Progress(BTreeMap<u32, BTreeMap<String, Option<u64>>>);
 
 impl Progress {
-    /// Returns what is new in an item, and counts that as written.
+    /// Returns the part of an item that has not been written yet, if any, and records it as written.
     fn advance(&mut self, job: JobId, item: Item) -> Option<Log> {
         let (stage, host, offset, mut data, last) = match item {
             Item::Output { stage, host, offset, data } => (stage, host, offset, data, false),
@@ -74,12 +78,15 @@ impl Progress {
             }
             _ => return None,
         };
+
         let place = self.0.entry(stage).or_default().entry(host.clone()).or_insert(Some(0));
         let (written, end) = ((*place)?, offset + data.len() as u64);
         if !last && end <= written {
             return None;
         }
+
         *place = (!last).then_some(end);
+        // Drop the leading bytes that have already been written.
         data.drain(..data.len() - end.saturating_sub(written.max(offset)) as usize);
         Some(Log { job, stage, host, offset: offset.max(written), data, last })
     }
@@ -89,11 +96,15 @@ struct Writer<'a> {
     inbox: &'a Arc<Inbox>,
     producer: Producer,
     part: &'a Part,
+    /// The jobs being followed, each with the reader of its output and its progress.
     jobs: BTreeMap<JobId, (Tail, Progress)>,
-    /// Jobs whose position has changed, with whether the database has one.
+    /// The jobs whose position has changed since the last save. The value is true if the database has a position for
+    /// the job.
     unsaved: BTreeMap<JobId, bool>,
 }
 
+/// Resumes the jobs that have a saved position, and then writes the output of every job that starts. It returns only on
+/// a failure.
 pub(super) async fn write(inbox: &Arc<Inbox>, producer: Producer, part: &Part) -> Result<(), Trouble> {
     let mut outbox = Outbox::open(inbox, "logs").await?;
     let mut writer = Writer { inbox, producer, part, jobs: BTreeMap::new(), unsaved: BTreeMap::new() };
@@ -102,19 +113,23 @@ pub(super) async fn write(inbox: &Arc<Inbox>, producer: Producer, part: &Part) -
             writer.add(job, serde_json::from_str(&value).unwrap_or_default(), true).await?;
         }
     }
+
     let mut save_at = Instant::now();
     loop {
         for started in outbox.read().await?.into_iter().filter(|status| status.what == "job.started") {
             writer.add(started.job.unwrap_or_default(), Progress::default(), false).await?;
         }
+
         let is_busy = writer.round().await?;
         if !is_busy {
             part.succeed();
         }
+
         if !writer.unsaved.is_empty() && Instant::now() >= save_at {
             inbox.save(writer.positions().chain([outbox.position()]).collect()).await?;
             save_at = Instant::now() + SAVE;
         }
+
         if writer.jobs.is_empty() && writer.unsaved.is_empty() {
             part.succeed();
             outbox.wait().await;
@@ -124,19 +139,21 @@ pub(super) async fn write(inbox: &Arc<Inbox>, producer: Producer, part: &Part) -
     }
 }
 
-/// Turns a job that is gone, or no longer the account's to see, into nothing.
+/// Returns `None` instead of an error if the job is gone, or the source's account may no longer see it. A temporary
+/// failure (503) stays an error.
 fn unless_gone<T>(result: Result<T, Problem>) -> Result<Option<T>, Problem> {
     result.map(Some).or_else(|problem| if problem.status == 503 { Err(problem) } else { Ok(None) })
 }
 
 impl Writer<'_> {
+    /// Starts following a job. `is_saved` says that the database already has a position for it.
     async fn add(&mut self, job: JobId, progress: Progress, is_saved: bool) -> Result<(), Trouble> {
         self.unsaved.insert(job, is_saved);
         self.jobs.extend(unless_gone(Tail::open(self.inbox, job).await)?.map(|tail| (job, (tail, progress))));
         Ok(())
     }
 
-    /// Writes some output of each job, and returns whether there was any.
+    /// Writes the next output of each job. Returns whether any job had new items or has ended.
     async fn round(&mut self) -> Result<bool, Trouble> {
         let (mut is_busy, mut ended) = (false, Vec::new());
         for (&job, (tail, progress)) in &mut self.jobs {
@@ -146,6 +163,7 @@ impl Writer<'_> {
             } else if items.as_ref().is_some_and(Vec::is_empty) {
                 continue;
             }
+
             is_busy = true;
             self.unsaved.entry(job).or_insert(true);
             let pieces: Vec<_> = items.into_iter().flatten().filter_map(|item| progress.advance(job, item)).collect();
@@ -154,11 +172,13 @@ impl Writer<'_> {
                 self.part.succeed();
             }
         }
+
         ended.iter().for_each(|job| drop(self.jobs.remove(job)));
         Ok(is_busy)
     }
 
-    /// Takes the positions that have changed. A job that came and went between two transactions needs none.
+    /// Takes the positions that have changed. The position of an ended job has no value, which deletes it. A job that
+    /// started and ended between two saves needs no position.
     fn positions(&mut self) -> impl Iterator<Item = Position> {
         std::mem::take(&mut self.unsaved).into_iter().filter_map(|(job, is_saved)| {
             let value = self.jobs.get(&job).map(|(_, progress)| serde_json::json!(progress).to_string());
@@ -186,9 +206,11 @@ mod tests {
             let task = json!({"job":7,"stage":1,"host":host,"state":"FAILED","log_bytes":20,"started_at":started_at});
             Item::Task(serde_json::from_value(task).unwrap())
         };
+
         let items = [output("h1", 0, "a"), output("h1", 1, "bcd"), output("h1", 9, "x"), output("h2", 0, "y")];
         let items = items.into_iter().chain([ended("h1", Some(1)), ended("h2", Some(1)), ended("h3", None)]);
         let pieces: Vec<Log> = items.filter_map(|item| progress.advance(7, item)).collect();
+
         let piece = |offset, data, last| json!({"job":7,"stage":1,"host":"h1","offset":offset,"data":data,"last":last});
         assert_eq!(json!(pieces), json!([piece(2, "Y2Q=", false), piece(9, "eA==", false), piece(20, "", true)]));
         assert_eq!(json!(progress), json!({"1":{"h1":null,"h2":null}}));

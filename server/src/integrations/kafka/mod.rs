@@ -1,6 +1,8 @@
-//! Kafka: jobs from the topics `tasks` and `admin_commands`, and their status and output to `status` and `logs`.
+//! Kafka as a source of jobs. The server reads jobs from the topics `tasks` and `admin_commands`, and writes their
+//! status and output to the topics `status` and `logs`.
 //!
-//! The server does that when [`Options::kafka`](crate::Options::kafka) is set. A [`Client`] is the other side.
+//! The server does this when [`Options::kafka`](crate::Options::kafka) is set. A program uses a [`Client`] to send jobs
+//! and read their results.
 //!
 //! ```text
 //!  tasks, logs, client ─▶ partition (batches, codecs), producer ─▶ connection ─▶ wire (sasl) ─▶ a broker
@@ -37,43 +39,52 @@ pub use logs::Log;
 use partition::Partition;
 use producer::Producer;
 
-/// Time between two looks for new partitions and lost brokers.
+/// The interval at which the server checks for new partitions and lost brokers.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// Looks for topics that were just created, and the pause before each. Brokers learn of them one by one.
+/// The maximum number of checks for topics that were just created. Brokers learn of a new topic one by one.
 const LOOKS: u32 = 10;
+/// The delay before each of these checks.
 const LOOK_PAUSE: Duration = Duration::from_millis(200);
 
+/// Serves the Kafka source for as long as the server runs, and reconnects after each failure.
 pub(super) async fn run(inbox: Arc<Inbox>, cluster: Cluster) {
     let part = Part::new(&inbox, format!("use Kafka at {}", cluster.brokers.join(",")));
     part.retry(|| serve(&inbox, &cluster, &part)).await;
 }
 
-/// Works until no broker responds. Each partition that is read has a task, so that one without a leader stops no other.
+/// Serves all topics until no broker responds, and restarts its tasks whenever the partitions change. `whole` reports
+/// the health of the connection as a whole.
+///
+/// Each partition that is read has a task of its own, so that a partition without a leader blocks no other.
 async fn serve(inbox: &Arc<Inbox>, cluster: &Cluster, whole: &Part) -> Result<(), Trouble> {
     let connection = Connection::new(cluster);
     loop {
         let (layout, mut parts) = (complete_layout(&connection).await?, JoinSet::new());
         info!(brokers = cluster.brokers.join(","), "connected to Kafka");
         whole.succeed();
+
         for (&topic, numbers) in &layout {
             let is_read = matches!(topic, Topic::Tasks | Topic::Commands);
             for numbers in numbers.chunks(if is_read { 1 } else { numbers.len() }) {
                 parts.spawn(serve_part(Arc::clone(inbox), Arc::clone(&connection), topic, numbers.to_vec()));
             }
         }
+
         loop {
             sleep(INTERVAL).await;
-            // Only a panic ends a part.
+            // These tasks retry for ever, so one can only have ended by a panic.
             parts.try_join_next().transpose()?;
             if connection.layout().await? != layout {
                 break;
             }
         }
+
         parts.shutdown().await;
     }
 }
 
+/// Reads one partition of an input topic, or writes all partitions of an output topic. It retries after each failure.
 async fn serve_part(inbox: Arc<Inbox>, connection: Arc<Connection>, topic: Topic, numbers: Vec<i32>) {
     let name = connection.name(topic);
     let what = match topic {
@@ -81,6 +92,7 @@ async fn serve_part(inbox: Arc<Inbox>, connection: Arc<Connection>, topic: Topic
         Topic::Status | Topic::Logs => format!("write the topic {name}"),
     };
     let part = Part::new(&inbox, what);
+
     let producer = || Producer::new(&connection, topic, &numbers);
     let work = || async {
         match topic {
@@ -91,9 +103,11 @@ async fn serve_part(inbox: Arc<Inbox>, connection: Arc<Connection>, topic: Topic
             Topic::Status => write_status(&inbox, producer(), &part).await,
         }
     };
+
     part.retry(work).await;
 }
 
+/// Writes a status message for each event to the topic `status`, and saves its position after each write.
 async fn write_status(inbox: &Arc<Inbox>, mut producer: Producer, part: &Part) -> Result<(), Trouble> {
     let mut outbox = Outbox::open(inbox, "status").await?;
     loop {
@@ -103,19 +117,22 @@ async fn write_status(inbox: &Arc<Inbox>, mut producer: Producer, part: &Part) -
     }
 }
 
-/// Returns the partitions of all topics. It creates those that are missing, or names them.
+/// Returns the partitions of all four topics, and first creates the topics that are missing. If some remain missing,
+/// the error names them.
 async fn complete_layout(connection: &Connection) -> Result<Layout, Trouble> {
     let missing = |layout: &Layout| Topic::ALL.into_iter().filter(|it| !layout.contains_key(it)).collect::<Vec<_>>();
     let (mut layout, mut refusal) = (connection.layout().await?, None);
     for topic in missing(&layout) {
         refusal = connection.create(topic).await.err().or(refusal);
     }
+
     for _ in 0..if refusal.is_some() { 1 } else { LOOKS } {
         if !missing(&layout).is_empty() {
             sleep(LOOK_PAUSE).await;
             layout = connection.layout().await?;
         }
     }
+
     let names: Vec<String> = missing(&layout).into_iter().map(|topic| connection.name(topic)).collect();
     if names.is_empty() {
         return Ok(layout);

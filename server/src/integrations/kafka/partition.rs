@@ -1,4 +1,4 @@
-//! Reads a partition, and follows its leader.
+//! Reads one partition of a Kafka topic. Requests go to the partition's leader, and follow it when the leader changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,21 +21,23 @@ use super::connection::{Connection, Failure};
 use super::wire::{Api, check};
 use crate::integrations::retry::Trouble;
 
-/// Time for finding a new leader, and the pause between two attempts.
+/// The timeout for finding a new leader.
 const SEARCH_MAX: Duration = Duration::from_secs(3);
+/// The delay between two attempts to find the leader.
 const SEARCH_PAUSE: Duration = Duration::from_millis(200);
 
-/// Bytes of a fetch, and of one for a message that does not fit a usual one.
+/// The usual size limit of a fetch, in bytes.
 const FETCH_BYTES: i32 = 1 << 20;
+/// The size limit of the second attempt, for a message that does not fit into a usual fetch.
 const FETCH_MAX: i32 = 64 << 20;
 
-/// Shortest time of a fetch that finds nothing, in case the broker does not wait.
+/// The minimum duration of a fetch that finds nothing. It prevents a busy loop if the broker does not wait.
 const FETCH_MIN: Duration = Duration::from_millis(50);
 
-/// Longest pause that a broker's quota can impose before the next attempt, in milliseconds.
+/// The longest delay that a broker's quota can impose before the next attempt, in milliseconds.
 const THROTTLE_MAX: u32 = 30_000;
 
-/// Levels of isolation.
+/// The protocol's isolation levels.
 const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
 
@@ -48,12 +50,13 @@ pub(super) struct Partition {
 
 #[derive(Debug)]
 pub(super) enum Fetched {
-    /// With the offset at which the partition ends, after any open transactions.
+    /// The decoded records, and the high watermark: the partition's end offset, including any open transactions.
     Page(Page, i64),
     OutOfRange,
 }
 
-/// Like [`check`], for the response of a broker that was taken for the leader.
+/// Like [`check`], for a response from the presumed leader. Errors that a change of leader can cause become
+/// `Failure::Elsewhere`, so that the request is retried.
 pub(super) fn check_leader(code: i16, message: Option<&StrBytes>) -> Result<(), Failure> {
     check(code, message).map_err(|trouble| match ResponseError::try_from_code(code) {
         Some(
@@ -68,6 +71,7 @@ pub(super) fn check_leader(code: i16, message: Option<&StrBytes>) -> Result<(), 
     })
 }
 
+/// Returns the error for a response that lacks the requested partition.
 pub(super) fn left_out() -> Trouble {
     Trouble("the broker's response lacks the partition".to_owned())
 }
@@ -77,7 +81,8 @@ impl Partition {
         Self { connection: Arc::clone(connection), topic, number }
     }
 
-    /// Sends a request to the leader, and returns what `read` makes of the response.
+    /// Sends a request to the leader, and passes the response through `read`. After a `Failure::Elsewhere` it refreshes
+    /// the metadata and retries, until `SEARCH_MAX` has passed.
     pub(super) async fn ask<R: Api, T>(
         &self,
         request: impl Fn() -> R,
@@ -89,16 +94,19 @@ impl Partition {
                 Some(leader) => self.connection.call(&leader, |_| request()).await.and_then(&read),
                 None => Err(Failure::Elsewhere(Trouble("the partition has no leader".to_owned()))),
             };
+
             match result {
                 Err(Failure::Elsewhere(_)) if Instant::now() < deadline => sleep(SEARCH_PAUSE).await,
                 result => return Ok(result?),
             }
+
             if !self.connection.layout().await?.contains_key(&self.topic) {
                 return Err(Trouble(format!("there is no topic {}", self.connection.name(self.topic))));
             }
         }
     }
 
+    /// Returns the oldest offset that the partition still has.
     pub(super) async fn oldest(&self) -> Result<i64, Trouble> {
         self.offset(-2, READ_UNCOMMITTED).await
     }
@@ -108,12 +116,12 @@ impl Partition {
         self.offset(-1, READ_UNCOMMITTED).await
     }
 
-    /// Returns the offset up to which it can be read now: its end, or the beginning of an open transaction.
+    /// Returns the offset up to which the partition can be read now: its end, or the beginning of an open transaction.
     pub(super) async fn stable_end(&self) -> Result<i64, Trouble> {
         self.offset(-1, READ_COMMITTED).await
     }
 
-    /// The protocol asks for either end by a negative time.
+    /// Asks the leader for an offset. In the protocol, the `time` -2 means the oldest offset, and -1 means the end.
     async fn offset(&self, time: i64, isolation: i8) -> Result<i64, Trouble> {
         let request = || {
             let partition = ListOffsetsPartition::default().with_partition_index(self.number).with_timestamp(time);
@@ -125,11 +133,12 @@ impl Partition {
             let found = response.topics.iter().flat_map(|it| &it.partitions).next().ok_or_else(left_out)?;
             check_leader(found.error_code, None).map(|()| found.offset)
         };
+
         self.ask(request, read).await
     }
 
-    /// Reads from an offset, and waits for a while if there is nothing. The broker holds back what follows the
-    /// beginning of an open transaction.
+    /// Reads from an offset, and waits up to `wait_ms` if there is nothing to read. The broker holds back everything
+    /// after the beginning of an open transaction.
     pub(super) async fn fetch(&self, offset: i64, wait_ms: i32) -> Result<Fetched, Trouble> {
         let (soonest, mut bytes) = (Instant::now() + FETCH_MIN, FETCH_BYTES);
         loop {
@@ -137,24 +146,29 @@ impl Partition {
             if data.error_code == OffsetOutOfRange.code() {
                 return Ok(Fetched::OutOfRange);
             }
+
             let aborted = data.aborted_transactions.into_iter().flatten();
             let aborted = aborted.map(|it| Aborted { producer: it.producer_id.0, first_offset: it.first_offset });
             let page = match data.records.filter(|records| !records.is_empty()) {
                 Some(records) => spawn_blocking(move || batches::read(records, offset, aborted.collect())).await?,
                 None => Page { entries: Vec::new(), next: offset },
             };
+
             if page.next == offset {
-                // The protocol has a broker send the first batch, however long it is. tansu does not.
+                // The protocol requires a broker to send the first batch however large it is, but the broker tansu does
+                // not. Retry with a larger limit.
                 if data.last_stable_offset > offset && bytes < FETCH_MAX {
                     bytes = FETCH_MAX;
                     continue;
                 }
                 sleep_until(soonest).await;
             }
+
             return Ok(Fetched::Page(page, data.high_watermark));
         }
     }
 
+    /// Sends a fetch for at most `bytes` bytes, and repeats it while the broker throttles the client.
     async fn fetch_up_to(&self, offset: i64, bytes: i32, wait_ms: i32) -> Result<PartitionData, Trouble> {
         let request = || {
             let partition = FetchPartition::default().with_partition(self.number).with_fetch_offset(offset);
@@ -166,17 +180,20 @@ impl Partition {
                 .with_max_bytes(bytes)
                 .with_topics(vec![topic.with_partitions(vec![partition.with_partition_max_bytes(bytes)])])
         };
+
         let read = |response: FetchResponse| {
             check(response.error_code, None)?;
             let data = response.responses.into_iter().flat_map(|it| it.partitions).next();
             match data.as_ref().map(|it| it.error_code).filter(|&code| code != OffsetOutOfRange.code()) {
-                // The topic may be made anew, so the reader has to check its position.
+                // This error is not retried here, because the topic may be created again, and the reader must then
+                // check its position.
                 Some(code) if code == UnknownTopicOrPartition.code() => check(code, None)?,
                 Some(code) => check_leader(code, None)?,
                 None => {}
             }
             Ok((data, response.throttle_time_ms))
         };
+
         loop {
             match self.ask(request, read).await? {
                 (Some(data), _) => return Ok(data),

@@ -1,4 +1,5 @@
-//! Writes messages to the partitions of a topic.
+//! Writes JSON messages to the partitions of a Kafka topic. All messages of one job go to the same partition, so they
+//! stay in order.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,26 +26,32 @@ use crate::driver::wall;
 use crate::integrations::retry::Trouble;
 use crate::secret;
 
-/// Bytes of the keys and values of one batch. A broker's default limit for a batch is 1 MiB.
+/// The maximum size of the keys and values in one batch, in bytes. A broker's default limit for a batch is 1 MiB.
 const BATCH_BYTES: usize = 512 << 10;
 
-/// Time for which a topic's policy counts as known, and the same after a refusal, which the broker logs.
+/// The time for which a topic's cleanup policy is cached.
 const POLICY_AGE: Duration = Duration::from_secs(1);
+/// The time until the policy is requested again after a refusal. It is longer because the broker logs each refusal.
 const REFUSAL_AGE: Duration = Duration::from_secs(60);
 
-/// The setting that tells whether a topic is compacted, and the number for topics among the owners of settings.
+/// The topic setting that says whether the topic is compacted.
 const POLICY: &str = "cleanup.policy";
+/// The protocol's resource type for a topic in `DescribeConfigs`.
 const TOPIC_RESOURCE: i8 = 2;
 
 pub(super) struct Producer {
-    /// At least one.
+    /// The partitions of the topic. There is at least one.
     partitions: Vec<Partition>,
     is_compacted: bool,
+    /// The time from which the cleanup policy must be requested again.
     ask_at: Instant,
 }
 
-/// Returns the key of a record. A compacted topic refuses a record without one, and deletes all but the last of those
-/// that share one. Even a repeated message must not replace its first copy there, which would change their order.
+/// Returns the key of a record.
+///
+/// A compacted topic refuses a record without a key, and keeps only the last record of each key, so there every record
+/// gets a unique key. Even a repeated message must not replace its first copy, because that would change the order of
+/// the messages.
 fn key(job: Option<JobId>, is_compacted: bool, unique: &str) -> String {
     match job {
         Some(job) if is_compacted => format!("{job}/{unique}"),
@@ -59,8 +66,8 @@ impl Producer {
         Self { partitions, is_compacted: false, ask_at: Instant::now() }
     }
 
-    /// Writes each message as JSON to the partition of its job, or to the first. All replicas that are in sync have
-    /// them then. Returns the offset of the last one in the first partition that got any.
+    /// Writes each message as JSON to the partition of its job, or to the first partition if it has no job, and waits
+    /// until all in-sync replicas have it. Returns the offset of the last record in the first partition that got any.
     pub(super) async fn write<T: Serialize>(
         &mut self,
         messages: Vec<(Option<JobId>, T)>,
@@ -70,6 +77,7 @@ impl Producer {
         {
             self.learn_policy(self.index(Some(job))).await;
         }
+
         let random = secret::text(&secret::draw().map_err(|error| Trouble(error.to_string()))?);
         let mut sorted = BTreeMap::<usize, Vec<_>>::new();
         for (count, (job, message)) in messages.into_iter().enumerate() {
@@ -77,26 +85,29 @@ impl Producer {
             let key = key(job, self.is_compacted, &format!("{random}.{count}"));
             sorted.entry(self.index(job)).or_default().push((key, value));
         }
+
         let writes = sorted.into_iter().map(|(index, records)| write(&self.partitions[index], records));
         Ok(try_join_all(writes).await?.first().copied())
     }
 
+    /// Returns the index in `partitions` for the messages of a job.
     fn index(&self, job: Option<JobId>) -> usize {
         (job.unwrap_or(0) % self.partitions.len() as u64) as usize
     }
 
-    /// Asks the leader of a partition. Without an answer the policy is taken to be the same as before.
+    /// Asks the leader of a partition whether the topic is compacted. Without an answer, the previous value is kept.
     async fn learn_policy(&mut self, index: usize) {
         let partition = &self.partitions[index];
         let request = || {
             let resource = DescribeConfigsResource::default()
                 .with_resource_type(TOPIC_RESOURCE)
                 .with_resource_name(partition.connection.name(partition.topic).into())
-                // All settings, since tansu cannot read a list of names.
+                // Request all settings, because the broker tansu cannot read a list of names.
                 .with_configuration_keys(None);
             DescribeConfigsRequest::default().with_resources(vec![resource])
         };
         let result = partition.ask(request, |mut response| Ok(response.results.pop())).await.ok().flatten();
+
         let is_refused = result.as_ref().is_some_and(|it| it.error_code == TopicAuthorizationFailed.code());
         self.ask_at = Instant::now() + if is_refused { REFUSAL_AGE } else { POLICY_AGE };
         if let Some(policy) = result.iter().flat_map(|it| &it.configs).find(|it| it.name.as_str() == POLICY) {
@@ -105,7 +116,7 @@ impl Producer {
     }
 }
 
-/// Writes keys and values in order, and returns the offset of the last.
+/// Writes pairs of key and value in order, split into batches. Returns the offset of the last record.
 async fn write(partition: &Partition, records: Vec<(String, Vec<u8>)>) -> Result<i64, Trouble> {
     let (mut batch, mut bytes) = (Vec::new(), 0);
     for (key, value) in records {
@@ -116,9 +127,11 @@ async fn write(partition: &Partition, records: Vec<(String, Vec<u8>)>) -> Result
         bytes += key.len() + value.len();
         batch.push((key, value));
     }
+
     produce(partition, batch).await
 }
 
+/// Sends one batch, and returns the offset of its last record.
 async fn produce(partition: &Partition, batch: Vec<(String, Vec<u8>)>) -> Result<i64, Trouble> {
     let (last, batch) = (batch.len() as i64 - 1, encode(batch, i64::try_from(wall().0).unwrap_or_default())?);
     let request = || {
@@ -127,10 +140,12 @@ async fn produce(partition: &Partition, batch: Vec<(String, Vec<u8>)>) -> Result
         let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(BROKER_MAX);
         request.with_topic_data(vec![topic.with_partition_data(vec![data])])
     };
+
     let read = |response: ProduceResponse| {
         let result = response.responses.iter().flat_map(|it| &it.partition_responses).next().ok_or_else(left_out)?;
         check_leader(result.error_code, result.error_message.as_ref()).map(|()| result.base_offset.saturating_add(last))
     };
+
     partition.ask(request, read).await
 }
 
@@ -144,13 +159,15 @@ fn encode(batch: Vec<(String, Vec<u8>)>, timestamp: i64) -> Result<Bytes, Troubl
         producer_epoch: NO_PRODUCER_EPOCH,
         timestamp_type: TimestampType::Creation,
         offset: index.into(),
-        // The encoder begins another batch unless this rises with the offset. It writes only the first.
+        // The encoder starts a new batch unless the sequence number rises with the offset. It writes only the first
+        // record's sequence number.
         sequence: NO_SEQUENCE + index,
         timestamp,
         key: Some(key.into()),
         value: Some(value.into()),
         headers: Default::default(),
     };
+
     let (records, mut bytes) = (batch.into_iter().zip(0..).map(record).collect::<Vec<_>>(), Vec::new());
     let options = RecordEncodeOptions { version: 2, compression: Compression::None };
     RecordBatchEncoder::encode(&mut bytes, &records, &options).map_err(|error| Trouble(error.to_string()))?;

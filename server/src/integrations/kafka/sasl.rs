@@ -1,4 +1,5 @@
-//! The messages of a login: PLAIN (RFC 4616) and SCRAM (RFC 5802). It has no IO.
+//! Builds the SASL messages for logging in to a Kafka broker with PLAIN (RFC 4616) or SCRAM (RFC 5802). This module
+//! does no IO.
 //!
 //! Like Kafka, and unlike the RFCs, it does not normalise names and passwords.
 
@@ -8,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ring::{digest, hmac, pbkdf2};
 
-/// Most rounds of hashing that a broker may ask for. Apache's allows 16,384.
+/// The maximum number of hash iterations that a broker may demand. Apache's broker allows 16,384.
 const ITERATIONS_MAX: u32 = 100_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,10 +26,10 @@ pub(super) struct Login {
     pub(super) password: String,
 }
 
-/// The second message of SCRAM.
+/// The client's second message in SCRAM, which proves that it knows the password.
 pub(super) struct Proof {
     pub(super) message: String,
-    /// The response of a broker that knows the password too.
+    /// The response expected from a broker that also knows the password.
     signature: String,
 }
 
@@ -45,6 +46,7 @@ impl Mechanism {
 }
 
 impl Login {
+    /// Returns the client's first message.
     pub(super) fn first(&self, nonce: &str) -> String {
         match self.mechanism {
             Mechanism::Plain => format!("\0{}\0{}", self.user, self.password),
@@ -52,17 +54,20 @@ impl Login {
         }
     }
 
+    /// Returns SCRAM's first message without its header: the escaped user name and the nonce.
     fn introduction(&self, nonce: &str) -> String {
         format!("n={},r={nonce}", self.user.replace('=', "=3D").replace(',', "=2C"))
     }
 
-    /// Answers the broker's response to the first message. PLAIN has nothing more to say.
+    /// Computes the answer to the broker's challenge, its response to the first message. Returns `None` for PLAIN,
+    /// which has no second message.
     pub(super) fn prove(&self, nonce: &str, challenge: &[u8]) -> Result<Option<Proof>, &'static str> {
         let (mac, stretch) = match self.mechanism {
             Mechanism::Plain => return Ok(None),
             Mechanism::ScramSha256 => (hmac::HMAC_SHA256, pbkdf2::PBKDF2_HMAC_SHA256),
             Mechanism::ScramSha512 => (hmac::HMAC_SHA512, pbkdf2::PBKDF2_HMAC_SHA512),
         };
+
         let challenge = str::from_utf8(challenge).unwrap_or_default();
         let field = |name| challenge.split(',').find_map(|field| field.strip_prefix(name));
         let nonces = field("r=").filter(|it| it.starts_with(nonce)).ok_or("its challenge lacks our nonce")?;
@@ -73,11 +78,13 @@ impl Login {
         let sign = |key: &[u8], text: &str| hmac::sign(&hmac::Key::new(mac, key), text.as_bytes()).as_ref().to_vec();
         let mut salted = vec![0; mac.digest_algorithm().output_len()];
         pbkdf2::derive(stretch, iterations, &salt, self.password.as_bytes(), &mut salted);
-        // `biws` is the beginning of the first message, in base64.
+
+        // `biws` is `n,,`, the header of the first message, in base64.
         let (reply, key) = (format!("c=biws,r={nonces}"), sign(&salted, "Client Key"));
         let dialogue = format!("{},{challenge},{reply}", self.introduction(nonce));
         let mask = sign(digest::digest(mac.digest_algorithm(), &key).as_ref(), &dialogue);
         let proof: Vec<u8> = key.iter().zip(mask).map(|(key, mask)| key ^ mask).collect();
+
         Ok(Some(Proof {
             message: format!("{reply},p={}", STANDARD.encode(proof)),
             signature: format!("v={}", STANDARD.encode(sign(&sign(&salted, "Server Key"), &dialogue))),
@@ -86,6 +93,7 @@ impl Login {
 }
 
 impl Proof {
+    /// Returns whether the broker's final response proves that the broker knows the password too.
     pub(super) fn is_confirmed_by(&self, response: &[u8]) -> bool {
         response.split(|&byte| byte == b',').next() == Some(self.signature.as_bytes())
     }

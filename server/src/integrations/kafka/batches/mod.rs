@@ -1,7 +1,9 @@
-//! Reads the record batches of a fetch, as a consumer with `isolation.level=read_committed` does. It has no IO.
+//! Decodes the record batches of a Kafka fetch response, as a consumer with `isolation.level=read_committed` does. This
+//! module does no IO.
 //!
-//! The decoder of `kafka-protocol` does not serve here. It drops a batch's last offset, which leads past compacted
-//! records, and its maximum timestamp, which is the broker's time. It also decompresses without a limit.
+//! The decoder of `kafka-protocol` is not suitable here. It drops a batch's last offset, which is needed to skip
+//! compacted records, and its maximum timestamp, which holds the broker's time. It also decompresses without a size
+//! limit.
 //!
 //! ```text
 //!  batch   base offset:8  length:4  leader epoch:4  magic:1  CRC-32C:4  attributes:2  last offset delta:4
@@ -21,20 +23,21 @@ use control::model::time::Time;
 
 use super::codecs::decompress;
 
-/// Bits of a batch's attributes.
+/// The bits of a batch's attributes. The lowest three select the compression codec.
 const CODEC: i16 = 7;
 const LOG_APPEND_TIME: i16 = 1 << 3;
 const TRANSACTIONAL: i16 = 1 << 4;
 const CONTROL: i16 = 1 << 5;
 
-/// The type in the key of a control record that ends a transaction without effect. It follows a version.
+/// The type of a control record that aborts a transaction. In the record's key, it follows a two-byte version.
 const ABORT: [u8; 2] = [0, 0];
 
-/// A page ends with this many entries, or after the batch with which its records exceed this many bytes.
+/// The maximum number of entries in a page.
 const ENTRIES_MAX: usize = 10_000;
+/// A page ends after the batch with which its decompressed records reach this many bytes.
 const BYTES_MAX: usize = 8 << 20;
 
-/// A part of a partition.
+/// Consecutive entries of a partition, decoded from one fetch.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Page {
     pub(super) entries: Vec<Entry>,
@@ -45,9 +48,9 @@ pub(super) struct Page {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) offset: i64,
-    /// By the broker's clock if the topic has `LogAppendTime`, otherwise by the producer's. 0 if it has none.
+    /// The broker's timestamp if the topic has `LogAppendTime`, and otherwise the producer's. It is 0 if there is none.
     pub(super) time: Time,
-    /// By the producer's clock.
+    /// The producer's timestamp.
     pub(super) created_at: Time,
     pub(super) body: Body,
 }
@@ -55,13 +58,14 @@ pub(super) struct Entry {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Body {
     Value(Bytes),
-    /// No message: a record of an aborted transaction, the marker that ends a transaction, or a tombstone.
+    /// A record that is not a message: part of an aborted transaction, the marker that ends a transaction, or a
+    /// tombstone.
     Hidden,
-    /// It stands for a whole batch, and has the reason.
+    /// Stands for a whole batch that cannot be decoded, and holds the reason.
     Unreadable(String),
 }
 
-/// A transaction that the broker reports as aborted. It lasts until its producer's next marker.
+/// A transaction that the broker reports as aborted. It lasts until its producer's next abort marker.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Aborted {
     pub(super) producer: i64,
@@ -88,18 +92,21 @@ struct Record {
 
 struct Reader {
     page: Page,
-    /// The aborted transactions that have not begun, the earliest last.
+    /// The aborted transactions that the reader has not reached yet, with the earliest last.
     upcoming: Vec<Aborted>,
     /// The producers that are in an aborted transaction.
     aborting: BTreeSet<i64>,
+    /// The total size of the decompressed records so far.
     bytes: usize,
 }
 
-/// Returns the entries from an offset on. The first batch may begin before it, and the last may be cut off.
+/// Returns the entries from the offset `from` on. The first batch may begin before that offset, and the last batch may
+/// be truncated.
 pub(super) fn read(mut data: Bytes, from: i64, mut aborted: Vec<Aborted>) -> Page {
     aborted.sort_unstable_by_key(|it| Reverse(it.first_offset));
     let page = Page { entries: Vec::new(), next: from };
     let mut reader = Reader { page, upcoming: aborted, aborting: BTreeSet::new(), bytes: 0 };
+
     while reader.page.entries.len() < ENTRIES_MAX
         && reader.bytes < BYTES_MAX
         && let Some((base_offset, bytes)) = split_batch(&mut data)
@@ -107,27 +114,32 @@ pub(super) fn read(mut data: Bytes, from: i64, mut aborted: Vec<Aborted>) -> Pag
         match Batch::parse(base_offset, bytes) {
             Ok(batch) => reader.add(&batch),
             Err(error) => {
-                // Its extent is unknown, and it may have been a marker. The broker knows both at the next fetch.
+                // Stop here, because this batch's last offset is unknown, and it may have been a transaction marker.
+                // The broker knows both when it answers the next fetch.
                 reader.add_unreadable(base_offset.max(reader.page.next), Time(0), &error);
                 break;
             }
         }
     }
+
     reader.page
 }
 
-/// Takes the base offset and the rest of the next batch, if that is complete. All formats begin so.
+/// Splits off the next batch, and returns its base offset and its remaining bytes. Returns `None` if the batch is
+/// incomplete. All message formats begin with these two fields, offset and length.
 fn split_batch(data: &mut Bytes) -> Option<(i64, Bytes)> {
     let (base_offset, length) = (data.try_get_i64().ok()?, data.try_get_i32().ok()?);
     Some((base_offset, split(data, length.max(0).into()).ok()?))
 }
 
 impl Reader {
+    /// Adds the records of a batch to the page. If one cannot be decoded, a single unreadable entry replaces them all.
     fn add(&mut self, batch: &Batch) {
         while let Some(begun) = self.upcoming.pop_if(|it| it.first_offset <= batch.last_offset) {
             self.aborting.insert(begun.producer);
         }
         let is_hidden = batch.has(CONTROL) || (batch.has(TRANSACTIONAL) && self.aborting.contains(&batch.producer));
+
         let known = self.page.entries.len();
         let mut end = batch.last_offset;
         match self.add_records(batch, is_hidden) {
@@ -140,23 +152,28 @@ impl Reader {
                 }
             }
         }
+
         self.page.next = self.page.next.max(end.saturating_add(1));
     }
 
-    /// Returns the first offset for which the page has no room. It checks the whole batch nevertheless.
+    /// Adds records until the page is full, and returns the first offset that did not fit, if any. The remaining
+    /// records are still decoded, so that an error anywhere in the batch is found.
     fn add_records(&mut self, batch: &Batch, is_hidden: bool) -> io::Result<Option<i64>> {
-        // Compaction keeps a batch without records for its producer's sequence number.
+        // Compaction keeps an empty batch in order to preserve its producer's sequence number.
         if batch.count == 0 {
             return Ok(None);
         }
+
         let mut records = decompress(batch.attributes & CODEC, batch.records.clone())?;
         self.bytes += records.len();
+
         let (mut next, mut left_out) = (self.page.next, None);
         for _ in 0..batch.count {
             let Record { offset, time: created_at, key, value } = batch.take_record(&mut records)?;
             if batch.has(CONTROL) && key.is_some_and(|key| key.get(2..4) == Some(&ABORT)) {
                 self.aborting.remove(&batch.producer);
             }
+
             if offset < next {
                 continue;
             }
@@ -165,6 +182,7 @@ impl Reader {
                 left_out.get_or_insert(offset);
                 continue;
             }
+
             self.page.entries.push(Entry {
                 offset,
                 time: time(if batch.has(LOG_APPEND_TIME) { batch.max_time } else { created_at }),
@@ -172,6 +190,7 @@ impl Reader {
                 body: value.filter(|_| !is_hidden).map_or(Body::Hidden, Body::Value),
             });
         }
+
         Ok(left_out)
     }
 
@@ -191,6 +210,7 @@ impl Batch {
         if bytes.try_get_u32()? != crc_fast::crc32_iscsi(&bytes) {
             return Err(io::Error::other("its checksum is wrong"));
         }
+
         let (attributes, last_delta) = (bytes.try_get_i16()?, bytes.try_get_i32()?);
         let (base_time, max_time, producer) = (bytes.try_get_i64()?, bytes.try_get_i64()?, bytes.try_get_i64()?);
         let (_epoch, _sequence, count) = (bytes.try_get_i16()?, bytes.try_get_i32()?, bytes.try_get_i32()?);
@@ -202,7 +222,7 @@ impl Batch {
         self.attributes & attribute != 0
     }
 
-    /// Its headers are not even read, so that none can be wrong.
+    /// Decodes the next record. Its headers are not read, so that a malformed header cannot cause an error.
     fn take_record(&self, records: &mut Bytes) -> io::Result<Record> {
         let length = varint(records)?;
         let record = &mut split(records, length)?;
@@ -212,6 +232,7 @@ impl Batch {
         if !(self.base_offset..=self.last_offset).contains(&offset) {
             return Err(io::Error::other("the offset of a record is outside of it"));
         }
+
         Ok(Record { offset, time, key: nullable(record)?, value: nullable(record)? })
     }
 }
@@ -225,6 +246,7 @@ fn split(bytes: &mut Bytes, length: i64) -> io::Result<Bytes> {
     length.map(|length| bytes.split_to(length)).ok_or_else(|| io::Error::other("a length in it is wrong"))
 }
 
+/// Reads bytes with a length prefix, where the length -1 means null.
 fn nullable(bytes: &mut Bytes) -> io::Result<Option<Bytes>> {
     match varint(bytes)? {
         -1 => Ok(None),
@@ -232,6 +254,7 @@ fn nullable(bytes: &mut Bytes) -> io::Result<Option<Bytes>> {
     }
 }
 
+/// Reads a zigzag varint.
 fn varint(bytes: &mut Bytes) -> io::Result<i64> {
     let mut zigzag = 0;
     for shift in (0..64).step_by(7) {
