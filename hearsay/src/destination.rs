@@ -1,9 +1,11 @@
-//! The destination of `ssh`, as people write it.
+//! Validates the destination of `ssh`, such as `root@db1`, for `hearsay host add --ssh` and `hearsay agent --ssh`.
 
-/// Checks a destination. It must not look like an option, and a shell or systemd must read it as it is.
+/// Returns `text` if it is a valid destination. A destination must not look like an option, and must have no character
+/// that a shell or systemd would interpret.
 pub(crate) fn check(text: &str) -> Result<String, String> {
     let is_part = |character: char| character.is_ascii_alphanumeric() || "@._-:/[]%+".contains(character);
     let host = text.rsplit('@').next().unwrap_or_default();
+
     if host.is_empty() || [text, host].iter().any(|it| it.starts_with(['-', '@'])) || !text.chars().all(is_part) {
         return Err(format!(
             "{text:?} is not a destination: write HOST, USER@HOST or ssh://USER@HOST:PORT. Options belong in a file \

@@ -1,52 +1,54 @@
-//! Errors of the commands. Each ends the program with one line and an exit code.
+//! Defines the errors of the commands of `hearsay`. An error ends the program with a message of one line and an exit
+//! code.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use thiserror::Error;
 
-/// Reason why a command did not do what it was asked for.
+/// The reason why a command did not do what was asked.
 #[derive(Debug, Error)]
 pub(crate) enum Error {
-    /// Refused, failed, or without an answer.
+    /// The request was refused, failed, or got no answer.
     #[error("{0}")]
     Failed(String),
-    /// The agent or server does not know the request.
+    /// The agent or server runs an older release, which does not know the request.
     #[error("{0}")]
     Outdated(String),
-    /// Wrong arguments or configuration.
+    /// The arguments or the configuration are wrong.
     #[error("{0}")]
     Usage(String),
-    /// No agent answers.
+    /// No agent answers at this socket.
     #[error(
         "no agent answers at {}: start one with \"hearsay agent\", or name its socket with --api",
         .0.display()
     )]
     NoAgent(PathBuf),
-    /// No server answers.
+    /// No server answers at this address.
     #[error(
         "no server answers at {0}: {1}. Start it with \"hearsay server\", or log in to another one with \"hearsay login\""
     )]
     NoServer(String, std::io::Error),
-    /// No broker answers, or no server behind it.
+    /// No Kafka broker answers, or no control server answers through the broker.
     #[cfg(feature = "kafka")]
     #[error("{0}")]
     Unanswered(String),
-    /// The answer did not come, or did not come to its end.
+    /// The response did not arrive, or was cut off. The request may still have taken effect.
     #[error("{0}")]
     Lost(String),
     /// A long message may or may not have been delivered.
     #[error("{0}")]
     Unconfirmed(String),
-    /// The command has printed why it failed.
+    /// The command has failed, and has already printed why.
     #[error("")]
     Reported,
-    /// The reader of standard output wants no more. That is no error.
+    /// The reader of standard output has closed it. The program then ends successfully.
     #[error("")]
     Closed,
 }
 
 impl Error {
+    /// Returns `Error::Failed` with the text of any error or message.
     #[allow(clippy::needless_pass_by_value, reason = "so it fits `map_err`")]
     pub(crate) fn failed(text: impl ToString) -> Self {
         Self::Failed(text.to_string())

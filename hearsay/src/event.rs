@@ -1,4 +1,7 @@
-//! Lines of the agent's history and payloads, as the API has them.
+//! Defines the JSON forms in which the agent's API sends payloads and the lines of its history.
+//!
+//! The history is the agent's numbered list of the events, queries, messages and changes of membership that it has
+//! seen. `hearsay watch` and the event handlers read it.
 
 use std::fmt;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -10,41 +13,45 @@ use serde_json::{Value, json};
 
 use crate::output::escape;
 
-/// A line of the history.
+/// A line of the agent's history.
 #[derive(Debug, Clone, Default, Deserialize)]
 pub(crate) struct Event {
+    /// The number of the line.
     pub(crate) id: u64,
-    /// Milliseconds since 1970.
+    /// The time of the line, in milliseconds since 1970.
     pub(crate) at: u64,
+    /// The member that the line comes from or is about.
     pub(crate) who: String,
-    /// Its kind, such as `event` or `member.dead`.
+    /// The kind of the line, such as `event` or `member.dead`.
     pub(crate) what: String,
-    /// Name of an event or query.
+    /// The name of an event or query.
     pub(crate) name: Option<String>,
     #[serde(flatten)]
     pub(crate) payload: Payload,
-    /// Address of the member that changed.
+    /// The address of the member that has changed. Only lines about membership have one.
     pub(crate) address: Option<String>,
     #[serde(default)]
     pub(crate) tags: Tags,
-    /// Number of lines that are missing in a gap, or of the events of `who` that the agent missed.
+    /// In a line of the kind `gap`, the number of missing lines, or the number of events from `who` that the agent has
+    /// missed.
     pub(crate) missed: Option<u64>,
-    /// Lamport time of an event or query.
+    /// The Lamport time of an event or query.
     pub(crate) ltime: Option<u64>,
-    /// Whether a newer event of this name may replace it for handlers.
+    /// True if handlers may skip this event in favour of a newer one with the same name.
     #[serde(default)]
     pub(crate) coalesce: bool,
     /// True if the query is a request, whose response may be long or an error.
     #[serde(default)]
     pub(crate) request: bool,
-    /// Time until which a query can be answered.
+    /// The time until which a query can be answered, in milliseconds since 1970.
     pub(crate) ends_at: Option<u64>,
-    /// Address of the sender, and the generation of the sender or the member.
+    /// The address of the sender.
     pub(crate) from: Option<String>,
+    /// The generation of the sender, or of the member that has changed.
     pub(crate) generation: Option<u32>,
 }
 
-/// Bytes of an application: text, or Base64 if they are none.
+/// The bytes of an application, as text if they are valid UTF-8, and otherwise in Base64.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Payload {
@@ -68,13 +75,13 @@ impl Payload {
     }
 }
 
-/// Returns the time on the scale of [`Event::at`].
+/// Returns the current time in milliseconds since 1970, the scale of [`Event::at`].
 pub(crate) fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }
 
-/// Returns the body of a request with a payload and other fields. Null ones are left out: an older agent refuses
-/// fields that it does not know.
+/// Returns the JSON body of a request with a payload and other fields. Fields that are null are left out, because an
+/// older agent refuses fields that it does not know.
 pub(crate) fn body<const FIELDS: usize>(payload: &[u8], fields: [(&str, Value); FIELDS]) -> String {
     let mut body = json!(Payload::new(payload));
     for (key, value) in fields.into_iter().filter(|(_, value)| !value.is_null()) {
@@ -90,11 +97,12 @@ impl fmt::Display for Payload {
     }
 }
 
-/// Writes a line as the library does: time of day (UTC), member, kind, contents.
+/// Writes the line in the same format as `gossip_node`: the time of day in UTC, the member, the kind and the contents.
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.at / 1000;
         let time = format!("{:02}:{:02}:{:02}", seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
+
         let contents = match (&self.address, &self.name, self.missed) {
             _ if self.what == "gap" => match self.missed {
                 Some(missed) if !self.who.is_empty() => format!("{missed} of its events were missed"),
@@ -105,6 +113,7 @@ impl fmt::Display for Event {
             (_, Some(name), _) => format!("{} {}", escape(name), self.payload),
             _ => self.payload.to_string(),
         };
+
         write!(f, "{}", format!("{time}  {}  {}  {contents}", escape(&self.who), self.what).trim_end())
     }
 }

@@ -1,4 +1,5 @@
-//! The screen of `hearsay --help`, with the commands grouped by topic.
+//! Parses the command line of `hearsay`, and lays out the screen of `hearsay --help` with the commands grouped by
+//! topic.
 
 use std::fmt::Write as _;
 
@@ -7,10 +8,11 @@ use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser as _, Subco
 
 use crate::{Arguments, CommandLine, admin, agent, commands};
 
-/// Most columns of a help text.
+/// The maximum width of a help text, in columns.
 pub(crate) const WIDTH_MAX: usize = 100;
 
-/// The topics and their commands. Descriptions come from the commands, and a build may lack some of them.
+/// The topics of the help screen, each with the names of its commands. The descriptions come from the commands
+/// themselves. A command that is not part of the build is left out.
 const TOPICS: [(&str, &[&str]); 8] = [
     ("Run jobs on hosts", &["exec", "batch", "put", "get", "reboot", "job", "schedule", "history", "stats", "ask"]),
     ("Update software on hosts", &["update", "patch", "health", "artifact"]),
@@ -34,31 +36,36 @@ enum OnlyExec {
     Exec(Box<admin::exec::Arguments>),
 }
 
-/// Parses the command line. Prints help or an error and exits, if that is the result.
+/// Parses the command line. If the result is a help text or an error, it prints that and exits.
 pub(crate) fn parse() -> Arguments {
+    // `agent` and `exec` are first tried with parsers that know only that one command, which saves memory and time.
     if std::env::args_os().any(|word| word == "agent")
         && let Ok(CommandLine { api, json, command: OnlyAgent::Agent(sources) }) = CommandLine::try_parse()
     {
         return Arguments { api, json, command: commands::Command::Agent(sources) };
     }
+
     if std::env::args_os().any(|word| word == "exec")
         && let Ok(CommandLine { api, json, command: OnlyExec::Exec(arguments) }) = CommandLine::try_parse()
     {
         return Arguments { api, json, command: commands::Command::Admin(admin::Command::Exec(arguments)) };
     }
-    // Only a command line that ends in a text pays for the layout.
+
+    // The layout by topic is built only if the first attempt fails, which means that help or an error will be printed.
     Arguments::try_parse().unwrap_or_else(|_| {
         Arguments::from_arg_matches(&with_topics(Arguments::command()).get_matches())
             .unwrap_or_else(|error| error.exit())
     })
 }
 
+/// Gives `program` a help template that lists its commands under their topics.
 fn with_topics(program: Command) -> Command {
     let (commands, heading) = (visible(&program), *program.get_styles().get_header());
     let width = commands.iter().map(|command| command.get_name().len()).max().unwrap_or(0);
     let mut template = StyledStr::from("{about-with-newline}\n{usage-heading} {usage}\n\n");
+
     for (topic, names) in TOPICS {
-        // A command with only this topic lets clap wrap the descriptions for the terminal.
+        // Each topic is rendered as a command of its own, so that clap wraps the descriptions for the terminal.
         let rows = names.iter().filter_map(|name| commands.iter().find(|command| command.get_name() == *name));
         let rows = rows.map(|command| {
             Command::new(format!("{:width$}", command.get_name()))
@@ -68,11 +75,12 @@ fn with_topics(program: Command) -> Command {
         let list = list.help_template("{subcommands}").render_help();
         let _ = writeln!(template, "{heading}{topic}:{heading:#}\n{}", list.ansi());
     }
+
     let _ = write!(template, "{heading}Options:{heading:#}\n{{options}}");
     program.help_template(template)
 }
 
-/// Returns the commands that help lists, with `help` itself.
+/// Returns the commands that the help screen lists, including `help` itself.
 fn visible(program: &Command) -> Vec<Command> {
     let mut program = program.clone();
     program.build();

@@ -1,4 +1,4 @@
-//! `hearsay put`
+//! Implements `hearsay put`, which copies a local file or folder to the chosen hosts by submitting a job to the server.
 
 use std::path::PathBuf;
 
@@ -54,12 +54,14 @@ impl Arguments {
         if file.check.as_ref().is_some_and(|check| check.trim().is_empty()) {
             output::complain("warning: --check is empty, so nothing is checked");
         }
+
         let mut options = HostOptions::default();
         (options.owner, options.parents) = (owner, parents);
         let mut spec = target.job(&format!("put {}", file.to), Action::File(file), options)?;
         if dry_run {
             spec.job.name += " (dry run)";
         }
+
         contents.upload(client, &mut spec).await?;
         submit.run(client, &spec, &contents.private, json).await
     }

@@ -1,4 +1,4 @@
-//! `hearsay reboot`
+//! Implements `hearsay reboot`, which submits a job that reboots the chosen hosts.
 
 use control::model::action::{Action, Reboot};
 use control::model::options::HostOptions;

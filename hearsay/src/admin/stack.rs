@@ -1,4 +1,7 @@
-//! `hearsay stack`
+//! Implements `hearsay stack`, which lists, shows, adds and exports the server's stacks.
+//!
+//! A stack is a folder that describes how to run some software as a service: its roles, settings, scripts and
+//! templates.
 
 use std::path::{Path, PathBuf};
 
@@ -37,23 +40,29 @@ pub(crate) enum Command {
     },
 }
 
+/// One version of a stack, as the API reports it.
 #[derive(Deserialize)]
 struct Stack {
     name: String,
     version: String,
     description: String,
+    /// The stacks that this stack depends on.
     needs: Vec<String>,
+    /// True if a service needs a package, which is an archive with the software.
     package: bool,
+    /// True if the stack's scripts have never run the real software.
     untested: bool,
     builtin: bool,
     latest: bool,
     settings: Map<String, Value>,
     role: Vec<Role>,
+    /// Present if the stack passes settings named `conf.NAME` to the software.
     conf: Option<Value>,
     #[serde(default)]
     warnings: Vec<String>,
 }
 
+/// A kind of member in a stack, with the limits on its number of hosts.
 #[derive(Deserialize)]
 struct Role {
     name: String,
@@ -62,6 +71,7 @@ struct Role {
     grow: bool,
     #[serde(default)]
     shrink: bool,
+    /// The role whose members can be promoted to this role.
     successor: Option<String>,
 }
 
@@ -72,6 +82,7 @@ impl Command {
                 let text = client.get("/api/stacks").await?;
                 if json { output::print_json(&text) } else { output::print(table(&parse::<Vec<Stack>>(&text)?)) }
             }
+
             Self::Show { name } => {
                 let fits = |it: &Stack| it.latest && it.name == name || format!("{}={}", it.name, it.version) == name;
                 for value in client.read::<Vec<Value>>("/api/stacks").await? {
@@ -80,15 +91,19 @@ impl Command {
                         return if json { output::print(value) } else { output::print(describe(&stack)) };
                     }
                 }
+
                 Err(Error::Failed(format!("there is no stack {name:?}: `hearsay stack ls` lists the stacks")))
             }
+
             Self::Add { folder } => {
                 let body = json!({ "artifact": upload(client, &folder).await? }).to_string();
                 let text = client.send("POST", "/api/stacks", &body).await?;
+
                 let Stack { name, version, warnings, .. } = parse(&text)?;
                 warnings.iter().for_each(|warning| output::complain(format_args!("warning: {}", escape(warning))));
                 if json { output::print(text) } else { output::print(format_args!("stack {name} {version}")) }
             }
+
             Self::Export { name, folder } => {
                 let folder = folder.unwrap_or_else(|| name.split('=').next().unwrap_or_default().into());
                 export(client, &name, &folder).await?;
@@ -98,30 +113,36 @@ impl Command {
     }
 }
 
+/// Downloads a stack and unpacks it into `folder`, which must be missing or empty.
 async fn export(client: &Client, name: &str, folder: &Path) -> Result<(), Error> {
     let shown = folder.display();
     if std::fs::read_dir(folder).map_or(folder.exists(), |mut entries| entries.next().is_some()) {
         return Err(Error::Usage(format!("{shown} exists and is no empty folder: name another one")));
     }
+
     let bytes = client.bytes(&format!("/api/stacks/{}/archive", encode(name))).await?;
     let mut archive = tar::Archive::new(bytes.as_slice());
     archive.set_preserve_mtime(false);
     archive.unpack(folder).map_err(|error| Error::Failed(format!("cannot write {shown}: {error}")))
 }
 
+/// Uploads a stack's folder or archive to the server, and returns the digest of the stored archive.
 async fn upload(client: &Client, path: &Path) -> Result<control::model::digest::Digest, Error> {
     if !path.is_dir() {
         return artifact::upload(client, path).await;
     }
-    // A wrong folder may be huge, and is not for the server.
+
+    // Check before packing, because a folder that was named by mistake may be huge and must not reach the server.
     let mut entries = std::fs::read_dir(path).map_err(Error::failed)?.flatten();
     if !entries.any(|entry| entry.file_name().eq_ignore_ascii_case("stack.toml")) {
         return Err(Error::Usage(format!("{} has no stack.toml: name the folder that has it", path.display())));
     }
+
     let path = path.to_owned();
     artifact::send(client, &Source::prepare(move || folder::pack(&path, None)).await?).await
 }
 
+/// Returns the stack's notable properties, separated by commas.
 fn notes(stack: &Stack) -> String {
     let needs = format!("needs {}", stack.needs.join(" and "));
     let notes = [
@@ -143,6 +164,7 @@ fn table(stacks: &[Stack]) -> String {
     output::table(&std::iter::once(head).chain(stacks.iter().map(row)).collect::<Vec<_>>())
 }
 
+/// Returns the text of `stack show`: a heading, a table of roles and a table of settings.
 fn describe(stack: &Stack) -> String {
     let role = |Role { name, min, max, grow, shrink, successor }: &Role| {
         let hosts = match max {
@@ -155,9 +177,11 @@ fn describe(stack: &Stack) -> String {
         [name.clone(), format!("{hosts}{}{successor}", abilities.concat())]
     };
     let roles: Vec<_> = [["ROLE", "HOSTS"].map(String::from)].into_iter().chain(stack.role.iter().map(role)).collect();
+
     let settings = stack.settings.iter().map(|(name, value)| [name.clone(), escape(&value.to_string())]);
     let conf = stack.conf.as_ref().map(|_| ["conf.NAME", "passed to the software as it is"].map(String::from));
     let settings: Vec<_> = [["SETTING", "DEFAULT"].map(String::from)].into_iter().chain(settings).chain(conf).collect();
+
     let head = [format!("{} {}", stack.name, stack.version), escape(&stack.description), notes(stack)];
     let head: Vec<String> = head.into_iter().filter(|line| !line.is_empty()).collect();
     format!("{}\n\n{}\n\n{}", head.join("\n"), output::table(&roles), output::table(&settings))

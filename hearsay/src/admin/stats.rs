@@ -1,3 +1,5 @@
+// Implements `hearsay stats`, which prints the number, failures and median duration of the tasks that the server has
+// recorded. A task is one stage of a job on one host.
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -16,6 +18,7 @@ pub(crate) struct Arguments {
     since: Option<String>,
 }
 
+/// The figures for the tasks of one host, author or action.
 #[derive(Debug, Deserialize)]
 struct Statistic {
     name: String,
@@ -31,6 +34,7 @@ impl Arguments {
         if json {
             return output::print_json(&text);
         }
+
         let rows: Vec<Statistic> = parse(&text)?;
         let row = |Statistic { name, count, failures, median_ms }: Statistic| {
             let median = median_ms.map(|median| format!("{:.1} s", Duration::from_millis(median).as_secs_f64()));

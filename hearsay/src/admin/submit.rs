@@ -1,4 +1,7 @@
-//! Submits a job, or prints what it would do.
+//! Submits a job to the server and follows it, or prints what the job would do.
+//!
+//! Commands that start other work, such as updates, also send their requests through this module. Each request carries
+//! an idempotency key, so that it can be retried without starting anything twice.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +18,7 @@ use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output;
 
-/// Time for which a request is repeated whose response was lost.
+/// The time for which a request is retried after its response was lost.
 const RETRY_TIME: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
@@ -38,7 +41,10 @@ pub(crate) struct Submit {
 }
 
 impl Submit {
-    /// Submits a job, and follows it to its end. `private` are the local files that it copies and few may read.
+    /// Submits a job and, unless `--detach` is given, follows it to its end.
+    ///
+    /// `private` lists the local files that the job copies and that not all users may read. The user is warned if their
+    /// copies may be readable by all.
     pub(super) async fn run(
         self,
         client: &Client,
@@ -48,9 +54,11 @@ impl Submit {
     ) -> Result<(), Error> {
         let Self { key, detach, cancel_on_close, mut style } = self;
         style.cancel_on_close = cancel_on_close;
+
         if !detach {
             check_can_follow(client).await?;
         }
+
         let interrupts = (!detach).then(Interrupts::catch).transpose()?;
         let has_key = key.is_some();
         let text = send_job(client, spec, key).await?;
@@ -61,19 +69,22 @@ impl Submit {
                 job.id, job.created_at
             ));
         }
+
         if interrupts.is_none() {
             private.iter().for_each(PrivateFile::warn_in_advance);
             return if json { output::print_json(&text) } else { output::print(format_args!("job {}", job.id)) };
         }
+
         let result = follow::run(client, &job, style, json, interrupts).await;
         match &result {
+            // The server is unreachable, so it cannot be asked what became of the copies.
             Err(Error::Lost(_) | Error::NoServer(..)) => private.iter().for_each(PrivateFile::warn_in_advance),
             _ => exposure::warn(client, job.id, private).await,
         }
         result
     }
 
-    /// Like [`run`](Self::run), through Kafka.
+    /// Works like [`run`](Self::run), but submits the job through Kafka.
     #[cfg(feature = "kafka")]
     pub(super) async fn run_via(self, via: &follow::via::Via, spec: &JobSpec, json: bool) -> Result<(), Error> {
         if self.cancel_on_close {
@@ -83,12 +94,13 @@ impl Submit {
     }
 }
 
+/// Generates a random idempotency key.
 fn draw_key() -> Result<String, Error> {
     let draw = || SysRng.try_next_u64().map_err(Error::failed);
     Ok(format!("auto-{:016x}{:016x}", draw()?, draw()?))
 }
 
-/// Checks the key of a request.
+/// Validates the value of `--key`, the idempotency key of a request.
 pub(super) fn key(text: &str) -> Result<String, &'static str> {
     let is_valid = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ');
     if is_valid { Ok(text.to_owned()) } else { Err("a key has printable ASCII characters, and at least one") }
@@ -98,12 +110,15 @@ pub(super) async fn send_job(client: &Client, spec: &JobSpec, key: Option<String
     send(client, "/api/jobs", &serde_json::to_string(spec).map_err(Error::failed)?, key).await
 }
 
-/// Starts something. Each request has a key, so that it can be repeated if a proxy or the network loses the response.
+/// Sends a POST request that starts some work, and returns the body of the response.
+///
+/// The request carries `key`, or else a random idempotency key, so that it can be retried if a proxy or the network
+/// loses the response.
 pub(super) async fn send(client: &Client, path: &str, body: &str, key: Option<String>) -> Result<String, Error> {
     send_as(client, ("POST", path), body, key).await
 }
 
-/// Like [`send`], with any method.
+/// Works like [`send`], but with any HTTP method.
 pub(super) async fn send_as(
     client: &Client,
     (method, path): (&str, &str),
@@ -112,12 +127,15 @@ pub(super) async fn send_as(
 ) -> Result<String, Error> {
     let key = key.map_or_else(draw_key, Ok)?;
     let mut lost_at = None;
+
     loop {
         let error = match client.send_keyed(method, path, body, &key).await {
             Err(error @ Error::Lost(_)) => error,
+            // A failure to connect is retried only if an earlier attempt may have reached the server.
             Err(error @ Error::NoServer(..)) if lost_at.is_some() => error,
             result => return result,
         };
+
         if lost_at.get_or_insert_with(Instant::now).elapsed() > RETRY_TIME {
             output::complain(format_args!("it may have started. With --key '{key}' a repetition starts it once"));
             return Err(error);
@@ -126,11 +144,12 @@ pub(super) async fn send_as(
     }
 }
 
-/// Fails if the server lacks the stream of a job. A job would run there although its command fails.
+/// Fails if the server is too old to stream the progress of a job. Without this check, the job would run there although
+/// the command fails.
 pub(super) async fn check_can_follow(client: &Client) -> Result<(), Error> {
     let begin = Instant::now();
     loop {
-        // No job has this number, so a server with the route refuses for another reason.
+        // No job has the number 0. A server that has the route therefore refuses too, but not with `Outdated`.
         match client.get("/api/jobs/0/stream").await {
             Err(Error::Outdated(_)) => {
                 return Err(Error::Outdated(format!(
@@ -145,7 +164,8 @@ pub(super) async fn check_can_follow(client: &Client) -> Result<(), Error> {
     }
 }
 
-/// Fails if the server lacks the options of `put` and `get` for folders. It would take such a step for a command.
+/// Fails if the server is too old to know the options of `put` and `get` for folders. Such a server would mistake a
+/// stage with these options for a command.
 pub(super) async fn check_knows_folders(client: &Client) -> Result<(), Error> {
     let probe = r#"{"stage":[{"on":"all","get":{"path":"/etc","recursive":true}}]}"#;
     match client.send("POST", "/api/jobs?dry_run=true", probe).await {
@@ -154,7 +174,7 @@ pub(super) async fn check_knows_folders(client: &Client) -> Result<(), Error> {
              upgrade it"
         ))),
         Err(error @ (Error::Lost(_) | Error::NoServer(..))) => Err(error),
-        // Hosts and rights are checked with the real job.
+        // Other refusals do not matter here, because hosts and rights are checked when the real job is submitted.
         _ => Ok(()),
     }
 }
@@ -164,6 +184,7 @@ pub(super) async fn check(client: &Client, spec: &JobSpec) -> Result<(), Error> 
     ask_for_plan(client, spec).await.map(drop)
 }
 
+/// Submits a job as a dry run, and returns the server's plan as JSON text.
 pub(super) async fn ask_for_plan(client: &Client, spec: &JobSpec) -> Result<String, Error> {
     client.send("POST", "/api/jobs?dry_run=true", &serde_json::to_string(spec).map_err(Error::failed)?).await
 }
@@ -172,13 +193,16 @@ pub(super) async fn ask_for_plan(client: &Client, spec: &JobSpec) -> Result<Stri
 pub(super) async fn plan(client: &Client, spec: &JobSpec, json: bool) -> Result<(), Error> {
     #[derive(Deserialize)]
     struct Plan {
+        /// The hosts of each stage.
         hosts: Vec<Vec<String>>,
         waits_for: Vec<String>,
     }
+
     let text = ask_for_plan(client, spec).await?;
     if json {
         return output::print_json(&text);
     }
+
     let Plan { hosts, waits_for } = parse(&text)?;
     for ((index, stage), hosts) in spec.job.stage.iter().enumerate().zip(hosts) {
         let name = spec.options.stage(index).name.as_ref().map(|name| format!(" ({})", output::escape(name)));
@@ -186,5 +210,6 @@ pub(super) async fn plan(client: &Client, spec: &JobSpec, json: bool) -> Result<
         let (number, action) = (index + 1, step.as_deref().unwrap_or(stage.action.name()));
         output::print(format_args!("{number} {action}{}  {}", name.unwrap_or_default(), hosts.join(" ")))?;
     }
+
     waits_for.iter().try_for_each(|what| output::print(format_args!("would wait for {what}")))
 }

@@ -1,4 +1,8 @@
-//! Flags that choose hosts, and set the pace on them.
+//! Defines the flags that choose the hosts of a job and set its pace, which commands such as `hearsay put` and `hearsay
+//! reboot` share.
+//!
+//! A *choice* of hosts is the value of `--on`: a list of *terms* such as names, patterns and labels. This module also
+//! expands the term `@FILE`, which stands for the terms in a local file.
 
 use std::path::Path;
 use std::time::Duration;
@@ -15,7 +19,7 @@ use super::input;
 use crate::error::Error;
 use crate::output;
 
-/// Longest name that a job gets from its command, in characters.
+/// The maximum length, in characters, of the name that a job gets from its command.
 const NAME_MAX: usize = 60;
 
 #[derive(Debug, clap::Args)]
@@ -44,22 +48,24 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// Returns a job that does this on the hosts.
+    /// Returns a job with one stage, which performs `action` on the chosen hosts.
     pub(super) fn job(self, name: &str, action: Action, host: HostOptions) -> Result<JobSpec, Error> {
         let Self { on, parallel, tolerate, keep_going, timeout, wait } = self;
         let on = Select::try_from(read_lists(&on, Path::new(""))?).map_err(Error::Usage)?;
+
         let usual = NewStage::new(on, action);
         let (mut options, mut stage_options) = (JobOptions::default(), StageOptions::default());
         let (parallel, percent) = parallel.split();
         (stage_options.parallel_percent, stage_options.host) = (percent, host);
         (options.keep_going, options.stages) = (keep_going, vec![stage_options]);
         let stage = NewStage { parallel, tolerate, wait, timeout: timeout.unwrap_or(usual.timeout), ..usual };
+
         let name = name.chars().take(NAME_MAX).collect();
         Ok(JobSpec::new(NewJob { name, exclusive: None, stage: vec![stage] }, options))
     }
 }
 
-/// Replaces each `@FILE` of a choice by the terms in that file. Relative paths begin at `folder`.
+/// Replaces each `@FILE` in a choice of hosts by the terms in that file. Relative paths are resolved against `folder`.
 pub(super) fn read_lists(on: &str, folder: &Path) -> Result<String, Error> {
     let mut terms = Vec::new();
     for term in on.split(',') {
@@ -70,24 +76,29 @@ pub(super) fn read_lists(on: &str, folder: &Path) -> Result<String, Error> {
                 continue;
             }
         };
+
         let path = folder.join(path);
         let listed = read_list(&path)?;
         if !operator.is_empty() && listed.iter().any(|term| term.starts_with(['!', '&'])) {
             return Err(Error::Usage(format!("{} follows `{operator}`, so it cannot have `!` or `&`", path.display())));
         }
-        // Without a plain term a choice means all hosts, which an empty list must not.
+
+        // A choice that has only `!` and `&` terms starts from all hosts, but an empty list must never select them all.
         if operator != "!" && listed.iter().all(|term| term.starts_with(['!', '&'])) {
             return Err(Error::Usage(format!("{} names no host: write one on each line", path.display())));
         }
+
         match operator {
             "&" => terms.push(format!("&{}", listed.join("|"))),
             _ => terms.extend(listed.into_iter().map(|term| format!("{operator}{term}"))),
         }
     }
+
+    // No term is left if the choice only excludes empty lists.
     Ok(if terms.is_empty() { "all".to_owned() } else { terms.join(",") })
 }
 
-/// Reads terms that line ends, spaces, commas or semicolons separate. `#` begins a comment.
+/// Reads the terms in a file. They are separated by line ends, spaces, commas or semicolons, and `#` begins a comment.
 fn read_list(path: &Path) -> Result<Vec<String>, Error> {
     let (text, mut terms, mut commented) = (input::text(path, input::FILE_MAX)?, Vec::new(), None);
     if is_yaml(&text) || text.lines().any(is_of_inventory) {
@@ -97,35 +108,43 @@ fn read_list(path: &Path) -> Result<Vec<String>, Error> {
              with --on GROUP=true"
         )));
     }
+
     for (line, number) in text.lines().zip(1..) {
         let line = line.split('#').next().unwrap_or_default();
+        // A separator inside a range such as `h[2,3]` does not end the term.
         let mut is_in_range = false;
         let is_separator = |character: char| {
             is_in_range = character == '[' || (is_in_range && character != ']');
             !is_in_range && (character.is_whitespace() || ",;".contains(character))
         };
+
         let invalid = |detail| Error::Usage(format!("{}:{number}: {detail}", path.display()));
         for term in line.split(is_separator).map(|term| term.trim_matches('"')).filter(|term| !term.is_empty()) {
             Select::try_from(term.to_owned()).map_err(invalid)?;
             terms.push(term.to_owned());
+            // A line that begins with `;` looks like a comment, but its terms count. The first such line gets a
+            // warning.
             if commented.is_none() && line.trim_start().starts_with(';') {
                 commented = Some(format!("{}:{number}: `;` separates hosts, so `{term}` counts", path.display()));
             }
         }
     }
+
     if let Some(warning) = commented {
         output::complain(format_args!("warning: {}. A comment begins with `#`", output::escape(&warning)));
     }
     Ok(terms)
 }
 
-/// Returns whether a line is a section of an INI inventory, or a host with Ansible's variables.
+/// Returns whether a line looks like part of an Ansible inventory: an INI section header, or a host with Ansible's
+/// variables.
 fn is_of_inventory(line: &str) -> bool {
     let line = line.split('#').next().unwrap_or_default().trim();
-    // `[1-3]` is a range.
+    // A line in brackets may also be a range of hosts, such as `[1-3]`.
     let is_section = |name: &str| name.starts_with(char::is_alphabetic) && Select::try_from(line.to_owned()).is_err();
     let is_variable =
         |word: &str| ["ansible_host=", "ansible_port=", "ansible_user="].iter().any(|it| word.starts_with(it));
+
     line.strip_prefix('[').and_then(|line| line.strip_suffix(']')).is_some_and(is_section)
         || line.split_whitespace().skip(1).any(is_variable)
 }
@@ -142,6 +161,7 @@ mod tests {
         {
             std::fs::write(folder.path().join(name), text).unwrap();
         }
+
         let read = |on| read_lists(on, folder.path()).map_err(|error| error.to_string());
         assert_eq!(read("@a,!h[1,2]").unwrap(), "h1,h[2,3],h4,!h[1,2]");
         assert_eq!(read("role=web, !@a").unwrap(), "role=web,!h1,!h[2,3],!h4");

@@ -1,3 +1,4 @@
+// Implements `hearsay token`, which creates API tokens for programs, and lists and removes the server's tokens.
 use clap::Subcommand;
 use control::model::time::Time;
 use serde::Deserialize;
@@ -25,6 +26,7 @@ pub(crate) enum Command {
     Rm { id: u64 },
 }
 
+/// A token as the API lists it. It either belongs to an account, or lets hosts join a cluster.
 #[derive(Debug, Deserialize)]
 struct Token {
     id: u64,
@@ -57,6 +59,7 @@ fn list(text: &str, json: bool) -> Result<(), Error> {
     if json {
         return output::print_json(text);
     }
+
     let tokens: Vec<Token> = parse(text)?;
     let row = |Token { id, purpose, account, cluster, host, expires_at }: Token| {
         let cluster = cluster.map(|cluster| format!("{} in {cluster}", host.unwrap_or_else(|| "new hosts".to_owned())));

@@ -1,4 +1,7 @@
-//! A job as the server shows it.
+//! Defines the command line's view of a job in the server's API, and formats its parts as text.
+//!
+//! A job is a list of stages. A stage is one action on some hosts, and a task is that action on one host. A *step* is
+//! an action that the agent's own program performs, such as installing an update.
 
 use control::model::action::{Action, ActionView};
 use control::model::job::{JobId, State};
@@ -22,12 +25,12 @@ pub(super) struct Job {
     pub(super) ended_at: Option<Time>,
     #[serde(default)]
     pub(super) keep_going: bool,
-    /// In the response to a submission: true if its key had a job already.
+    /// True in the response to a submission whose idempotency key already belonged to this job.
     #[serde(default)]
     pub(super) replayed: bool,
-    /// In the list of one host: the state of that host's part.
+    /// The state of one host's part of the job. It is present only in the list of that host's jobs.
     pub(super) host_state: Option<State>,
-    /// Empty in lists and streams.
+    /// The stages. They are omitted in lists and streams of jobs.
     #[serde(default)]
     pub(super) stages: Vec<Stage>,
 }
@@ -38,19 +41,22 @@ pub(super) struct Stage {
     pub(super) name: Option<String>,
     pub(super) state: State,
     pub(super) action: Action,
-    /// The meaning of a step, also of one that this version does not know.
+    /// The server's description of the step, such as `install web 2.0`. It also covers steps that this program does not
+    /// know.
     step: Option<String>,
     pub(super) parallel: u32,
     pub(super) tolerate: u32,
     #[serde(default)]
     pub(super) options: Options,
+    /// True if the account may not see the stage's output.
     #[serde(default)]
     pub(super) output_hidden: bool,
-    /// Empty in streams.
+    /// The tasks. They are omitted in streams.
     #[serde(default)]
     pub(super) tasks: Vec<Task>,
 }
 
+/// The options of a stage's action. Variables appear only by name, and standard input only by size.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Options {
@@ -61,6 +67,7 @@ pub(super) struct Options {
     pub(super) stdin_bytes: Option<u64>,
     pub(super) script_bytes: Option<u64>,
     pub(super) script: Option<String>,
+    /// True if the missing folders above a written file are created.
     #[serde(default)]
     pub(super) parents: bool,
 }
@@ -72,6 +79,7 @@ pub(super) struct Task {
     pub(super) reason: Option<String>,
     pub(super) exit_code: Option<i32>,
     pub(super) log_bytes: u64,
+    /// The time until which the task waits for its host.
     pub(super) start_by: Option<Time>,
     pub(super) started_at: Option<Time>,
 }
@@ -81,18 +89,19 @@ impl Job {
         client.read(&format!("/api/jobs/{id}")).await
     }
 
+    /// Returns all tasks of the job, each with its stage.
     pub(super) fn tasks(&self) -> impl Iterator<Item = (&Stage, &Task)> {
         self.stages.iter().flat_map(|stage| stage.tasks.iter().map(move |task| (stage, task)))
     }
 
-    /// Returns the time from its start to its end.
+    /// Returns the job's duration as text, or `None` unless the job has both started and ended.
     pub(super) fn took(&self) -> Option<String> {
         Some(length_of_time(self.ended_at?.since(self.started_at?)))
     }
 }
 
 impl Task {
-    /// Returns how it ended, unless it succeeded.
+    /// Returns the task's state and the reason for it, or `None` if the task has succeeded or has not ended.
     pub(super) fn failure(&self) -> Option<String> {
         let reason = self.reason.clone().or_else(|| self.exit_code.map(|code| format!("exit code {code}")));
         let is_over = !self.state.is_open() && self.state != State::Successful;
@@ -101,7 +110,7 @@ impl Task {
 }
 
 impl Stage {
-    /// Returns what one of its tasks does or waits for, or how it ended.
+    /// Describes a task of this stage: since when it runs, what it waits for, or how it ended.
     pub(super) fn describe(&self, task: &Task) -> String {
         let waits = match (task.state, task.started_at, task.start_by) {
             (State::Running, Some(begin), _) => format!("  since {begin}"),
@@ -110,10 +119,11 @@ impl Stage {
             (State::Pending, ..) if self.number > 1 => format!("  waits for stage {}", self.number - 1),
             _ => String::new(),
         };
+
         task.failure().unwrap_or_else(|| format!("{}{waits}", task.state.name()))
     }
 
-    /// Returns the kind of its action, in one word.
+    /// Returns the kind of the stage's action as one word.
     pub(super) fn kind(&self) -> &str {
         match (self.action.view(), &self.step) {
             (ActionView::Step(Step::Put(_), _), _) => "file",
@@ -123,11 +133,12 @@ impl Stage {
         }
     }
 
-    /// Returns its whole action, with the words of a command quoted as for a shell.
+    /// Returns the stage's whole action as text. The words of a command are quoted as for a shell.
     pub(super) fn command(&self) -> String {
         if let Some(step) = &self.step {
             return step.clone();
         }
+
         match self.action.view() {
             ActionView::Step(step, _) => step.to_string(),
             ActionView::Command(exec) => exec.command.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" "),
@@ -139,11 +150,13 @@ impl Stage {
     }
 }
 
-/// Returns whether a shell takes a text as one word, whatever quotes are around it.
+/// Returns whether `text` has no character that is special to a shell, so that it stays one word with or without
+/// quotes.
 pub(super) fn is_plain_word(text: &str) -> bool {
     text.chars().all(|character| character.is_alphanumeric() || "_-.,:=@%+/".contains(character))
 }
 
+/// Formats a duration as `1.5s`, `2m05s` or `1h30m`.
 pub(super) fn length_of_time(time: std::time::Duration) -> String {
     match time.as_secs() {
         ..60 => format!("{:.1}s", time.as_secs_f64()),
@@ -152,6 +165,7 @@ pub(super) fn length_of_time(time: std::time::Duration) -> String {
     }
 }
 
+/// Quotes a word for a shell, unless it needs no quotes.
 pub(super) fn quote(word: &str) -> String {
     if !word.is_empty() && is_plain_word(word) { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }

@@ -1,4 +1,5 @@
-//! `hearsay webhook`
+//! Implements `hearsay webhook`, which manages the URLs to which the server posts events that need attention, such as a
+//! failed job or a lost host.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,6 +14,7 @@ use crate::client::{Client, encode, parse};
 use crate::error::Error;
 use crate::output;
 
+/// The kinds of events that a webhook can receive.
 const EVENTS: [&str; 6] =
     ["job.failed", "batch.failed", "update.rollback", "component.unhealthy", "host.lost", "schedule.skipped"];
 
@@ -59,18 +61,22 @@ pub(crate) struct Settings {
     text_only: Option<bool>,
 }
 
+/// A webhook as the API reports it.
 #[derive(Deserialize)]
 struct Webhook {
     name: String,
+    /// The scheme and server of the webhook's URL, which are safe to show.
     #[serde(default)]
     origin: String,
     #[serde(default)]
     events: Vec<String>,
     state: String,
+    /// The reason why deliveries are failing, if they are.
     problem: Option<Note>,
     secret: Option<String>,
 }
 
+/// A failure to deliver events, with the time at which it began.
 #[derive(Deserialize)]
 struct Note {
     at: Time,
@@ -78,6 +84,8 @@ struct Note {
 }
 
 impl Settings {
+    /// Reads the files and the standard input that the arguments refer to, and returns the JSON body of the request. A
+    /// setting that was not given is null.
     fn body(self, url: Option<String>) -> Result<Value, Error> {
         let url = match url {
             Some(url) if url == "-" => {
@@ -86,6 +94,7 @@ impl Settings {
             }
             url => url,
         };
+
         let read = |path: Option<PathBuf>| path.map(|path| input::text(&path, input::FILE_MAX)).transpose();
         let events: Option<Vec<_>> = self.events.map(|events| events.iter().map(|it| it.to_lowercase()).collect());
         let (secret, ca) = (read(self.secret_file)?, read(self.ca)?);
@@ -101,35 +110,43 @@ impl Command {
                 let (is_drawn, mut body) = (settings.secret_file.is_none(), settings.body(Some(url))?);
                 body["name"] = name.as_str().into();
                 let text = client.send("POST", "/api/webhooks", &body.to_string()).await?;
+
                 if json {
                     return output::print_json(&text);
                 }
+
                 let note = if is_drawn { " Its secret is shown only now." } else { "" };
                 output::complain(format_args!(
                     "added the webhook {name}: `hearsay webhook test {name}` tries it.{note}"
                 ));
+                // The secret is printed only if the server has generated it.
                 parse::<Webhook>(&text)?.secret.filter(|_| is_drawn).map_or(Ok(()), output::print)
             }
+
             Self::Set { name, url, settings } => {
                 let body = settings.body(url)?;
                 if body.as_object().is_some_and(|fields| fields.values().all(Value::is_null)) {
                     return Err(Error::Usage("name what to change, such as --url or --events".to_owned()));
                 }
+
                 let text = client.send("PATCH", &path(&name), &body.to_string()).await?;
                 if json { output::print_json(&text) } else { output::print(format_args!("changed the webhook {name}")) }
             }
+
             Self::Ls => list(&client.get("/api/webhooks").await?, json),
             Self::Test { name } => {
                 let text = client.send("POST", &format!("{}/test", path(&name)), "").await?;
                 if json {
                     output::print_json(&text)?;
                 }
+
                 match parse::<Value>(&text)?["detail"].as_str() {
                     Some(detail) => Err(Error::failed(format!("not delivered: {}", output::escape(detail)))),
                     None if json => Ok(()),
                     None => output::print("delivered"),
                 }
             }
+
             Self::Rm { name } => client.send("DELETE", &path(&name), "").await.map(drop),
         }
     }
@@ -139,6 +156,7 @@ fn list(text: &str, json: bool) -> Result<(), Error> {
     if json {
         return output::print_json(text);
     }
+
     let webhooks: Vec<Webhook> = parse(text)?;
     let row = |Webhook { name, origin, events, state, .. }: &Webhook| {
         let events = if events.len() == EVENTS.len() { "all".to_owned() } else { events.join(",") };
@@ -146,6 +164,7 @@ fn list(text: &str, json: bool) -> Result<(), Error> {
     };
     let head = ["WEBHOOK", "TO", "STATE", "EVENTS"].map(str::to_owned);
     output::print(output::table(&std::iter::once(head).chain(webhooks.iter().map(row)).collect::<Vec<_>>()))?;
+
     for Webhook { name, problem, .. } in &webhooks {
         if let Some(Note { at, detail }) = problem {
             output::print(format_args!("{name} has been failing since {at}: {}", output::escape(detail)))?;

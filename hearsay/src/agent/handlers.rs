@@ -1,4 +1,7 @@
-//! The task that runs the handlers of the configuration. An agent without handlers has none.
+//! Manages the task in which `hearsay agent` runs the `event_handlers` of Serf's configuration: scripts that run on
+//! events, queries and changes of membership.
+//!
+//! The task reads the agent's history through the agent's own API. It is started only once there is a handler.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,33 +17,42 @@ use crate::error::Error;
 use crate::event::now_ms;
 use crate::handlers::{Handler, Marker, Replay, Runner, Start};
 
-/// Time for the last handlers after the agent has ended.
+/// The time that the remaining handlers get to finish after the agent has ended.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The event handlers of an agent, and the task that runs them.
 #[derive(Debug)]
 pub(super) struct Handlers {
+    /// The Unix socket of the agent's API.
     socket: PathBuf,
+    /// Recognises the old events that arrive when the agent joins. It is `None` if no events are to be skipped.
     replay: Option<Replay>,
+    /// The file that exists while handlers have work.
     marker: Marker,
+    /// The maximum number of handlers that run at once.
     parallel: usize,
     handlers: watch::Sender<Vec<Handler>>,
-    /// Changes when the agent has ended, to whether it has left.
+    /// Signals that the agent has ended. The value says whether the agent has left gracefully.
     has_left: watch::Sender<bool>,
+    /// The task that runs the handlers. The set is empty until there is a handler.
     task: Mutex<JoinSet<()>>,
 }
 
 impl Handlers {
-    /// Call this before the agent starts.
+    /// Prepares the handlers without running any. Call this before the agent starts, because it records the start time
+    /// and checks for the snapshot of an earlier run.
     pub(super) fn new(socket: PathBuf, Settings { config, own, .. }: &Settings) -> Self {
-        // With a snapshot, the agent receives only the events that it has not seen.
+        // An agent with a snapshot receives only events that it has not seen, so none has to be skipped.
         let is_restart = config.data.as_ref().is_some_and(|data| data.join("snapshot").exists());
         let replay = (!own.replay_on_join && !is_restart).then(|| Replay::before(now_ms()));
+
         let (marker, was_busy) = Marker::take(config.data.clone());
         if was_busy {
             warn!(
                 "the agent was killed while its handlers had work: they may never run for the last events before that"
             );
         }
+
         Self {
             socket,
             replay,
@@ -52,10 +64,14 @@ impl Handlers {
         }
     }
 
-    /// Replaces the handlers. The API must be served already.
+    /// Replaces the handlers, and starts their task if necessary. The agent's API must already be listening.
+    ///
+    /// `is_agent_new` is true at the agent's start, when its whole history is new to the handlers, and false on a
+    /// reload.
     pub(super) async fn set(&self, handlers: &[Handler], is_agent_new: bool) -> Result<(), Error> {
         let mut task = self.task.lock().await;
         self.handlers.send_replace(handlers.to_vec());
+
         if task.is_empty() && !handlers.is_empty() {
             let replay = self.replay.clone().filter(|_| is_agent_new);
             let (marker, parallel) = (self.marker.clone(), self.parallel);
@@ -65,16 +81,19 @@ impl Handlers {
             let runner = runner.map_err(|error| Error::Failed(format!("event_handlers cannot start: {error}")))?;
             task.spawn(run(runner, has_left));
         }
+
         Ok(())
     }
 
-    /// Lets the handlers finish after the agent has ended, and kills one that takes too long.
+    /// Lets the handlers finish after the agent has ended, and kills a handler that takes too long. `has_left` says
+    /// whether the agent has left gracefully.
     pub(super) async fn end(&self, has_left: bool) {
         self.has_left.send_replace(has_left);
         self.task.lock().await.join_next().await;
     }
 }
 
+/// Runs the handlers until they have finished after the agent's end, but at most for `DRAIN_TIMEOUT` after that end.
 async fn run(mut runner: Runner, has_left: watch::Receiver<bool>) {
     let mut ended = has_left.clone();
     let deadline = async {
@@ -85,6 +104,7 @@ async fn run(mut runner: Runner, has_left: watch::Receiver<bool>) {
         () = follow(&mut runner, has_left) => return,
         () = deadline => {}
     }
+
     let skipped = runner.skip_rest().await;
     warn!(
         "handlers did not finish within {DRAIN_TIMEOUT:?}: the running one is killed, and {skipped} further entries \
@@ -92,6 +112,8 @@ async fn run(mut runner: Runner, has_left: watch::Receiver<bool>) {
     );
 }
 
+/// Runs the handlers until the agent has ended, and reconnects if the stream breaks earlier. After a graceful leave,
+/// the handlers also run for the agent's own leave.
 async fn follow(runner: &mut Runner, mut has_left: watch::Receiver<bool>) {
     loop {
         runner.follow().await;
@@ -100,6 +122,7 @@ async fn follow(runner: &mut Runner, mut has_left: watch::Receiver<bool>) {
             () = runner.reconnect() => {}
         }
     }
+
     if *has_left.borrow() {
         runner.announce_leave().await;
     }

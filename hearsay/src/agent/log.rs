@@ -1,7 +1,7 @@
-//! The log: lines on standard error, written by a thread of its own.
+//! Implements the log of `hearsay agent` and `hearsay server`. A dedicated thread writes its lines to standard error.
 //!
-//! Standard error can be a pipe that nobody reads, a full disk or closed. None of them stops the agent: lines that find
-//! no room are left out and counted.
+//! Standard error may be a pipe that nobody reads, a file on a full disk, or closed. None of these blocks the process:
+//! lines that do not fit into the thread's queue are dropped and counted.
 
 mod compat;
 
@@ -19,10 +19,10 @@ use tracing_subscriber::{Registry, reload};
 
 use crate::error::Error;
 
-/// Most lines that wait for the thread.
+/// The maximum number of lines in the queue of the writing thread.
 const LINES_MAX: usize = 1024;
 
-/// Longest time to wait for the last lines.
+/// The longest time that `Log::flush` waits for the queued lines to be written.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 /// The log of this process.
@@ -32,24 +32,26 @@ pub(crate) struct Log {
     lines: Lines,
 }
 
-/// The way to the thread.
+/// A writer that queues lines for the writing thread.
 #[derive(Debug, Clone)]
 struct Lines {
     orders: SyncSender<Order>,
+    /// The number of lines that were dropped because the queue was full, and that have not been reported yet.
     lost: Arc<AtomicU64>,
-    /// A copy of the last lines for `serf monitor`, once that is served.
+    /// A copy of the latest lines for `serf monitor`. It is set only once Serf's RPC is served.
     recent: Arc<OnceLock<serf::Log>>,
 }
 
+/// A message to the writing thread.
 #[derive(Debug)]
 enum Order {
     Write(Vec<u8>),
-    /// Answers when everything before it is written.
+    /// Asks the thread to reply once all earlier lines are written.
     Flush(SyncSender<()>),
 }
 
 impl Log {
-    /// Starts the log.
+    /// Starts the writing thread, and installs the log as the global subscriber of `tracing`.
     pub(crate) fn start(filter: Targets) -> Result<Self, Error> {
         let (orders, receiver) = sync_channel(LINES_MAX);
         let lines = Lines { orders, lost: Arc::default(), recent: Arc::default() };
@@ -58,6 +60,7 @@ impl Log {
             .name("log".to_owned())
             .spawn(move || write(&receiver, &lost))
             .map_err(Error::failed)?;
+
         let (filter, handle) = reload::Layer::new(filter);
         let writer = lines.clone();
         let format = tracing_subscriber::fmt::layer()
@@ -66,20 +69,21 @@ impl Log {
             .log_internal_errors(false)
             .with_writer(move || writer.clone());
         tracing_subscriber::registry().with(filter).with(format).init();
+
         Ok(Self { filter: handle, lines })
     }
 
-    /// Returns the last lines, which are kept from the first call on.
+    /// Returns the buffer of the latest lines. Lines are kept only from the first call on.
     pub(crate) fn recent(&self) -> serf::Log {
         self.lines.recent.get_or_init(serf::Log::default).clone()
     }
 
-    /// Takes another filter.
+    /// Replaces the filter that selects what is logged.
     pub(crate) fn set_filter(&self, filter: Targets) -> Result<(), Error> {
         self.filter.reload(filter).map_err(Error::failed)
     }
 
-    /// Waits a moment for lines that are not written yet.
+    /// Waits briefly until the queued lines are written. It returns at once if the queue is full.
     pub(crate) fn flush(&self) {
         let (done, wait) = sync_channel(1);
         if self.lines.orders.try_send(Order::Flush(done)).is_ok() {
@@ -88,7 +92,7 @@ impl Log {
     }
 }
 
-/// Reads a level (error, warn, info, debug, trace) or a filter such as `gossip_node=debug`.
+/// Parses a level (error, warn, info, debug, trace) or a filter such as `gossip_node=debug`.
 pub(crate) fn parse(filter: &str) -> Result<Targets, Error> {
     let level = filter.parse::<LevelFilter>();
     let filter = match level {
@@ -101,7 +105,8 @@ pub(crate) fn parse(filter: &str) -> Result<Targets, Error> {
     })
 }
 
-/// Writes lines for as long as there is a sender. Errors are ignored: there is no other place to report them.
+/// Writes the queued lines to standard error until all senders are gone. Errors are ignored, because there is no other
+/// place to report them.
 fn write(orders: &Receiver<Order>, lost: &AtomicU64) {
     for order in orders {
         match order {
@@ -117,7 +122,7 @@ fn write(orders: &Receiver<Order>, lost: &AtomicU64) {
     }
 }
 
-/// Takes a whole line in each call, as the formatter writes it.
+/// Treats each call of `write` as one whole line, which is how the formatter calls it.
 impl Write for Lines {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         if let Some(recent) = self.recent.get() {

@@ -1,4 +1,7 @@
-//! `hearsay agent`: an agent with its settings, log and signals.
+//! Implements `hearsay agent`, the long-running process that is a member of the gossip cluster.
+//!
+//! The module reads the settings, starts a `gossip_node::Agent` with its API and event handlers, and handles signals
+//! and reloads. If the setting `server` has a join token, the agent also runs the control server's tasks on this host.
 
 mod handlers;
 pub(crate) mod log;
@@ -32,56 +35,60 @@ use crate::agent::settings::{Own, Settings};
 use crate::error::Error;
 use crate::socket;
 
-/// A running agent and the places from which it has its settings.
+/// A running agent, together with its settings, log and event handlers.
 #[derive(Debug, Clone)]
 struct Program {
     agent: Agent,
+    /// The file, variables and flags from which a reload reads the settings again.
     sources: Sources,
     log: Arc<Log>,
     /// The settings that are in use.
     settings: watch::Sender<Settings>,
-    /// Held during a reload.
+    /// A lock that is held during a reload, so that reloads do not overlap.
     reloading: Arc<Mutex<()>>,
     handlers: Arc<Handlers>,
 }
 
-/// The signals that an agent knows.
+/// The Unix signals that the agent handles.
 struct Signals {
     hangup: Signal,
     interrupt: Signal,
     terminate: Signal,
+    /// SIGUSR1, which logs the counters.
     user: Signal,
 }
 
 /// The way in which an agent ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
-    /// With a goodbye.
+    /// The agent leaves the cluster gracefully, and announces that to the other members.
     Leave,
-    /// Without one.
+    /// The agent stops without announcing it.
     Stop,
-    /// It has left at a client's request.
+    /// The agent has already left, at the request of a client.
     Left,
-    /// It starts again, since its address is out of date.
+    /// The agent leaves and starts again, because its address is out of date.
     Restart,
 }
 
-/// Runs an agent until it has left.
+/// Runs an agent until it leaves or stops. The agent is restarted if its address becomes outdated.
 pub(crate) async fn run(sources: Sources) -> Result<(), Error> {
-    // They end a process that does not know them.
+    // The signals are caught first, because they terminate a process that does not handle them.
     let mut signals = Signals::new().map_err(Error::failed)?;
     let mut settings = sources.read()?;
     let log = Arc::new(Log::start(log::parse(&settings.own.log)?)?);
     settings.warnings.iter().for_each(|warning| warn!("{warning}"));
+
     #[cfg(feature = "ssh")]
     if let Some(destination) = &settings.own.ssh {
-        // Boxed, so that other agents do not hold its state.
+        // The future is boxed, so that agents without `--ssh` do not reserve memory for it.
         let ended = Box::pin(ssh::run(&settings, destination, &mut signals)).await;
         log.flush();
         return ended;
     } else if settings.own.ssh_config.is_some() {
         return Err(Error::Usage("ssh_config: it needs --ssh".to_owned()));
     }
+
     loop {
         match start(&sources, settings, &log, &mut signals).await {
             Ok(Some(current)) => settings = current,
@@ -93,7 +100,8 @@ pub(crate) async fn run(sources: Sources) -> Result<(), Error> {
     }
 }
 
-/// Runs an agent to its end. Returns its settings if it is to start again.
+/// Starts an agent and runs it until it ends. Returns its current settings if it must be started again, and `None`
+/// otherwise.
 async fn start(
     sources: &Sources,
     settings: Settings,
@@ -101,7 +109,7 @@ async fn start(
     signals: &mut Signals,
 ) -> Result<Option<Settings>, Error> {
     let socket = settings.own.api.clone().map_or_else(socket::place, Ok)?;
-    // Before the agent joins: the others need not see one that ends at once.
+    // This is checked before joining, so that the cluster never sees a member that exits at once.
     if let Ok(other) = UnixStream::connect(&socket).await {
         let pid = other.peer_cred().ok().and_then(|other| other.pid()).unwrap_or_default();
         let socket = socket.display();
@@ -109,16 +117,19 @@ async fn start(
             "another agent, pid {pid}, answers at {socket}: stop it, or name a socket with --api"
         )));
     }
+
     #[cfg(feature = "tasks")]
     let (tasks, settings) = match &settings.own.server {
         Some(token) => tokio::select! {
-            // The server may not be there yet. It may say how to join its gossip network.
+            // Enrolment waits until the server is up, so a signal must be able to interrupt it. The settings are then
+            // read again, because the server may have said how to join its gossip network.
             tasks = host::Tasks::prepare(token, &settings.config) => (Some(tasks?), sources.read()?),
             _ = signals.interrupt.recv() => return Ok(None),
             _ = signals.terminate.recv() => return Ok(None),
         },
         None => (None, settings),
     };
+
     let handlers = Arc::new(Handlers::new(socket.clone(), &settings));
     let (agent, events) = Agent::start(settings.config.clone()).await.map_err(explain)?;
     let program = Program {
@@ -129,6 +140,7 @@ async fn start(
         reloading: Arc::default(),
         handlers,
     };
+
     let (api, serf) = match program.listen(&socket).await {
         Ok(servers) => servers,
         Err(error) => {
@@ -137,31 +149,36 @@ async fn start(
         }
     };
     info!(api = %socket.display(), version = env!("CARGO_PKG_VERSION"), "serving");
+
     #[cfg(feature = "tasks")]
     if let Some(tasks) = tasks {
         tasks.start(agent.address());
     }
-    // Without systemd there is nobody to notify.
+    // Errors are ignored, because without systemd there is nobody to notify.
     let _ = sd_notify::notify(&[NotifyState::Ready]);
+
     let end = program.serve(signals, events).await;
     if end != End::Restart {
         let _ = sd_notify::notify(&[NotifyState::Stopping]);
     }
+
     let ended = match end {
         End::Leave | End::Stop => program.end(end == End::Leave).await,
-        // The log names events that nobody took.
+        // The restart goes ahead even if no member has confirmed the last events. `end` has logged that error.
         End::Restart => program.end(true).await.or(Ok(())),
         End::Left => Ok(()),
     };
+
     program.handlers.end(matches!(end, End::Leave | End::Left)).await;
     api.end().await;
     if let Some(serf) = serf {
         serf.end().await;
     }
+
     ended.map(|()| (end == End::Restart).then(|| program.settings.borrow().clone()))
 }
 
-/// Logs joins, deaths and goodbyes.
+/// Logs an event if it says that a member has joined, failed, left or restarted.
 fn log_membership(event: &Event) {
     let EventKind::Member { change, address, .. } = &event.what else { return };
     let what = match change {
@@ -171,10 +188,11 @@ fn log_membership(event: &Event) {
         Change::Restarted => "restarted",
         _ => return,
     };
+
     info!(name = event.who, %address, "member {what}");
 }
 
-/// `POST /api/reload`
+/// Handles `POST /api/reload`.
 async fn reload(State(program): State<Program>) -> Result<Json<Value>, Problem> {
     match program.reload().await {
         Ok(Reloaded { changed, restart, .. }) => Ok(Json(json!({ "changed": changed, "restart": restart }))),
@@ -182,7 +200,8 @@ async fn reload(State(program): State<Program>) -> Result<Json<Value>, Problem> 
     }
 }
 
-/// Returns an error of the library with its exit code.
+/// Converts an error of `gossip_node` into the error with the right exit code. Invalid or refused settings are usage
+/// errors.
 fn explain(error: gossip_node::Error) -> Error {
     match error {
         gossip_node::Error::Config { .. } | gossip_node::Error::Refused(_) => Error::Usage(error.to_string()),
@@ -202,9 +221,10 @@ impl Signals {
 }
 
 impl Program {
-    /// Starts the servers and the handlers.
+    /// Starts the HTTP API, Serf's RPC server if it is configured, and the event handlers.
     async fn listen(&self, socket: &Path) -> Result<(http::Server, Option<rpc::Server>), Error> {
         let own = self.settings.borrow().own.clone();
+
         let mut listen = Listen::new(socket);
         (listen.http, listen.token) = (own.http, own.token.clone());
         let routes = Router::new().route("/api/reload", post(reload)).with_state(self.clone());
@@ -212,6 +232,7 @@ impl Program {
         let routes =
             routes.merge(host::relay::routes(own.server.as_ref().and(self.settings.borrow().config.data.clone())));
         let api = http::serve(&self.agent, listen, routes).await.map_err(explain)?;
+
         let mut access = rpc::Access::default();
         (access.token, access.keys_without_token) = (own.rpc_auth.or(own.token), own.serf_keys);
         (access.ignore_unknown, access.log) = (own.serf_ignore_unknown, own.serf_rpc.map(|_| self.log.recent()));
@@ -219,15 +240,17 @@ impl Program {
             Some(address) => Some(rpc::serve_with(&self.agent, address, access).await.map_err(explain)?),
             None => None,
         };
+
         self.handlers.set(&own.event_handlers, true).await?;
         Ok((api, serf))
     }
 
-    /// Follows signals and events until the agent is to end.
+    /// Handles signals, membership events and systemd's watchdog until the agent must end, and returns how it ends.
     async fn serve(&self, signals: &mut Signals, mut events: Events) -> End {
         let mut watchdog = watchdog();
         let mut outdated = std::pin::pin!(self.address_outdated());
         let end = |leaves| if leaves { End::Leave } else { End::Stop };
+
         loop {
             tokio::select! {
                 event = events.next() => match event {
@@ -235,13 +258,13 @@ impl Program {
                     None => return End::Left,
                 },
                 () = &mut outdated => return End::Restart,
-                // Beside this loop, since a disk or a name server may be slow.
+                // The reload runs in a task of its own, because a disk or a name server may be slow.
                 _ = signals.hangup.recv() => drop(tokio::spawn(self.clone().reload_and_log())),
                 _ = signals.user.recv() => self.log_counters().await,
                 _ = signals.interrupt.recv() => return end(!self.settings.borrow().own.skip_leave_on_interrupt),
                 _ = signals.terminate.recv() => return end(self.settings.borrow().own.leave_on_terminate),
                 () = tick(&mut watchdog) => {
-                    // Only an agent whose loop goes on is alive.
+                    // The watchdog is notified only if the agent's own loop still responds.
                     if self.agent.with(|_| ()).await.is_ok() {
                         let _ = sd_notify::notify(&[NotifyState::Watchdog]);
                     }
@@ -250,24 +273,27 @@ impl Program {
         }
     }
 
-    /// Waits until only a restart can let the agent join.
+    /// Waits until the machine's addresses have changed so that the agent can join only after a restart. It never
+    /// returns on a host of a control server.
     async fn address_outdated(&self) {
-        // A host's session with its server lasts as long as the process.
+        // A host never restarts its agent, because its session with the server lasts as long as the process.
         #[cfg(feature = "tasks")]
         if self.settings.borrow().own.server.is_some() {
             return std::future::pending().await;
         }
+
         match self.agent.address_outdated().await {
             Ok(new) => warn!("the addresses of this machine have changed: restarting at {new}"),
             Err(_) => std::future::pending().await,
         }
     }
 
+    /// Ends the agent: with a graceful leave if `leaves` is true, and otherwise without announcing it.
     async fn end(&self, leaves: bool) -> Result<(), Error> {
         let agent = self.agent.clone();
         info!(goodbye = leaves, "ending");
         match if leaves { agent.leave().await } else { agent.stop().await } {
-            // It may have ended by itself.
+            // The agent may already have ended by itself.
             Ok(()) | Err(gossip_node::Error::Ended) => Ok(()),
             Err(reason) => {
                 error!("{reason}");
@@ -276,14 +302,18 @@ impl Program {
         }
     }
 
-    /// Reads the settings again, and takes what has changed.
+    /// Reads the settings again and applies the changes. Returns the settings that have changed, and the settings that
+    /// need a restart.
     async fn reload(&self) -> Result<Reloaded, Error> {
         let _reloading = self.reloading.lock().await;
         let settings = self.settings.borrow().clone();
         let sources = self.sources.clone();
-        // A disk may be slow, and the members wait for this agent's answers.
+
+        // The files are read on another thread, because a slow disk must not delay the agent's responses to other
+        // members.
         let new = tokio::task::spawn_blocking(move || sources.read()).await.map_err(Error::failed)??;
         let filter = log::parse(&new.own.log)?;
+
         let mut reloaded = self.agent.reload(new.config.clone()).await.map_err(explain)?;
         self.log.set_filter(filter)?;
         self.handlers.set(&new.own.event_handlers, false).await?;
@@ -291,16 +321,19 @@ impl Program {
         if resets_tags && self.restore_tags(&new.config.tags).await.map_err(explain)? {
             reloaded.changed.push("tags");
         }
+
         new.warnings.iter().filter(|warning| !settings.warnings.contains(warning)).for_each(|new| warn!("{new}"));
         let (changed, restart) = new.own.differences(&settings.own);
         reloaded.changed.extend(changed);
         reloaded.restart.extend(restart);
-        // Those that need a restart differ until then.
+
+        // These settings keep their old values, so that every reload reports them until the agent is restarted.
         let Own { api, http, serf_rpc, serf_keys, serf_ignore_unknown, parallel_handlers, token, rpc_auth, .. } =
             settings.own;
         let own =
             Own { api, http, serf_rpc, serf_keys, serf_ignore_unknown, parallel_handlers, token, rpc_auth, ..new.own };
         self.settings.send_replace(Settings { own, ..new });
+
         info!(changed = reloaded.changed.join(","), restart = reloaded.restart.join(","), "reloaded");
         Ok(reloaded)
     }
@@ -309,6 +342,7 @@ impl Program {
     async fn restore_tags(&self, tags: &Tags) -> Result<bool, gossip_node::Error> {
         let members = self.agent.members().await?;
         let differ = members.iter().any(|member| member.address == self.agent.address() && member.tags != *tags);
+
         if differ {
             self.agent.set_tags(tags.clone()).await?;
         }
@@ -321,6 +355,7 @@ impl Program {
         }
     }
 
+    /// Logs all counters that are above 0.
     async fn log_counters(&self) {
         if let Ok(counters) = self.agent.counters().await {
             let counters = counters.into_iter().filter(|&(_, count)| count > 0);
@@ -330,12 +365,14 @@ impl Program {
     }
 }
 
-/// Returns the times at which systemd wants to hear from this process, if it does.
+/// Returns the interval at which to notify systemd's watchdog, which is half its timeout, or `None` if the watchdog is
+/// off.
 fn watchdog() -> Option<Interval> {
     let limit = sd_notify::watchdog_enabled()?;
     Some(interval((limit / 2).max(Duration::from_millis(1))))
 }
 
+/// Waits for the next tick of the watchdog's interval, or forever if there is no watchdog.
 async fn tick(watchdog: &mut Option<Interval>) {
     match watchdog {
         Some(watchdog) => drop(watchdog.tick().await),

@@ -1,4 +1,7 @@
-//! The settings of `hearsay agent`: flags override the environment, that the file, and that Serf's configuration.
+//! Collects the settings of `hearsay agent`, at its start and at each reload.
+//!
+//! In order of precedence, they come from flags, environment variables, the agent's TOML file, and Serf's
+//! configuration.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -15,10 +18,10 @@ use super::{serf, settings_file};
 use crate::error::Error;
 use crate::handlers::Handler;
 
-/// Longest file that is read, bytes.
+/// The maximum size of a file with settings, in bytes.
 const FILE_MAX: u64 = 1 << 20;
 
-/// Keys that the program has beside those of the library, with their descriptions.
+/// The keys that this program has in addition to the keys of `gossip_node::Config`, each with its help text.
 pub(super) const OWN: &[(&str, &str)] = &[
     ("api", "File of the Unix socket at which commands and programs reach the agent."),
     (
@@ -69,16 +72,17 @@ pub(super) const OWN: &[(&str, &str)] = &[
 /// Settings of an agent.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Settings {
-    /// Those of the library.
+    /// The settings of the library `gossip_node`.
     pub(crate) config: Config,
+    /// The settings that only this program has.
     pub(crate) own: Own,
     /// The keys that the file, a variable or a flag has set.
     pub(super) given: BTreeSet<&'static str>,
-    /// What the log should say about them.
+    /// The warnings about the settings, which the agent writes to its log.
     pub(super) warnings: Vec<String>,
 }
 
-/// Settings that the library does not have.
+/// The settings that this program has in addition to the library's. The constant `OWN` describes them.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(default)]
 pub(crate) struct Own {
@@ -98,7 +102,7 @@ pub(crate) struct Own {
     pub(crate) ssh: Option<String>,
     #[cfg(feature = "ssh")]
     pub(crate) ssh_config: Option<PathBuf>,
-    // Only Serf's configuration has the following.
+    // The following fields can be set only through Serf's configuration.
     #[serde(skip)]
     pub(crate) rpc_auth: Option<String>,
     #[serde(skip)]
@@ -109,7 +113,7 @@ pub(crate) struct Own {
     pub(crate) event_handlers: Vec<Handler>,
 }
 
-/// The places from which settings are read, now and at each reload.
+/// The places from which the settings are read, at the start and at each reload.
 #[derive(Debug, Clone)]
 pub(crate) struct Sources {
     file: Option<PathBuf>,
@@ -120,19 +124,23 @@ pub(crate) struct Sources {
 #[derive(Debug, Clone)]
 struct Value {
     key: &'static str,
-    /// Several, if the flag was repeated.
+    /// The texts of the value. There are several if the flag was repeated.
     texts: Vec<String>,
+    /// True if the value comes from a flag, and false if it comes from a variable.
     is_flag: bool,
 }
 
+/// Returns the key and the help text of every setting.
 pub(super) fn keys() -> impl Iterator<Item = (&'static str, &'static str)> {
     Config::KEYS.iter().map(|key| (key.name, key.about)).chain(OWN.iter().copied())
 }
 
+/// Returns the name of a setting's flag, without the leading dashes.
 fn flag(key: &str) -> String {
     key.replace('_', "-")
 }
 
+/// Returns the name of a setting's environment variable.
 fn variable(key: &str) -> String {
     format!("HEARSAY_{}", key.to_uppercase())
 }
@@ -147,7 +155,8 @@ impl clap::Args for Sources {
     fn augment_args(command: Command) -> Command {
         let file = Arg::new("config").long("config").value_name("FILE").value_parser(value_parser!(PathBuf));
         let file = file.help("File with settings (TOML). Its keys are the names of these flags, with _ for -.");
-        // `--api` belongs to all commands.
+
+        // `--api` is left out here, because it is a global flag of all commands.
         let keys = keys().filter(|(key, _)| *key != "api").map(|(key, about)| {
             let value = Arg::new(key).long(flag(key)).env(variable(key)).value_name("VALUE").hide_env_values(true);
             let value = value.help(about);
@@ -163,6 +172,7 @@ impl clap::Args for Sources {
                 _ => value,
             }
         });
+
         command.arg(file.env("HEARSAY_CONFIG")).args(keys)
     }
 
@@ -177,6 +187,7 @@ impl FromArgMatches for Sources {
             let texts = matches.try_get_many::<String>(key).ok().flatten()?.cloned().collect();
             Some(Value { key, texts, is_flag: matches.value_source(key) == Some(ValueSource::CommandLine) })
         };
+
         Ok(Self {
             file: matches.get_one("config").cloned(),
             values: keys().filter_map(|(key, _)| value(key)).collect(),
@@ -190,9 +201,10 @@ impl FromArgMatches for Sources {
 }
 
 impl Sources {
-    /// Reads the settings.
+    /// Reads the settings from all sources, and merges them.
     pub(crate) fn read(&self) -> Result<Settings, Error> {
         let mut settings = self.file.as_deref().map_or_else(|| Ok(Settings::default()), settings_file::read)?;
+
         for value in &self.values {
             settings.given.insert(value.key);
             if value.key == "serf_config" {
@@ -204,12 +216,15 @@ impl Sources {
                 Error::Usage(format!("{place}: {reason}"))
             })?;
         }
+
         settings.warnings.extend(std::env::vars_os().filter_map(|(name, _)| misspelled(name.to_str()?)));
         if !settings.own.serf_config.is_empty() {
             serf::import(&mut settings)?;
         }
+
         let seeds = settings.config.join.iter().flat_map(|seeds| seeds.split(',')).flat_map(str::split_whitespace);
         settings.config.join = seeds.map(str::to_owned).collect();
+
         if settings.config.name.is_none() {
             settings.config.name = rustix::system::uname().nodename().to_str().ok().map(str::to_owned);
         }
@@ -217,6 +232,7 @@ impl Sources {
         if let Some(token) = &settings.own.server {
             host::join_network(token, &mut settings.config);
         }
+
         Ok(settings)
     }
 }
@@ -249,7 +265,7 @@ impl Default for Own {
 }
 
 impl Settings {
-    /// Sets a value from the text of its flag.
+    /// Sets the setting `key` from `text`, which has the syntax of the setting's flag.
     pub(super) fn set(&mut self, key: &'static str, text: &str) -> Result<(), String> {
         match key {
             "api" => self.own.api = Some(text.into()),
@@ -275,6 +291,7 @@ impl Settings {
                 self.config.protocol = serde_json::from_str(text).map_err(|error| error.to_string())?;
             }
             _ => self.config.set(key, text).map_err(|error| {
+                // The key is stripped from the message, because the caller says where the value came from.
                 let text = error.to_string();
                 text.strip_prefix(&format!("{key}: ")).unwrap_or(&text).to_owned()
             })?,
@@ -283,7 +300,7 @@ impl Settings {
     }
 }
 
-/// Reads IP:PORT, localhost:PORT, or :PORT for all addresses.
+/// Parses `IP:PORT`, `localhost:PORT`, or `:PORT`, which stands for all addresses.
 fn address(text: &str) -> Result<SocketAddr, String> {
     let numeric = match text.split_once(':') {
         Some(("", port)) => format!("0.0.0.0:{port}"),
@@ -293,17 +310,19 @@ fn address(text: &str) -> Result<SocketAddr, String> {
     numeric.parse().map_err(|_| format!("{text:?} is not IP:PORT"))
 }
 
+/// Parses `true` or `false`.
 fn switch(text: &str) -> Result<bool, String> {
     text.parse().map_err(|_| format!("{text:?} is neither true nor false"))
 }
 
 impl Own {
-    /// Returns the names of the keys whose values differ: those that a running agent takes, and those that need a
-    /// restart.
+    /// Returns the keys whose values differ, as two lists: the keys that a running agent applies at once, and the keys
+    /// that need a restart.
     pub(crate) fn differences(&self, other: &Self) -> (Vec<&'static str>, Vec<&'static str>) {
         let names = |differences: &[(&'static str, bool)]| {
             differences.iter().filter(|(_, differs)| *differs).map(|(key, _)| *key).collect()
         };
+
         (
             names(&[
                 ("log", self.log != other.log),
@@ -329,7 +348,7 @@ impl Own {
     }
 }
 
-/// Reads a file with settings. It may be a pipe.
+/// Reads a file with settings, which may also be a pipe.
 pub(super) fn read_text(path: &Path) -> Result<String, Error> {
     let text = File::open(path).and_then(|file| base::text::read(file, FILE_MAX));
     text.map_err(|error| Error::Usage(format!("cannot read {}: {error}", path.display())))

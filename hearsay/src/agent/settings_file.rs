@@ -1,4 +1,7 @@
-//! The agent's TOML file. A value may also be written as the text of its flag.
+//! Reads the TOML file of `hearsay agent --config`.
+//!
+//! Any value may also be written as a string in the syntax of its flag. Errors name the line and, where possible, the
+//! likely cause.
 
 use std::path::Path;
 
@@ -10,10 +13,10 @@ use toml::de::{DeTable, DeValue, Deserializer};
 use super::settings::{OWN, Own, Settings, keys, read_text};
 use crate::error::Error;
 
-/// The offset in the text, if it is known, and the reason.
+/// A problem in the file: its byte offset, if that is known, and its description.
 type Mistake = (Option<usize>, String);
 
-/// Keys of Serf, and what takes their place.
+/// Keys of Serf's configuration, each with the setting of Hearsay that takes its place.
 const OF_SERF: [(&str, &str); 11] = [
     ("node_name", "name"),
     ("start_join", "join"),
@@ -33,31 +36,37 @@ pub(super) fn read(path: &Path) -> Result<Settings, Error> {
     if path.is_dir() {
         return Err(Error::Usage(format!("{name} is a folder: name a TOML file, or Serf's folder with --serf-config")));
     }
+
     let text = read_text(path)?;
     if text.trim_start().starts_with('{') {
         return Err(Error::Usage(format!("{name} is JSON, not TOML: pass Serf's configuration with --serf-config")));
     }
+
     let locate = |(at, reason): Mistake| {
         let line = at.map(|at| format!(":{}", 1 + text.bytes().take(at).filter(|&byte| byte == b'\n').count()));
         format!("{name}{}: {}", line.unwrap_or_default(), reason.replace('\n', " "))
     };
+
     let (mut settings, doubts) = parse(&text).map_err(|mistake| Error::Usage(locate(mistake)))?;
     settings.warnings.extend(doubts.into_iter().map(locate));
     Ok(settings)
 }
 
-/// Returns the settings, and what is valid but probably a mistake.
+/// Parses the file's text. Returns the settings, and warnings about entries that are valid but probably mistakes.
 fn parse(text: &str) -> Result<(Settings, Vec<Mistake>), Mistake> {
     let wrong = |error: toml::de::Error| (error.span().map(|span| span.start), error.message().to_owned());
     let table = DeTable::parse(text).map_err(|error| explain(wrong(error), text))?;
     let span = table.span();
-    // The library knows only its own keys, and refuses all others.
+
+    // The program's own keys are separated from the rest, because the library refuses keys that it does not know.
     let (mut own, mut rest) = (DeTable::new(), DeTable::new());
     let (mut given, mut texts, mut doubts) = (Vec::new(), Vec::new(), Vec::new());
+
     for (key, mut value) in table.into_inner() {
         let at = Some(key.span().start);
         let name = setting(key.get_ref()).ok_or_else(|| (at, unknown(key.get_ref())))?;
         given.push(name);
+
         match (name, value.get_mut()) {
             ("tags" | "initial_state", DeValue::Table(tags)) => {
                 let role = if name == "tags" { "a tag" } else { "a key of the state" };
@@ -72,6 +81,7 @@ fn parse(text: &str) -> Result<(Settings, Vec<Mistake>), Mistake> {
             ("name" | "network" | "token", _) => quote(&mut value, text),
             _ => {}
         }
+
         if let Some(text) = as_flag(name, value.get_ref()) {
             texts.push((at, name, text));
         } else if OWN.iter().any(|(own, _)| *own == name) {
@@ -80,6 +90,7 @@ fn parse(text: &str) -> Result<(Settings, Vec<Mistake>), Mistake> {
             rest.insert(key, value);
         }
     }
+
     let read = |table| Deserializer::from(Spanned::new(span.clone(), table));
     let mut settings = Settings {
         own: Own::deserialize(read(own)).map_err(wrong)?,
@@ -87,6 +98,7 @@ fn parse(text: &str) -> Result<(Settings, Vec<Mistake>), Mistake> {
         given: given.into_iter().collect(),
         warnings: Vec::new(),
     };
+
     for (at, name, text) in texts {
         settings.set(name, &text).map_err(|reason| (at, format!("{name}: {reason}")))?;
     }
@@ -107,7 +119,8 @@ fn explain((at, reason): Mistake, text: &str) -> Mistake {
     }
 }
 
-/// Returns the text of a value that is written as for its flag.
+/// Returns a value as the text of its flag, if it is written that way: as a string, or as a list of strings for `tags`
+/// and `initial_state`.
 fn as_flag(name: &str, value: &DeValue<'_>) -> Option<String> {
     match value {
         DeValue::String(text) => Some(text.to_string()),
@@ -118,14 +131,16 @@ fn as_flag(name: &str, value: &DeValue<'_>) -> Option<String> {
     }
 }
 
-/// Turns a number, Boolean or date into the text that was typed, so that `1.10` stays `1.10`.
+/// Replaces a number, Boolean or date by a string with its literal text in the file, so that `1.10` stays `1.10`.
 fn quote<'a>(value: &mut Spanned<DeValue<'a>>, text: &'a str) {
     if !matches!(value.get_ref(), DeValue::String(_) | DeValue::Array(_) | DeValue::Table(_)) {
         *value.get_mut() = DeValue::String(text[value.span()].into());
     }
 }
 
-/// Finds settings inside a table. In TOML, a line that is appended to a file belongs to its last table.
+/// Finds the keys in a table that are names of top-level settings. `role` says what such a key means inside the table.
+///
+/// This mistake is easy to make, because a line that is appended to a TOML file belongs to the file's last table.
 fn misplaced(table: &DeTable<'_>, role: &str) -> impl Iterator<Item = Mistake> {
     table.keys().filter(|key| meant(key.get_ref()).is_some()).map(move |key| {
         let reason = format!("`{}` is {role} here: if you mean the setting, move it above all tables", key.get_ref());
@@ -133,16 +148,18 @@ fn misplaced(table: &DeTable<'_>, role: &str) -> impl Iterator<Item = Mistake> {
     })
 }
 
+/// Returns the name of the setting that is spelt exactly as `key`, if there is one.
 fn setting(key: &str) -> Option<&'static str> {
     keys().map(|(name, _)| name).find(|name| *name == key)
 }
 
-/// Returns the setting that a key stands for in another spelling, or under Serf.
+/// Returns the setting that a key probably means, if the key is another spelling of it or Serf's name for it.
 fn meant(key: &str) -> Option<&'static str> {
     let key = key.to_lowercase().replace('-', "_");
     setting(&key).or_else(|| OF_SERF.iter().find(|(serf, _)| *serf == key).map(|(_, name)| *name))
 }
 
+/// Returns the error message for an unknown key.
 fn unknown(key: &str) -> String {
     match meant(key) {
         Some(name) => format!("there is no setting `{key}`: see `{name}` in \"hearsay agent --help\""),
@@ -162,6 +179,7 @@ mod tests {
             std::fs::write(&file, bytes).unwrap();
             read(file.path()).map(|settings| settings.config.name).map_err(|error| error.to_string())
         };
+
         assert_eq!(read_utf_16("# Küche\r\nname = \"n1\"\r\n"), Ok(Some("n1".to_owned())));
         assert!(read_utf_16("# Küche\r\nnam = 1\r\n").is_err_and(|error| error.contains(":2: ")));
     }

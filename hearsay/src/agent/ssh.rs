@@ -1,11 +1,12 @@
-//! `hearsay agent --ssh`
+//! Implements `hearsay agent --ssh`. Such an agent runs the control server's tasks on another machine over SSH, so that
+//! nothing has to be installed there. It does not gossip.
 
 use super::Signals;
 use super::settings::Settings;
 use crate::destination;
 use crate::error::Error;
 
-/// Runs the agent of a host by SSH, until a signal ends it.
+/// Validates the settings, and runs the agent for the machine `destination` until it ends or a signal stops it.
 pub(super) async fn run(settings: &Settings, destination: &str, signals: &mut Signals) -> Result<(), Error> {
     let usage = |reason: &str| Error::Usage(format!("ssh: {reason}"));
     destination::check(destination).map_err(|reason| usage(&reason))?;
@@ -15,6 +16,7 @@ pub(super) async fn run(settings: &Settings, destination: &str, signals: &mut Si
     if !settings.given.contains("name") {
         return Err(usage("it needs --name, since the default is the name of this machine"));
     }
+
     let file = settings.own.ssh_config.as_deref();
     tokio::select! {
         ended = host::ssh::agent::run(token, destination, file, &settings.config) => Ok(ended?),

@@ -1,4 +1,5 @@
-//! The body of a response, read whole or line by line. One that is cut off is an error.
+//! Reads the body of an HTTP response from the agent or the server, whole or line by line. A body that is cut off is an
+//! error.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -11,10 +12,10 @@ use tokio::time::timeout;
 use super::PATIENCE;
 use super::connection::{Remote, Sender};
 
-/// Longest line, bytes: 1 MiB and its end.
+/// The maximum length of a line in bytes: 1 MiB, plus two bytes for the line ending.
 pub(super) const LINE_MAX: usize = (1 << 20) + 2;
 
-/// An answer whose body has not been read.
+/// A response whose body is still to be read.
 #[derive(Debug)]
 pub(crate) struct Answer {
     headers: HeaderMap,
@@ -23,9 +24,9 @@ pub(crate) struct Answer {
     chunk: Bytes,
     /// The part of a line that has arrived, so that a cancelled read loses nothing.
     line: Vec<u8>,
-    /// Why the body is incomplete. hyper says so only once.
+    /// The reason why the body is incomplete. It is stored because hyper reports the error only once.
     failure: Option<String>,
-    /// The connection to a server, which serves another request after the whole body.
+    /// The connection to a server. It is kept for another request once the whole body has been read.
     connection: Option<(Arc<Remote>, Sender)>,
 }
 
@@ -44,9 +45,9 @@ impl Answer {
         self.header("content-type").is_some_and(|kind| kind.to_ascii_lowercase().starts_with("text/html"))
     }
 
-    /// Reads a line without its end. Returns `None` at the end of the answer. Cancelling it loses nothing.
+    /// Reads a line without its line ending. Returns `None` at the end of the body. The future is cancel-safe.
     ///
-    /// A last line without an end is an error: a proxy may present a body that was cut off as a complete one.
+    /// A last line without a line ending is an error, because a proxy may present a truncated body as a complete one.
     pub(crate) async fn line(&mut self) -> io::Result<Option<String>> {
         let line = self.bytes().await?;
         match line.last() {
@@ -57,8 +58,8 @@ impl Answer {
         }
     }
 
-    /// Reads a line as it is, or the next part of a very long one. It is empty at the end of the answer. Cancelling it
-    /// loses nothing.
+    /// Reads a line with its line ending, or the next part of a line that exceeds `LINE_MAX`. The result is empty at
+    /// the end of the body. The future is cancel-safe.
     pub(crate) async fn bytes(&mut self) -> io::Result<Vec<u8>> {
         while self.line.last() != Some(&b'\n') && self.line.len() < LINE_MAX && self.fill().await? {
             let room = self.chunk.len().min(LINE_MAX - self.line.len());
@@ -68,7 +69,7 @@ impl Answer {
         Ok(std::mem::take(&mut self.line))
     }
 
-    /// Waits for the next event of a stream. Returns `None` when it has ended or broken.
+    /// Waits for the next server-sent event, and returns its data. Returns `None` when the stream has ended or broken.
     pub(crate) async fn next(&mut self) -> Option<String> {
         loop {
             if let Some(data) = self.line().await.ok()??.strip_prefix("data:") {
@@ -77,17 +78,17 @@ impl Answer {
         }
     }
 
-    /// Reads the next bytes of a body that is not made of lines. Returns `None` at its end.
+    /// Reads the next bytes of a body that does not consist of lines. Returns `None` at the end of the body.
     pub(crate) async fn chunk(&mut self) -> io::Result<Option<Bytes>> {
         Ok(timeout(PATIENCE, self.fill()).await??.then(|| std::mem::take(&mut self.chunk)))
     }
 
-    /// Reads the whole body.
+    /// Reads the whole body as UTF-8 text.
     pub(super) async fn text(&mut self) -> io::Result<String> {
         String::from_utf8(self.up_to(usize::MAX).await?).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
     }
 
-    /// Reads the body until it ends, or until this many bytes have arrived.
+    /// Reads the body until it ends, or until at least `length` bytes have arrived.
     pub(super) async fn up_to(&mut self, length: usize) -> io::Result<Vec<u8>> {
         let mut body = Vec::new();
         while body.len() < length && timeout(PATIENCE, self.fill()).await?? {
@@ -102,6 +103,7 @@ impl Answer {
             if let Some(reason) = &self.failure {
                 return Err(io::Error::new(ErrorKind::UnexpectedEof, format!("the answer was cut off: {reason}")));
             }
+
             match self.body.frame().await {
                 Some(Ok(frame)) => self.chunk = frame.into_data().unwrap_or_default(),
                 Some(Err(error)) => self.failure = Some(cause(&error)),
@@ -117,7 +119,7 @@ impl Answer {
     }
 }
 
-/// Returns the innermost cause of an error. The outer ones say only in which step it happened.
+/// Returns the innermost cause of an error. The outer errors only say in which step it happened.
 pub(super) fn cause(error: &hyper::Error) -> String {
     let causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
     causes.last().map(ToString::to_string).unwrap_or_default()

@@ -1,4 +1,5 @@
-//! Sockets, handshakes, and the connection to a server that is kept for the next request.
+//! Opens the connections of the API client: to the local agent over a Unix socket, and to a control server over TCP or
+//! TLS. One idle connection to a server is kept for the next request.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -21,25 +22,26 @@ use super::Url;
 use crate::error::Error;
 use crate::tls::{self, Chain, Trust};
 
-/// Time for the name server, TCP and TLS together.
+/// The timeout for name resolution, the TCP connection and the TLS handshake together.
 const CONNECT_MAX: Duration = Duration::from_secs(10);
 
-/// Time for which an unused connection is kept. A firewall may forget an older one without telling anybody.
+/// The longest time for which an idle connection is reused. A firewall may silently drop an older one.
 const IDLE_MAX: Duration = Duration::from_secs(5);
 
-/// Time between probes of a silent connection. Three without an answer end it.
+/// The interval between TCP keepalive probes on a silent connection. Three unanswered probes close the connection.
 const PROBE: Duration = Duration::from_secs(10);
 
-/// The side of a connection that takes requests.
+/// The handle through which requests are sent on a connection.
 pub(super) type Sender = http1::SendRequest<Full<Bytes>>;
 
-/// A server, and what is needed to talk to it.
+/// A control server, with the credentials and the connection that are used to talk to it.
 #[derive(Debug)]
 pub(crate) struct Remote {
     pub(super) url: Url,
+    /// The certificates that are trusted for HTTPS.
     trust: Trust,
     pub(super) token: String,
-    /// A connection, and the time at which its last response ended.
+    /// The idle connection, and the time at which its last response ended.
     idle: Mutex<Option<(Sender, Instant)>>,
 }
 
@@ -59,12 +61,12 @@ impl Remote {
         }
     }
 
-    /// Keeps a connection whose response was read to its end.
+    /// Keeps a connection for the next request. Its last response must have been read to the end.
     pub(super) fn keep(&self, sender: Sender) {
         *self.idle.lock().unwrap_or_else(PoisonError::into_inner) = Some((sender, Instant::now()));
     }
 
-    /// Takes the connection that was kept.
+    /// Takes the kept connection. Returns `None` if there is none, or if it has been idle for too long.
     pub(super) fn take(&self) -> Option<Sender> {
         let (sender, since) = self.idle.lock().unwrap_or_else(PoisonError::into_inner).take()?;
         (since.elapsed() < IDLE_MAX).then_some(sender)
@@ -83,7 +85,7 @@ pub(super) async fn to_agent(socket: &Path) -> Result<Sender, Error> {
     }
 }
 
-/// Asks a server for its certificates, without judging them.
+/// Fetches a server's certificate chain without verifying it.
 pub(crate) async fn certificates(url: &Url) -> Result<Chain, Error> {
     let until = Instant::now() + CONNECT_MAX;
     let stream = encrypt(dial(url, until).await?, url, None, until).await?;
@@ -91,16 +93,19 @@ pub(crate) async fn certificates(url: &Url) -> Result<Chain, Error> {
     chain.ok_or_else(|| Error::Failed(format!("{} has no certificate", url.address())))
 }
 
+/// Opens a TCP connection with keepalive probes, before the deadline `until`.
 async fn dial(url: &Url, until: Instant) -> Result<TcpStream, Error> {
     let stream = timeout_at(until, TcpStream::connect(url.address())).await.unwrap_or_else(|_| Err(too_slow()));
     let stream = stream.map_err(|error| Error::NoServer(url.place(), error))?;
-    // A failure means that the connection is gone already, which its first use reports.
+
+    // Errors are ignored here. They mean that the connection is already gone, which its first use will report.
     let _ = stream.set_nodelay(true);
     let probes = TcpKeepalive::new().with_time(PROBE).with_interval(PROBE).with_retries(3);
     let _ = SockRef::from(&stream).set_tcp_keepalive(&probes);
     Ok(stream)
 }
 
+/// Performs the TLS handshake before the deadline `until`. Without `trust`, any certificate is accepted.
 async fn encrypt(
     stream: TcpStream,
     url: &Url,
@@ -121,18 +126,20 @@ fn too_slow() -> io::Error {
     io::Error::new(ErrorKind::TimedOut, format!("no connection within {} s", CONNECT_MAX.as_secs()))
 }
 
-/// Begins HTTP on a stream. Its task ends when the sender and the last response are dropped.
+/// Starts HTTP on a stream. The task that drives the connection ends when the sender and the last response are dropped.
 async fn begin(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Result<Sender, Error> {
     let (sender, connection) = http1::handshake(TokioIo::new(Lenient(stream))).await.map_err(Error::failed)?;
-    // The request or its body reports a failure.
+    // The task's result is not needed, because the request or its body reports any failure.
     tokio::spawn(connection);
     Ok(sender)
 }
 
-/// A stream that discards what the other side no longer takes. A server answers a request that is too long before it
-/// has read it, and an error in writing would hide that answer.
+/// A stream that silently discards writes once the peer has closed the connection.
+///
+/// A server rejects an oversized request before it has read all of it, and a write error would hide that response.
 struct Lenient<S>(S);
 
+/// Replaces an error that means a closed connection by a success with the value `pretended`.
 fn unless_closed<T>(result: io::Result<T>, pretended: T) -> io::Result<T> {
     match result {
         Err(error) if matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset) => Ok(pretended),

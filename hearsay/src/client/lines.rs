@@ -1,4 +1,5 @@
-//! The history of an agent as one stream.
+//! Follows an agent's history as one stream, across reconnections. The history is the agent's numbered list of events,
+//! queries and changes of membership. `hearsay watch` prints it.
 
 use std::time::Duration;
 
@@ -8,27 +9,31 @@ use super::{Answer, Client, encode, parse};
 use crate::error::Error;
 use crate::event::Event;
 
-/// Time before a connection that broke is opened again.
+/// The delay before a broken connection is opened again.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The lines of the agent's history, also after a connection that broke. An agent ends one whose reader is too slow.
+/// A stream of the lines of an agent's history. It resumes after a broken connection, because an agent closes the
+/// connection of a reader that is too slow.
 #[derive(Debug)]
 pub(crate) struct Lines<'a> {
     client: &'a Client,
+    /// The API's filter for the kinds of lines.
     what: &'a str,
     stream: Answer,
+    /// The number of the line after which the stream resumes.
     last: Option<u64>,
 }
 
 impl<'a> Lines<'a> {
-    /// Opens a stream of lines of some kinds, after the line with a number or from now on.
+    /// Opens a stream of the kinds of lines that `what` selects. It begins after the line with the number `after`, or
+    /// else with the next new line.
     pub(crate) async fn open(client: &'a Client, what: &'a str, after: Option<u64>) -> Result<Self, Error> {
         let after_text = after.map(|after| format!("&after={after}")).unwrap_or_default();
         let stream = client.stream("GET", &format!("/api/events?what={}{after_text}", encode(what)), "").await?;
         Ok(Self { client, what, stream, last: after })
     }
 
-    /// Waits for the next line, as JSON and as a value.
+    /// Waits for the next line, and returns both its JSON text and the parsed event.
     pub(crate) async fn next(&mut self) -> Result<(String, Event), Error> {
         loop {
             if let Some(line) = self.stream.next().await {
@@ -36,8 +41,10 @@ impl<'a> Lines<'a> {
                 self.last = Some(event.id);
                 return Ok((line, event));
             }
+
             sleep(PAUSE).await;
-            // Without a line so far, all that the next agent has is new.
+            // If no line has arrived yet, the stream resumes at the beginning, since the whole history of a restarted
+            // agent is new.
             *self = Self::open(self.client, self.what, self.last.or(Some(0))).await?;
         }
     }

@@ -1,10 +1,11 @@
-//! A client of the agent's API, and of the server's, over HTTP/1.1.
+//! The HTTP/1.1 client with which commands call the API of the local agent, over a Unix socket, or the API of the
+//! control server, over TCP.
 //!
-//! - `url`: the address of a server.
-//! - `connection`: sockets, handshakes, and the connection that is kept for the next request.
-//! - `answer`: the body of a response, read whole or line by line.
-//! - `refusal`: errors for responses that are not what was asked for.
-//! - `lines`: the history of an agent.
+//! - `url` parses the address of a server.
+//! - `connection` opens connections, and keeps one for the next request.
+//! - `answer` reads the body of a response, whole or line by line.
+//! - `refusal` turns an unsuccessful response into an error.
+//! - `lines` follows an agent's history, which is its list of events, queries and changes of membership.
 
 mod answer;
 mod connection;
@@ -36,36 +37,40 @@ use connection::{Remote, Sender};
 pub(crate) use lines::Lines;
 pub(crate) use url::Url;
 
-/// Longest time that an agent may take until it begins to answer. To join or leave takes it 5 s at most.
+/// The default timeout for the head of a response, and for each further part of a body that is not a stream. Even
+/// joining or leaving takes an agent at most 5 s.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// The same for a part of a file or a long message or response, which has to travel first, and for a sync.
+/// The timeout for a sync, and for requests whose data has to be transferred first: a part of a file, a long message or
+/// a long response.
 const PATIENCE_PUT: Duration = Duration::from_secs(60);
 
-/// The same for advice. The server gives its model two minutes.
+/// The timeout for `hearsay ask`. The server gives its language model two minutes.
 const PATIENCE_ADVICE: Duration = Duration::from_secs(135);
 
+// The routes that need a special timeout.
 pub(crate) const ADVICE: &str = "/api/advice";
 pub(crate) const LONG_MESSAGES: &str = "/api/long-messages";
 pub(crate) const REQUESTS: &str = "/api/requests";
 pub(crate) const SYNC: &str = "/api/sync";
 pub(crate) const TAKE_MESSAGE: &str = "/api/long-messages/take";
 
+/// The header that asks for a response in JSON.
 const JSON: Header<'_> = ("accept", "application/json");
 
-/// Name and value.
+/// The name and the value of an HTTP header.
 type Header<'a> = (&'static str, &'a str);
 
-/// Access to an agent or to a server.
+/// A client for the API of an agent or of a server.
 #[derive(Debug, Clone)]
 pub(crate) enum Client {
     /// The agent at a Unix socket.
     Agent(PathBuf),
-    /// A server.
+    /// A control server.
     Server(Arc<Remote>),
 }
 
-/// An error, with the status of the response if there was one.
+/// An error, with the HTTP status if a response was received.
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) status: Option<u16>,
@@ -79,33 +84,35 @@ impl From<Error> for Failure {
 }
 
 impl Client {
-    /// Returns access to the agent at `socket`, or at the first of the usual places where there is one.
+    /// Returns a client for the agent at `socket`. By default it uses the first of the usual sockets at which an agent
+    /// answers.
     pub(crate) fn new(socket: Option<PathBuf>) -> Self {
         Self::Agent(socket.unwrap_or_else(socket::find))
     }
 
-    /// Returns access to a server with the token of an account, which is empty before a login. `trust` applies to
-    /// HTTPS only.
+    /// Returns a client for a server. `token` authenticates an account, and is empty before a login. `trust` applies
+    /// only to HTTPS.
     pub(crate) fn server(url: Url, trust: Trust, token: String) -> Self {
         Self::Server(Arc::new(Remote::new(url, trust, token)))
     }
 
-    /// Reads a resource as the JSON text that the agent sends.
+    /// Sends a GET request, and returns the JSON text of the response.
     pub(crate) async fn get(&self, path: &str) -> Result<String, Error> {
         self.send("GET", path, "").await
     }
 
-    /// Reads a resource that is no text.
+    /// Sends a GET request, and returns the body of the response as bytes.
     pub(crate) async fn bytes(&self, path: &str) -> Result<Vec<u8>, Error> {
         self.lines(path).await?.up_to(usize::MAX).await.map_err(|error| self.lost(&error))
     }
 
-    /// Reads a resource as a value.
+    /// Sends a GET request, and parses the JSON of the response.
     pub(crate) async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
         parse(&self.get(path).await?)
     }
 
-    /// Reads a resource, and the number of the last entry of the history that it covers.
+    /// Sends a GET request to an agent. Returns the parsed response, and the number of the last entry in the agent's
+    /// history that the response reflects.
     pub(crate) async fn read_with_position<T: DeserializeOwned>(&self, path: &str) -> Result<(T, u64), Error> {
         let mut answer = self.lines(path).await?;
         let text = answer.text().await.map_err(|error| self.lost(&error))?;
@@ -113,45 +120,51 @@ impl Client {
         Ok((parse(&text)?, position.ok_or_else(|| self.lost(&"the header Last-Event-ID is missing"))?))
     }
 
-    /// Sends a request, and returns the body of the answer.
+    /// Sends a request, and returns the body of the response.
     pub(crate) async fn send(&self, method: &str, path: &str, body: &str) -> Result<String, Error> {
         self.text(method, path, body, &[JSON]).await
     }
 
-    /// Sends a request, and asks for details of the result. The response of an older agent is empty.
+    /// Sends a POST request that asks for the details of its result. An older agent returns an empty body.
     pub(crate) async fn send_for_details(&self, path: &str, body: &str) -> Result<String, Error> {
         self.text("POST", path, body, &[JSON, ("prefer", "return=representation")]).await
     }
 
-    /// Submits something that the server must not do twice, with a key that is the same when it is sent again.
+    /// Sends a request with an idempotency key. If the request is repeated with the same key, the server does not act
+    /// twice.
     pub(crate) async fn send_keyed(&self, method: &str, path: &str, body: &str, key: &str) -> Result<String, Error> {
         self.text(method, path, body, &[JSON, ("idempotency-key", key)]).await
     }
 
-    /// Sends any bytes, for a caller that handles some statuses itself. Returns the body of the answer.
+    /// Sends a request whose body may be any bytes, and returns the body of the response. An error includes the HTTP
+    /// status, for callers that handle some statuses themselves.
     pub(crate) async fn call(&self, method: &str, path: &str, body: Vec<u8>) -> Result<String, Failure> {
         let mut answer = self.open_bytes(method, path, body.into(), &[JSON]).await?;
         Ok(answer.text().await.map_err(|error| self.lost(&error))?)
     }
 
-    /// Opens an answer that is read line by line.
+    /// Sends a GET request, and returns the response with its body unread, so that it can be read line by line.
     pub(crate) async fn lines(&self, path: &str) -> Result<Answer, Error> {
         self.open("GET", path, "", &[]).await
     }
 
-    /// Opens a stream of events, each of which is a line of JSON.
+    /// Opens a stream of server-sent events, each of which is a line of JSON.
     pub(crate) async fn stream(&self, method: &str, path: &str, body: &str) -> Result<Answer, Error> {
         self.open(method, path, body, &[("accept", "text/event-stream")]).await
     }
 
+    /// Sends a request with additional headers, and reads the whole body of the response.
     async fn text(&self, method: &str, path: &str, body: &str, headers: &[Header<'_>]) -> Result<String, Error> {
         self.open(method, path, body, headers).await?.text().await.map_err(|error| self.lost(&error))
     }
 
+    /// Works like `open_bytes`, but takes text and omits the status from an error.
     async fn open(&self, method: &str, path: &str, body: &str, headers: &[Header<'_>]) -> Result<Answer, Error> {
         self.open_bytes(method, path, body.to_owned().into(), headers).await.map_err(|failure| failure.error)
     }
 
+    /// Sends a request, and returns the response with its body unread. A status other than success is an error, and so
+    /// is a web page, which cannot come from the API.
     async fn open_bytes(
         &self,
         method: &str,
@@ -162,18 +175,22 @@ impl Client {
         let request = self.request(method, path, body, headers)?;
         let (response, sender) = self.exchange(request).await?;
         let status = response.status();
+
         let connection = match self {
             Self::Agent(_) => None,
             Self::Server(remote) => Some((Arc::clone(remote), sender)),
         };
         let answer = Answer::new(response, connection);
+
         if status.is_success() && !answer.is_html() {
             return Ok(answer);
         }
+
         let error = refusal::explain(self, &format!("{method} {path}"), status, answer).await;
         Err(Failure { status: Some(status.as_u16()), error })
     }
 
+    /// Builds a request with the headers that the agent or server needs.
     fn request(
         &self,
         method: &str,
@@ -188,9 +205,11 @@ impl Client {
                 request.uri(format!("{}{path}", remote.url.path)).header(HOST, remote.url.authority())
             }
         };
+
         if let Some(token) = self.token() {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
         }
+
         if method != "GET" {
             let is_file = method == "PUT" && matches!(self, Self::Server(_));
             let kind = if is_file || path.starts_with(LONG_MESSAGES) {
@@ -200,30 +219,36 @@ impl Client {
             };
             request = request.header(CONTENT_TYPE, kind).header(CONTENT_LENGTH, body.len());
         }
+
         request = request.header(USER_AGENT, concat!("hearsay/", env!("CARGO_PKG_VERSION")));
         request = headers.iter().fold(request, |request, &(name, value)| request.header(name, value));
+
         request.body(Full::from(body)).map_err(|error| {
             let path = path.escape_debug();
             Error::Usage(format!("cannot send {method} {path}: {error}. Check names and keys for odd characters"))
         })
     }
 
-    /// Sends a request, and waits for the head of its response.
+    /// Sends a request, and waits for the head of its response. Returns the response and the connection that it came
+    /// on.
     async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<(Response<Incoming>, Sender), Error> {
         let is_safe = request.method().is_safe();
         let too_slow =
             |_| self.lost(&format_args!("it takes too long{}", if is_safe { "" } else { ", and may still act" }));
-        // The server takes a part of a file at one offset only, so it can be repeated.
+
+        // The server accepts a part of a file only at one offset, so such a request can safely be repeated.
         let is_file = request.method() == Method::PUT && matches!(self, Self::Server(_));
         let patience = match request.uri().path() {
-            // The agent acknowledges the message in its response, so that has to be read however late.
+            // The agent acknowledges the message when it responds, so the response must be read however late it comes.
             TAKE_MESSAGE => Duration::MAX,
             path if is_file || [LONG_MESSAGES, REQUESTS, SYNC].contains(&path) => PATIENCE_PUT,
             path if path.starts_with("/api/queries/") => PATIENCE_PUT,
             path if path.ends_with(ADVICE) => PATIENCE_ADVICE,
             _ => PATIENCE,
         };
-        // The server may close a kept connection at any time, so only a request that can be repeated uses one.
+
+        // The server may close a kept connection at any time, so only a request that can be repeated uses one. If the
+        // attempt fails, the request is sent again on a new connection.
         if let Self::Server(remote) = self
             && (is_safe || is_file)
             && let Some(mut sender) = remote.take()
@@ -236,6 +261,7 @@ impl Client {
                 return Ok((response, sender));
             }
         }
+
         let mut sender = match self {
             Self::Agent(socket) => connection::to_agent(socket).await?,
             Self::Server(remote) => remote.connect().await?,
@@ -256,6 +282,7 @@ impl Client {
         }
     }
 
+    /// Returns the error for a response that did not arrive, or did not arrive completely.
     fn lost(&self, reason: &dyn Display) -> Error {
         Error::Lost(format!("no answer from {self}: {reason}"))
     }
@@ -270,14 +297,14 @@ impl Display for Client {
     }
 }
 
-/// Reads a value from the JSON of an answer.
+/// Parses the JSON of a response.
 pub(crate) fn parse<T: DeserializeOwned>(json: &str) -> Result<T, Error> {
     serde_json::from_str(json).map_err(|error| {
         Error::Failed(format!("cannot read the answer: {error}. Has this program the version of its agent or server?"))
     })
 }
 
-/// Returns a text as a part of an address.
+/// Percent-encodes a text for use in the path or query of a URL.
 pub(crate) fn encode(text: &str) -> String {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     utf8_percent_encode(text, RESERVED).to_string()

@@ -1,4 +1,5 @@
-//! Errors for responses that are not what was asked for. They come from the API, or from a proxy in front of it.
+//! Turns an unsuccessful HTTP response into an error that tells the user what to do. The response may come from the API
+//! of the agent or server, or from a proxy in front of it.
 
 use hyper::StatusCode;
 use serde::Deserialize;
@@ -7,13 +8,13 @@ use super::{Answer, Client};
 use crate::error::Error;
 use crate::output;
 
-/// Most bytes that are read of such a response.
+/// The number of bytes after which reading the body of an unsuccessful response stops.
 const BODY_MAX: usize = 1 << 20;
 
-/// Most characters that are quoted from a response of another program.
+/// The maximum number of characters that are quoted from a response that does not come from the API.
 const QUOTE_MAX: usize = 200;
 
-/// The form of the API's errors.
+/// The JSON body with which the API reports an error.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Problem {
@@ -21,27 +22,32 @@ struct Problem {
     detail: String,
 }
 
-/// Returns the error for the response to `request`, which is a method and a path.
+/// Returns the error for an unsuccessful response. `request` is the method and the path of the request, for the
+/// message.
 pub(super) async fn explain(client: &Client, request: &str, status: StatusCode, mut answer: Answer) -> Error {
     if let Some(location) = answer.header("location").filter(|_| status.is_redirection()) {
         return Error::Failed(format!(
             "{request}: {client} redirects to {location}. Redirects are not followed: log in with the final address"
         ));
     }
+
     let body = answer.up_to(BODY_MAX).await.unwrap_or_default();
     let Problem { title, detail } = serde_json::from_slice(&body).unwrap_or_default();
     let reason = [detail, title].into_iter().find(|text| !text.is_empty());
     let foreign = || format!("{request}: {client} answers {status}{}", describe(status, &body, answer.is_html()));
+
     match (client, status.as_u16(), reason) {
         (Client::Server(_), 502..=504, Some(reason)) => Error::Lost(reason),
         (Client::Server(_), 502..=504, None) => client.lost(&format_args!("its proxy answers {status}")),
         (_, 401, Some(_)) if client.token().is_some() => {
             Error::Failed(format!("the login at {client} has ended: hearsay login"))
         }
-        // Only a path that is none of the server's routes asks for a token here.
+        // The request had no token, as before a login. The server then demands one only for a path that is not one of
+        // its routes.
         (Client::Server(_), 401, Some(_)) if answer.header("www-authenticate").is_some() => Error::Failed(format!(
             "{request}: {client} has no such route. Check the path of the address: a proxy must strip its sub-path"
         )),
+        // The API's error for an unknown route points to its OpenAPI description.
         (_, 404, Some(reason)) if reason.contains("/api/openapi.json") => {
             Error::Outdated(format!("{client} runs an older release: upgrade it ({request} is unknown there)"))
         }
@@ -52,7 +58,7 @@ pub(super) async fn explain(client: &Client, request: &str, status: StatusCode, 
     }
 }
 
-/// Describes a body that is not an error of the API.
+/// Describes a body that is not an error of the API, as text to append to an error message.
 fn describe(status: StatusCode, body: &[u8], is_html: bool) -> String {
     let body = String::from_utf8_lossy(body);
     let quote = |text: &str| {
@@ -63,9 +69,11 @@ fn describe(status: StatusCode, body: &[u8], is_html: bool) -> String {
             format!(" ({})", output::escape(&line))
         }
     };
+
     if !is_html {
         return quote(&body);
     }
+
     let title = body.split_once("<title>").and_then(|(_, rest)| rest.split_once("</title>"));
     let remedy = match status {
         StatusCode::PAYLOAD_TOO_LARGE => "raise the proxy's limit for the size of requests",

@@ -1,4 +1,4 @@
-//! The address of a server.
+//! Parses and formats the URL at which the command line reaches the API of a control server.
 
 use std::fmt::{self, Display, Formatter};
 use std::net::IpAddr;
@@ -6,19 +6,20 @@ use std::str::FromStr;
 
 use hyper::Uri;
 
-/// `http[s]://HOST[:PORT][/PATH]`
+/// A URL of the form `http[s]://HOST[:PORT][/PATH]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Url {
     pub(crate) is_https: bool,
-    /// An IPv6 address stands in brackets.
+    /// The host's name or IP address. An IPv6 address is enclosed in brackets.
     host: String,
     pub(crate) port: u16,
-    /// The prefix of all routes behind a proxy: empty, or with a slash at its beginning and none at its end.
+    /// The prefix of all routes, if the server is behind a proxy. It is either empty, or begins with a slash and does
+    /// not end with one.
     pub(crate) path: String,
 }
 
 impl Url {
-    /// Returns the host as name servers and certificates know it.
+    /// Returns the host without the brackets of an IPv6 address, which is the form that DNS and certificates use.
     pub(crate) fn name(&self) -> &str {
         self.host.trim_matches(['[', ']'])
     }
@@ -56,16 +57,18 @@ impl Display for Url {
 impl FromStr for Url {
     type Err = &'static str;
 
-    /// Without a scheme it is HTTP, and needs a port.
+    /// Parses a URL. A text without a scheme means HTTP, and must have a port.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let has_scheme = text.contains("://");
         let uri = if has_scheme { text.parse() } else { format!("http://{text}").parse() };
         let uri: Uri = uri.map_err(|_| "it is not a URL")?;
+
         let is_https = match uri.scheme_str() {
             Some("https") => true,
             Some("http") => false,
             _ => return Err("its scheme is neither http nor https"),
         };
+
         let (Some(authority), Some(host @ [_, ..])) = (uri.authority(), uri.host().map(str::as_bytes)) else {
             return Err("it has no host");
         };
@@ -75,11 +78,13 @@ impl FromStr for Url {
         if uri.query().is_some() {
             return Err("it has a query");
         }
+
         let port = match &authority.as_str()[host.len()..] {
             "" if has_scheme => default_port(is_https),
             "" => return Err("it has neither a scheme nor a port"),
             _ => authority.port_u16().filter(|&port| port > 0).ok_or("its port is not a number from 1 to 65535")?,
         };
+
         let path = uri.path().trim_end_matches('/').to_owned();
         Ok(Self { is_https, host: authority.host().to_ascii_lowercase(), port, path })
     }

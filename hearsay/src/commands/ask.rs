@@ -1,4 +1,5 @@
-//! `hearsay ask`
+//! Implements `hearsay ask`, which sends a question to the control server's language model. The model may propose a
+//! job, which the command prints or saves but never starts.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -28,10 +29,13 @@ pub(crate) struct Arguments {
     dry_run: bool,
 }
 
+/// The server's response to a question.
 #[derive(Deserialize)]
 struct Advice {
     answer: String,
+    /// The job that the model has proposed.
     job: Option<Value>,
+    /// The reason why the server has dropped the model's proposal.
     job_dropped: Option<String>,
 }
 
@@ -41,12 +45,14 @@ impl Arguments {
         if let Some(path) = save.as_ref().filter(|path| path.symlink_metadata().is_ok()) {
             return Err(Error::Usage(format!("{} exists: remove it, or name another file", path.display())));
         }
+
         let body = json!({ "question": question.join(" "), "job": job }).to_string();
         let text = client.send("POST", &format!("{ADVICE}?dry_run={dry_run}"), &body).await?;
         if dry_run {
             let request = &parse::<Value>(&text)?["request"];
             return if json { output::print(text) } else { print_request(request) };
         }
+
         let Advice { answer, job, job_dropped } = parse(&text)?;
         let job = job.map(job_file).transpose()?;
         if json {
@@ -56,6 +62,7 @@ impl Arguments {
             job.iter().try_for_each(|job| print(&format!("\nProposed job, which was not started:\n\n{job}")))?;
             job_dropped.iter().try_for_each(|reason| print(&format!("\nThe proposed job was dropped: {reason}")))?;
         }
+
         match (save, job) {
             (Some(path), Some(job)) => write(&path, &job)?,
             (Some(path), None) => {
@@ -70,11 +77,12 @@ impl Arguments {
     }
 }
 
+/// Prints a text line by line, with tabs expanded and control characters escaped.
 fn print(text: &str) -> Result<(), Error> {
     text.lines().try_for_each(|line| output::print(output::escape(&line.replace('\t', "    "))))
 }
 
-/// Prints the messages as text, and the rest of the request as JSON.
+/// Prints the request that the model would get: its messages as text, and the rest as JSON.
 fn print_request(request: &Value) -> Result<(), Error> {
     let mut rest = request.clone();
     let messages = rest.as_object_mut().and_then(|rest| rest.remove("messages")).unwrap_or_default();
@@ -82,15 +90,17 @@ fn print_request(request: &Value) -> Result<(), Error> {
         let [role, content] = ["role", "content"].map(|name| message[name].as_str().unwrap_or_default());
         print(&format!("--- {role}\n{content}"))?;
     }
+
     print(&format!("--- settings\n{rest}"))
 }
 
+/// Converts a proposed job into the TOML text of a job file.
 fn job_file(mut job: Value) -> Result<String, Error> {
     remove_nulls(&mut job);
     toml::to_string(&job).map_err(|error| Error::Failed(format!("cannot write the proposed job as TOML: {error}")))
 }
 
-/// TOML has no null, and a field that is left out means the same.
+/// Removes all fields whose value is null, at any depth. TOML has no null, and a missing field means the same.
 fn remove_nulls(value: &mut Value) {
     match value {
         Value::Array(values) => values.iter_mut().for_each(remove_nulls),
@@ -102,6 +112,7 @@ fn remove_nulls(value: &mut Value) {
     }
 }
 
+/// Saves a proposed job in a new file, with a comment that asks for a review.
 fn write(path: &Path, job: &str) -> Result<(), Error> {
     let text = format!("# A language model proposed this job. Review it before you submit it.\n{job}");
     let (written, path) = (File::create_new(path).and_then(|mut file| file.write_all(text.as_bytes())), path.display());

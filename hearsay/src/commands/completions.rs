@@ -1,3 +1,4 @@
+// Implements `hearsay completions`, which prints a completion script for a shell.
 use clap::CommandFactory as _;
 use clap_complete::Shell;
 

@@ -1,3 +1,4 @@
+// Implements `hearsay counters`, which prints the local agent's counters. The text output omits counters that are 0.
 use crate::client::Client;
 use crate::error::Error;
 

@@ -1,3 +1,4 @@
+// Implements `hearsay event`, which asks the local agent to spread an event to all members of the cluster.
 use serde_json::json;
 
 use crate::client::Client;
@@ -19,6 +20,7 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        // A false `coalesce` becomes null and is left out, because older agents refuse fields that they do not know.
         let fields = [("name", json!(self.name)), ("coalesce", json!(self.coalesce.then_some(true)))];
         let body = body(&super::payload(self.payload)?, fields);
         let answer = client.send("POST", "/api/events", &body).await?;

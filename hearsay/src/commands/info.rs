@@ -1,3 +1,4 @@
+// Implements `hearsay info`, which prints what the local agent reports about itself.
 use serde_json::{Map, Value};
 
 use crate::client::{Client, parse};
@@ -8,17 +9,19 @@ pub(crate) async fn run(client: &Client, json: bool) -> Result<(), Error> {
     print(&client.get("/api/self").await?, json, |_| true)
 }
 
-/// Prints a line for each field whose value is wanted.
+/// Prints the JSON object `text` with one line for each field whose value `is_wanted` accepts. With `json`, it prints
+/// the whole object as JSON.
 pub(super) fn print(text: &str, json: bool, is_wanted: impl Fn(&Value) -> bool) -> Result<(), Error> {
     if json {
         return output::print_json(text);
     }
+
     let fields: Map<String, Value> = parse(text)?;
     let wanted = fields.iter().filter(|(_, value)| is_wanted(value));
     wanted.into_iter().try_for_each(|(key, value)| output::print(format!("{key}  {}", words(value)).trim_end()))
 }
 
-/// Returns a value as people write it: `rack=7,zone=b` and `1,2`.
+/// Formats a JSON value as plain text: an object as `rack=7,zone=b`, and a list as `1,2`.
 fn words(value: &Value) -> String {
     match value {
         Value::Null => String::new(),

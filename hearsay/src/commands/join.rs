@@ -1,3 +1,4 @@
+// Implements `hearsay join`, which asks the local agent to join a cluster through other members, the seeds.
 use serde::Deserialize;
 use serde_json::json;
 
@@ -15,18 +16,22 @@ pub(crate) struct Arguments {
     sync: super::sync::Flag,
 }
 
+/// The agent's response to a successful join.
 #[derive(Debug, Default, Deserialize)]
 struct Joined {
+    /// The reason for each seed through which the agent could not join.
     not_joined: Vec<String>,
 }
 
 impl Arguments {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Error> {
         let response = client.send_for_details("/api/join", &json!({ "seeds": self.seeds }).to_string()).await?;
+        // An older agent sends an empty response.
         let Joined { not_joined } = if response.is_empty() { Joined::default() } else { parse(&response)? };
         for cause in not_joined {
             output::complain(format_args!("joined, but not through all seeds: {}", output::escape(&cause)));
         }
+
         self.sync.wait(client).await
     }
 }

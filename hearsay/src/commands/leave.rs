@@ -1,3 +1,4 @@
+// Implements `hearsay leave`, which asks the local agent to leave the cluster gracefully and to exit.
 use crate::client::Client;
 use crate::error::Error;
 
@@ -22,7 +23,7 @@ impl Arguments {
     }
 }
 
-/// An agent of release 0.1.3 ignores the parameter, and fails with this text. Such an agent may still be running when
-/// its program has been upgraded.
+/// The error with which an agent of release 0.1.3 reports an unconfirmed state, because it ignores the parameter
+/// `allow_unconfirmed_state`. Such an agent may still be running after the program has been upgraded.
 const UNCONFIRMED_STATE_IN_0_1_3: &str =
     "the agent has left, but no member confirmed its last state: it may or may not arrive";

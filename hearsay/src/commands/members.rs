@@ -1,3 +1,4 @@
+// Implements `hearsay members`, which lists the members of the gossip cluster that the local agent knows.
 use std::time::Duration;
 
 use clap::ValueEnum;
@@ -9,13 +10,13 @@ use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output;
 
-/// Longest time to wait for members.
+/// The longest time for which `--wait` waits for members.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// Longest time to wait for the names of live members. A member need not have one.
+/// The longest time to wait for the names of live members. It is short because a member need not have a name.
 const NAMES_WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// Time between two looks at the members.
+/// The interval at which `--wait` polls the list of members.
 const LOOK: Duration = Duration::from_millis(100);
 
 #[derive(Debug, clap::Args)]
@@ -93,16 +94,17 @@ impl Arguments {
     }
 }
 
-/// Waits until the agent answers and knows this number of live members, and then briefly for their names.
+/// Waits until the agent answers and knows at least `number` live members, and then waits briefly for their names.
 async fn wait(client: &Client, number: usize) -> Result<(), Error> {
     let until = Instant::now() + WAIT_MAX;
     let mut names_until = None;
+
     loop {
         let alive = client.read::<Vec<Member>>("/api/members?state=alive").await;
         let now = Instant::now();
         match alive {
             Ok(alive) if alive.len() >= number => {
-                // The address stands in for a name that has not arrived.
+                // The agent lists a member's address as its name until the name has arrived.
                 let named = alive.iter().filter(|member| member.name != member.address).count();
                 if named >= number || now >= *names_until.get_or_insert(until.min(now + NAMES_WAIT_MAX)) {
                     return Ok(());

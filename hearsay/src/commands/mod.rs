@@ -1,4 +1,7 @@
-//! The commands. Each has a file with its arguments and its function.
+//! Defines the top-level subcommands of the program `hearsay`, and dispatches them.
+//!
+//! Most subcommands have a file here with their arguments and their `run` function. The agent is in `crate::agent`, and
+//! most of the commands that talk to a control server are in `crate::admin`.
 
 mod ask;
 mod completions;
@@ -35,7 +38,8 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::{admin, agent};
 
-/// Longest payload of a datagram that is read from standard input, bytes. The agent has its own limit and names it.
+/// The maximum number of bytes that are read from standard input as the payload of a datagram. The agent enforces its
+/// own limit, and names it in its error.
 const PAYLOAD_MAX: usize = 64 << 10;
 
 #[derive(Debug, Subcommand)]
@@ -98,7 +102,7 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// Runs the command with the agent at `api`.
+    /// Runs the command. `api` is the agent's socket from `--api`, and `json` selects output in JSON.
     pub(crate) async fn run(self, api: Option<PathBuf>, json: bool) -> Result<(), Error> {
         let client = Client::new(api.clone());
         match self {
@@ -122,7 +126,7 @@ impl Command {
             Self::Remove(arguments) => arguments.run(&client).await,
             Self::Reload => reload::run(&client, json).await,
             Self::Page => page::run(&client).await,
-            // These need no login.
+            // Commands with `--via` go through Kafka, so they need no login at the server.
             #[cfg(feature = "kafka")]
             Self::Admin(admin::Command::Exec(arguments)) if arguments.is_via() => arguments.run_via(json).await,
             #[cfg(feature = "kafka")]
@@ -137,18 +141,21 @@ impl Command {
     }
 }
 
-/// Returns a payload as bytes. A single `-` stands for standard input.
+/// Returns a payload argument as bytes. A single `-` stands for standard input.
 fn payload(text: String) -> Result<Vec<u8>, Error> {
     payload_up_to(text, PAYLOAD_MAX)
 }
 
+/// Works like `payload`, but fails if standard input has more than `max` bytes.
 fn payload_up_to(text: String, max: usize) -> Result<Vec<u8>, Error> {
     if text != "-" {
         return Ok(text.into_bytes());
     }
+
     let mut bytes = Vec::new();
     let read = std::io::stdin().take(max as u64 + 1).read_to_end(&mut bytes);
     read.map_err(|error| Error::Failed(format!("cannot read standard input: {error}")))?;
+
     if bytes.len() > max {
         return Err(Error::Failed(format!("standard input has more than {max} bytes, which is too long: send less")));
     }

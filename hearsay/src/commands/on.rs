@@ -1,3 +1,5 @@
+// Implements `hearsay on`, which runs a command for each selected event, query or change of membership that the local
+// agent sees. The command gets the variables and input of a Serf event handler.
 use std::ffi::OsString;
 use std::num::NonZeroU8;
 use std::path::Path;
@@ -13,7 +15,7 @@ use crate::error::Error;
 use crate::handlers::{Action, Filter, Handler, Runner, Start};
 use crate::output;
 
-/// Time between two attempts to reach an agent that has not started yet.
+/// The interval between attempts to reach an agent that has not started yet.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, clap::Args)]
@@ -52,21 +54,26 @@ impl Arguments {
                 Err(_) => std::future::pending().await,
             }
         });
+
         let mut runner = None;
-        // The command runs in the future that ends here, and ends with it.
+        // A signal drops the future of `follow`, which kills the command that is running in it.
         let result = tokio::select! {
             result = self.follow(api, &mut runner) => result,
             () = interrupt => Ok(()),
             () = terminate => Ok(()),
             () = hangup => Ok(()),
         };
+
+        // Commands that run in parallel have tasks of their own, and must be killed separately.
         if let Some(runner) = &mut runner {
             runner.kill().await;
         }
         result
     }
 
-    /// Runs the command for each line, and waits for an agent that is being restarted.
+    /// Runs the command for each selected entry of the agent's history, and reconnects when the agent restarts.
+    ///
+    /// The `Runner` is stored in `runner`, so that the caller can still use it after dropping this future.
     async fn follow(&self, api: Option<&Path>, runner: &mut Option<Runner>) -> Result<(), Error> {
         let runner = runner.insert(self.connect(api).await?);
         loop {
@@ -75,6 +82,7 @@ impl Arguments {
         }
     }
 
+    /// Connects to the agent. If no agent answers, it retries for the time that `--wait` allows.
     async fn connect(&self, api: Option<&Path>) -> Result<Runner, Error> {
         let filter = Filter::parse(&self.what).map_err(Error::Failed)?;
         let parallel = self.parallel.get().into();
@@ -85,12 +93,16 @@ impl Arguments {
             stdout_response: self.stdout_response,
         };
         let (_, handlers) = watch::channel(vec![Handler { filter, action }]);
+
         let begin = Instant::now();
         loop {
-            // The usual place of the socket is only known once an agent has made it.
+            // The client is created for each attempt, because the default socket is known only once an agent has
+            // created it.
             let client = Client::new(api.map(Path::to_owned));
             match Runner::connect(client, start.clone(), handlers.clone(), |text| output::complain(text)).await {
                 Err(error @ Error::NoAgent(_)) if begin.elapsed() < self.wait => {
+                    // The agent has yet to start, so all of its history will be new. The flag also limits the message
+                    // to the first attempt.
                     if !std::mem::replace(&mut start.is_agent_new, true) {
                         output::complain(format_args!("{error}. Waiting {} for it", format_duration(self.wait)));
                     }

@@ -1,9 +1,11 @@
+// Implements `hearsay page`, which prints the URL of the local agent's web page.
 use serde::Deserialize;
 
 use crate::client::Client;
 use crate::error::Error;
 use crate::output;
 
+/// The part of the agent's description of itself that this command needs.
 #[derive(Debug, Deserialize)]
 struct Own {
     page: Option<String>,

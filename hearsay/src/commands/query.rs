@@ -1,3 +1,5 @@
+// Implements `hearsay query`, which sends a query to members of the cluster through the local agent, and prints their
+// answers as they arrive.
 use std::time::Duration;
 
 use gossip_node::Tags;
@@ -27,12 +29,14 @@ pub(crate) struct Arguments {
     timeout: Duration,
 }
 
-/// The first message of the stream.
+/// The first message in the stream of a query's answers.
 #[derive(Debug, Deserialize)]
 struct Asked {
+    /// The number of members that were asked.
     members: usize,
 }
 
+/// The answer of one member.
 #[derive(Debug, Deserialize)]
 struct Answer {
     who: String,
@@ -47,14 +51,17 @@ impl Arguments {
         if let Some((key, _)) = self.tag.iter().find(|(key, value)| tags[key] != *value) {
             return Err(Error::Usage(format!("--tag: no member has two values for {key:?}: send a query for each")));
         }
+
         let tags = json!((!tags.is_empty()).then_some(tags));
         let fields = [("name", json!(self.name)), ("to", json!(self.to)), ("tags", tags), ("timeout", json!(timeout))];
         let body = body(&super::payload(self.payload)?, fields);
+
         let mut answers = client.stream("POST", "/api/queries", &body).await?;
         let Asked { members } = parse(&answers.next().await.unwrap_or_default())?;
         if members == 0 {
             return Err(Error::failed("no live member has these tags: \"hearsay members\" lists the exact values"));
         }
+
         let mut count = 0;
         while let Some(line) = answers.next().await {
             count += 1;
@@ -65,6 +72,7 @@ impl Arguments {
                 output::print(format!("{}  {payload}", output::escape(&who)).trim_end())?;
             }
         }
+
         let result = format!("{count} of {members} members answered");
         if count == 0 {
             return Err(Error::Failed(result));
@@ -76,6 +84,7 @@ impl Arguments {
     }
 }
 
+/// Parses an argument of the form `KEY=VALUE`.
 fn tag(text: &str) -> Result<(String, String), &'static str> {
     let (key, value) = text.split_once('=').ok_or("a tag is KEY=VALUE")?;
     Ok((key.to_owned(), value.to_owned()))

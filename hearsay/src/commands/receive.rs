@@ -1,3 +1,5 @@
+// Implements `hearsay receive`, which waits for one long message (sent with `hearsay send --long`) and writes it to
+// standard output.
 use percent_encoding::percent_decode_str;
 use serde_json::json;
 
@@ -9,8 +11,10 @@ use crate::output;
 pub(crate) async fn run(client: &Client, json: bool) -> Result<(), Error> {
     loop {
         let answer = client.stream("POST", TAKE_MESSAGE, "").await?;
+        // The response has no sender if the agent's wait has ended without a message.
         let Some(who) = answer.header("hearsay-who") else { continue };
         let who = percent_decode_str(who).decode_utf8_lossy().into_owned();
+
         return write(answer, &who, json).await.map_err(|error| {
             let cause =
                 if matches!(error, Error::Closed) { "the pipe is closed".to_owned() } else { error.to_string() };
@@ -19,14 +23,16 @@ pub(crate) async fn run(client: &Client, json: bool) -> Result<(), Error> {
     }
 }
 
+/// Reads the message from the response, and writes it to standard output. `who` is the name of its sender.
 async fn write(mut answer: Answer, who: &str, json: bool) -> Result<(), Error> {
     let mut payload = Vec::new();
-    // Without a time limit, since this process may have been suspended.
+    // `bytes` is used because it has no timeout, and this process may have been suspended.
     while let piece = answer.bytes().await.map_err(Error::failed)?
         && !piece.is_empty()
     {
         payload.extend(piece);
     }
+
     if json {
         return output::print(body(
             &payload,

@@ -1,3 +1,4 @@
+// Implements `hearsay reload`, which makes the local agent read its settings again, and prints what has changed.
 use serde::Deserialize;
 
 use crate::client::{Client, parse};
@@ -6,7 +7,9 @@ use crate::output;
 
 #[derive(Debug, Deserialize)]
 struct Reloaded {
+    /// The settings whose new values are in use.
     changed: Vec<String>,
+    /// The settings whose new values take effect only after a restart.
     restart: Vec<String>,
 }
 
@@ -15,6 +18,7 @@ pub(crate) async fn run(client: &Client, json: bool) -> Result<(), Error> {
     if json {
         return output::print_json(&answer);
     }
+
     let Reloaded { changed, restart } = parse(&answer)?;
     for (about, keys) in [("changed", changed), ("at the next start", restart)] {
         if !keys.is_empty() {

@@ -1,4 +1,6 @@
-//! `hearsay server`
+//! Implements `hearsay server`, which runs the control server that gives jobs to hosts.
+//!
+//! This module only handles the flags, the log, signals and systemd. The server itself is in the crate `server`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -17,6 +19,7 @@ use crate::agent::log::{self, Log};
 use crate::error::Error;
 use crate::output;
 
+/// The message for a reload or check of the certificate when no certificate files are configured.
 const NO_FILES: &str = "there is no --certificate to reload, and other settings need a restart";
 
 #[derive(Debug, clap::Args)]
@@ -103,9 +106,11 @@ struct Integrations {
 }
 
 impl Integrations {
+    /// Converts the flags and the variable `HEARSAY_LLM_KEY` into the server's options.
     fn options(self) -> Options {
         let source = |place: Option<String>, account| place.zip(account).map(|(it, name)| Source::new(it, name));
         let (mut options, key) = (Options::default(), std::env::var("HEARSAY_LLM_KEY").ok());
+
         options.drop = source(self.drop, self.drop_account);
         options.kafka = source(self.kafka, self.kafka_account);
         options.redis = source(self.redis, self.redis_account);
@@ -121,24 +126,30 @@ impl Arguments {
         if let Some(command) = self.command {
             return command.run(data, database, json).await;
         }
+
         let data = data.expect("clap requires it without a subcommand");
         let certificate = certificate.zip(certificate_key);
         if self.check_certificate {
             return check(certificate);
         }
+
         let mut hangup = signal(SignalKind::hangup()).map_err(Error::failed)?;
         let mut interrupt = signal(SignalKind::interrupt()).map_err(Error::failed)?;
         let mut terminate = signal(SignalKind::terminate()).map_err(Error::failed)?;
         let log = Log::start(log::parse("info")?)?;
-        // Each agent has a connection, and the usual limit is 1024 files.
+
+        // Raise the limit on open files as far as allowed, because each agent has a connection and the usual limit
+        // is 1024.
         let files = getrlimit(Resource::Nofile);
         let _ = setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files });
+
         let password = data.join("first-password");
         let config = Config { data, database, http, listen, certificate, join, keyring };
         let mut options = self.integrations.options();
         (options.advertise, options.plain_http) = (self.advertise, self.plain_http);
         options.erase_unreadable = self.erase_unreadable;
         let mut server = Server::start_with(config, options).await.map_err(Error::failed)?;
+
         let (http, agents) = (server.http(), server.agents());
         let version = env!("CARGO_PKG_VERSION");
         match server.fingerprint() {
@@ -148,8 +159,9 @@ impl Arguments {
         if password.exists() {
             info!("the first account is admin, with its password in {}", password.display());
         }
-        // Without systemd there is nobody to notify.
+        // Errors are ignored, because without systemd there is nobody to notify.
         let _ = sd_notify::notify(&[NotifyState::Ready]);
+
         let result = loop {
             tokio::select! {
                 _ = hangup.recv() => reload(&mut server).await,
@@ -158,6 +170,7 @@ impl Arguments {
                 () = server.failed() => break Err(Error::failed("the server has ended by itself: see its log")),
             }
         };
+
         let _ = sd_notify::notify(&[NotifyState::Stopping]);
         server.end().await;
         log.flush();
@@ -165,12 +178,14 @@ impl Arguments {
     }
 }
 
+/// Implements `--check-certificate`. `files` are the paths of the certificate and of its key.
 fn check(files: Option<(PathBuf, PathBuf)>) -> Result<(), Error> {
     let Some((certificate, key)) = files else { return output::print(NO_FILES) };
     let fingerprint = server::check_certificate(&certificate, &key).map_err(Error::failed)?;
     output::print(format_args!("{} is valid, with the fingerprint {fingerprint}", certificate.display()))
 }
 
+/// Reloads the API's certificate after SIGHUP, and logs the result.
 async fn reload(server: &mut Server) {
     match server.reload().await {
         Ok(true) => info!(fingerprint = server.fingerprint(), "reloaded the certificate"),

@@ -1,4 +1,5 @@
-//! `hearsay server backup` and `hearsay server restore`
+//! Implements `hearsay server backup` and `hearsay server restore`. Both work directly on the control server's data
+//! folder and database, not through its API.
 
 use std::path::{Path, PathBuf};
 
@@ -9,8 +10,9 @@ use tokio::task::spawn_blocking;
 use crate::error::Error;
 use crate::output;
 
-/// The data folder of the packaged server, and the file with its settings.
+/// The data folder of a server that was installed from the Debian package.
 const PACKAGE_DATA: &str = "/var/lib/hearsay/server";
+/// The systemd environment file with the settings of that server.
 const PACKAGE_SETTINGS: &str = "/etc/hearsay/server.env";
 
 #[derive(Debug, clap::Subcommand)]
@@ -34,21 +36,25 @@ pub(super) struct Arguments {
 }
 
 impl Command {
-    /// `data` and `database` are those before the subcommand, or in the environment.
+    /// Writes or restores a backup. `data` and `database` are the values from before the subcommand or from the
+    /// environment. The subcommand's own flags override them.
     pub(super) async fn run(self, data: Option<PathBuf>, database: Option<String>, json: bool) -> Result<(), Error> {
         let is_restore = matches!(self, Self::Restore(_));
         let (Self::Backup(arguments) | Self::Restore(arguments)) = self;
+
         let data = arguments.data.or(data).unwrap_or_else(|| PACKAGE_DATA.into());
         let database = arguments.database.or(database).or_else(|| {
             let settings = std::fs::read(PACKAGE_SETTINGS).ok().filter(|_| data == Path::new(PACKAGE_DATA))?;
             database_in(&String::from_utf8_lossy(&settings))
         });
+
         let (file, folder) = (arguments.file.clone(), data.clone());
         let work = move || match is_restore {
             true => server::restore(&file, &folder, database),
             false => server::back_up(&folder, database, &file),
         };
         let done = spawn_blocking(work).await.map_err(Error::failed)?.map_err(Error::failed)?;
+
         let Backup { created_at, database, hosts, last_job, files, warnings, .. } = done;
         warnings.iter().for_each(|warning| output::complain(format_args!("warning: {warning}")));
         if json {
@@ -56,6 +62,7 @@ impl Command {
                 "created_at": created_at, "database": database, "hosts": hosts, "last_job": last_job, "files": files,
             }));
         }
+
         let contents = format!("hosts: {hosts}, last job: {last_job}, files: {files}");
         output::print(if is_restore {
             format!(
@@ -69,7 +76,7 @@ impl Command {
     }
 }
 
-/// Returns the URL that an environment file of systemd sets last.
+/// Returns the last value of `HEARSAY_DATABASE` in a systemd environment file, or `None` if it is missing or empty.
 fn database_in(settings: &str) -> Option<String> {
     let mut pairs = settings.lines().rev().filter_map(|line| line.split_once('='));
     let value = pairs.find(|(name, _)| name.trim() == "HEARSAY_DATABASE")?.1.trim();

@@ -1,3 +1,5 @@
+// Implements `hearsay state`. Each member has a state of keys and values, which only it can change and all members can
+// read. The command changes the local agent's state, and reads the state of the others.
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::Deserialize;
 use serde_json::json;
@@ -7,10 +9,10 @@ use crate::client::{Client, encode, parse};
 use crate::error::Error;
 use crate::output::{self, escape};
 
-/// Longest value that is read from standard input: the greatest `state_max`.
+/// The maximum size of a value that is read from standard input. It is the highest value of the setting `state_max`.
 const VALUE_MAX: usize = 1 << 20;
 
-/// Most characters of a value in a table.
+/// The maximum number of characters of a value that `ls` and `watch` show.
 const SHOWN_MAX: usize = 100;
 
 #[derive(Debug, clap::Subcommand)]
@@ -57,18 +59,22 @@ pub(crate) enum Command {
     },
 }
 
+/// The agent's response to a request for keys.
 #[derive(Debug, Deserialize)]
 struct List {
     entries: Vec<Box<RawValue>>,
+    /// The members whose state the agent has no room for.
     missing: Vec<String>,
 }
 
+/// One key of one member. Its value is in `value` as text or in `value_base64`, and in neither if the key is gone.
 #[derive(Debug, Deserialize)]
 struct Entry {
     who: String,
     key: String,
     value: Option<String>,
     value_base64: Option<String>,
+    /// True if the key's owner is no longer a live member.
     #[serde(default)]
     departed: bool,
 }
@@ -78,15 +84,17 @@ impl Entry {
         format!("{}{}", escape(&self.who), if self.departed { " (departed)" } else { "" })
     }
 
-    /// Returns `None` for a key that is gone.
+    /// Returns the value, or `None` if the key is gone.
     fn bytes(&self) -> Option<Vec<u8>> {
         self.value.clone().map(String::into_bytes).or_else(|| BASE64_STANDARD.decode(self.value_base64.as_ref()?).ok())
     }
 
+    /// Returns the whole value as printable text.
     fn text(&self) -> String {
         escape(&String::from_utf8_lossy(&self.bytes().unwrap_or_default()))
     }
 
+    /// Returns the value as printable text. A long value is truncated, and followed by its size.
     fn summary(&self) -> String {
         let text = self.text();
         match text.char_indices().nth(SHOWN_MAX) {
@@ -100,12 +108,14 @@ impl Command {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let of =
             |member: &Option<String>| member.as_ref().map(|it| format!("member={}", encode(it))).unwrap_or_default();
+
         match self {
             Self::Set { key, value } => {
                 let body = json!({ "value_base64": BASE64_STANDARD.encode(super::payload_up_to(value, VALUE_MAX)?) });
                 client.send("PUT", &path(&key)?, &body.to_string()).await.map(drop)
             }
             Self::Rm { key } => client.send("DELETE", &path(&key)?, "").await.map(drop),
+
             Self::Get { key, member, sync } => {
                 sync.wait(client).await?;
                 let list = client.read(&format!("{}?{}", path(&key)?, of(&member))).await?;
@@ -116,6 +126,7 @@ impl Command {
                     })
                 })
             }
+
             Self::Ls { prefix, member, sync } => {
                 sync.wait(client).await?;
                 let list = client.read(&format!("/api/state?prefix={}&{}", encode(&prefix), of(&member))).await?;
@@ -125,11 +136,13 @@ impl Command {
                     output::print(output::table(&std::iter::once(head).chain(rows).collect::<Vec<_>>()))
                 })
             }
+
             Self::Watch { prefix } => watch(client, &prefix, json).await,
         }
     }
 }
 
+/// Returns the path of a key in the agent's API.
 fn path(key: &str) -> Result<String, Error> {
     if key.is_empty() {
         return Err(Error::Usage("the key is empty: it needs 1 to 255 bytes".to_owned()));
@@ -137,13 +150,14 @@ fn path(key: &str) -> Result<String, Error> {
     Ok(format!("/api/state/{}", encode(key)))
 }
 
-/// Prints a list, and fails if it is incomplete.
+/// Prints the entries as JSON or with `as_text`, and then fails if the list is incomplete.
 fn show(list: List, json: bool, as_text: impl FnOnce(&[Entry]) -> Result<(), Error>) -> Result<(), Error> {
     if json {
         list.entries.into_iter().try_for_each(output::print)?;
     } else {
         as_text(&list.entries.iter().map(|entry| parse(entry.get())).collect::<Result<Vec<_>, _>>()?)?;
     }
+
     if list.missing.is_empty() {
         return Ok(());
     }
@@ -151,16 +165,18 @@ fn show(list: List, json: bool, as_text: impl FnOnce(&[Entry]) -> Result<(), Err
     Err(Error::Failed(format!("the agent has no room for the state of {names}: raise --state-memory")))
 }
 
+/// Prints the keys that begin with `prefix`, and then their changes. It fails when the agent closes the stream.
 async fn watch(client: &Client, prefix: &str, json: bool) -> Result<(), Error> {
     let mut changes = client.stream("GET", &format!("/api/state?prefix={}", encode(prefix)), "").await?;
     let mut bytes = Vec::new();
-    // A long value takes several pieces.
+    // A line with a long value arrives in several pieces.
     while let Some(piece) = changes.bytes().await.ok().filter(|piece| !piece.is_empty()) {
         bytes.extend(piece);
         let Some(text) = bytes.ends_with(b"\n").then(|| String::from_utf8(std::mem::take(&mut bytes))) else {
             continue;
         };
         let Some(line) = text.as_deref().ok().and_then(|text| text.trim_end().strip_prefix("data: ")) else { continue };
+
         let entry: Entry = parse(line)?;
         let (who, key) = (escape(&entry.who), escape(&entry.key));
         match entry.bytes() {
@@ -169,5 +185,6 @@ async fn watch(client: &Client, prefix: &str, json: bool) -> Result<(), Error> {
             None => output::print(format!("{who}  gone  {key}"))?,
         }
     }
+
     Err(Error::Lost(format!("{client} has closed the stream: watch again, which begins with all keys")))
 }

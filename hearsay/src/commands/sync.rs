@@ -1,3 +1,5 @@
+// Implements the flag `--sync` of `hearsay members`, `join` and `state`. It waits until the local agent has caught up
+// with what another member knows.
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -5,8 +7,9 @@ use tokio::time::{Instant, sleep};
 use crate::client::{Client, SYNC};
 use crate::error::Error;
 
-/// Longest time to wait for an agent that is starting, and the time between two attempts.
+/// The longest time to wait for an agent that is still starting.
 const START_MAX: Duration = Duration::from_secs(5);
+/// The interval between attempts to reach that agent.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The flag of the commands that read what the agent knows.
@@ -18,6 +21,7 @@ pub(crate) struct Flag {
 }
 
 impl Flag {
+    /// Waits until the agent has synchronised with another member. Without `--sync` it returns at once.
     pub(super) async fn wait(&self, client: &Client) -> Result<(), Error> {
         let until = Instant::now() + START_MAX;
         while self.sync

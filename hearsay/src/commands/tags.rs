@@ -1,3 +1,4 @@
+// Implements `hearsay tags`, which prints or changes the tags that the local agent publishes to the cluster.
 use std::collections::BTreeMap;
 
 use gossip_node::Tags;
@@ -15,6 +16,7 @@ pub(crate) struct Arguments {
     tags: Vec<(String, String)>,
 }
 
+/// The part of the agent's description of itself that this command needs.
 #[derive(Debug, Deserialize)]
 struct Own {
     tags: Tags,
@@ -25,18 +27,22 @@ impl Arguments {
         let answer = if self.tags.is_empty() {
             client.get("/api/self").await?
         } else {
+            // An empty value is sent as null, which deletes the tag.
             let value = |value: String| Some(value).filter(|value| !value.is_empty());
             let tags: BTreeMap<_, _> = self.tags.into_iter().map(|(key, text)| (key, value(text))).collect();
             client.send("PATCH", "/api/self", &json!({ "tags": tags }).to_string()).await?
         };
+
         if json {
             return output::print_json(&answer);
         }
+
         let Own { tags } = parse(&answer)?;
         tags.iter().try_for_each(|(key, value)| output::print(output::escape(&format!("{key}={value}"))))
     }
 }
 
+/// Parses an argument of the form `KEY=VALUE`.
 fn tag(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').ok_or("a tag is KEY=VALUE, and KEY= deletes it")?;
     Ok((key.to_owned(), value.to_owned()))

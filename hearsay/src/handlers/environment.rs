@@ -1,4 +1,5 @@
-//! The variables and the standard input that Serf gives a handler.
+//! Builds the environment variables and the standard input of an event handler in the same form as Serf, so that
+//! scripts written for Serf keep working.
 
 use std::net::SocketAddr;
 
@@ -9,7 +10,7 @@ use super::filter::serf_name;
 use crate::event::Event;
 use crate::output;
 
-/// The agent at which a handler runs.
+/// The local agent, as it describes itself in its API.
 #[derive(Debug, Clone, Deserialize)]
 pub(super) struct Own {
     pub(super) name: String,
@@ -17,7 +18,8 @@ pub(super) struct Own {
     pub(super) tags: Tags,
 }
 
-/// Returns the standard input of a command as Serf has it: the payload, or the member with its role and tags.
+/// Returns a handler's standard input in Serf's format. For a change of membership it is the member's name, IP address,
+/// role and tags, separated by tabs. Otherwise it is the payload.
 pub(super) fn input(event: &Event) -> Vec<u8> {
     let mut input = match &event.address {
         Some(address) => {
@@ -29,7 +31,8 @@ pub(super) fn input(event: &Event) -> Vec<u8> {
         }
         None => event.payload.bytes(),
     };
-    // Many shells read only whole lines.
+
+    // A final newline is added, because many shells read only whole lines.
     if !input.is_empty() && !input.ends_with(b"\n") {
         input.push(b'\n');
     }
@@ -42,6 +45,7 @@ pub(super) fn variables(event: &Event, own: &Own) -> Vec<(String, String)> {
     let mut variables =
         vec![("SERF_EVENT".to_owned(), kind.to_owned()), ("SERF_SELF_NAME".to_owned(), own.name.clone())];
     variables.push(("SERF_SELF_ROLE".to_owned(), own.tags.get("role").cloned().unwrap_or_default()));
+
     let named = match kind {
         "user" => Some(("SERF_USER_EVENT", "SERF_USER_LTIME")),
         "query" => Some(("SERF_QUERY_NAME", "SERF_QUERY_LTIME")),
@@ -51,6 +55,7 @@ pub(super) fn variables(event: &Event, own: &Own) -> Vec<(String, String)> {
         variables.push((name.to_owned(), event.name.clone().unwrap_or_default()));
         variables.push((time.to_owned(), event.ltime.unwrap_or(event.id).to_string()));
     }
+
     variables.extend(own.tags.iter().map(|(key, value)| {
         let key = key.to_uppercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_");
         (format!("SERF_TAG_{key}"), value.clone())

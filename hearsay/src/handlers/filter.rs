@@ -1,8 +1,9 @@
-//! Selects entries of the history, by Hearsay's names for their kinds or by Serf's.
+//! Selects the entries of the agent's history for which an event handler runs. A filter may name the kinds of entries
+//! in Hearsay's terms, such as `member.dead`, or in Serf's, such as `member-failed`.
 
 use crate::event::Event;
 
-/// The kinds of entries that Serf has, each with Serf's name.
+/// The kinds of entries that also exist in Serf, as pairs of Hearsay's name and Serf's name.
 const SERF_KINDS: [(&str, &str); 8] = [
     ("member.alive", "member-join"),
     ("member.dead", "member-failed"),
@@ -14,12 +15,13 @@ const SERF_KINDS: [(&str, &str); 8] = [
     ("query", "query"),
 ];
 
-/// Kinds of entries, each with the name that an event or query must have. Empty: everything.
+/// A list of kinds of entries, each optionally with the name that an event or query must have. An empty list matches
+/// every entry.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Filter(Vec<(&'static str, Option<String>)>);
 
 impl Filter {
-    /// Reads a list such as `member-join,user:deploy` or `member,event:deploy`.
+    /// Parses a list such as `member-join,user:deploy` or `member,event:deploy`.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut patterns = Vec::new();
         for part in text.split(',').map(str::trim_start).filter(|part| !part.is_empty()) {
@@ -27,6 +29,7 @@ impl Filter {
                 Some((word @ ("user" | "event" | "query"), name)) => (word, Some(name).filter(|name| !name.is_empty())),
                 _ => (part.trim_end(), None),
             };
+
             let is_meant = |&(kind, serf): &(&str, &str)| {
                 ["*", kind, serf].contains(&word) || kind.split('.').next() == Some(word)
             };
@@ -38,6 +41,7 @@ impl Filter {
                      user, user:NAME, query, query:NAME, or the kinds of \"hearsay watch\""
                 ));
             }
+
             patterns.extend(kinds.into_iter().map(|kind| (kind, name.map(str::to_owned))));
         }
         Ok(Self(patterns))
@@ -49,12 +53,13 @@ impl Filter {
         self.0.is_empty() || self.0.iter().any(fits)
     }
 
-    /// Returns true if the filter selects an event or query by its name.
+    /// Returns true if the filter selects this event or query by its name, and not only by its kind.
     pub(super) fn names(&self, event: &Event) -> bool {
         self.0.iter().any(|(kind, name)| *kind == event.what && name.is_some() && *name == event.name)
     }
 
-    /// Returns the API's filter for these entries and all membership changes, which a runner always follows.
+    /// Returns the filter in the syntax of the agent's API. It also selects all changes of membership, which the
+    /// `Runner` always has to follow.
     pub(crate) fn for_api(&self) -> String {
         let patterns = self.0.iter().map(|(kind, name)| match name {
             Some(name) => format!(",{kind}:{name}"),
@@ -82,6 +87,7 @@ mod tests {
         ] {
             assert_eq!(Filter::parse(serf).unwrap(), Filter::parse(own).unwrap());
         }
+
         assert_eq!(Filter::parse("user:a,message").unwrap().for_api(), "member,event:a,message");
         assert!(["deploy", "member-join:n1", "*:a"].iter().all(|text| Filter::parse(text).is_err()));
     }

@@ -1,28 +1,34 @@
-//! A file that exists while handlers have work. After a crash it shows that some of them did not run.
+//! Maintains a marker file that exists while the agent's event handlers have work. If the file is still there after a
+//! crash, the agent warns that some handlers may not have run.
 //!
-//! Those runs are not repeated: a handler that restarts its agent or its machine would run again and again.
+//! Those runs are not repeated, because a handler that restarts its agent or its machine would then run again and
+//! again.
 
 use std::fs;
 use std::path::PathBuf;
 
 use tokio::task::spawn_blocking;
 
+/// The marker file, and whether this process has created it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Marker {
-    /// `None` without a data folder. The agent then has no snapshot, and skips old events with a warning each.
+    /// The path of the file, or `None` if the agent has no data folder. Such an agent has no snapshot either, so it
+    /// skips old events and warns about each of them.
     path: Option<PathBuf>,
     is_set: bool,
 }
 
 impl Marker {
-    /// Removes the file of the last run. Returns whether there was one.
+    /// Removes the file that the last run may have left in the data folder `data`. Returns the marker, and whether the
+    /// file existed.
     pub(crate) fn take(data: Option<PathBuf>) -> (Self, bool) {
         let path = data.map(|data| data.join("handlers-busy"));
         let was_set = path.as_ref().is_some_and(|path| fs::remove_file(path).is_ok());
         (Self { path, is_set: false }, was_set)
     }
 
-    /// Errors are ignored, since the snapshot in the same folder warns of them.
+    /// Creates or removes the file when `is_busy` changes. Errors are ignored, because the agent already warns if it
+    /// cannot write its snapshot to the same folder.
     pub(super) async fn set(&mut self, is_busy: bool) {
         if std::mem::replace(&mut self.is_set, is_busy) != is_busy
             && let Some(path) = self.path.clone()

@@ -1,7 +1,8 @@
-//! Event handlers, for `hearsay on` and for `event_handlers` in Serf's configuration.
+//! Runs event handlers, for `hearsay on` and for `event_handlers` in Serf's configuration. A handler is a command that
+//! runs for selected entries of the agent's history: events, queries and changes of membership.
 //!
-//! A [`Runner`] reads the agent's history through the API. `schedule` decides what the handlers are told, and
-//! `process` runs them: one at a time, unless more are allowed.
+//! A [`Runner`] reads the history through the agent's API. `schedule` decides which entries the handlers get, and
+//! `process` runs a handler. Handlers run one at a time, unless the settings allow more.
 
 mod environment;
 mod filter;
@@ -21,33 +22,37 @@ pub(crate) use self::marker::Marker;
 pub(crate) use self::replay::Replay;
 pub(crate) use self::runner::{Runner, Start};
 
-/// A command and the entries for which it runs.
+/// A command, and the filter that selects the entries for which it runs.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Handler {
     pub(crate) filter: Filter,
     pub(crate) action: Action,
 }
 
+/// The command that a handler runs.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Action {
-    /// A line for the shell. It has no time limit, and its output goes to the debug log.
+    /// A shell command from Serf's configuration. It has no time limit, and its output goes to the debug log.
     Script(String),
-    /// A program with its arguments. It shares the runner's output, and its responses lose their final newlines.
+    /// A program with its arguments, from `hearsay on`. It inherits standard output and standard error unless they are
+    /// captured for a response. Trailing newlines are removed from a response.
     Program { arguments: Vec<OsString>, timeout: Duration, stdout_response: bool },
 }
 
 impl Handler {
-    /// Reads Serf's `SCRIPT` or `FILTER,FILTER=SCRIPT`. As under Serf, each filter makes a handler of its own.
+    /// Parses Serf's `SCRIPT` or `FILTER,FILTER=SCRIPT`. As in Serf, each filter yields a handler of its own.
     pub(crate) fn parse(text: &str) -> Result<Vec<Self>, String> {
         let (filters, script) = text.split_once('=').unwrap_or(("", text));
         let handler = |filter: &str| {
             if filter.trim().is_empty() {
                 return Err(format!("{filters:?} has an empty filter: remove the comma"));
             }
+
             let filter = Filter::parse(filter);
             let filter = filter.map_err(|reason| format!("{reason}. Put *= before a script that contains ="))?;
             Ok(Self { filter, action: Action::Script(script.to_owned()) })
         };
+
         if filters.is_empty() { "*" } else { filters }.split(',').map(handler).collect()
     }
 }

@@ -1,4 +1,5 @@
-//! Runs one handler for one entry.
+//! Runs the process of one event handler for one entry of the agent's history. If the entry is a query, the handler's
+//! output becomes the reply. A *request* is a query to a single member, whose response may be long or an error.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -20,19 +21,20 @@ use crate::output::escape;
 
 const SHELL: &str = "/bin/sh";
 
-/// Bytes kept of the end of the output, except for a request. This is more than any answer can hold.
+/// The number of bytes that are kept from the end of a handler's output, except for a request. This is more than the
+/// answer to a query can hold.
 const OUTPUT_MAX: usize = 64 << 10;
 
-/// Bytes of the end of the output that a message shows.
+/// The number of bytes from the end of a handler's output that a message quotes.
 const EXCERPT_MAX: usize = 1 << 10;
 
-/// Bytes that Linux reads of the first line of a script.
+/// The number of bytes that Linux reads of a script's `#!` line.
 const SHEBANG_MAX: u64 = 256;
 
-/// Time after which the log says that a script holds up the others.
+/// The time after which the log warns that a script is holding up the other handlers.
 const SLOW_AFTER: Duration = Duration::from_secs(10);
 
-/// Variables of the agent that its scripts do not inherit: secrets, and its connection to systemd.
+/// The agent's environment variables that its scripts do not inherit: secrets, and its connection to systemd.
 const PRIVATE: [&str; 5] = ["HEARSAY_TOKEN", "HEARSAY_SERVER", "NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC"];
 
 /// One run of a handler.
@@ -47,26 +49,30 @@ pub(super) struct Invocation<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reply {
     None,
-    /// An answer to a query, if the handler has one.
+    /// An answer to a query. It is optional: by default, a handler that prints nothing does not answer.
     Answer,
-    /// The response to a request. Silence is one only from a handler for that name, since others may be observers.
+    /// The response to a request. `is_named` is true if the handler's filter has the request's name. By default only
+    /// such a handler responds with empty output, since other handlers may just observe the request.
     Response {
         is_named: bool,
     },
 }
 
-/// A process with its group, which ends when this is dropped.
+/// A running handler. Dropping it kills the handler's process group, unless the process has already been waited for.
 struct Running {
     child: Child,
-    /// Standard output and standard error in one pipe, if they are captured.
+    /// The pipe with the handler's captured output. Standard error shares it, except with `--stdout-response`.
     output: Option<pipe::Receiver>,
 }
 
 impl Invocation<'_> {
-    /// Runs the handler to its end. Returns the response, if this is a query and the handler has one.
+    /// Runs the handler to its end. Returns the reply to send, or `None` if the entry needs none or the handler has
+    /// none.
     pub(super) async fn run(self) -> Result<Option<Vec<u8>>, String> {
         let running = self.start().map_err(|error| format!("cannot start: {}", self.explain(&error)))?;
-        // One more byte for a final newline, and one to notice an excess.
+
+        // For a request, two more bytes are kept: one for a final newline, and one to notice that the output is too
+        // long.
         let is_request = matches!(self.reply, Reply::Response { .. });
         let kept = if is_request { RESPONSE_MAX + 2 } else { OUTPUT_MAX };
         let mut finish = std::pin::pin!(running.finish(&self.input, kept));
@@ -83,19 +89,23 @@ impl Invocation<'_> {
                 }
             },
         };
+
         let (status, mut output) = finished.map_err(|error| error.to_string())?;
         if !status.success() {
             return Err(format!("ended with {status}{}", excerpt(&output)));
         }
         debug!("{} succeeded{}", self.action, excerpt(&output));
+
         let must_respond = self.reply == Reply::Response { is_named: true } || self.responds_with_stdout();
         if self.reply == Reply::None || (output.is_empty() && !must_respond) {
             return Ok(None);
         }
+
         let is_cut = output.len() == kept;
         if matches!(self.action, Action::Program { .. }) {
             output.truncate(output.iter().rposition(|&byte| byte != b'\n').map_or(0, |last| last + 1));
         }
+
         if is_request && (is_cut || output.len() > RESPONSE_MAX) {
             return Err(format!("it printed more than the {RESPONSE_MAX} bytes that a response can have"));
         }
@@ -106,17 +116,20 @@ impl Invocation<'_> {
         matches!(self.action, Action::Program { stdout_response: true, .. })
     }
 
+    /// Spawns the handler. Its output is captured if it is needed for a reply, or if the handler is a script.
     fn start(&self) -> io::Result<Running> {
         let is_captured = self.reply != Reply::None || matches!(self.action, Action::Script(_));
         let (reader, writer) = is_captured.then(io::pipe).transpose()?.unzip();
         let output = reader.map(|reader| pipe::Receiver::from_owned_fd(reader.into())).transpose()?;
         let command = |program: &OsStr| self.command(program, writer.as_ref());
+
         let child = match self.action {
             Action::Script(script) => {
                 PRIVATE.iter().fold(command(SHELL.as_ref())?.args(["-c", script]), Command::env_remove).spawn()
             }
             Action::Program { arguments, .. } => match command(&arguments[0])?.args(&arguments[1..]).spawn() {
-                // A shell interprets a file without `#!` itself. It does not interpret the arguments.
+                // A file without `#!` cannot be executed directly, but a shell runs it as a script. Passed this way,
+                // the arguments are not interpreted by the shell.
                 Err(error) if Errno::from_io_error(&error) == Some(Errno::NOEXEC) => {
                     command(SHELL.as_ref())?.args(["-c", r#"exec "$0" "$@""#]).args(arguments).spawn()
                 }
@@ -126,12 +139,14 @@ impl Invocation<'_> {
         Ok(Running { child: child?, output })
     }
 
-    /// The system reports a missing interpreter as if the script were missing.
+    /// Explains why the handler could not start. The system reports a missing interpreter as if the script itself were
+    /// missing, so this reads the script's `#!` line.
     fn explain(&self, error: &io::Error) -> String {
         let mut head = Vec::new();
         if let (Action::Program { arguments, .. }, io::ErrorKind::NotFound) = (self.action, error.kind()) {
             let _ = File::open(&arguments[0]).and_then(|file| file.take(SHEBANG_MAX).read_to_end(&mut head));
         }
+
         match String::from_utf8_lossy(&head).split('\n').next().and_then(|line| line.strip_prefix("#!")) {
             Some(line) if line.ends_with('\r') => "it has Windows line endings (CRLF): save it with LF".to_owned(),
             Some(line) => format!("its interpreter {:?} does not exist", line.trim()),
@@ -139,6 +154,7 @@ impl Invocation<'_> {
         }
     }
 
+    /// Prepares a command that runs in a process group of its own, and writes to the pipe `output` if one is given.
     fn command(&self, program: &OsStr, output: Option<&PipeWriter>) -> io::Result<Command> {
         let mut command = Command::new(program);
         command.process_group(0).stdin(Stdio::piped()).envs(self.variables.iter().cloned());
@@ -153,10 +169,11 @@ impl Invocation<'_> {
 }
 
 impl Running {
-    /// Gives the process its input, and waits until it has closed its output and ended.
+    /// Writes the input to the process, and waits until it has closed its output and exited. Returns its exit status
+    /// and the last `kept` bytes of its output.
     async fn finish(mut self, input: &[u8], kept: usize) -> io::Result<(ExitStatus, Vec<u8>)> {
         let stdin = self.child.stdin.take();
-        // Not every handler reads its input.
+        // Write errors are ignored, because not every handler reads its input.
         let write = async { stdin?.write_all(input).await.ok() };
         let (_, output) = tokio::join!(write, read_tail(self.output.take(), kept));
         Ok((self.child.wait().await?, output?))
@@ -165,12 +182,14 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // A process that has ended has no number any more. It may have left others on purpose.
+        // A process that has been waited for has no ID any more, so its group is not killed. It may have left
+        // background processes on purpose.
         let group = self.child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
         let _ = group.map(|group| kill_process_group(group, Signal::KILL));
     }
 }
 
+/// Reads a pipe to its end, and returns the last `kept` bytes.
 async fn read_tail(pipe: Option<pipe::Receiver>, kept: usize) -> io::Result<Vec<u8>> {
     let mut output = Vec::new();
     if let Some(mut pipe) = pipe {
@@ -180,11 +199,12 @@ async fn read_tail(pipe: Option<pipe::Receiver>, kept: usize) -> io::Result<Vec<
             }
         }
     }
+
     output.drain(..output.len().saturating_sub(kept));
     Ok(output)
 }
 
-/// Returns the end of the output as the end of a message.
+/// Returns a suffix for a message that quotes the end of the output. It is empty if the handler printed nothing.
 fn excerpt(output: &[u8]) -> String {
     let tail = output[output.len().saturating_sub(EXCERPT_MAX)..].trim_ascii();
     if tail.is_empty() { String::new() } else { format!("; it printed: {}", escape(&String::from_utf8_lossy(tail))) }

@@ -1,29 +1,39 @@
-//! Recognises the old events that a new member receives when it joins. Serf runs no handlers for them: an event that
-//! restarts the agent would otherwise run again and again.
+//! Recognises the old events that a new member receives when it joins, so that the event handlers can skip them.
+//!
+//! Serf runs no handlers for such events either. Otherwise, a handler that restarts the agent would run again and
+//! again.
 
 use crate::event::Event;
 
-/// Time after the first contact in which old events are expected, in milliseconds. It bounds the harm of a sender whose
-/// clock is behind.
+/// The time after the first contact with the cluster in which old events are expected, in milliseconds. The limit
+/// bounds how long new events are wrongly skipped if their sender's clock is behind.
 const WINDOW_MS: u64 = 5_000;
 
+/// A detector for the events that were sent before the agent started.
 #[derive(Debug, Clone)]
 pub(crate) struct Replay {
+    /// The Unix time at which the agent started.
     started_ms: u64,
+    /// The Unix time of the first `member.alive` entry in the agent's history.
     joined_ms: Option<u64>,
 }
 
 impl Replay {
-    /// Takes the Unix time at which the agent started.
+    /// Returns a detector for events that were sent before `started_ms`, the Unix time at which the agent started.
     pub(crate) fn before(started_ms: u64) -> Self {
         Self { started_ms, joined_ms: None }
     }
 
-    /// Takes each entry of the history. A Lamport time is at least the sender's Unix time in microseconds.
+    /// Returns whether an entry is an old event. Call this for every entry of the history, because it also notes the
+    /// time of the join.
+    ///
+    /// The time of sending is estimated from the Lamport time, which is at least the sender's Unix time in
+    /// microseconds.
     pub(super) fn is_old(&mut self, event: &Event) -> bool {
         if event.what == "member.alive" {
             self.joined_ms.get_or_insert(event.at);
         }
+
         event.what == "event"
             && event.ltime.is_some_and(|time| time / 1000 < self.started_ms)
             && self.joined_ms.is_none_or(|joined| event.at < joined + WINDOW_MS)

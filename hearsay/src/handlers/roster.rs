@@ -1,4 +1,7 @@
-//! What handlers have been told about each member. As under Serf, a member is its name.
+//! Tracks what the event handlers have been told about each member, so that they get each change of membership once.
+//!
+//! As in Serf, a member is identified by its name here, although the agent identifies it by its address. Changes are
+//! expressed as entries of the agent's history.
 
 use std::collections::BTreeMap;
 
@@ -25,12 +28,12 @@ pub(super) enum State {
     Left,
 }
 
-/// The members by name. It has at most one for each address that the agent lists.
+/// The members as the handlers know them, by name. There is at most one member for each address that the agent lists.
 #[derive(Debug, Default)]
 pub(super) struct Roster(BTreeMap<String, Member>);
 
 impl Roster {
-    /// Takes a membership change, and returns what is new for the handlers.
+    /// Applies an entry about a change of membership, and returns the entries that the handlers must get for it.
     pub(super) fn on_change(&mut self, event: Event) -> Vec<Event> {
         let address = event.address.clone().unwrap_or_default();
         let (state, is_update) = match event.what.as_str() {
@@ -39,13 +42,16 @@ impl Roster {
             "member.left" => (State::Left, false),
             "member.forgotten" => {
                 self.0.retain(|_, known| known.address != address);
+                // The name may live on at another address, and is then not reported as forgotten.
                 return if self.is_alive(&event.who) { Vec::new() } else { vec![event] };
             }
             _ => (self.0.get(&event.who).map_or(State::Alive, |known| known.state), true),
         };
+
         let (name, tags, generation) = (event.who.clone(), event.tags.clone(), event.generation);
         let mut news = self.set(Member { name, address, state, tags, generation });
-        // Other tags after a restart have an entry of their own.
+
+        // If a restart has changed the tags, the history has a separate entry for that, so it is not reported here.
         news.retain(|told| event.what != "member.restarted" || told.what != "member.tags");
         if is_update && news.iter().all(|told| told.what != event.what) {
             news.push(event);
@@ -53,18 +59,22 @@ impl Roster {
         news
     }
 
-    /// Takes the agent's member list, and returns the changes that lead to it.
+    /// Replaces the roster by the agent's member list, and returns entries for the differences.
     pub(super) fn reconcile(&mut self, mut members: Vec<Member>) -> Vec<Event> {
-        // Of several members with one name, a live one counts, and then the one that the handlers know.
+        // Among members with the same name, a live one wins, and then the one that the handlers know. The sort puts the
+        // winner last, so that it overwrites the others in the map.
         let is_known = |member: &Member| self.0.get(&member.name).is_some_and(|known| known.address == member.address);
         members.sort_by_key(|member| (member.state == State::Alive, is_known(member)));
         let listed: BTreeMap<_, _> = members.into_iter().map(|member| (member.name.clone(), member)).collect();
+
         let mut news = Vec::new();
         for (_, gone) in self.0.extract_if(.., |name, _| !listed.contains_key(name)) {
             news.extend((gone.state == State::Alive).then(|| gone.entry("member.dead")));
             news.push(gone.entry("member.forgotten"));
         }
+
         for (name, member) in listed {
+            // The handlers are not told about a dead or departed member that they have never heard of.
             let is_of_interest = member.state == State::Alive || self.0.contains_key(&name);
             let moved =
                 self.0.get(&name).filter(|known| known.state == State::Alive && known.address != member.address);
@@ -74,16 +84,18 @@ impl Roster {
         news
     }
 
-    /// Returns a join for each live member.
+    /// Returns a `member.alive` entry for each live member.
     pub(super) fn joins(&self) -> Vec<Event> {
         self.0.values().filter(|member| member.state == State::Alive).map(Member::state_entry).collect()
     }
 
+    /// Stores a member, and returns the entries that describe what has changed.
     fn set(&mut self, member: Member) -> Vec<Event> {
-        // A name ends when its address gets another one.
+        // If the address had another name before, the member with that name counts as having left.
         let replaced = self.0.extract_if(.., |name, known| known.address == member.address && *name != member.name);
         let replaced = replaced.filter(|(_, known)| known.state == State::Alive);
         let mut news: Vec<_> = replaced.map(|(_, known)| known.entry("member.left")).collect();
+
         match self.0.get(&member.name) {
             Some(known) if (known.state, &known.address) == (member.state, &member.address) => {
                 let is_updated = member.state == State::Alive && known.tags != member.tags;
@@ -91,6 +103,7 @@ impl Roster {
             }
             _ => news.push(member.state_entry()),
         }
+
         self.0.insert(member.name.clone(), member);
         news
     }
@@ -101,7 +114,7 @@ impl Roster {
 }
 
 impl Member {
-    /// Returns the entry that announces its state.
+    /// Returns the entry that announces the member's state.
     pub(super) fn state_entry(&self) -> Event {
         self.entry(match self.state {
             State::Alive => "member.alive",
@@ -110,6 +123,7 @@ impl Member {
         })
     }
 
+    /// Returns an entry of the kind `what` about this member.
     fn entry(&self, what: &str) -> Event {
         let Self { name, address, tags, generation, .. } = self.clone();
         Event { who: name, what: what.to_owned(), address: Some(address), tags, generation, ..Event::default() }
@@ -125,6 +139,7 @@ mod tests {
         Member { name: name.to_owned(), address: address.to_string(), state, tags: Tags::new(), generation: Some(3) }
     }
 
+    /// Formats entries as words such as `a1:alive`: the member's name and address, and the kind without `member.`.
     fn words(news: Vec<Event>) -> String {
         let word = |event: Event| format!("{}{}:{}", event.who, event.address.unwrap(), &event.what[7..]);
         news.into_iter().map(word).collect::<Vec<_>>().join(" ")
@@ -136,11 +151,14 @@ mod tests {
         let [a, b, c, d] = [("a", 1), ("b", 2), ("c", 3), ("d", 4)].map(|(name, at)| member(name, at, Alive));
         let first = roster.reconcile(vec![a.clone(), b, c, d, member("e", 5, Dead)]);
         assert_eq!(words(first), "a1:alive b2:alive c3:alive d4:alive");
+
         assert_eq!(words(roster.on_change(a.state_entry())), "", "a restarted agent announces it again");
+
         let tagged = Member { tags: Tags::from([("k".to_owned(), "v".to_owned())]), ..a };
         let list = vec![tagged, member("b", 2, Left), member("d", 6, Alive), member("d", 4, Dead)];
         let news = words(roster.reconcile(list.clone()));
         assert_eq!(news, "c3:dead c3:forgotten e5:forgotten a1:tags b2:left d4:dead d6:alive");
+
         assert_eq!(words(roster.reconcile(list)), "");
         assert_eq!(words(roster.on_change(member("d", 4, Dead).entry("member.forgotten"))), "", "the name lives");
     }
@@ -149,6 +167,7 @@ mod tests {
     fn a_restart_with_other_tags_is_two_entries_and_all_have_the_generation() {
         let mut roster = Roster::default();
         assert_eq!(roster.on_change(member("a", 1, Alive).state_entry())[0].generation, Some(3));
+
         let new = Member { tags: Tags::from([("k".to_owned(), "v".to_owned())]), ..member("a", 1, Alive) };
         let news = ["member.restarted", "member.tags"].map(|what| words(roster.on_change(new.entry(what))));
         assert_eq!(news, ["a1:restarted", "a1:tags"]);

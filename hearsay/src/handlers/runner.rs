@@ -1,4 +1,7 @@
-//! Follows an agent's history, and runs handlers for it.
+//! Follows an agent's history through its API, and runs the matching event handlers for each entry. The history is the
+//! agent's numbered list of events, queries and changes of membership.
+//!
+//! `hearsay on` uses this module, and so does the agent itself for the handlers in Serf's configuration.
 
 use std::fmt::Arguments;
 use std::time::Duration;
@@ -17,53 +20,59 @@ use crate::client::{Answer, Client, encode, parse};
 use crate::error::Error;
 use crate::event::{Event, body, now_ms};
 
-/// Time between two attempts to reach the agent.
+/// The interval between attempts to reach the agent.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Time for a restarted agent to find the others, before handlers hear that those it does not list have failed.
+/// The time that a restarted agent gets to find the other members. After it, the handlers are told that the members
+/// missing from the agent's list have failed.
 const REJOIN_TIME: Duration = Duration::from_secs(5);
 
-/// Longest wait for the name of a new member, which the agent learns just after its address.
+/// The longest time to wait for the name of a new member, which the agent learns just after the member's address.
 const NAME_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Longest time for counting the entries that remain at the end.
+/// The longest time for which `skip_rest` reads the remaining entries in order to count them.
 const SKIP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Where a runner begins.
+/// The options with which a runner starts.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Start {
     /// The API's filter for the entries that any of the handlers may want.
     pub(crate) what: String,
-    /// Handlers first get a join for each live member.
+    /// True if the handlers first get a join for each live member.
     pub(crate) with_members: bool,
-    /// The agent has just started, so all of its history is new.
+    /// True if the agent has just started, so that all of its history is new.
     pub(crate) is_agent_new: bool,
-    /// Old events to skip.
+    /// Recognises the old events for which no handler runs.
     pub(crate) replay: Option<Replay>,
+    /// The file that exists while handlers have work.
     pub(crate) marker: Marker,
-    /// Most handlers at once for entries that are not about members. Below 2, all run in order.
+    /// The maximum number of handlers that run at once for entries that are not about members. With a value below 2,
+    /// all handlers run in order.
     pub(crate) parallel: usize,
 }
 
+/// Reads an agent's history, and runs the handlers for its entries.
 pub(crate) struct Runner {
     client: Client,
     start: Start,
     handlers: Vec<Handler>,
+    /// Delivers the new list of handlers after a reload.
     updates: watch::Receiver<Vec<Handler>>,
     warn: fn(Arguments<'_>),
+    /// The agent's own name, address and tags, as last seen.
     own: Own,
     schedule: Schedule,
-    /// Handlers that run beside others.
+    /// The tasks of the handlers that run in parallel.
     running: JoinSet<()>,
     stream: Answer,
-    /// Number of the last entry that was read.
+    /// The number of the last entry that was read.
     position: u64,
-    /// Time at which to compare the roster with the agent's member list.
+    /// The time at which to compare the members that the handlers know with the agent's member list.
     reconcile_at: Option<Instant>,
 }
 
 impl Runner {
-    /// Connects to the agent. Nothing that happens from now on is missed without a warning.
+    /// Connects to the agent. From then on, no entry is missed without a warning, which is reported through `warn`.
     pub(crate) async fn connect(
         client: Client,
         start: Start,
@@ -74,18 +83,23 @@ impl Runner {
         let own: Own = client.read("/api/self").await?;
         let position = if start.is_agent_new { 0 } else { now };
         let stream = open(&client, &start.what, position).await?;
+
         let mut schedule = Schedule::default();
         if !start.with_members {
+            // Handlers get no join for these members. With a new agent, the joins of the others are still to come in
+            // its history.
             members.retain(|member| if start.is_agent_new { member.address == own.address } else { has_name(member) });
             schedule.assume(members);
         }
         let reconcile_at = start.with_members.then(Instant::now);
+
         let handlers = updates.borrow_and_update().clone();
         let running = JoinSet::new();
         Ok(Self { client, start, handlers, updates, warn, own, schedule, running, stream, position, reconcile_at })
     }
 
-    /// Runs handlers until the stream ends: the agent has ended, or has disconnected a slow reader.
+    /// Runs handlers until the stream ends, which happens when the agent ends or disconnects a slow reader. It then
+    /// finishes the entries that it has already read.
     pub(crate) async fn follow(&mut self) {
         loop {
             if self.reconcile_at.is_some_and(|due| due <= Instant::now()) {
@@ -104,6 +118,7 @@ impl Runner {
                 () = wait(self.reconcile_at.map(|due| due - Instant::now())) => {}
             }
         }
+
         self.schedule.flush();
         self.run_ready().await;
         while self.running.join_next().await.is_some() {
@@ -111,12 +126,12 @@ impl Runner {
         }
     }
 
-    /// Kills the handlers that run beside others.
+    /// Kills the handlers that run in parallel.
     pub(crate) async fn kill(&mut self) {
         self.running.shutdown().await;
     }
 
-    /// Waits for the agent, and continues behind the last entry.
+    /// Waits until the agent answers again, and resumes the stream after the last entry that was read.
     pub(crate) async fn reconnect(&mut self) {
         let mut has_warned = false;
         self.stream = loop {
@@ -128,10 +143,11 @@ impl Runner {
             }
             has_warned = true;
         };
+
         self.reconcile_at = Some(Instant::now() + REJOIN_TIME);
     }
 
-    /// Tells the handlers that the agent itself has left.
+    /// Runs the handlers for the leave of the agent itself.
     pub(crate) async fn announce_leave(&mut self) {
         let Own { name, address, tags } = self.own.clone();
         let generation = self.schedule.joins().into_iter().find(|it| it.who == name).and_then(|it| it.generation);
@@ -140,9 +156,11 @@ impl Runner {
         self.run_ready().await;
     }
 
-    /// Reads the rest of the history of an agent that has ended. Returns the number of entries that had a handler.
+    /// Kills the parallel handlers, and reads the rest of the history of an agent that has ended without running any
+    /// handler. Returns the number of skipped entries that match a handler.
     pub(crate) async fn skip_rest(&mut self) -> usize {
         self.kill().await;
+
         // An agent closes its streams when it ends, so the limit is only a safeguard.
         let until = Instant::now() + SKIP_TIMEOUT;
         while let Ok(Some(line)) = timeout_at(until, self.stream.next()).await {
@@ -150,16 +168,19 @@ impl Runner {
                 self.on_entry(event);
             }
         }
+
         self.schedule.flush();
         self.start.marker.set(false).await;
         let has_handler = |event: &Event| self.handlers.iter().any(|handler| handler.filter.matches(event));
         std::iter::from_fn(|| self.schedule.poll()).filter(has_handler).count()
     }
 
+    /// Parses a line of the history. If that fails, it warns and returns `None`.
     fn read(&self, line: &str) -> Option<Event> {
         parse(line).inspect_err(|error| (self.warn)(format_args!("{error}"))).ok()
     }
 
+    /// Passes an entry to the schedule, and warns about old events and about gaps in the history.
     fn on_entry(&mut self, event: Event) {
         self.position = event.id;
         if self.start.replay.as_mut().is_some_and(|replay| replay.is_old(&event)) {
@@ -168,6 +189,7 @@ impl Runner {
                 "handlers skip the event {name:?}: it was sent before this agent started"
             ));
         }
+
         match (event.what.as_str(), event.missed) {
             ("gap", Some(count)) if !event.who.is_empty() => {
                 return (self.warn)(format_args!("handlers missed {count} events of {}", event.who.escape_debug()));
@@ -180,9 +202,12 @@ impl Runner {
             _ if event.address.as_ref() == Some(&self.own.address) => self.own.tags.clone_from(&event.tags),
             _ => {}
         }
+
         self.schedule.on_entry(event);
     }
 
+    /// Reads the agent's member list, and queues the changes that the handlers have missed. If the list cannot be read,
+    /// it plans another attempt.
     async fn reconcile(&mut self) {
         let until = Instant::now() + NAME_TIMEOUT;
         while let Ok((members, position)) = self.client.read_with_position::<Vec<Member>>("/api/members").await {
@@ -195,7 +220,7 @@ impl Runner {
         self.reconcile_at = Some(Instant::now() + REJOIN_TIME);
     }
 
-    /// Replaces the handlers. New ones begin with the current members.
+    /// Replaces the handlers. Each new handler first gets a join for every live member.
     async fn update_handlers(&mut self) {
         let old = std::mem::replace(&mut self.handlers, self.updates.borrow_and_update().clone());
         for event in self.schedule.joins() {
@@ -203,6 +228,7 @@ impl Runner {
         }
     }
 
+    /// Runs the handlers for all entries that are ready, and then updates the marker file.
     async fn run_ready(&mut self) {
         while let Some(event) = self.schedule.poll() {
             self.run_matching(&event, &[]).await;
@@ -211,29 +237,35 @@ impl Runner {
         self.start.marker.set(is_waiting || !self.running.is_empty()).await;
     }
 
+    /// Runs each handler that matches an entry and is not in `except`.
     async fn run_matching(&mut self, event: &Event, except: &[Handler]) {
         let is_named = self.handlers.iter().any(|handler| handler.filter.names(event));
         for handler in &self.handlers {
             if !handler.filter.matches(event) || except.contains(handler) {
                 continue;
             }
+
             self.start.marker.set(true).await;
             let is_parallel = self.start.parallel > 1 && event.address.is_none();
             while is_parallel && self.running.len() >= self.start.parallel {
                 self.running.join_next().await;
             }
-            // The last entries of an agent that has ended are handled with its last known tags.
+
+            // If the agent has ended, the request fails, and the remaining entries are handled with its last known
+            // tags.
             if let Ok(own) = self.client.read("/api/self").await {
                 self.own = own;
             }
+
             let (client, own, warn) = (self.client.clone(), self.own.clone(), self.warn);
             let reply = match (event.what.as_str(), event.request) {
-                // Only the handler for its name decides about a request, if there is one.
+                // If any handler selects the request by its name, only such handlers respond.
                 ("query", true) if is_named && !handler.filter.names(event) => Reply::None,
                 ("query", true) => Reply::Response { is_named },
                 ("query", false) => Reply::Answer,
                 _ => Reply::None,
             };
+
             let (handler, event) = (handler.clone(), event.clone());
             let task = async move {
                 if let Err(reason) = run(&client, &own, &handler, &event, reply).await {
@@ -245,17 +277,19 @@ impl Runner {
     }
 }
 
-/// Runs a handler, and sends its response.
+/// Runs a handler for an entry, and sends its reply if the entry is a query.
 async fn run(client: &Client, own: &Own, handler: &Handler, event: &Event, reply: Reply) -> Result<(), String> {
     if event.request && event.ends_at.is_some_and(|end| end <= now_ms()) {
         return Err("not run: the request timed out while it waited for other handlers".to_owned());
     }
+
     let mut variables: Vec<_> = variables(event, own).into_iter().map(|(key, value)| (key, value.into())).collect();
     if let Client::Agent(socket) = client {
         variables.push(("HEARSAY_API".to_owned(), socket.into()));
     }
     variables.extend(event.from.clone().map(|from| ("HEARSAY_FROM".to_owned(), from.into())));
     variables.extend(event.generation.map(|number| ("HEARSAY_GENERATION".to_owned(), number.to_string().into())));
+
     let path = format!("/api/queries/{}/answer", event.id);
     match (Invocation { action: &handler.action, variables, input: input(event), reply }).run().await {
         Ok(Some(response)) => {
@@ -263,7 +297,7 @@ async fn run(client: &Client, own: &Own, handler: &Handler, event: &Event, reply
             sent.map(drop).map_err(|error| format!("its response was not sent: {error}"))
         }
         Err(reason) if matches!(reply, Reply::Response { .. }) => {
-            // The log has the reason in any case.
+            // A failure to send the error is ignored, because the caller logs the reason in any case.
             let _ = client.send("POST", &path, &json!({ "error": format!("handler: {reason}") }).to_string()).await;
             Err(reason)
         }
@@ -271,15 +305,17 @@ async fn run(client: &Client, own: &Own, handler: &Handler, event: &Event, reply
     }
 }
 
+/// Opens the stream of the entries that the filter `what` selects, beginning after the entry with the number `after`.
 async fn open(client: &Client, what: &str, after: u64) -> Result<Answer, Error> {
     client.stream("GET", &format!("/api/events?what={}&after={after}", encode(what)), "").await
 }
 
-/// The list shows the address of a live member in place of a name that is not known.
+/// Returns false if the name of a live member is not known yet. The member list then shows the address in its place.
 fn has_name(member: &Member) -> bool {
     member.state != State::Alive || member.name != member.address
 }
 
+/// Sleeps for `time`, or forever if it is `None`.
 async fn wait(time: Option<Duration>) {
     match time {
         Some(time) => sleep(time).await,

@@ -1,4 +1,7 @@
-//! Decides which entries handlers get, and in what order. It does no IO and reads no clock.
+//! Decides which entries of the agent's history the event handlers get, and in what order.
+//!
+//! It drops changes of membership that the handlers already know, and holds back events that a newer one may replace.
+//! It does no IO and reads no clock: the `Runner` feeds it, and polls it for the entries that are ready.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,15 +13,19 @@ use crate::event::Event;
 
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
+    /// The members as the handlers know them.
     roster: Roster,
+    /// Holds back the events that a newer event of the same name may replace.
     coalescer: Coalescer<Event>,
-    /// Number of the last entry that the last member list covers.
+    /// The number of the last entry that the latest member list reflects. Changes of membership up to this entry are
+    /// ignored.
     listed_until: u64,
-    /// The runner empties this before it gives the next input.
+    /// The entries that are ready for the handlers. The runner empties this queue before it gives the next input.
     ready: VecDeque<Event>,
 }
 
 impl Schedule {
+    /// Processes the next entry of the history. Only entries about membership have an address.
     pub(super) fn on_entry(&mut self, event: Event) {
         self.ready.extend(self.coalescer.advance(event.at));
         match (&event.name, event.ltime) {
@@ -30,37 +37,40 @@ impl Schedule {
         }
     }
 
-    /// Takes the member list as of the entry `position`.
+    /// Queues the changes that lead to the member list `members`, which reflects the history up to the entry
+    /// `position`.
     pub(super) fn on_members(&mut self, members: Vec<Member>, position: u64) {
         self.listed_until = position;
         self.ready.extend(self.roster.reconcile(members));
     }
 
-    /// Takes members whose joins the handlers are not told.
+    /// Records members as already known, so that the handlers get no joins for them.
     pub(super) fn assume(&mut self, members: Vec<Member>) {
         self.roster.reconcile(members);
     }
 
-    /// Takes a change for which the history has no entry.
+    /// Queues a change of a member's state for which the history has no entry.
     pub(super) fn on_member(&mut self, member: &Member) {
         self.ready.extend(self.roster.on_change(member.state_entry()));
     }
 
-    /// Returns the time without entries after which to call [`flush`](Self::flush).
+    /// Returns how long to wait for another entry before calling [`flush`](Self::flush), or `None` if no event is held
+    /// back.
     pub(super) fn flush_after(&self, now_ms: u64) -> Option<Duration> {
         self.coalescer.flush_after(now_ms)
     }
 
-    /// Releases the events that wait for newer ones.
+    /// Releases the events that are held back in case a newer one replaces them.
     pub(super) fn flush(&mut self) {
         self.ready.extend(self.coalescer.flush());
     }
 
-    /// Returns the entries with which a new handler begins.
+    /// Returns the entries with which a new handler begins: a join for each live member.
     pub(super) fn joins(&self) -> Vec<Event> {
         self.roster.joins()
     }
 
+    /// Takes the next entry that is ready for the handlers.
     pub(super) fn poll(&mut self) -> Option<Event> {
         self.ready.pop_front()
     }

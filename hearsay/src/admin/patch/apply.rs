@@ -1,4 +1,6 @@
-//! `hearsay patch apply`
+//! Implements `hearsay patch apply`, which starts a patch: an upgrade of the packages that hosts have installed.
+//!
+//! `hearsay schedule add --patch` uses the same flags and request body.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -57,7 +59,7 @@ impl Arguments {
         self.rollout.run(client, Family::Patches, &self.body(client).await?.to_string(), json).await
     }
 
-    /// Uploads the files, and returns the request.
+    /// Validates the flags, uploads the files of `--previous`, and returns the JSON body of the request.
     pub(in crate::admin) async fn body(&self, client: &Client) -> Result<Value, Error> {
         let Self { rollout, limits, .. } = self;
         let mut body = json!({
@@ -75,8 +77,11 @@ impl Arguments {
         for (field, time) in [("ready", self.ready), ("soak", self.soak), ("timeout", limits.timeout)] {
             time.into_iter().for_each(|time| body[field] = duration::format(time).into());
         }
+
+        // The request is validated here, so that a mistake is found before any file is uploaded.
         let patch: NewPatch = serde_json::from_value(body.clone()).map_err(|error| Error::Usage(error.to_string()))?;
         NewUpdate::from(patch).release.check().map_err(Error::Usage)?;
+
         body["previous"] = json!(artifact::upload_all(client, &self.previous).await?);
         Ok(body)
     }

@@ -1,4 +1,6 @@
-//! `hearsay patch`
+//! Implements `hearsay patch`, which upgrades the packages that hosts have installed.
+//!
+//! The server rolls a patch out and back like an update, so most subcommands share their code with `hearsay update`.
 
 pub(super) mod apply;
 mod pending;
@@ -61,6 +63,7 @@ impl Command {
             Self::Cancel { id } => (id, Operation::Cancel),
             Self::Rollback { id } => (id, Operation::RollBack),
         };
+
         operation.run(client, Family::Patches, id, json).await
     }
 }
@@ -77,12 +80,13 @@ struct Sources {
 }
 
 impl Sources {
+    /// Adds the flags to the JSON body of a request.
     fn add_to(&self, body: &mut Value) {
         (body["no_refresh"], body["manager"]) = (self.no_refresh.into(), json!(self.dnf.then_some(Manager::Dnf)));
     }
 }
 
-/// A change of a package, with the hosts that have it in common.
+/// The upgrade of one package, together with the hosts that have the same upgrade.
 #[derive(Deserialize)]
 pub(super) struct Group {
     #[serde(flatten)]
@@ -90,7 +94,7 @@ pub(super) struct Group {
     hosts: Vec<String>,
 }
 
-/// The changes in a patch or in the list of pending updates.
+/// The package upgrades in a patch or in the list of pending updates.
 #[derive(Deserialize)]
 pub(super) struct Packages {
     #[serde(default)]
@@ -98,7 +102,7 @@ pub(super) struct Packages {
 }
 
 impl Packages {
-    /// Returns them as a table, with the security updates first.
+    /// Formats the upgrades as a table, with the security updates first.
     pub(super) fn table(&self) -> String {
         let row = |Group { upgrade, hosts }: &Group| {
             let notes = [
@@ -106,9 +110,12 @@ impl Packages {
                 upgrade.kept_back.then_some("kept back"),
                 upgrade.phased.then_some("phased"),
             ];
+
+            // The architecture is shown only if the same package is also listed for another architecture.
             let is_other =
                 |it: &Group| it.upgrade.name == upgrade.name && it.upgrade.architecture != upgrade.architecture;
             let architecture = self.packages.iter().any(is_other).then(|| format!(":{}", upgrade.architecture));
+
             let (name, notes) =
                 (upgrade.name.clone() + &architecture.unwrap_or_default(), Vec::from_iter(notes.into_iter().flatten()));
             let cells = [
@@ -120,6 +127,7 @@ impl Packages {
             ];
             cells.map(escape)
         };
+
         let mut groups = Vec::from_iter(&self.packages);
         groups.sort_by_key(|group| !group.upgrade.security);
         let head = ["PACKAGE", "FROM", "TO", "NOTE", "HOSTS"].map(String::from);

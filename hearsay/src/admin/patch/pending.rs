@@ -1,4 +1,7 @@
-//! `hearsay patch ls`
+//! Implements `hearsay patch ls`, which lists the package updates that are pending on hosts.
+//!
+//! Unless `--cached` is given, the command first runs a job in which each host searches for updates. It then reads the
+//! results that the server has stored.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -33,12 +36,17 @@ pub(crate) struct Arguments {
     cached: bool,
 }
 
+/// The outcome of one host's latest search for updates, as the API reports it.
 #[derive(Serialize, Deserialize)]
 struct Host {
     host: String,
+    /// The time of the search, or `None` if the host has not searched yet.
     checked_at: Option<Time>,
+    /// True if packages have changed since the search.
     outdated: bool,
+    /// The reason why the search failed.
     problem: Option<String>,
+    /// The processes that still use replaced files, and the host's need for a reboot.
     #[serde(flatten)]
     staleness: Staleness,
 }
@@ -47,18 +55,21 @@ impl Arguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let on = read_lists(&self.on, Path::new(""))?;
         let job = if self.cached { None } else { Some(self.search(client, &on).await?) };
+
         let mut found: Value = client.read(&format!("/api/patches/pending?on={}", encode(&on))).await?;
         found["packages"]
             .as_array_mut()
             .into_iter()
             .for_each(|all| all.retain(|it| !self.security || it["security"] == true));
-        // The server still has the earlier result of a host whose search has failed.
+
+        // If a host's search has just failed, the server still has its earlier result, so the failure is added here.
         for (_, task) in job.iter().flat_map(Job::tasks).filter(|(_, task)| task.failure().is_some()) {
             let mut rows = found["hosts"].as_array_mut().into_iter().flatten();
             if let Some(row) = rows.find(|row| row["host"] == task.host) {
                 row["problem"] = task.reason.clone().or_else(|| task.failure()).into();
             }
         }
+
         let hosts: Vec<Host> = parse(&found["hosts"].to_string())?;
         let printed = if json { output::print(&found) } else { self.print(&parse(&found.to_string())?, &hosts) };
         match hosts.iter().filter(|host| host.doubt().is_some()).count() {
@@ -67,22 +78,27 @@ impl Arguments {
         }
     }
 
+    /// Starts a job in which the hosts `on` search for updates, waits for it, and returns the ended job.
     async fn search(&self, client: &Client, on: &str) -> Result<Job, Error> {
         let (mut body, mut interrupts) = (json!({ "on": on }), Interrupts::catch()?);
         self.sources.add_to(&mut body);
+
         let job: Job = parse(&submit::send(client, "/api/patches/pending", &body.to_string(), None).await?)?;
         follow::wait(client, &job, &mut interrupts).await?;
         Job::read(client, job.id).await
     }
 
+    /// Prints the table of pending updates, the notes about hosts, and a summary.
     fn print(&self, found: &Packages, hosts: &[Host]) -> Result<(), Error> {
         if !found.packages.is_empty() {
             output::print(found.table())?;
         }
+
         let lines = hosts.iter().flat_map(|host| {
             notes::of_staleness(&host.staleness).into_iter().chain(host.doubt()).map(|line| (&*host.host, line))
         });
         notes::grouped(lines).iter().try_for_each(output::print)?;
+
         let names = |only_security: bool| {
             let groups = found.packages.iter().filter(|group| group.upgrade.security || !only_security);
             groups.map(|group| &group.upgrade.name).collect::<BTreeSet<_>>().len()
@@ -90,7 +106,9 @@ impl Arguments {
         let affected = found.packages.iter().flat_map(|group| &group.hosts).collect::<BTreeSet<_>>().len();
         let (all, security, count) = (names(false), names(true), hosts.len());
         let kind = if self.security { "security updates" } else { "updates" };
+
         match all {
+            // An empty list may be incomplete, so it does not show that nothing is pending.
             0 if hosts.iter().any(|host| host.doubt().is_some()) => Ok(()),
             0 => output::print(format_args!("no {kind} are pending")),
             _ => output::print(format_args!(
@@ -101,7 +119,7 @@ impl Arguments {
 }
 
 impl Host {
-    /// Returns why its list cannot be relied on.
+    /// Returns why the host's list of updates cannot be relied on, or `None` if it can.
     fn doubt(&self) -> Option<String> {
         match (&self.problem, self.checked_at) {
             (Some(problem), _) => Some(format!("failed: {problem}")),

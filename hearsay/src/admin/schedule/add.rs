@@ -1,4 +1,5 @@
-//! `hearsay schedule add`
+//! Implements `hearsay schedule add`, which saves a job, a patch or an `update sync` at the server, to be run on
+//! request or at set times.
 
 use std::path::PathBuf;
 
@@ -44,7 +45,8 @@ pub(crate) struct Arguments {
     apply: apply::Arguments,
 }
 
-/// Lets each flag of `patch apply` appear only with the work that has it.
+/// Adapts a flag of `patch apply` to this command, so that it is accepted only with the kinds of work that it applies
+/// to. The command's own flags are returned unchanged.
 fn adapt(flag: Arg) -> Arg {
     match flag.get_id().as_str() {
         "name" | "cron" | "zone" | "replace" | "job" | "param" | "sync" | "patch" => flag,
@@ -61,6 +63,8 @@ impl Arguments {
         let Self { name, cron, zone, replace, job, param, sync, patch: _, apply } = self;
         let (mut body, dry_run) = (json!({ "name": name, "cron": cron, "zone": zone }), apply.rollout.dry_run);
         let path = |dry_run| format!("{PATH}?replace={replace}&dry_run={dry_run}");
+
+        // The old schedule is read only for the warning below, so a failure to read it is ignored.
         let old =
             if replace && cron.is_none() { client.get(&format!("{PATH}/{}", encode(&name))).await.ok() } else { None };
         if let Some(old) = old.and_then(|old| parse::<Value>(&old).ok()?["cron"].as_str().map(output::escape)) {
@@ -68,14 +72,16 @@ impl Arguments {
                 "warning: {name} is due at `{old}`. Without --cron and --zone its replacement runs only on request"
             ));
         }
+
         if let Some(file) = job {
             let (mut spec, mut contents) = job_file::read(&file, &param)?;
             if !dry_run {
-                // A mistake in the name or the time should not cost an upload.
+                // A dry run comes first, so that a mistake in the name or the time is found before the upload.
                 body["job"] = json!(spec);
                 client.send("POST", &path(true), &body.to_string()).await?;
                 contents.upload(client, &mut spec).await?;
             }
+
             contents.private.iter().for_each(PrivateFile::warn_in_advance);
             body["job"] = json!(spec);
         } else if let Some(component) = sync {
@@ -84,6 +90,7 @@ impl Arguments {
         } else {
             body["patch"] = apply.body(client).await?;
         }
+
         show::saved(&client.send("POST", &path(dry_run), &body.to_string()).await?, dry_run, json)
     }
 }

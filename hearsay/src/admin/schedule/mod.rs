@@ -1,4 +1,5 @@
-//! `hearsay schedule`
+//! Implements `hearsay schedule`. A schedule is a job, a patch or an `update sync` that is saved at the server, which
+//! runs it on request or at set times.
 
 mod add;
 mod show;
@@ -22,6 +23,7 @@ Examples:
   hearsay schedule add flush --job flush.toml
   hearsay schedule run flush";
 
+/// The API route of the schedules.
 const PATH: &str = "/api/schedules";
 
 #[derive(Debug, clap::Subcommand)]
@@ -68,10 +70,14 @@ pub(crate) struct Run {
     style: Style,
 }
 
+/// The server's response to a request that runs a schedule now.
 #[derive(Deserialize)]
 struct Started {
+    /// The kind of the schedule's work: `patch`, `sync`, or otherwise a job.
     kind: String,
+    /// The number of the job, patch or update. It is `None` if a sync found no host that lacks the latest release.
     job: Option<JobId>,
+    /// True if the idempotency key had been used before, so that nothing new was started.
     replayed: bool,
 }
 
@@ -89,6 +95,7 @@ impl Command {
     }
 }
 
+/// Validates the name of a schedule, and returns the schedule's path in the API.
 fn path(name: &str) -> Result<String, Error> {
     control::model::text::check_name("the schedule", name).map_err(Error::Usage)?;
     Ok(format!("{PATH}/{}", encode(name)))
@@ -98,8 +105,10 @@ impl Run {
     async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let Self { name, key, detach, style } = self;
         let (has_key, interrupts) = (key.is_some(), (!detach).then(Interrupts::catch).transpose()?);
+
         let text = submit::send(client, &(path(&name)? + "/run"), "", key).await?;
         let Started { kind, job, replayed } = parse(&text)?;
+
         let (noun, family) = match kind.as_str() {
             "patch" => ("patch", Some(Family::Patches)),
             "sync" => ("update", Some(Family::Updates)),
@@ -108,6 +117,8 @@ impl Run {
         if let Some(id) = job.filter(|_| has_key && replayed) {
             output::complain(format_args!("the key belongs to {noun} {id}: nothing new starts"));
         }
+
+        // `interrupts` is `None` with `--detach`, and `family` is `None` for a plain job.
         match (job, interrupts, family) {
             (None, ..) | (_, None, _) if json => output::print_json(&text),
             (None, ..) => output::print("no host is lagging"),

@@ -1,4 +1,5 @@
-//! Prints schedules.
+//! Prints the server's responses for `hearsay schedule`, as text or as JSON. A schedule is a saved job, patch or
+//! `update sync` that runs on request or at set times.
 
 use control::fleet::Event;
 use control::model::job::JobId;
@@ -11,48 +12,61 @@ use crate::client::parse;
 use crate::error::Error;
 use crate::output::{self, escape};
 
-/// Number of due times that are printed, except by a dry run.
+/// The number of upcoming due times that are printed. A dry run prints all that the server returns.
 const NEXT: usize = 3;
 
+/// A schedule as the API reports it.
 #[derive(Deserialize)]
 struct Schedule {
     name: String,
+    /// The kind of work that the schedule runs.
     kind: String,
     owner: String,
     cron: Option<String>,
     zone: Option<String>,
     paused: bool,
+    /// The upcoming due times.
     next: Vec<Due>,
     last_run: Option<Run>,
     last_skip: Option<Skip>,
     job: Option<SavedJob>,
+    /// The request fields of a patch or of a sync. Both are printed in the same way.
     #[serde(alias = "sync")]
     patch: Option<Map<String, Value>>,
     #[serde(default)]
     events: Vec<Event>,
+    /// The reason why a run would be refused now.
     warning: Option<String>,
 }
 
+/// A time at which a schedule is due.
 #[derive(Deserialize)]
 struct Due {
+    /// The time as text, in the schedule's time zone.
     local: String,
 }
 
+/// One run of a schedule.
 #[derive(Deserialize)]
 struct Run {
     at: Time,
+    /// The number of the run's job, or `None` if a sync found no host to update.
     job: Option<JobId>,
+    /// The state of that job, or `None` if the job has been deleted.
     state: Option<String>,
     ended_at: Option<Time>,
 }
 
 impl Run {
-    /// Returns the time of the latest news about it. A run that has made others be skipped ends after those skips.
+    /// Returns the time at which the run ended, or at which it started if it has not ended.
+    ///
+    /// The end is preferred because a run that has caused later due times to be skipped ends after those skips.
     fn changed_at(&self) -> Time {
         self.ended_at.unwrap_or(self.at)
     }
 }
 
+/// A due time at which no run was started.
 #[derive(Deserialize)]
 struct Skip {
     at: Time,
@@ -65,6 +79,7 @@ struct SavedJob {
 }
 
 impl Schedule {
+    /// Returns the cron expression with its time zone, or "on request".
     fn when(&self) -> String {
         self.cron
             .as_ref()
@@ -72,6 +87,7 @@ impl Schedule {
             .map_or("on request".to_owned(), |(cron, zone)| format!("{cron} {zone}"))
     }
 
+    /// Describes the latest run or the latest skip, whichever is more recent.
     fn last(&self) -> String {
         match (&self.last_run, &self.last_skip) {
             (run, Some(skip)) if run.as_ref().is_none_or(|run| run.changed_at() < skip.at) => "skipped".to_owned(),
@@ -83,23 +99,28 @@ impl Schedule {
         }
     }
 
+    /// Prints the schedule's summary line and at most `next` upcoming due times.
     fn print_head(&self, next: usize) -> Result<(), Error> {
         let Self { name, kind, owner, .. } = self;
         let paused = if self.paused { ", paused" } else { "" };
         output::print(escape(&format!("schedule {name}: {kind} as {owner}, {}{paused}", self.when())))?;
+
         let mut times = self.next.iter().take(next).enumerate();
         times.try_for_each(|(index, due)| field(if index == 0 { "next" } else { "" }, &due.local))
     }
 }
 
+/// Prints one indented line with a label and its value.
 fn field(label: &str, value: &str) -> Result<(), Error> {
     output::print(format_args!("  {label:9} {}", escape(value)))
 }
 
+/// Prints the response to `schedule ls`.
 pub(super) fn list(text: &str, json: bool) -> Result<(), Error> {
     if json {
         return output::print_json(text);
     }
+
     let row = |it: &Schedule| {
         let next = it.next.first().map_or(if it.paused { "paused" } else { "-" }, |due| &due.local);
         [&it.name, &it.kind, &it.owner, &it.when(), next, &it.last()].map(escape)
@@ -109,31 +130,36 @@ pub(super) fn list(text: &str, json: bool) -> Result<(), Error> {
     output::print(output::table(&Vec::from_iter(std::iter::once(head).chain(schedules.iter().map(row)))))
 }
 
-/// Prints the response to pausing or resuming.
+/// Prints the response to `schedule pause` or `schedule resume`.
 pub(super) fn state(text: &str, json: bool) -> Result<(), Error> {
     if json { output::print_json(text) } else { parse::<Schedule>(text)?.print_head(NEXT) }
 }
 
-/// Prints the response to saving.
+/// Prints the response to `schedule add`.
 pub(super) fn saved(text: &str, dry_run: bool, json: bool) -> Result<(), Error> {
     let schedule: Schedule = parse(text)?;
     if let Some(warning) = &schedule.warning {
         output::complain(format_args!("warning: a run would be refused now: {}", escape(warning)));
     }
+
     if json {
         return output::print_json(text);
     }
+
     schedule.print_head(if dry_run { usize::MAX } else { NEXT })?;
     if dry_run { output::print("dry run: nothing was saved") } else { Ok(()) }
 }
 
+/// Prints the response to `schedule show`: the schedule, its work and its events.
 pub(super) fn details(text: &str, json: bool) -> Result<(), Error> {
     if json {
         return output::print_json(text);
     }
+
     let schedule: Schedule = parse(text)?;
     schedule.print_head(NEXT)?;
     field("last", &schedule.last())?;
+
     for (key, value) in schedule.patch.iter().flatten() {
         let words = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         match value {
@@ -144,6 +170,7 @@ pub(super) fn details(text: &str, json: bool) -> Result<(), Error> {
         }
     }
     schedule.job.map_or(Ok(()), print_job)?;
+
     let row = |event: &Event| {
         let detail = event.detail.split_once(": ").map_or(&*event.detail, |(_, detail)| detail);
         [&event.at.to_string(), &event.who, detail].map(escape)
@@ -157,10 +184,12 @@ fn print_job(job: SavedJob) -> Result<(), Error> {
     if job.keep_going {
         field("failures", "it keeps going")?;
     }
+
     for mut stage in job.stages {
-        // It is printed as the stage of a job that has not started.
+        // A saved stage has no state, so it is printed like the stage of a job that has not started.
         stage["state"] = "PENDING".into();
         print_stage(&parse(&stage.to_string())?)?;
+
         if let Some(percent) = stage["parallel_percent"].as_u64() {
             field("parallel", &format!("{percent}%"))?;
         }

@@ -1,4 +1,7 @@
-//! Follows an operation to its end: prints what its hosts do, cancels it on a signal, and exits as it did.
+//! Follows an operation on a service, such as a restart or a change of settings, to its end.
+//!
+//! The module prints the output of the hosts and cancels the operation on a signal. The command succeeds only if the
+//! operation does.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,41 +17,51 @@ use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output::{self, escape};
 
-/// Time between two requests while no job of the operation runs.
+/// The interval at which the operation is polled while it has no job whose output is still to be printed.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// Follows an operation. Only with `interrupts` does this process ever cancel it.
+/// Follows an operation, prints its result, and fails unless it has succeeded.
+///
+/// A signal cancels the operation only if `interrupts` is given.
 pub(super) async fn run(client: &Client, id: JobId, json: bool, interrupts: Option<Interrupts>) -> Result<(), Error> {
     let work = async {
         let (operation, text) = watch(client, id, json).await.inspect_err(|_| {
             output::complain(format_args!("job {id} continues on the server: see `hearsay service follow`"));
         })?;
+
         if !json {
             operation.remarks().into_iter().for_each(output::complain);
         }
         let printed = output::print(if json { text } else { operation.summary() });
         if operation.state == State::Successful { printed } else { Err(Error::Reported) }
     };
+
     match interrupts {
         Some(mut interrupts) => cancel_on_signal(client, id, &mut interrupts, work).await,
         None => work.await,
     }
 }
 
-/// Waits until the operation is settled. Returns it with its JSON.
+/// Prints the output of the operation's jobs, unless `is_quiet` is set, until the operation is settled: it has ended,
+/// or its rollback is deferred. Returns the operation and its JSON text.
 async fn watch(client: &Client, id: JobId, is_quiet: bool) -> Result<(Operation, String), Error> {
     let mut shown = BTreeSet::new();
     let mut identity = Identity::default();
+
     loop {
         let text = persist(client, "GET", &format!("/api/service-operations/{id}")).await?;
         let operation: Operation = parse(&text)?;
+        // A server that was restored from a backup may have given the same number to another operation.
         identity.confirm(operation.created_at, format_args!("operation {id}"))?;
 
         let is_settled = !operation.state.is_open() || operation.deferred;
-        // A rollback that is deferred goes on with further jobs, for which nobody waits.
+        // A deferred rollback continues with further jobs, but this command does not wait for them.
         let next = operation.jobs.iter().copied().filter(|_| !operation.deferred).find(|job| !shown.contains(job));
+
+        // No output is printed for an operation that was already settled before any of its jobs was shown.
         match next.filter(|_| !(is_quiet || is_settled && shown.is_empty())) {
             Some(job) => {
+                // The jobs after the operation's own job belong to its rollback.
                 if job != id && shown.len() == 1 {
                     say(format_args!("rolling back: {}", escape(operation.reason.as_deref().unwrap_or_default())));
                 }
@@ -61,36 +74,45 @@ async fn watch(client: &Client, id: JobId, is_quiet: bool) -> Result<(Operation,
     }
 }
 
-/// A closed standard output must not end the command: its exit code tells how the operation ended.
+/// Prints a line and ignores errors. A closed standard output must not stop the command, because its exit code reports
+/// how the operation ended.
 fn say(line: impl std::fmt::Display) {
     let _ = output::print(line);
 }
 
-/// Prints the lines of a job's hosts until its end. The name of a stage comes before its first line.
+/// Prints the output of a job's hosts until the job ends. The name of a stage is printed before the stage's first line.
 async fn print_output(client: &Client, job: JobId) -> Result<(), Error> {
     let filter = Filter { follow: true, ..Filter::default() };
     let (mut stream, mut heading) = (Stream::new(client, job, &filter), None);
+    // The output of each host that does not form a complete line yet.
     let mut rests = BTreeMap::<String, Vec<u8>>::new();
+
     while let Some(frame) = stream.next().await? {
         match frame {
             Frame::Job(job) if job.state == job::State::Pending => {
                 job.reason.into_iter().for_each(|reason| say(escape(&reason)));
             }
+
             Frame::Stage(stage) => {
-                // A stage that is no step has a whole script as its command.
+                // Most stages are steps of the agent's own program, which have a short description. The other stages
+                // have a whole script as their command, which is too long for a heading.
                 let command = stage.command();
                 heading = Some(if command.starts_with("bash -c") { "protect the data".to_owned() } else { command });
             }
+
             Frame::Output { host, data } => {
                 let rest = rests.entry(host.clone()).or_default();
                 rest.extend(data);
                 let complete = rest.iter().rposition(|&byte| byte == b'\n').map_or(0, |end| end + 1);
+
                 for line in String::from_utf8_lossy(rest.drain(..complete).as_slice()).lines() {
                     heading.take().into_iter().for_each(|heading| say(format_args!("--- {}", escape(&heading))));
+                    // The agent's program reports its own errors with this prefix.
                     let line = line.strip_prefix("hearsay: ").map_or(line.to_owned(), |it| format!("failed: {it}"));
                     say(format_args!("{host}  {}", escape(&line.replace('\t', "  "))));
                 }
             }
+
             _ => {}
         }
     }

@@ -1,4 +1,5 @@
-//! `hearsay service logs`
+//! Implements `hearsay service logs`. It starts a job that prints the latest output of a service's members, and follows
+//! that job.
 
 use serde_json::json;
 
@@ -28,6 +29,7 @@ impl Logs {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let body = json!({ "on": hosts(self.on)?, "lines": self.lines, "follow": self.follow }).to_string();
         let path = format!("{}/logs", self.service.path(client).await?);
+
         let interrupts = Interrupts::catch()?;
         let job = parse(&submit::send(client, &path, &body, None).await?)?;
         follow::run(client, &job, Style::live(), json, Some(interrupts)).await

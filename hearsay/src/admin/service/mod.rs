@@ -1,5 +1,9 @@
-//! `hearsay service`: `request` has the flags of operations, `follow` waits for one, `show` prints services, and
-//! `logs` the output of their members.
+//! Implements `hearsay service`, which runs software such as ZooKeeper or Redis on hosts. A *stack* describes how to
+//! run the software, and a *service* is one running instance of a stack. A *member* is one role of a service on one
+//! host, and an *operation* is a command that changes a service.
+//!
+//! `request` has the flags that operations share, `follow` waits for an operation, `show` prints services, and `logs`
+//! prints the output of their members.
 
 mod follow;
 mod logs;
@@ -34,6 +38,7 @@ pub(crate) struct Named {
     cluster: Option<String>,
 }
 
+// The arguments that every operation on an existing service takes.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Plain {
     #[command(flatten)]
@@ -42,6 +47,7 @@ pub(crate) struct Plain {
     manner: Manner,
 }
 
+// The arguments of `hearsay service add`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct New {
     /// Name of the service.
@@ -173,7 +179,8 @@ pub(crate) enum Command {
 }
 
 impl Named {
-    /// Returns the path of the service in the API.
+    /// Returns the path of the service in the API. Without `--cluster`, it asks the server which cluster has the
+    /// service.
     async fn path(&self, client: &Client) -> Result<String, Error> {
         let path = |cluster: &str| format!("/api/services/{}/{}", encode(cluster), encode(&self.name));
         let Self { name, cluster } = self;
@@ -181,6 +188,7 @@ impl Named {
         if let Some(cluster) = cluster {
             return Ok(path(cluster));
         }
+
         let all: Vec<Status> = client.read("/api/services").await?;
         let clusters: Vec<&str> = all.iter().filter(|it| it.name == *name).map(|it| it.cluster.as_str()).collect();
         match clusters[..] {
@@ -206,16 +214,19 @@ impl Command {
                 let id = status.operation.map_or(0, |operation| operation.id);
                 return follow::run(client, id, json, None).await;
             }
+
             Self::Set(Set { plain, settings, unset, stack, content }) => {
                 let mut settings = pairs(&settings, "a setting is NAME=VALUE")?;
                 if let Some(name) = unset.iter().find(|name| settings.contains_key(*name)) {
                     return Err(Error::Usage(format!("{name:?} is both set and unset: choose one")));
                 }
                 settings.extend(unset.into_iter().map(|name| (name, json!(null))));
+
                 // A wrong name must be found before a large package is uploaded.
                 plain.service.path(client).await?;
                 (plain, "settings", content.add_to(client, json!({ "settings": settings, "stack": stack })).await?)
             }
+
             Self::Revert { plain, version } => (plain, "revert", json!({ "version": version })),
             Self::Grow { plain, role } => (plain, "grow", json!({ "roles": roles(&role)? })),
             Self::Shrink { plain, on, role } => (plain, "shrink", json!({ "on": hosts(on)?, "roles": roles(&role)? })),
@@ -227,6 +238,7 @@ impl Command {
             Self::Stop(plain) => (plain, "stop", json!({})),
             Self::Rm(plain) => (plain, "remove", json!({})),
         };
+
         let path = format!("{}/{route}", plain.service.path(client).await?);
         plain.manner.run(client, (if route == "settings" { "PUT" } else { "POST" }, &path), body, json).await
     }
@@ -240,6 +252,7 @@ impl New {
             "name": name, "stack": stack, "on": on, "roles": roles(&role)?, "cluster": cluster, "uses": uses,
             "settings": pairs(&set, "a setting is NAME=VALUE")?,
         });
+
         manner.run(client, ("POST", "/api/services"), content.add_to(client, body).await?, json).await
     }
 }

@@ -1,4 +1,5 @@
-//! The flags that operations share, and their requests.
+//! Defines the flags that the operations of `hearsay service` share, and sends the request that starts an operation. An
+//! operation is a command that changes a service, such as `add`, `set` or `restart`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,6 +16,7 @@ use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output;
 
+// The flags that name a service's software and its secrets.
 #[derive(Debug, clap::Args)]
 #[group(skip)]
 pub(super) struct Content {
@@ -26,6 +28,7 @@ pub(super) struct Content {
     env_file: Option<String>,
 }
 
+// The flags that control how an operation runs, and whether the command waits for it.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Operation")]
 #[group(skip)]
@@ -57,7 +60,8 @@ pub(super) struct Manner {
     key: Option<String>,
 }
 
-/// Reads words NAME=VALUE. `form` explains them.
+/// Parses arguments of the form `NAME=VALUE` into a JSON object. `form` describes the expected form in an error
+/// message.
 pub(super) fn pairs(words: &[String], form: &str) -> Result<Map<String, Value>, Error> {
     let mut pairs = Map::new();
     for word in words {
@@ -69,10 +73,12 @@ pub(super) fn pairs(words: &[String], form: &str) -> Result<Map<String, Value>, 
     Ok(pairs)
 }
 
+/// Expands each `@FILE` in an optional choice of hosts.
 pub(super) fn hosts(on: Option<String>) -> Result<Option<String>, Error> {
     on.map(|on| read_lists(&on, Path::new(""))).transpose()
 }
 
+/// Parses arguments of the form `ROLE=HOSTS` into a JSON object, and expands each `@FILE` among the hosts.
 pub(super) fn roles(words: &[String]) -> Result<Map<String, Value>, Error> {
     let mut roles = pairs(words, "write --role ROLE=HOSTS")?;
     for hosts in roles.values_mut() {
@@ -82,7 +88,7 @@ pub(super) fn roles(words: &[String]) -> Result<Map<String, Value>, Error> {
 }
 
 impl Content {
-    /// Uploads the package, and completes the body of a request.
+    /// Uploads the package, if there is one, and adds both flags to the JSON body of a request.
     pub(super) async fn add_to(self, client: &Client, mut body: Value) -> Result<Value, Error> {
         if let Some(package) = &self.package {
             body["package"] = json!(artifact::upload(client, package).await?);
@@ -93,7 +99,8 @@ impl Content {
 }
 
 impl Manner {
-    /// Begins an operation, and follows it to its end.
+    /// Starts an operation and follows it to its end. With `--detach` it only prints the job's number, and with
+    /// `--dry-run` only a preview.
     pub(super) async fn run(
         self,
         client: &Client,
@@ -105,10 +112,12 @@ impl Manner {
             body[field] = json!(time.map(duration::format));
         }
         (body["force"], body["skip_absent"]) = (self.force.into(), self.skip_absent.into());
+
         if self.dry_run {
             let text = client.send(method, &format!("{path}?dry_run=true"), &body.to_string()).await?;
             return if json { output::print(text) } else { output::print(parse::<Preview>(&text)?) };
         }
+
         let interrupts = (!self.detach).then(Interrupts::catch).transpose()?;
         let has_key = self.key.is_some();
         let text = submit::send_as(client, (method, path), &body.to_string(), self.key).await?;
@@ -116,6 +125,7 @@ impl Manner {
         if has_key && replayed {
             output::complain(format_args!("the key belongs to job {id}: nothing new starts"));
         }
+
         match interrupts {
             Some(interrupts) => follow::run(client, id, json, Some(interrupts)).await,
             None if json => output::print(text),

@@ -1,4 +1,8 @@
-//! Prints services, their settings and their operations.
+//! Prints services, their settings and their operations for `hearsay service`.
+//!
+//! A service runs the software that a *stack* describes. A *member* is one role of a service on one host, and
+//! an *operation* is a command that changes a service. The structs here are the parts of the API's responses that are
+//! printed.
 
 use std::fmt;
 
@@ -14,21 +18,27 @@ use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output::{self, escape};
 
+/// A service and the state of its members.
 #[derive(Deserialize)]
 pub(super) struct Status {
     pub(super) name: String,
     pub(super) cluster: String,
     stack: String,
     stack_version: String,
+    /// True if the stack's scripts have never run the real software.
     untested: bool,
+    /// Whether the service is meant to be running or stopped.
     wanted: Wanted,
     settings_version: u32,
+    /// True if the service needs a restart, because a service that it uses has changed or a member runs outdated files.
     stale: bool,
     members: Vec<Member>,
+    /// The latest operation.
     pub(super) operation: Option<Operation>,
 }
 
-/// Names the services that keep a member on a host that has been removed.
+/// Prints a warning for each service that still has a member on `host`, which has been removed. If the services cannot
+/// be read, it prints nothing.
 pub(in crate::admin) async fn warn_of_members(client: &Client, host: &str) {
     let services: Vec<Status> = client.read("/api/services").await.unwrap_or_default();
     let is_concerned = |it: &&Status| it.members.iter().any(|member| member.host == host);
@@ -47,7 +57,9 @@ struct Member {
     state: State,
     detail: String,
     settings_version: Option<u32>,
+    /// True if the member runs outdated files.
     stale: bool,
+    /// True while a `grow` has added the member but the service has not accepted it yet.
     #[serde(default)]
     joining: bool,
 }
@@ -62,17 +74,22 @@ pub(super) struct Operation {
     author: String,
     settings_version: u32,
     changes: Changes,
+    /// The hosts that the operation has left out.
     skipped: Vec<String>,
     #[serde(default)]
     notes: Vec<String>,
+    /// The members that the operation may have changed, and that a rollback has not restored yet.
     unrestored: Vec<Debt>,
+    /// True if the rollback cannot be expected to end soon, because a host is absent or a member cannot be spared.
     pub(super) deferred: bool,
     pub(super) jobs: Vec<JobId>,
     pub(super) created_at: Time,
+    /// True if the request's idempotency key had been used before, so that nothing new was started.
     #[serde(default)]
     pub(super) replayed: bool,
 }
 
+/// One numbered version of a service's settings.
 #[derive(Deserialize)]
 struct Version {
     version: u32,
@@ -84,6 +101,7 @@ struct Version {
     defaults: Settings,
 }
 
+/// The result of a dry run: what an operation would change.
 #[derive(Deserialize)]
 pub(super) struct Preview {
     settings_version: u32,
@@ -92,11 +110,13 @@ pub(super) struct Preview {
     diffs: Vec<Diff>,
 }
 
+/// A member in the result of a dry run.
 #[derive(Deserialize)]
 struct Planned {
     changed: bool,
 }
 
+/// The change to one file, which is the same on all of `hosts`.
 #[derive(Deserialize)]
 struct Diff {
     role: String,
@@ -109,6 +129,7 @@ fn table<const N: usize>(head: [&str; N], rows: impl Iterator<Item = [String; N]
     output::table(&std::iter::once(head.map(String::from)).chain(rows).collect::<Vec<_>>())
 }
 
+/// Returns one line for each changed setting, and for each host that joins, leaves or changes its role.
 fn list_changes(changes: &Changes) -> Vec<String> {
     let line = |(name, [old, new]): (&String, &[serde_json::Value; 2])| match (
         name.strip_prefix("member."),
@@ -124,6 +145,7 @@ fn list_changes(changes: &Changes) -> Vec<String> {
 }
 
 impl Operation {
+    /// Returns one line with the operation's state, followed by the reason for that state or by the result.
     pub(super) fn summary(&self) -> String {
         let Self { id, service, kind, settings_version, .. } = self;
         let end = match (&self.reason, kind.as_str()) {
@@ -137,12 +159,14 @@ impl Operation {
         format!("{kind} {service} {} (job {id}){end}", self.state.name())
     }
 
-    /// Returns what is left to do after it.
+    /// Returns the lines that tell the user what is left to do after the operation: members that are not rolled back,
+    /// advice on how to continue, skipped hosts, and the operation's notes.
     pub(super) fn remarks(&self) -> Vec<String> {
         let debt = |Debt { host, role, reason, .. }: &Debt| {
             format!("{role} on {host} is not rolled back: {}", escape(reason.as_deref().unwrap_or("waiting")))
         };
         let (name, skipped) = (&self.service, self.skipped.join(", "));
+
         let advice = match self.state {
             update::State::RollingBack => Some("the server rolls the rest back as soon as it can".to_owned()),
             update::State::Inconsistent if self.kind == "promote" => {
@@ -162,6 +186,7 @@ impl Operation {
             }
             _ => None,
         };
+
         let skipped = (!skipped.is_empty()).then(|| format!("left out, and unchanged: {skipped}"));
         self.unrestored
             .iter()
@@ -178,10 +203,12 @@ impl Status {
         self.members.iter().filter(|member| member.state == state).count()
     }
 
+    /// Returns the word for the service's wanted state, and the state that all members should then have.
     fn wanted(&self) -> (&'static str, State) {
         if self.wanted == Wanted::Stopped { ("stopped", State::Stopped) } else { ("running", State::Healthy) }
     }
 
+    /// Returns the entries of the column NOTES in `service ls`.
     fn notes(&self) -> Vec<String> {
         let unfinished = self.operation.iter().filter(|operation| operation.state != update::State::Successful);
         let notes = [(self.stale, "stale"), (self.untested, "untested stack")];
@@ -196,9 +223,11 @@ pub(super) async fn list(client: &Client, cluster: Option<&str>, json: bool) -> 
         let service: Status = parse(text.get())?;
         services.extend(cluster.is_none_or(|cluster| service.cluster == cluster).then_some((service, text)));
     }
+
     if json {
         return services.iter().try_for_each(|(_, text)| output::print(text));
     }
+
     let row = |(it, _): &(Status, _)| {
         let (stack, version) = (format!("{} {}", it.stack, it.stack_version), it.settings_version.to_string());
         let healthy = format!("{}/{}", it.count(State::Healthy), it.members.len());
@@ -208,10 +237,12 @@ pub(super) async fn list(client: &Client, cluster: Option<&str>, json: bool) -> 
     output::print(table(head, services.iter().map(row)))
 }
 
+/// Prints the service at the API path `path`, and fails unless all its members are in the wanted state.
 pub(super) async fn status(client: &Client, path: &str, json: bool) -> Result<(), Error> {
     let text = client.get(path).await?;
     let service: Status = parse(&text)?;
     let (Status { name, stack, stack_version, settings_version, .. }, (wanted, good)) = (&service, service.wanted());
+
     let untested = if service.untested { " (untested)" } else { "" };
     let mut lines =
         vec![format!("{name}: {stack} {stack_version}{untested}, {wanted}, settings version {settings_version}")];
@@ -222,6 +253,7 @@ pub(super) async fn status(client: &Client, path: &str, json: bool) -> Result<()
     if service.stale {
         lines.push(format!("stale: `hearsay service restart {name}` gives all members their current files"));
     }
+
     let row = |member: &Member| {
         let version = member.settings_version.map(|version| version.to_string()).unwrap_or_default();
         let version = format!("{version}{}", if member.stale { " (stale)" } else { "" });
@@ -229,6 +261,7 @@ pub(super) async fn status(client: &Client, path: &str, json: bool) -> Result<()
         [member.host.clone(), role, member.state.name().to_owned(), version, escape(&member.detail)]
     };
     lines.push(table(["HOST", "ROLE", "STATE", "SETTINGS", "DETAIL"], service.members.iter().map(row)));
+
     let printed = output::print(if json { text } else { lines.join("\n") });
     match service.members.len() - service.count(good) {
         0 => printed,
@@ -236,12 +269,14 @@ pub(super) async fn status(client: &Client, path: &str, json: bool) -> Result<()
     }
 }
 
+/// Prints one version of a service's settings, by default the current one.
 pub(super) async fn settings(client: &Client, path: &str, version: Option<u32>, json: bool) -> Result<(), Error> {
     let query = version.map(|version| format!("?version={version}")).unwrap_or_default();
     let text = client.get(&format!("{path}/settings{query}")).await?;
     if json {
         return output::print(text);
     }
+
     let Version { version, stack, stack_version, package, env_file, settings, defaults } = parse(&text)?;
     let more = [("package", package), ("secrets in", env_file)];
     let more = more.into_iter().filter_map(|(name, value)| Some(format!(", {name} {}", escape(&value?))));
@@ -253,11 +288,13 @@ pub(super) async fn settings(client: &Client, path: &str, version: Option<u32>, 
     output::print(format_args!("settings version {version}: {stack} {stack_version}{more}\n{rows}"))
 }
 
+/// Prints up to 1000 operations of a service.
 pub(super) async fn history(client: &Client, path: &str, json: bool) -> Result<(), Error> {
     let text = client.get(&format!("{path}/history?limit=1000")).await?;
     if json {
         return output::print_json(&text);
     }
+
     let row = |it: Operation| {
         let detail: Vec<String> =
             list_changes(&it.changes).into_iter().chain(it.reason.as_deref().map(escape)).collect();
@@ -275,6 +312,7 @@ impl fmt::Display for Preview {
             writeln!(f, "--- {} of {role} on {}", escape(file), hosts.join(", "))?;
             diff.lines().try_for_each(|line| writeln!(f, "{}", escape(&line.replace('\t', "    "))))?;
         }
+
         let (changed, all) = (self.members.iter().filter(|member| member.changed).count(), self.members.len());
         write!(f, "dry run: settings version {} would change {changed} of {all} members", self.settings_version)
     }

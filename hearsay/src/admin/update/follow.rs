@@ -1,4 +1,7 @@
-//! Follows an update to its end: prints what its hosts do, cancels it on a signal, and exits as it did.
+//! Follows an update or a patch to its end by polling the server.
+//!
+//! The module prints the progress of each host, and cancels the update on a signal. The exit code reports whether the
+//! hosts ended up with the wanted version.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Display;
@@ -20,23 +23,29 @@ use crate::client::{Client, encode, parse};
 use crate::error::Error;
 use crate::output::{self, escape};
 
-/// Limits of the time between two requests. In between it is a fiftieth of the time so far.
+/// The limits of the polling interval. Between them, the interval is a fiftieth of the time waited so far.
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
 
-/// Most logs that are printed after a failure, and their last lines and bytes.
+/// The maximum number of logs that are printed after a failure.
 const LOGS_MAX: usize = 3;
+/// The maximum number of lines that are printed from the end of a log.
 const LOG_LINES: usize = 15;
+/// The number of bytes before the end of a log at which reading starts.
 const LOG_BYTES: u64 = 8 << 10;
 
 /// The version that the hosts must have for the command to succeed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Goal {
+    /// The version that the update installs.
     New,
+    /// The version from before the update. This is the goal of `cancel` and `rollback`.
     Old,
 }
 
-/// Follows the update whose JSON this is. Only with `interrupts` does this process ever cancel it.
+/// Follows an update, given as the JSON `text` that the server has returned, and fails unless it reaches `goal`.
+///
+/// A signal cancels the update only if `interrupts` is given.
 pub(super) async fn run(
     client: &Client,
     text: String,
@@ -46,11 +55,14 @@ pub(super) async fn run(
 ) -> Result<(), Error> {
     let Update { id, release, .. } = parse::<SavedUpdate>(&text)?.update;
     let (noun, path) = (release.noun(), Family::of(&release).path());
+
     let mut work = pin!(watch(client, text, json));
+    // This future cancels the update at the first signal, and completes only at the second.
     let interrupted = async {
         let Some(mut interrupts) = interrupts else { return std::future::pending().await };
         interrupts.next().await;
         output::complain(format_args!("cancelling {noun} {id}. Ctrl-C again stops waiting for its rollback"));
+
         let cancelled = async {
             if let Err(error) = persist(client, "POST", &format!("{path}/{id}/cancel")).await {
                 output::complain(error);
@@ -62,6 +74,7 @@ pub(super) async fn run(
             () = interrupts.next() => {}
         }
     };
+
     let watched = tokio::select! {
         watched = &mut work => watched,
         () = interrupted => Err(Error::Reported),
@@ -69,36 +82,45 @@ pub(super) async fn run(
     let (saved, text) = watched.inspect_err(|_| {
         output::complain(format_args!("{noun} {id} continues on the server: hearsay {noun} show {id} --follow"));
     })?;
+
     for warning in notes::copies(&text) {
         if json { output::complain(warning) } else { say(warning) }
     }
     conclude(client, &saved, json.then_some(text), goal).await
 }
 
-/// A closed standard output must not end the command: its exit code tells how the update ended.
+/// Prints a line and ignores errors. A closed standard output must not stop the command, because its exit code reports
+/// how the update ended.
 fn say(line: impl Display) {
     let _ = output::print(line);
 }
 
-/// Waits until the update is settled. Returns it with its JSON.
+/// Polls the update and prints its progress until it is settled: it has ended, or only waits for hosts that cannot be
+/// restored now. Returns the update and its JSON text.
+///
+/// With `is_quiet`, only warnings are printed, and they go to standard error.
 async fn watch(client: &Client, mut text: String, is_quiet: bool) -> Result<(SavedUpdate, String), Error> {
     let (begin, mut saved) = (Instant::now(), parse::<SavedUpdate>(&text)?);
     let (id, release) = (saved.update.id, &saved.update.release);
     let path = format!("{}/{id}", Family::of(release).path());
+
     if !is_quiet && saved.update.state == State::Running {
         let (noun, title, hosts) = (release.noun(), release.title(), count(&saved.hosts));
         say(format_args!("{noun} {id}: {title} on {hosts}. Logs: hearsay job follow {id}"));
         let job = Job::read(client, id).await.ok().filter(|job| job.state == job::State::Pending);
         job.and_then(|job| job.reason).into_iter().for_each(|reason| say(escape(&reason)));
     }
+
     let (mut told, mut has_failed, mut has_listed) = (BTreeMap::new(), false, saved.update.state != State::Running);
-    // A rollback does not repeat the warnings of its update.
+    // The warnings of an update that is no longer running count as printed, so that a rollback does not repeat them.
     let mut warned = BTreeSet::new();
     if has_listed {
         new_warnings(&saved, &mut warned);
     }
+
     let mut identity = Identity::default();
     loop {
+        // A server that was restored from a backup may have given the same number to another update.
         identity.confirm(saved.update.created_at, format_args!("{} {id}", saved.update.release.noun()))?;
 
         let has_prepared =
@@ -106,12 +128,15 @@ async fn watch(client: &Client, mut text: String, is_quiet: bool) -> Result<(Sav
         if has_prepared && !std::mem::replace(&mut has_listed, true) && !is_quiet && !saved.update.packages.is_empty() {
             say(parse::<Packages>(&text)?.table());
         }
-        // The hosts of a fleet mostly warn alike, and prepare at different times.
+
+        // Hosts mostly have the same warnings, but finish preparing at different times. Waiting lets equal warnings be
+        // printed as one line.
         if has_prepared || saved.is_settled() {
             new_warnings(&saved, &mut warned)
                 .into_iter()
                 .for_each(|it| if is_quiet { output::complain(it) } else { say(it) });
         }
+
         if !is_quiet {
             if let Some(reason) = saved.update.reason.as_ref().filter(|_| !has_failed) {
                 let doing = if saved.update.state == State::RollingBack { "rolling back" } else { "stopping" };
@@ -120,21 +145,24 @@ async fn watch(client: &Client, mut text: String, is_quiet: bool) -> Result<(Sav
             }
             tell_changes(&saved, &mut told);
         }
+
         if saved.is_settled() {
             return Ok((saved, text));
         }
+
         sleep((begin.elapsed() / 50).clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
         text = persist(client, "GET", &path).await?;
         saved = parse(&text)?;
     }
 }
 
+/// Returns the hosts' warnings that are not yet in `told`, grouped by their text, and adds them to `told`.
 fn new_warnings(saved: &SavedUpdate, told: &mut BTreeSet<(String, String)>) -> Vec<String> {
     let all = saved.hosts.iter().flat_map(|row| notes::warnings(&row.notes).into_iter().map(|line| (&*row.host, line)));
     notes::grouped(all.filter(|(host, line)| told.insert(((*host).to_owned(), line.clone()))))
 }
 
-/// Prints a line for each host whose description differs from the last one.
+/// Prints a line for each host whose description has changed. `told` holds the last printed description of each host.
 fn tell_changes(saved: &SavedUpdate, told: &mut BTreeMap<String, String>) {
     let width = saved.hosts.iter().map(|row| row.host.len()).max().unwrap_or(0);
     for row in &saved.hosts {
@@ -145,9 +173,11 @@ fn tell_changes(saved: &SavedUpdate, told: &mut BTreeMap<String, String>) {
     }
 }
 
+/// Returns the text that describes a host's progress, or `None` if its state is not worth a line.
 fn describe(row: &UpdateHost, release: &Release) -> Option<String> {
     let (canary, is_patch) = (if row.canary { " (canary)" } else { "" }, release.is_patch());
     let version = if is_patch { "packages" } else { &release.version };
+
     Some(match (row.state, &row.previous, &row.reason) {
         (HostState::Owed, _, Some(reason)) if row.deferred => format!("owes a restore: {reason}"),
         (HostState::Owed, _, Some(reason)) if row.failed_restores > 0 => format!("will try again: {reason}"),
@@ -168,7 +198,8 @@ fn describe(row: &UpdateHost, release: &Release) -> Option<String> {
     })
 }
 
-/// Prints the result, and returns the exit status.
+/// Prints the result of a settled update, and fails unless it has reached `goal`. With `--json`, `json` holds the text
+/// to print.
 async fn conclude(client: &Client, saved: &SavedUpdate, json: Option<String>, goal: Goal) -> Result<(), Error> {
     let (id, state, noun) = (saved.update.id, saved.update.state, saved.update.release.noun());
     let is_unchanged = saved.hosts.iter().all(|row| matches!(row.state, HostState::Untouched | HostState::Skipped));
@@ -176,6 +207,7 @@ async fn conclude(client: &Client, saved: &SavedUpdate, json: Option<String>, go
         Goal::New => state == State::Successful,
         Goal::Old => state == State::RolledBack || state == State::Failed && is_unchanged,
     };
+
     if json.is_none() && !is_reached {
         print_logs(client, saved).await;
     }
@@ -183,6 +215,7 @@ async fn conclude(client: &Client, saved: &SavedUpdate, json: Option<String>, go
         let lines = saved.hosts.iter().flat_map(|row| notes::aftermath(row).into_iter().map(|it| (&*row.host, it)));
         notes::grouped(lines).into_iter().for_each(say);
     }
+
     match state {
         State::RollingBack => output::complain(format_args!(
             "the server restores the remaining hosts as soon as it can: hearsay {noun} show {id}"
@@ -192,19 +225,22 @@ async fn conclude(client: &Client, saved: &SavedUpdate, json: Option<String>, go
         )),
         _ => {}
     }
+
     let printed = output::print(json.unwrap_or_else(|| summary(saved)));
     if is_reached { printed } else { Err(Error::Reported) }
 }
 
-/// Prints the end of the logs that explain a failure.
+/// Prints the end of the logs that explain a failure: those of the update's own job, and of the last restore of each
+/// inconsistent host.
 async fn print_logs(client: &Client, saved: &SavedUpdate) {
     let inconsistent = saved.hosts.iter().filter(|row| row.state == HostState::Inconsistent);
     let restores = inconsistent.filter_map(|row| row.jobs.last().copied());
+
     let mut left = LOGS_MAX;
     for id in std::iter::once(saved.update.id).chain(restores).take(LOGS_MAX) {
         let Ok(job) = Job::read(client, id).await else { continue };
         let failed = job.tasks().filter(|(_, task)| task.state == job::State::Failed && task.log_bytes > 0);
-        // One log of the update's own job leaves room for those of failed restores.
+        // No job uses up the whole limit, so that the update's own job leaves room for the log of a failed restore.
         for (stage, task) in failed.take(left.min(LOGS_MAX - 1)) {
             left -= 1;
             let read = log_end(client, id, &task.host, stage.number, task.log_bytes.saturating_sub(LOG_BYTES));
@@ -214,10 +250,13 @@ async fn print_logs(client: &Client, saved: &SavedUpdate) {
     }
 }
 
+/// Returns the last lines of a task's log, which is read from byte `offset`. After an error it returns the lines read
+/// so far.
 async fn log_end(client: &Client, id: JobId, host: &str, stage: u32, offset: u64) -> VecDeque<String> {
     let path = format!("/api/jobs/{id}/log?host={}&stage={stage}&offset={offset}", encode(host));
     let mut lines = VecDeque::new();
     let Ok(mut log) = client.lines(&path).await else { return lines };
+
     while let Some(line) = log.bytes().await.ok().filter(|line| !line.is_empty()) {
         lines.drain(..lines.len().saturating_sub(LOG_LINES - 1));
         lines.push_back(String::from_utf8_lossy(&line).trim_end().replace('\t', "  "));

@@ -1,4 +1,7 @@
-//! `hearsay update`
+//! Implements `hearsay update`. An update installs one version of a *component*, a named piece of software, on many
+//! hosts, and rolls them back if one fails.
+//!
+//! `hearsay patch`, which upgrades installed packages in the same way, shares most of this code.
 
 mod follow;
 pub(super) mod notes;
@@ -65,14 +68,14 @@ enum Command {
     },
 }
 
-/// Updates and patches have the same operations, on separate routes.
+/// Selects between updates and patches. Both have the same operations, but on separate routes of the API.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Family {
     Updates,
     Patches,
 }
 
-/// Something to do with one that has been started.
+/// An operation on an update or patch that has already been started.
 pub(super) enum Operation {
     Show { follow: bool },
     Cancel,
@@ -89,6 +92,7 @@ impl Arguments {
             Some(Command::Cancel { id }) => (id, Operation::Cancel),
             Some(Command::Rollback { id }) => (id, Operation::RollBack),
         };
+
         operation.run(client, Family::Updates, id, json).await
     }
 }
@@ -98,12 +102,13 @@ impl Family {
         if release.is_patch() { Self::Patches } else { Self::Updates }
     }
 
+    /// Returns the route of this family in the API.
     fn path(self) -> &'static str {
         if self == Self::Patches { "/api/patches" } else { "/api/updates" }
     }
 }
 
-/// Follows an update or a patch that this process has started.
+/// Follows an update or a patch that this process has started, and cancels it on a signal.
 pub(super) async fn follow_new(
     client: &Client,
     family: Family,
@@ -123,6 +128,7 @@ impl Operation {
             Self::Cancel => (client.send("POST", &format!("{path}/cancel"), "").await?, Goal::Old),
             Self::RollBack => (client.send("POST", &format!("{path}/rollback"), "").await?, Goal::Old),
         };
+
         follow::run(client, text, goal, json, None).await
     }
 }

@@ -1,4 +1,5 @@
-//! The warnings and findings of hosts, as lines that name each thing once.
+//! Formats the warnings and findings that hosts report during an update or a patch. A line that several hosts share is
+//! printed once, after their names.
 
 use control::model::job::JobId;
 use control::model::report::{Notes, Staleness};
@@ -8,11 +9,13 @@ use serde::Deserialize;
 use super::show::some;
 use crate::output::escape;
 
+/// Returns one line for each of a host's warnings.
 pub(super) fn warnings(notes: &Notes) -> Vec<String> {
     notes.warnings.iter().map(|warning| format!("warning: {warning}")).collect()
 }
 
-/// Returns the lines about what a restore has left, what was restarted, and what still needs that.
+/// Returns the lines about a host's condition after an update: the packages that a restore did not bring back, the
+/// units that were restarted, and any restart or reboot that is still needed.
 pub(super) fn aftermath(row: &UpdateHost) -> Vec<String> {
     if row.state == HostState::Removed {
         return vec![
@@ -27,7 +30,8 @@ pub(super) fn aftermath(row: &UpdateHost) -> Vec<String> {
     kept.into_iter().chain(restarted).chain(of_staleness(&notes.staleness)).collect()
 }
 
-/// Returns warnings about the hosts that keep a rolled back release, from the JSON of its update or patch.
+/// Returns warnings about the hosts that got a release from `hearsay update sync`, and keep it although the original
+/// was rolled back. `json` is the JSON of the original update or patch.
 pub(super) fn copies(json: &str) -> Vec<String> {
     #[derive(Deserialize)]
     struct WithCopies {
@@ -50,15 +54,17 @@ pub(super) fn copies(json: &str) -> Vec<String> {
     found.unwrap_or_default().into_iter().map(warning).collect()
 }
 
+/// Returns the lines about a host's processes that still use replaced files, and about its need for a reboot.
 pub(in crate::admin) fn of_staleness(Staleness { stale, reboot, .. }: &Staleness) -> Vec<String> {
-    // Numbers of processes would keep equal hosts apart. `--json` has them.
+    // The process IDs are dropped, because hosts could otherwise never share a line. `--json` still shows them.
     let mut names = Vec::from_iter(stale.iter().map(|name| name.split(" (pid ").next().unwrap_or(name)));
     names.dedup();
+
     let stale = (!names.is_empty()).then(|| format!("still use replaced files: {}", names.join(", ")));
     stale.into_iter().chain(reboot.iter().map(|reason| format!("needs a reboot: {reason}"))).collect()
 }
 
-/// Returns each distinct line of some hosts once, after their names.
+/// Takes pairs of a host and a line. Returns each distinct line once, preceded by the names of its hosts.
 pub(in crate::admin) fn grouped<'a>(lines: impl Iterator<Item = (&'a str, String)>) -> Vec<String> {
     let mut groups: Vec<(String, Vec<&str>)> = Vec::new();
     for (host, line) in lines {
@@ -67,5 +73,6 @@ pub(in crate::admin) fn grouped<'a>(lines: impl Iterator<Item = (&'a str, String
             None => groups.push((line, vec![host])),
         }
     }
+
     groups.iter().map(|(line, hosts)| format!("{}  {}", some(hosts), escape(line))).collect()
 }

@@ -1,4 +1,5 @@
-//! The flags of all commands that start an update or a patch, and the request that they make.
+//! Defines the flags of all commands that start an update or a patch, and sends the request that starts it.
+//! The *rollout* is the choice of hosts, and the order and pace at which they change.
 
 use std::path::Path;
 use std::time::Duration;
@@ -43,6 +44,7 @@ pub(in crate::admin) struct Rollout {
     detach: bool,
 }
 
+// The rollout flags that `update` and `patch apply` have, but `update sync` does not.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Rollout")]
 pub(in crate::admin) struct Limits {
@@ -58,11 +60,13 @@ pub(in crate::admin) struct Limits {
 }
 
 impl Rollout {
+    /// Parses the choice of hosts in `--on`, after expanding each `@FILE`.
     pub(super) fn on(&self) -> Result<Select, Error> {
         let on = target::read_lists(self.on.as_deref().unwrap_or_default(), Path::new(""))?;
         Select::try_from(on).map_err(Error::Usage)
     }
 
+    /// Adds the choice of hosts and the pace to the JSON body of a request.
     pub(in crate::admin) fn add_to(&self, body: &mut Value) -> Result<(), Error> {
         (body["on"], body["skip_absent"]) = (json!(self.on()?), json!(self.skip_absent));
         (body["canary"], body["parallel"]) = (json!(self.canary), json!(self.parallel));
@@ -81,7 +85,10 @@ impl Rollout {
         self.follow(client, text, json, interrupts).await
     }
 
-    /// Returns the response, and the signals that cancel what it has started.
+    /// Sends the request that starts or previews an update or a patch.
+    ///
+    /// Returns the body of the response, and the caught signals with which the user cancels the work. The signals are
+    /// `None` with `--dry-run` or `--detach`.
     pub(super) async fn send(
         &self,
         client: &Client,
@@ -91,11 +98,14 @@ impl Rollout {
         if self.dry_run {
             return Ok((client.send("POST", &format!("{path}?dry_run=true"), body).await?, None));
         }
+
         let interrupts = (!self.detach).then(Interrupts::catch).transpose()?;
         Ok((submit::send(client, path, body, self.key.clone()).await?, interrupts))
     }
 
-    /// Takes the JSON of what was started, or of its preview.
+    /// Handles the results of `send`. `text` is the JSON of the update or patch that was started, or of its preview.
+    ///
+    /// It prints the preview for a dry run, and the number with `--detach`. Otherwise it follows the work to its end.
     pub(super) async fn follow(
         &self,
         client: &Client,
@@ -107,17 +117,21 @@ impl Rollout {
         struct Accepted {
             id: u64,
             kind: String,
+            /// True if the idempotency key had been used before, so that nothing new was started.
             #[serde(default)]
             replayed: bool,
         }
+
         if self.dry_run {
             return show::preview(&text, json);
         }
+
         let Accepted { id, kind, replayed } = parse(&text)?;
         let noun = if kind == "patch" { "patch" } else { "update" };
         if self.key.is_some() && replayed {
             output::complain(format_args!("the key belongs to {noun} {id}: nothing new starts"));
         }
+
         match interrupts {
             None if json => output::print(text),
             None => output::print(format_args!("{noun} {id}")),

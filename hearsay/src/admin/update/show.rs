@@ -1,4 +1,5 @@
-//! Updates as text.
+//! Prints updates and patches for `hearsay update` and `hearsay patch`: the list, the details of one, the preview of a
+//! dry run, and the final summary.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,7 @@ use crate::client::{Client, encode, parse};
 use crate::error::Error;
 use crate::output::{self, escape};
 
-/// Most hosts that a summary names for one state.
+/// The maximum number of hosts that a list names. Further hosts are only counted.
 const NAMED_MAX: usize = 5;
 
 /// Prints the newest updates or patches. A `limit` of 0 prints all.
@@ -30,19 +31,23 @@ pub(in crate::admin) async fn list(
         Family::Updates => ["UPDATE", "STATE", "NAME", "VERSION", "KIND", "HOSTS", "BY", "STARTED (UTC)"],
         Family::Patches => ["PATCH", "STATE", "CHOICE", "PACKAGES", "SECURITY", "HOSTS", "BY", "STARTED (UTC)"],
     };
+
     let (mut rows, mut position) = (vec![head.map(String::from)], String::new());
     'pages: loop {
+        // One more entry than needed is requested, to find out whether the limit cuts the list short.
         let wanted = (limit - (rows.len() - 1)).saturating_add(1);
         let page: Vec<Box<RawValue>> = client.read(&format!("{path}?{name}limit={wanted}{position}")).await?;
         if page.is_empty() {
             break;
         }
+
         for text in page {
             if rows.len() > limit {
                 let nouns = path.rsplit('/').next().unwrap_or_default();
                 output::complain(format_args!("these are the newest {limit} {nouns}: --limit 0 lists all"));
                 break 'pages;
             }
+
             let saved: SavedUpdate = parse(text.get())?;
             position = format!("&after={}", saved.update.id);
             rows.push(row(saved));
@@ -51,15 +56,18 @@ pub(in crate::admin) async fn list(
             }
         }
     }
+
     if json { Ok(()) } else { output::print(output::table(&rows)) }
 }
 
+/// Returns the row of an update or a patch in the list.
 fn row(SavedUpdate { update, hosts, .. }: SavedUpdate) -> [String; 8] {
     let (release, started) = (update.release, update.created_at.to_string().replace(" UTC", ""));
     let count = |only_security: bool| {
         let upgrades = update.packages.iter().map(|it| &it.upgrade).filter(|it| it.security || !only_security);
         upgrades.map(|it| &it.name).collect::<BTreeSet<_>>().len().to_string()
     };
+
     let [first, second, third] = if release.is_patch() {
         [release.version, count(false), count(true)]
     } else {
@@ -74,6 +82,7 @@ pub(super) fn one(text: &str, json: bool) -> Result<(), Error> {
     if json {
         return output::print(text);
     }
+
     let saved: SavedUpdate = parse(text)?;
     let (update, release) = (&saved.update, &saved.update.release);
     let kind = if release.is_patch() { String::new() } else { format!(" ({})", release.kind.name()) };
@@ -81,6 +90,7 @@ pub(super) fn one(text: &str, json: bool) -> Result<(), Error> {
     if !update.packages.is_empty() {
         output::print(parse::<Packages>(text)?.table())?;
     }
+
     let row = |row: &UpdateHost| {
         let jobs = std::iter::once(&update.id).chain(&row.jobs).filter(|_| row.state != HostState::Skipped);
         let jobs = Vec::from_iter(jobs.map(JobId::to_string)).join(",");
@@ -89,6 +99,7 @@ pub(super) fn one(text: &str, json: bool) -> Result<(), Error> {
     };
     let head = ["HOST", "STATE", "PREVIOUS", "JOBS", "REASON"].map(String::from);
     output::print(output::table(&std::iter::once(head).chain(saved.hosts.iter().map(row)).collect::<Vec<_>>()))?;
+
     let lines = saved.hosts.iter().flat_map(|row| {
         notes::warnings(&row.notes).into_iter().chain(notes::aftermath(row)).map(|line| (&*row.host, line))
     });
@@ -98,8 +109,10 @@ pub(super) fn one(text: &str, json: bool) -> Result<(), Error> {
 
 const NOT_FULLY_RESTORED: &str = "not fully restored";
 
-/// Returns the word for a host. The API has no state for one that had the release already, nor for one whose restore
-/// has left packages.
+/// Returns the word for a host's state.
+///
+/// Two cases get words of their own, because the API has no state for them: a host that already had the release, and a
+/// host whose restore has left some packages unchanged.
 fn state(row: &UpdateHost) -> &'static str {
     if row.unchanged && matches!(row.state, HostState::Updated | HostState::Restored) {
         "unchanged"
@@ -110,7 +123,7 @@ fn state(row: &UpdateHost) -> &'static str {
     }
 }
 
-/// Names some hosts, and counts the rest.
+/// Returns the names of the first few hosts, followed by the number of the remaining ones.
 pub(in crate::admin) fn some(hosts: &[impl AsRef<str>]) -> String {
     let names = Vec::from_iter(hosts.iter().take(NAMED_MAX).map(AsRef::as_ref)).join(", ");
     if hosts.len() > NAMED_MAX { format!("{names} and {} more", hosts.len() - NAMED_MAX) } else { names }
@@ -121,6 +134,7 @@ pub(super) fn preview(text: &str, json: bool) -> Result<(), Error> {
     if json {
         return output::print(text);
     }
+
     let Preview { release, parallel, hosts, waits_for, .. } = parse(text)?;
     let row = |row: &UpdateHost| {
         let part = match row.state {
@@ -133,16 +147,18 @@ pub(super) fn preview(text: &str, json: bool) -> Result<(), Error> {
     };
     let head = ["HOST", "VERSION", "PLAN"].map(String::from);
     output::print(output::table(&std::iter::once(head).chain(hosts.iter().map(row)).collect::<Vec<_>>()))?;
+
     waits_for.iter().try_for_each(|job| output::print(format_args!("would wait for {job}")))?;
     let (title, hosts) = (release.title(), count(&hosts));
     output::print(format_args!("dry run: would install {title} on {hosts}, {parallel} at a time"))
 }
 
+/// Returns the version that a host had before the update. It is `-` for a patch, or if there is no such version.
 fn previous(release: &Release, row: &UpdateHost) -> String {
     row.previous.as_deref().filter(|_| !release.is_patch()).map_or_else(|| "-".to_owned(), escape)
 }
 
-/// Counts the hosts that take part.
+/// Returns the number of hosts that are not skipped, as text such as "3 hosts".
 pub(super) fn count(hosts: &[UpdateHost]) -> String {
     match hosts.iter().filter(|row| row.state != HostState::Skipped).count() {
         1 => "1 host".to_owned(),
@@ -150,11 +166,13 @@ pub(super) fn count(hosts: &[UpdateHost]) -> String {
     }
 }
 
-/// Returns one line that begins `update 7 STATE` or `patch 7 STATE`. It names the hosts that need attention.
+/// Returns one line that begins with `update 7 STATE` or `patch 7 STATE`. It counts the hosts in each state, and names
+/// the hosts that need attention.
 pub(super) fn summary(saved: &SavedUpdate) -> String {
     let mut groups: BTreeMap<(HostState, &str), Vec<&str>> = BTreeMap::new();
     for row in &saved.hosts {
         let word = state(row);
+        // Unchanged hosts form one group, whether their state is `Updated` or `Restored`.
         let place = if word == "unchanged" { HostState::Restored } else { row.state };
         groups.entry((place, word)).or_default().push(&row.host);
     }

@@ -1,4 +1,6 @@
-//! Starts an update, or prints what it would do.
+//! Implements `hearsay update NAME=VERSION`, which installs one version of a named piece of software on many hosts.
+//!
+//! The module builds the request from the flags, uploads the files, and starts the update or prints what it would do.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -109,6 +111,7 @@ struct Health {
     every: Option<Duration>,
 }
 
+/// Parses the argument `NAME=VERSION` into the name and the version.
 fn component(text: &str) -> Result<(String, String), &'static str> {
     let remedy =
         "write NAME=VERSION, such as web=2.0. The commands ls, show, sync, cancel and rollback come before any flag";
@@ -118,18 +121,22 @@ fn component(text: &str) -> Result<(String, String), &'static str> {
 impl Arguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let mut update = self.update()?;
+
         if let Some(file) = self.file() {
             update.release.artifact = Some(artifact::upload(client, file).await?);
         }
         update.release.set_previous_files(artifact::upload_all(client, &self.details.previous).await?);
+
         self.rollout.run(client, Family::Updates, &serde_json::to_string(&update).map_err(Error::failed)?, json).await
     }
 
+    /// Returns the local file with the software to install, if a flag names one.
     fn file(&self) -> Option<&Path> {
         [&self.source.archive, &self.source.driver, &self.details.file].into_iter().find_map(Option::as_deref)
     }
 
-    /// Returns the update, checked before anything is uploaded. Its artifacts are placeholders.
+    /// Builds and validates the request. The digests of its files are placeholders, so that it can be validated before
+    /// anything is uploaded.
     fn update(&self) -> Result<NewUpdate, Error> {
         let Self { component, source, details, health, rollout, limits } = self;
         let kind = match source {
@@ -139,6 +146,7 @@ impl Arguments {
             Source { container: true, .. } => Kind::Container,
             Source { .. } => Kind::Driver,
         };
+
         let (name, version) = component.clone().unwrap_or_default();
         let mut release = Release::new(&name, &version, kind);
         release.artifact = self.file().map(|_| Digest::from([0; 32]));
@@ -154,7 +162,9 @@ impl Arguments {
         release.every = health.every.unwrap_or(release.every);
         release.timeout = limits.timeout.unwrap_or(release.timeout);
         (release.no_rollback, release.force) = (limits.no_rollback, limits.force);
+
         release.check().map_err(Error::Usage)?;
+
         let mut update = NewUpdate::new(release, rollout.on()?);
         update.canary = rollout.canary.unwrap_or(update.canary);
         (update.parallel, update.skip_absent) = (rollout.parallel, rollout.skip_absent);

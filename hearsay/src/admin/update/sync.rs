@@ -1,4 +1,5 @@
-//! `hearsay update sync`
+//! Implements `hearsay update sync`, which installs the latest release of a component on the hosts that lack it or lag
+//! behind. A component is a named piece of software that `hearsay update` has installed.
 
 use control::fleet::sync::Plan;
 use serde::Deserialize;
@@ -21,8 +22,10 @@ pub(super) struct Arguments {
     rollout: Rollout,
 }
 
+/// The server's response to a sync.
 #[derive(Deserialize)]
 struct Synced {
+    /// The update that carries out the sync, or `None` if no host is lagging.
     update: Option<Box<RawValue>>,
 }
 
@@ -32,11 +35,13 @@ impl Arguments {
         self.rollout.add_to(&mut body)?;
         let path = format!("/api/components/{}/sync", encode(name));
         let (text, interrupts) = self.rollout.send(client, &path, &body.to_string()).await?;
+
         let Synced { update } = parse(&text)?;
-        // The response to a repeated request has no plan.
+        // A parse error is ignored, because the response to a repeated request has no plan.
         if let Some(plan) = parse::<Plan>(&text).ok().filter(|_| !json) {
             describe(name, &plan).iter().try_for_each(output::print)?;
         }
+
         match update {
             Some(update) => self.rollout.follow(client, update.get().to_owned(), json, interrupts).await,
             None if json => output::print(text),

@@ -1,12 +1,15 @@
-//! Log filters that were written for releases up to 0.1.2.
+//! Keeps log filters working that were written for releases up to 0.1.2, in which the code that runs a host's tasks had
+//! another module path.
 
 use tracing_subscriber::filter::Targets;
 
-/// The module that had the host's executor, and the crate that has it now.
+/// The log target of the code that runs a host's tasks, in releases up to 0.1.2.
 const FORMER: &str = "hearsay::tasks";
+/// The log target that the same code has now.
 const PRESENT: &str = "hearsay_host";
 
-/// Lets each level for the former module, or for a part of it, apply to the present crate too.
+/// Extends a filter, so that each level for the former target or one of its submodules also applies to the present
+/// target.
 pub(super) fn rename_targets(filter: Targets) -> Targets {
     let renamed = |(target, level): (&str, _)| Some((format!("{PRESENT}{}", target.strip_prefix(FORMER)?), level));
     let more: Vec<_> = filter.iter().filter_map(renamed).collect();
@@ -22,6 +25,7 @@ mod tests {
     #[test]
     fn the_most_specific_of_the_former_targets_decides() {
         let filter = parse("off,hearsay=error,hearsay::tasks=warn,hearsay::tasks::session=info").unwrap();
+
         for (target, last, next) in [
             ("hearsay::agent", Level::ERROR, Level::WARN),
             ("hearsay_host::identity", Level::WARN, Level::INFO),

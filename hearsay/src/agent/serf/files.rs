@@ -1,4 +1,5 @@
-//! Reads Serf's JSON files and merges them by Serf's rules.
+//! Reads the JSON files of Serf's configuration, which `hearsay agent --serf-config` names, and merges them by Serf's
+//! rules.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -12,15 +13,17 @@ use serde_json::value::RawValue;
 use crate::agent::settings::read_text;
 use crate::error::Error;
 
+/// A JSON object whose values are not parsed yet.
 type Object = BTreeMap<String, Box<RawValue>>;
 
-/// The values of each key in the order of the files. Reading a key takes it, so those without effect remain.
+/// The values of each key, in the order of the files. Reading a key removes it, so the keys that remain at the end are
+/// the unused ones.
 #[derive(Default)]
 pub(super) struct Files {
     values: BTreeMap<String, Vec<(Place, Box<RawValue>)>>,
 }
 
-/// A file and a key in it.
+/// The name of a file and of a key in it, with which errors and warnings about that key begin.
 #[derive(Debug, Clone)]
 pub(super) struct Place(String);
 
@@ -29,17 +32,19 @@ impl Place {
         Error::Usage(format!("{}: {reason}", self.0))
     }
 
+    /// Returns a warning that the key is applied differently, as `actual` describes.
     pub(super) fn differs(&self, actual: impl Display) -> String {
         format!("{} is not used as given: {actual}", self.0)
     }
 
+    /// Returns a warning that the key is ignored.
     pub(super) fn no_effect(&self, reason: impl Display) -> String {
         format!("{} has no effect: {reason}", self.0)
     }
 }
 
 impl Files {
-    /// Adds a file, or the files `*.json` of a folder in the order of their names. Returns their number.
+    /// Adds a file, or the `*.json` files of a folder in the order of their names. Returns the number of files added.
     pub(super) fn add(&mut self, path: &Path) -> Result<usize, Error> {
         let paths = if path.is_dir() { json_files(path)? } else { vec![path.to_owned()] };
         for path in &paths {
@@ -51,23 +56,24 @@ impl Files {
         Ok(paths.len())
     }
 
-    /// Returns the last text that is not empty.
+    /// Removes a string key, and returns its last value that is not empty.
     pub(super) fn text(&mut self, key: &str) -> Result<Option<(Place, String)>, Error> {
         Ok(self.take::<String>(key, "a string in quotes")?.into_iter().rfind(|(_, text)| !text.is_empty()))
     }
 
-    /// Returns a place that sets a switch. A later file cannot clear it.
+    /// Removes a Boolean key, and returns the first place that sets it to true, if any. A later file cannot reset it to
+    /// false.
     pub(super) fn switch(&mut self, key: &str) -> Result<Option<Place>, Error> {
         Ok(self.take::<bool>(key, "true or false")?.into_iter().find_map(|(place, is_set)| is_set.then_some(place)))
     }
 
-    /// Returns the elements of all lists.
+    /// Removes a list key, and returns its elements from all files.
     pub(super) fn list(&mut self, key: &str) -> Result<Vec<(Place, String)>, Error> {
         let lists = self.take::<Vec<String>>(key, "a list of strings, as in [\"a\", \"b\"]")?.into_iter();
         Ok(lists.flat_map(|(place, list)| list.into_iter().map(move |text| (place.clone(), text))).collect())
     }
 
-    /// Returns the last value of each tag.
+    /// Removes the key `tags`, and returns the last value of each tag.
     pub(super) fn tags(&mut self) -> Result<Tags, Error> {
         let mut tags = Tags::new();
         for (place, object) in self.take("tags", "an object, as in {\"role\": \"web\"}")? {
@@ -76,12 +82,13 @@ impl Files {
         Ok(tags)
     }
 
-    /// Returns the keys that were not read, each with its last place.
+    /// Returns the keys that were not read, each with the last place that sets it.
     pub(super) fn rest(self) -> impl Iterator<Item = (String, Place)> {
         self.values.into_iter().filter_map(|(key, mut values)| Some((key, values.pop()?.0)))
     }
 
-    /// An error does not quote the value, which may be a secret.
+    /// Removes a key, and parses its value in each file. `expected` describes the type for an error message. The
+    /// message does not quote the value, which may be a secret.
     fn take<T: DeserializeOwned>(&mut self, key: &str, expected: &str) -> Result<Vec<(Place, T)>, Error> {
         let read = |(place, value): (Place, Box<RawValue>)| match serde_json::from_str(value.get()) {
             Ok(value) => Ok((place, value)),
@@ -91,7 +98,7 @@ impl Files {
     }
 }
 
-/// Reads a `tags_file`. It need not exist yet.
+/// Reads Serf's `tags_file`. A file that does not exist yet counts as having no tags.
 pub(super) fn read_tags(path: &Path) -> Result<Tags, Error> {
     if base::stored::is_missing(path) {
         return Ok(Tags::new());
@@ -99,7 +106,7 @@ pub(super) fn read_tags(path: &Path) -> Result<Tags, Error> {
     to_tags(read_object(path)?).map_err(|reason| Error::Usage(format!("{}: {reason}", path.display())))
 }
 
-/// Numbers and Booleans become the text that was typed.
+/// Converts a JSON object into tags. Numbers and Booleans become their literal text, and null becomes an empty string.
 fn to_tags(object: Object) -> Result<Tags, String> {
     let tag = |(key, value): (String, Box<RawValue>)| match serde_json::from_str::<Option<String>>(value.get()) {
         Ok(text) => Ok((key, text.unwrap_or_default())),
@@ -109,15 +116,18 @@ fn to_tags(object: Object) -> Result<Tags, String> {
     object.into_iter().map(tag).collect()
 }
 
+/// Returns the `*.json` files of a folder, sorted by name.
 fn json_files(folder: &Path) -> Result<Vec<PathBuf>, Error> {
     let paths = fs::read_dir(folder).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
     let mut paths: Vec<PathBuf> =
         paths.map_err(|error| Error::Usage(format!("cannot read {}: {error}", folder.display())))?;
+
     paths.retain(|path| path.as_os_str().as_encoded_bytes().ends_with(b".json") && !path.is_dir());
     paths.sort();
     Ok(paths)
 }
 
+/// Reads a file with one JSON object. A syntax error is reported with its likely cause.
 fn read_object(path: &Path) -> Result<Object, Error> {
     let text = read_text(path)?;
     serde_json::from_str::<Option<Object>>(&text).map(Option::unwrap_or_default).map_err(|error| {

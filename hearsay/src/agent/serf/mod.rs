@@ -1,4 +1,7 @@
-//! Serf's configuration as settings of the agent. It fills in what Hearsay's own file, variables and flags leave open.
+//! Imports Serf's JSON configuration into the settings of `hearsay agent`, so that the agent can replace a Serf agent.
+//!
+//! The import only fills in what Hearsay's own file, variables and flags have not set. A key that has no effect gets a
+//! warning.
 
 mod files;
 mod unused;
@@ -12,12 +15,16 @@ use super::settings::Settings;
 use crate::error::Error;
 use crate::handlers::Handler;
 
+/// Serf's default port for gossip.
 const GOSSIP_PORT: &str = "7946";
+/// Serf's default port for RPC.
 const RPC_PORT: u16 = 7373;
 
-/// Time for which Serf lists a member that failed or left. It is also the most that the protocol allows.
+/// The default time for which Serf lists a member that has failed or left. It is also the longest time that Hearsay's
+/// protocol allows.
 const TOMBSTONE_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
+/// An import in progress. Each method moves one group of Serf's keys from `files` into `settings`.
 struct Import<'a> {
     files: Files,
     settings: &'a mut Settings,
@@ -31,12 +38,14 @@ pub(super) fn import(settings: &mut Settings) -> Result<(), Error> {
             settings.warnings.push(format!("{} contains no file *.json: Serf's defaults apply", path.display()));
         }
     }
+
     let mut import = Import { files, settings };
     import.identity()?;
     import.addresses()?;
     import.keys()?;
     import.protocol()?;
     import.process()?;
+
     for (key, place) in import.files.rest() {
         let misspelled = || place.error("this key is not known: write encrypt_key, keyring_file or rpc_auth");
         settings.warnings.push(place.no_effect(unused::reason(&key).ok_or_else(misspelled)?));
@@ -45,6 +54,7 @@ pub(super) fn import(settings: &mut Settings) -> Result<(), Error> {
 }
 
 impl Import<'_> {
+    /// Imports the agent's name, role and tags.
     fn identity(&mut self) -> Result<(), Error> {
         self.copy("node_name", "name")?;
         let mut tags = self.files.tags()?;
@@ -53,8 +63,10 @@ impl Import<'_> {
             return Err(Error::Usage(format!("serf_config: {key} {reason}")));
         }
         tags.extend(self.files.text("role")?.map(|(_, role)| ("role".to_owned(), role)));
+
         let config = &mut self.settings.config;
         let source = if tags.is_empty() { "Hearsay's setting tags is" } else { "tags or a role are" };
+        // Hearsay's own tags override Serf's tags of the same name.
         tags.append(&mut config.tags);
         if let Some((place, path)) = self.files.text("tags_file")? {
             if !tags.is_empty() {
@@ -63,10 +75,12 @@ impl Import<'_> {
             tags = files::read_tags(Path::new(&path))?;
             config.serf.tags_file = Some(path.into());
         }
+
         config.tags = tags;
         Ok(())
     }
 
+    /// Imports the addresses for gossip, the seeds, and the settings of the RPC server.
     fn addresses(&mut self) -> Result<(), Error> {
         let bind = self.text("bind", "bind")?.map(|(_, bind)| bind).unwrap_or_default();
         let (mut host, port) = split(&bind);
@@ -75,12 +89,15 @@ impl Import<'_> {
             Some((place, _)) => self.settings.warnings.push(place.no_effect("bind names an address")),
             None => {}
         }
-        // A flag without a port gets Serf's too, like the other members with this configuration.
+
+        // If Hearsay's own `bind` has no port, it gets Serf's default port too, like the other members with this
+        // configuration.
         let (host, port) = self.settings.config.bind.as_deref().map_or((host, port), split);
         self.settings.config.bind = Some(format!("{host}:{}", port.unwrap_or(GOSSIP_PORT)));
         self.copy("advertise", "advertise")?;
+
         for (_, seed) in [self.files.list("start_join")?, self.files.list("retry_join")?].concat() {
-            // Serf allows NAME/ADDRESS.
+            // Serf allows a seed of the form NAME/ADDRESS. Only the address is used.
             let seed = seed.split_once('/').map_or(&*seed, |(_, address)| address).to_owned();
             if !self.settings.config.join.contains(&seed) {
                 self.settings.config.join.push(seed);
@@ -89,10 +106,12 @@ impl Import<'_> {
         self.rpc()
     }
 
+    /// Imports the address and the token of the RPC server.
     fn rpc(&mut self) -> Result<(), Error> {
         let address = self.text("rpc_addr", "serf_rpc")?;
         let own = &mut self.settings.own;
         own.rpc_auth = self.files.text("rpc_auth")?.map(|(_, token)| token);
+
         if let Some((place, text)) = address {
             let address = resolve(&text).map_err(|error| place.error(format!("{text:?} is not HOST:PORT: {error}")))?;
             if !address.ip().is_loopback() && own.rpc_auth.is_none() && own.token.is_none() {
@@ -100,10 +119,12 @@ impl Import<'_> {
             }
             own.serf_rpc = Some(address);
         }
+
         own.serf_rpc.get_or_insert(([127, 0, 0, 1], RPC_PORT).into());
         Ok(())
     }
 
+    /// Imports the encryption key or the keyring file. At most one source of keys may be set.
     fn keys(&mut self) -> Result<(), Error> {
         let config = &mut self.settings.config;
         match (self.files.text("encrypt_key")?, self.files.text("keyring_file")?) {
@@ -118,16 +139,19 @@ impl Import<'_> {
         Ok(())
     }
 
+    /// Imports the protocol's profile, the time for which former members are listed, and `disable_coordinates`.
     fn protocol(&mut self) -> Result<(), Error> {
         self.copy("profile", "protocol")?;
         let (failed, left) = (self.lifetime("reconnect_timeout")?, self.lifetime("tombstone_timeout")?);
         let Settings { config, warnings, .. } = &mut *self.settings;
+        // Serf has separate times for failed members and for members that have left, but Hearsay has only one.
         let wanted = failed.as_ref().or(left.as_ref()).map_or(TOMBSTONE_LIFETIME, |(_, time)| *time);
         let lifetime = *config.protocol.tombstone_lifetime.get_or_insert(wanted.min(TOMBSTONE_LIFETIME));
         for (place, _) in [failed, left].into_iter().flatten().filter(|(_, time)| *time != lifetime) {
             let lifetime = humantime::format_duration(lifetime);
             warnings.push(place.differs(format!("members that failed or left are all listed for {lifetime}")));
         }
+
         if let Some(place) = self.files.switch("disable_coordinates")?
             && *config.protocol.coordinates_max.get_or_insert(0) != 0
         {
@@ -136,6 +160,7 @@ impl Import<'_> {
         Ok(())
     }
 
+    /// Imports the log level, the snapshot's place, the reactions to signals, and the event handlers.
     fn process(&mut self) -> Result<(), Error> {
         if let Some((place, level)) = self.text("log_level", "log")? {
             self.settings.own.log = match level.to_lowercase().as_str() {
@@ -144,16 +169,19 @@ impl Import<'_> {
                 _ => return Err(place.error(format!("{level:?} is none of trace, debug, info, warn, err"))),
             };
         }
+
         if let Some((_, path)) = self.text("snapshot_path", "data")? {
-            // Serf's own snapshot stays as it is, for a way back.
+            // A separate path leaves Serf's own snapshot untouched, so that the user can go back to Serf.
             self.settings.config.data = Some(format!("{path}.hearsay").into());
         }
+
         let Settings { own, given, warnings, .. } = &mut *self.settings;
         let leaves = self.files.switch("leave_on_terminate")?;
         if !given.contains("leave_on_terminate") {
             own.leave_on_terminate = leaves.is_some();
         }
         warnings.extend(leaves.filter(|_| !own.leave_on_terminate).map(|at| overridden(&at, "leave_on_terminate")));
+
         own.replay_on_join = self.files.switch("replay_on_join")?.is_some();
         own.skip_leave_on_interrupt = self.files.switch("skip_leave_on_interrupt")?.is_some();
         for (place, text) in self.files.list("event_handlers")? {
@@ -162,7 +190,8 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Returns the text of Serf's `key`, unless Hearsay's `setting` overrides it.
+    /// Returns the value of Serf's `key` and the place that sets it. If Hearsay's `setting` overrides the key, it adds
+    /// a warning and returns `None`.
     fn text(&mut self, key: &str, setting: &str) -> Result<Option<(Place, String)>, Error> {
         let mut text = self.files.text(key)?;
         if let Some((place, _)) = text.take_if(|_| self.settings.given.contains(setting)) {
@@ -171,12 +200,14 @@ impl Import<'_> {
         Ok(text)
     }
 
+    /// Copies the value of Serf's `key` to Hearsay's `setting`, unless that setting was given too.
     fn copy(&mut self, key: &str, setting: &'static str) -> Result<(), Error> {
         let Some((place, text)) = self.text(key, setting)? else { return Ok(()) };
         self.settings.set(setting, &text).map_err(|reason| place.error(reason))
     }
 
-    /// Zero stands for the default.
+    /// Reads the duration in Serf's `key`. Returns `None` if the key is missing or zero, since zero stands for the
+    /// default.
     fn lifetime(&mut self, key: &str) -> Result<Option<(Place, Duration)>, Error> {
         let Some((place, text)) = self.files.text(key)? else { return Ok(None) };
         let time = humantime::parse_duration(&text);
@@ -185,11 +216,13 @@ impl Import<'_> {
     }
 }
 
+/// Returns the warning for a key of Serf that Hearsay's `setting` overrides.
 fn overridden(place: &Place, setting: &str) -> String {
     place.no_effect(format_args!("Hearsay's own setting {setting} overrides it"))
 }
 
-/// Splits HOST, HOST:PORT or :PORT. An IPv6 address gets brackets.
+/// Splits `HOST`, `HOST:PORT` or `:PORT` into host and port. A bare IPv6 address gets brackets, and an empty host
+/// becomes `0.0.0.0`.
 fn split(address: &str) -> (String, Option<&str>) {
     let (host, port) = match address.rsplit_once(':') {
         _ if address.parse::<Ipv6Addr>().is_ok() => return (format!("[{address}]"), None),
@@ -199,7 +232,7 @@ fn split(address: &str) -> (String, Option<&str>) {
     (if host.is_empty() { "0.0.0.0" } else { host }.to_owned(), port)
 }
 
-/// Prefers IPv4, as Serf does.
+/// Resolves the address of the RPC server, whose port is optional. IPv4 is preferred, as it is in Serf.
 fn resolve(address: &str) -> std::io::Result<SocketAddr> {
     let (host, port) = split(address);
     let found = format!("{host}:{}", port.unwrap_or(&RPC_PORT.to_string())).to_socket_addrs()?;

@@ -1,6 +1,8 @@
-//! Keys of Serf's configuration that have no effect.
+//! Explains why a key of Serf's configuration has no effect in `hearsay agent`. The import of that configuration turns
+//! the explanation into a warning.
 
-/// Returns why a key has no effect, or `None` if it looks like a misspelled key that protects the agent.
+/// Returns why a key has no effect. Returns `None` if the key looks like a misspelling of a security setting, which the
+/// caller treats as an error.
 pub(super) fn reason(key: &str) -> Option<&'static str> {
     Some(match key {
         "discover" | "mdns" => "there is no mDNS. Name members or a DNS name in retry_join",
@@ -21,6 +23,8 @@ pub(super) fn reason(key: &str) -> Option<&'static str> {
     })
 }
 
+/// Returns whether a key looks like a misspelling of `encrypt_key`, `keyring_file` or `rpc_auth`. A key that is marked
+/// as a comment does not count.
 fn is_protective(key: &str) -> bool {
     let letters: String = key.chars().filter(char::is_ascii_alphabetic).collect();
     let is_comment = key.starts_with(['_', '#', '/']);
