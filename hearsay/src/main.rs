@@ -1,4 +1,5 @@
-//! `hearsay`: see `hearsay --help`.
+//! The entry point of the program `hearsay`, which is the gossip agent, the control server and the command line for
+//! both. `hearsay --help` lists its commands.
 
 #![forbid(unsafe_code)]
 
@@ -44,6 +45,8 @@ fn main() -> ExitCode {
     match run() {
         Ok(code) => code,
         Err(error) => {
+            // Nothing is left to print if the reader has closed standard output, or the command has reported its own
+            // failure.
             if !matches!(error, Error::Closed | Error::Reported) {
                 output::complain(&error);
             }
@@ -52,17 +55,22 @@ fn main() -> ExitCode {
     }
 }
 
+/// Runs the command that the arguments name, and returns the program's exit code.
 fn run() -> Result<ExitCode, Error> {
+    // An agent starts this program again for each task (as a runner) and for each step of an update. These internal
+    // commands are recognised first, because they need neither the argument parser nor the runtime.
     #[cfg(feature = "tasks")]
     if let Some(end) = host::steps::from_agent() {
         return Ok(end?);
     } else if let Some(end) = host::runner::from_agent() {
         return Ok(end.map(|()| ExitCode::SUCCESS)?);
     }
+
     let Arguments { api, json, command } = help::parse();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Error::failed)?;
     let result = runtime.block_on(command.run(api.map(PathBuf::from), json));
-    // A blocked read of standard input or of a name server must not delay the end.
+
+    // Do not wait for blocking tasks, because a pending read of standard input or a DNS lookup would delay the exit.
     runtime.shutdown_background();
     result.map(|()| ExitCode::SUCCESS)
 }

@@ -1,4 +1,5 @@
-//! Text for people and programs on standard output.
+//! Writes the output of the `hearsay` commands: text, tables and JSON to standard output, and messages to standard
+//! error.
 
 use std::fmt::Display;
 use std::io::{self, Write as _};
@@ -8,18 +9,20 @@ use serde_json::value::RawValue;
 
 use crate::error::Error;
 
-/// Writes a text and the end of its line.
+/// Writes a text and a newline to standard output.
 pub(crate) fn print(text: impl Display) -> Result<(), Error> {
     let mut out = io::stdout().lock();
     writeln!(out, "{text}").and_then(|()| out.flush()).map_err(failed)
 }
 
-/// Writes bytes as they are.
+/// Writes bytes to standard output unchanged.
 pub(crate) fn write(bytes: &[u8]) -> Result<(), Error> {
     let mut out = io::stdout().lock();
     out.write_all(bytes).and_then(|()| out.flush()).map_err(failed)
 }
 
+/// Converts a failed write to standard output. A broken pipe, as in `hearsay … | head`, becomes `Error::Closed`, which
+/// ends the program quietly.
 #[allow(clippy::needless_pass_by_value, reason = "so it fits `map_err`")]
 fn failed(error: io::Error) -> Error {
     match error.kind() {
@@ -28,17 +31,17 @@ fn failed(error: io::Error) -> Error {
     }
 }
 
-/// Writes a line to standard error, if anybody can read it.
+/// Writes a line with the prefix `hearsay:` to standard error. A failure to write is ignored.
 pub(crate) fn complain(text: impl Display) {
     let _ = io::stderr().write_all(format!("hearsay: {text}\n").as_bytes());
 }
 
-/// Writes a text to standard error without the end of a line, before an answer is read.
+/// Writes a text, such as a prompt, to standard error without adding a prefix or a newline.
 pub(crate) fn ask(text: impl Display) {
     let _ = io::stderr().write_all(text.to_string().as_bytes());
 }
 
-/// Writes JSON as the agent sent it, with a line for each element of a list.
+/// Prints JSON without reformatting it. If it is an array, each element gets a line of its own.
 pub(crate) fn print_json(json: &str) -> Result<(), Error> {
     match serde_json::from_str::<Vec<&RawValue>>(json) {
         Ok(elements) => elements.into_iter().try_for_each(print),
@@ -46,10 +49,11 @@ pub(crate) fn print_json(json: &str) -> Result<(), Error> {
     }
 }
 
-/// Returns rows as columns that are two spaces apart.
+/// Formats rows as left-aligned columns that are two spaces apart.
 pub(crate) fn table<const COLUMNS: usize>(rows: &[[String; COLUMNS]]) -> String {
     let widths: [usize; COLUMNS] =
         std::array::from_fn(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0));
+
     let line = |row: &[String; COLUMNS]| {
         let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}"));
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()

@@ -1,4 +1,5 @@
-//! The usual places of the agent's socket.
+//! Chooses the path of the agent's Unix socket when `--api` names none. The agent uses this to create its socket, and
+//! the other commands to find it.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -11,43 +12,48 @@ use rustix::process::geteuid;
 
 use crate::error::Error;
 
-/// Folder of the agent that runs as a service.
+/// The socket's folder for an agent that runs as a system service.
 const SERVICE: &str = "/run/hearsay";
 
 const FILE: &str = "agent.sock";
 
-/// Returns the socket for a new agent, and makes its folder.
+/// Returns the socket path for a new agent: in the service's folder if that is writable, and otherwise in the user's
+/// own folder, which it creates.
 pub(crate) fn place() -> Result<PathBuf, Error> {
     let service = Path::new(SERVICE);
     if access(service, Access::WRITE_OK | Access::EXEC_OK).is_ok() {
         return Ok(service.join(FILE));
     }
+
     let folder = own_folder();
     let made = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
     let made =
         made.and_then(|()| if is_safe(&folder) { Ok(()) } else { Err(io::Error::other("others can change it")) });
     made.map_err(|error| Error::Failed(format!("cannot use {}: {error}. Name a socket with --api", folder.display())))?;
+
     Ok(folder.join(FILE))
 }
 
-/// Returns the socket of the agent that a command means if it names none: the first one that answers.
+/// Returns the socket for a command that names none: the first default socket that accepts a connection, if one does.
 pub(crate) fn find() -> PathBuf {
     let own = Some(own_folder()).filter(|folder| is_safe(folder));
     let places: Vec<_> = [Some(SERVICE.into()), own].into_iter().flatten().map(|folder| folder.join(FILE)).collect();
+
     let answers = |place: &&PathBuf| UnixStream::connect(place).is_ok();
-    // Without an answer, the error is about a file that is there.
+    // If no socket answers, prefer one that exists, so that the caller's error message names that file.
     let found = places.iter().find(answers).or_else(|| places.iter().find(|place| place.exists()));
     found.unwrap_or(&places[0]).clone()
 }
 
-/// Returns the folder of an agent that a person starts.
+/// Returns the socket's folder for an agent that a user starts by hand.
 fn own_folder() -> PathBuf {
     let runtime = std::env::var_os("XDG_RUNTIME_DIR").filter(|folder| !folder.is_empty());
     let user = || PathBuf::from(format!("/tmp/hearsay-{}", geteuid().as_raw()));
     runtime.map_or_else(user, |folder| Path::new(&folder).join("hearsay"))
 }
 
-/// Returns true if nobody else can put a socket there. Everybody can make folders in `/tmp`.
+/// Returns whether a folder belongs to this user and nobody else can write to it. This matters because anybody can
+/// create a folder of the expected name in `/tmp`, and put a socket there.
 fn is_safe(folder: &Path) -> bool {
     fs::symlink_metadata(folder)
         .is_ok_and(|found| found.is_dir() && found.uid() == geteuid().as_raw() && found.mode() & 0o022 == 0)

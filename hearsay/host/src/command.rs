@@ -1,7 +1,9 @@
-//! A command below a runner, from its start to its end.
+//! Starts a command on a managed host, copies its output to the task's log, and waits for it to exit. This code runs in
+//! the *runner*, the process that carries out one order (a task from the control server).
 //!
-//! All that the command starts stays below the runner, whatever it does to get away. So cancelling and the time limit
-//! end everything. A command that ends by itself leaves its daemons running.
+//! The runner is a subreaper, so every process that the command starts remains its descendant, even one that detaches
+//! itself. A cancellation or a timeout therefore stops them all. A command that exits by itself leaves its daemons
+//! running.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
@@ -21,47 +23,51 @@ use super::processes::{self, MARK};
 use super::task::{Stop, Task};
 use super::tool_settings;
 
-/// The first time between two looks while processes are ending. It doubles each time.
+/// The first interval between two checks whether the signalled processes have exited. It doubles each time.
 const LOOK_ENDING: Duration = Duration::from_millis(10);
 
-/// Time that processes have to end after SIGTERM.
+/// The time that processes have to exit after SIGTERM, before they get SIGKILL.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// Time that the processes of an ended command have to close its output, as a daemon does that redirects it.
+/// The time after a command's exit within which its remaining processes must close the output, as a daemon does when it
+/// redirects its output.
 const OUTPUT_GRACE: Duration = Duration::from_millis(500);
 
+/// The warning for a command whose output is still open after `OUTPUT_GRACE`.
 const OUTPUT_HELD: &str = "a process of the command still has its output open, and may die when it writes there. \
     Start a daemon with `>LOG 2>&1`, or as a unit";
 
-/// Most bytes of output that are read at once: the usual capacity of a pipe.
+/// The most bytes of output that are read at once. This is the usual capacity of a pipe.
 const READ_MAX: usize = 64 << 10;
 
-/// A command with its surroundings.
+/// A command to run, with its environment, user, working directory and input.
 #[derive(Default)]
 pub(super) struct Launch<'a> {
-    /// Program and arguments.
+    /// The program and its arguments.
     pub(super) words: Vec<OsString>,
-    /// Additions to the environment. A later one wins.
+    /// Additional environment variables. If a name occurs twice, the later value wins.
     pub(super) variables: Vec<(String, String)>,
     pub(super) user: Option<&'a Account>,
     pub(super) cwd: Option<&'a str>,
     pub(super) stdin: Option<&'a [u8]>,
-    /// The step that the command is.
+    /// Set if the command is a *step*: a part of an update or of a service's operation, which Hearsay's own program
+    /// performs.
     pub(super) step: Option<Step>,
 }
 
+/// The reading ends of a command's output pipes. An entry is `None` if it is unused or has reached end of file.
 type Pipes = [Option<PipeReader>; 2];
 
-/// A command at work.
+/// A command that has been started.
 struct Running {
-    /// The output, and standard error if that is apart.
+    /// The first pipe carries all output, unless standard error is captured separately in the second.
     pipes: Pipes,
     pid: Pid,
-    /// Becomes readable when the command exits.
+    /// A descriptor that becomes readable when the command exits.
     exit: Option<OwnedFd>,
     /// Set when the command has exited.
     status: Option<ExitStatus>,
-    /// True until no process is left.
+    /// True until the runner has no child process left.
     has_children: bool,
 }
 
@@ -70,13 +76,16 @@ impl Launch<'_> {
         Self { words: words.iter().map(OsString::from).collect(), ..Self::default() }
     }
 
-    /// Runs the command to its end, within the time of its order. Returns its exit code.
+    /// Runs the command and returns its exit code. Fails if it cannot start, is killed by a signal, is cancelled, or
+    /// exceeds the order's timeout.
     pub(super) fn run(&self, task: &mut Task<'_>) -> Result<i32, Stop> {
-        // A slow disk may have held up what comes before a command.
+        // The order may have been cancelled while a slow disk held up the preparations for this command.
         task.check_cancel("cancelled before it started")?;
         let mut running = self.start(task)?;
+
         let stop = loop {
             running.wait(task.time_left(), task);
+
             if let Some(status) = running.status {
                 running.read_rest(task);
                 if self.step.is_none() && status.success() && !running.await_end_of_output(task) {
@@ -87,6 +96,7 @@ impl Launch<'_> {
                 let how = if self.step.is_some() { "interrupted" } else { "the command was ended" };
                 return status.code().ok_or_else(|| format!("{how} by signal {signal}").into());
             }
+
             if let Err(stop) = task.check_cancel("cancelled")
                 && !self.step.as_ref().is_some_and(Step::is_uninterruptible)
             {
@@ -97,10 +107,12 @@ impl Launch<'_> {
                 break format!("{name} took longer than {} s", task.order.timeout_seconds).into();
             }
         };
+
         running.end(task);
         Err(stop)
     }
 
+    /// Starts the command with a clean environment, and records its process in the order's folder.
     fn start(&self, task: &Task<'_>) -> Result<Running, String> {
         let (program, arguments) = self.words.split_first().ok_or("the command is empty")?;
         let mut command = Command::new(program);
@@ -114,6 +126,7 @@ impl Launch<'_> {
             .envs(&task.order.variables)
             .env(MARK, task.folder.path())
             .current_dir(self.cwd.unwrap_or("/"));
+
         let spawn = || {
             self.check_cwd()?;
             self.spawn(command, task.holds_errors())
@@ -123,13 +136,16 @@ impl Launch<'_> {
             Some(user) => user.act(spawn)?,
             None => spawn()?,
         };
+
         processes::note(pid, task.folder.path());
         Ok(Running { pipes, pid, exit: processes::watch_exit(pid).ok(), status: None, has_children: true })
     }
 
-    /// A failed start does not say whether the program or the directory is to blame.
+    /// Fails if the working directory cannot be entered. This is checked separately, because the error of a failed
+    /// spawn does not say whether the program or the directory is to blame.
     fn check_cwd(&self) -> Result<(), String> {
         let Some(cwd) = self.cwd else { return Ok(()) };
+
         let enter = || {
             if !fs::metadata(cwd)?.is_dir() {
                 return Err(Errno::NOTDIR.into());
@@ -142,19 +158,24 @@ impl Launch<'_> {
         })
     }
 
-    /// Runs as the command's user, who thus owns the pipe and may open `/dev/stdout`. Drops the pipe's writing ends.
+    /// Spawns the command, and returns its output pipes and process id.
+    ///
+    /// It is called as the command's user, so that this user owns the pipes and may open `/dev/stdout`. It consumes
+    /// `command`, which closes the runner's copies of the pipes' writing ends.
     fn spawn(&self, mut command: Command, has_errors_apart: bool) -> io::Result<(Pipes, Pid)> {
         set_child_subreaper(Some(getpid()))?;
+
         let input = self.stdin.map(in_memory).transpose()?.map_or_else(Stdio::null, Stdio::from);
         let (pipe, output) = io::pipe()?;
         let (error_pipe, errors) = has_errors_apart.then(io::pipe).transpose()?.unzip();
         let errors = errors.map_or_else(|| output.try_clone(), Ok)?;
+
         let child = command.stdin(input).stdout(output).stderr(errors).spawn()?;
         Ok(([Some(pipe), error_pipe], Pid::from_child(&child)))
     }
 }
 
-/// Returns the variables with which every command starts.
+/// Returns the environment variables with which every command starts.
 pub(super) fn environment() -> [(&'static str, OsString); 3] {
     [
         ("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin".into()),
@@ -163,8 +184,8 @@ pub(super) fn environment() -> [(&'static str, OsString); 3] {
     ]
 }
 
-/// Returns the agent's own variables that its runners and steps get too: those that point apt and dpkg at another root,
-/// and the [`tool_settings`].
+/// Returns the variables that the agent passes on from its own environment to runners and steps: the two that point apt
+/// and dpkg at another root folder, and the [`tool_settings`] for Docker and proxies.
 pub(super) fn step_settings() -> impl Iterator<Item = (String, OsString)> {
     let package_root = ["APT_CONFIG", "DPKG_ROOT"].into_iter();
     let package_root = package_root.filter_map(|name| Some((name.to_owned(), std::env::var_os(name)?)));
@@ -172,7 +193,8 @@ pub(super) fn step_settings() -> impl Iterator<Item = (String, OsString)> {
     package_root.chain(tool_settings::forward())
 }
 
-/// Returns a file without a name. Unlike a pipe it needs no writer that waits for the command.
+/// Returns an anonymous in-memory file with this content. Unlike a pipe, it needs no writer that waits for the command
+/// to read.
 fn in_memory(content: &[u8]) -> io::Result<File> {
     let mut file = File::from(memfd_create("stdin", MemfdFlags::CLOEXEC)?);
     file.write_all(content)?;
@@ -181,18 +203,21 @@ fn in_memory(content: &[u8]) -> io::Result<File> {
 }
 
 impl Running {
-    /// Waits for output, a cancellation or the end of the command, but no longer than `time`.
+    /// Waits at most `time` for output, a cancellation or the command's exit. Then logs any output and reaps exited
+    /// children.
     fn wait(&mut self, time: Duration, task: &mut Task<'_>) {
         let exit = self.exit.as_ref().filter(|_| self.status.is_none());
         let [output, errors] = self.pipes.each_ref().map(|pipe| pipe.as_ref().map(AsFd::as_fd));
         let is_ready = task.wait(time, [output, errors, exit.map(AsFd::as_fd)]);
+
         for index in (0..self.pipes.len()).filter(|&index| is_ready[index]) {
             self.read(index, READ_MAX, task);
         }
         self.reap();
     }
 
-    /// Reads output that is there.
+    /// Reads up to `max` bytes from a pipe that is ready, and passes them to the task. Closes the pipe at end of file
+    /// or after an error.
     fn read(&mut self, index: usize, max: usize, task: &mut Task<'_>) {
         let mut bytes = vec![0; max];
         match self.pipes[index].as_mut().map_or(Ok(0), |pipe| pipe.read(&mut bytes)) {
@@ -202,7 +227,8 @@ impl Running {
         }
     }
 
-    /// Reads what the pipes still have. Daemons may hold them open, so there may never be an end.
+    /// Reads the bytes that are still buffered in the pipes. It does not wait for end of file, because daemons may keep
+    /// the pipes open for ever.
     fn read_rest(&mut self, task: &mut Task<'_>) {
         for index in 0..self.pipes.len() {
             let left = self.pipes[index].as_ref().and_then(|pipe| ioctl_fionread(pipe).ok()).unwrap_or(0);
@@ -212,7 +238,8 @@ impl Running {
         }
     }
 
-    /// Reads on for a moment after the command has exited. Returns whether all its processes have closed the output.
+    /// Keeps reading for up to `OUTPUT_GRACE` after the command has exited. Returns whether all its processes have
+    /// closed the output.
     fn await_end_of_output(&mut self, task: &mut Task<'_>) -> bool {
         let deadline = Instant::now() + OUTPUT_GRACE;
         loop {
@@ -228,7 +255,7 @@ impl Running {
         }
     }
 
-    /// Takes note of all children that have ended.
+    /// Reaps all children that have exited, and records the status of the command itself.
     fn reap(&mut self) {
         loop {
             match wait(WaitOptions::NOHANG) {
@@ -237,15 +264,17 @@ impl Running {
                 }
                 Ok(Some(_)) | Err(Errno::INTR) => {}
                 Ok(None) => return,
+                // ECHILD means that no child is left.
                 Err(_) => return self.has_children = false,
             }
         }
     }
 
-    /// Ends all processes below this one.
+    /// Stops all descendants of the runner with SIGTERM, and after `GRACE` with SIGKILL. Returns when none is left.
     fn end(&mut self, task: &mut Task<'_>) {
         let (begin, mut look) = (Instant::now(), LOOK_ENDING);
         signal_all(Signal::TERM);
+
         while self.has_children {
             if begin.elapsed() >= GRACE {
                 signal_all(Signal::KILL);
@@ -253,10 +282,12 @@ impl Running {
             self.wait(look, task);
             look = GRACE.min(look * 2);
         }
+
         self.read_rest(task);
     }
 }
 
+/// Sends a signal to all descendants of this process.
 fn signal_all(signal: Signal) {
     for process in processes::below(getpid()).unwrap_or_default() {
         process.signal(signal);

@@ -1,7 +1,8 @@
-//! The format of env files: lines `NAME=value`. Nothing in them is expanded or executed.
+//! Parses env files: files on a host with lines `NAME=value`, which give a command its secrets without sending them
+//! through the server. Nothing in them is expanded or executed.
 //!
-//! An unquoted value is the literal rest of its line. A value that begins with a quote is one word of sh.
-//! `compat` has the literal reading of release 0.1.1, and chooses between the two.
+//! An unquoted value is the literal rest of its line. A value that begins with a quote is read as sh reads one word.
+//! Release 0.1.1 read all values literally; `compat` implements that reading, and chooses between the two.
 
 mod compat;
 #[cfg(test)]
@@ -11,6 +12,7 @@ use std::str::Chars;
 
 pub(super) use compat::parse;
 
+// The texts of the three errors, and then of the three warnings.
 const NO_ASSIGNMENT: &str = "this is no line NAME=value";
 const UNCLOSED: &str =
     "a quote of this value is not closed: close it, or put the whole value in the other kind of quotes";
@@ -23,12 +25,12 @@ const SPANS: &str = "this value continues on the next line, although its line en
 /// The content of an env file.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct EnvFile {
-    /// In the order of the file.
+    /// The names and values, in the order of the file.
     pub(super) variables: Vec<(String, String)>,
     pub(super) warnings: Vec<Note>,
 }
 
-/// An error or a warning. It never quotes the file, which is secret.
+/// An error or a warning about one line. It never quotes the file, whose content is secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Note {
     pub(super) line: usize,
@@ -38,31 +40,36 @@ pub(super) struct Note {
 /// The value of an assignment.
 struct Value {
     text: String,
-    /// Bytes that it takes in the file, up to the end of its last line.
+    /// The number of bytes that the value occupies in the file, up to the end of its last line.
     length: usize,
     warning: Option<&'static str>,
 }
 
+/// Parses a file with the quoting rules of sh.
 fn parse_as_sh(bytes: &[u8]) -> Result<EnvFile, Note> {
     let text = decode(bytes)?;
     let (mut rest, mut line, mut file) = (text.as_str(), 1, EnvFile::default());
+
     loop {
         let entry = rest.trim_start_matches(|it: char| it.is_whitespace() || it == base::text::MARK);
         line += rest[..rest.len() - entry.len()].matches('\n').count();
         if entry.is_empty() {
             return Ok(file);
         }
+
         rest = file.read_entry(entry, line).map_err(|text| Note { line, text })?;
         line += entry[..entry.len() - rest.len()].matches('\n').count();
     }
 }
 
 impl EnvFile {
-    /// Reads a comment or an assignment. Returns the text after it.
+    /// Reads one comment or assignment from the start of `text`, and returns the remaining text.
     fn read_entry<'a>(&mut self, text: &'a str, line: usize) -> Result<&'a str, &'static str> {
         let exported = text.strip_prefix("export").filter(|rest| rest.starts_with(is_blank));
         let entry = exported.map_or(text, |rest| rest.trim_start_matches(is_blank));
         let first = first_line(entry);
+
+        // A line such as `export A B` is skipped like a comment, if all its variables are set already.
         let is_set = |name: &str| self.variables.iter().any(|(known, _)| known == name);
         let only_exports = || {
             let mut names = first.split_whitespace().take_while(|word| !word.starts_with('#')).peekable();
@@ -71,6 +78,7 @@ impl EnvFile {
         if text.starts_with('#') || only_exports() {
             return Ok(&entry[first.len()..]);
         }
+
         let (name, _) = first.split_once('=').filter(|(name, _)| is_name(name)).ok_or(NO_ASSIGNMENT)?;
         let rest = &entry[name.len() + 1..];
         let value = read_value(rest)?;
@@ -80,7 +88,7 @@ impl EnvFile {
     }
 }
 
-/// Returns the text of a file, with `\n` for each kind of line end.
+/// Decodes the bytes of a file, and converts each kind of line ending to `\n`.
 fn decode(bytes: &[u8]) -> Result<String, Note> {
     let text = base::text::decode(bytes).map_err(|error| Note { line: error.line, text: error.reason })?;
     Ok(text.replace('\r', "\n"))
@@ -94,7 +102,9 @@ fn read_value(text: &str) -> Result<Value, &'static str> {
     let Some(quote) = trimmed.chars().next().filter(|first| matches!(first, '"' | '\'')) else {
         return Ok(literal(trimmed, (trimmed.contains(" #") || trimmed.contains("\t#")).then_some(HASH)));
     };
-    // Release 0.1.1 took all between the outer quotes of a line. Its files, such as `A='it's'`, still open.
+
+    // Release 0.1.1 took everything between the outer quotes of a line. That is the fallback if sh cannot read the
+    // value, so that lines such as `A='it's'` still work.
     let enclosed = trimmed[1..].strip_suffix(quote);
     match read_word(text) {
         Ok((text, length)) => {
@@ -104,7 +114,8 @@ fn read_value(text: &str) -> Result<Value, &'static str> {
     }
 }
 
-/// Reads a word of sh and the comment after it. Returns the word's value, and the length of both.
+/// Reads one word as sh would, and an optional comment after it. Returns the word's value, and the number of bytes that
+/// word and comment occupy.
 fn read_word(text: &str) -> Result<(String, usize), &'static str> {
     let (mut value, mut characters) = (String::new(), text.chars());
     loop {
@@ -123,7 +134,7 @@ fn read_word(text: &str) -> Result<(String, usize), &'static str> {
     }
 }
 
-/// Reads up to and including the closing quote (POSIX, Shell Command Language, 2.2).
+/// Appends the text up to the closing quote to `value`, and consumes that quote (POSIX, Shell Command Language, 2.2).
 fn read_quoted(quote: char, characters: &mut Chars<'_>, value: &mut String) -> Result<(), &'static str> {
     loop {
         match characters.next().ok_or(UNCLOSED)? {

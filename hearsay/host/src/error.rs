@@ -1,12 +1,12 @@
-//! Errors that end the agent, a runner or a step.
+//! The fatal errors of a managed host's processes: the agent, a runner (which runs one task), and a step of an update.
 
-/// Reason why a process of the host cannot go on. The text has the remedy.
+/// The reason why a process of the host cannot continue. The message includes the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The machine or the server did not do what was needed.
     #[error("{0}")]
     Failed(String),
-    /// Wrong arguments or settings.
+    /// The arguments or settings are wrong.
     #[error("{0}")]
     Usage(String),
 }

@@ -1,4 +1,7 @@
-//! The action `exec`: runs a command or a script.
+//! Implements the action `exec`, which runs a command or a script on a managed host.
+//!
+//! It also launches *steps*: parts of an update or of a service's operation, which run as a command of Hearsay's own
+//! program. A `Stop` ends the task with an outcome and a reason, in place of an exit code.
 
 use std::fs;
 
@@ -13,43 +16,52 @@ use super::env_file::{self, Note};
 use super::script::Script;
 use super::task::{Stop, Task};
 
-/// Longest file with secrets, in bytes.
+/// The largest env file (a file on the host with secret variables) that is read, in bytes.
 const SECRETS_MAX: u64 = 1 << 20;
 
-/// Runs the command of a step. If that fails, its last line is the reason.
+/// Runs the command of a step, and returns its exit code. If the step exits with 1 and its last line is `hearsay:
+/// REASON`, the task ends with that reason instead.
 pub(super) fn run_step(step: Step, exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, Stop> {
     let is_survey = step.is_survey();
     let code = launch(exec, Some(step), options, task)?;
+
+    // A survey step leaves a result in a file, for the job's next stage. It travels as the reason of a successful task.
     if is_survey && code == 0 {
         let reason = fs::read_to_string(task.folder.path().join(super::steps::members::SURVEY));
         let reason = reason.map_err(|error| format!("cannot read the result of the step: {error}"))?;
         return Err(Stop { outcome: Outcome::Successful, reason });
     }
+
     let line = task.last_line();
     match line.strip_prefix("hearsay: ").filter(|_| code == 1) {
+        // The outcome is "cancelled" only if the order really has been cancelled, and otherwise a failure.
         Some(reason @ "cancelled") => task.check_cancel(reason).and(Err(reason.to_owned().into())),
         Some(reason) => Err(reason.to_owned().into()),
         None => Ok(code),
     }
 }
 
-/// Returns the exit code.
+/// Runs a user's command or script, and returns its exit code. With `stdout_only`, standard error reaches the log only
+/// if the task fails.
 pub(super) fn run(exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, Stop> {
     if options.stdout_only {
         task.hold_errors();
     }
+
     let mut end = launch(exec, None, options, task);
     if options.stdout_only && matches!(end, Ok(0)) && task.has_masked() {
         end = Err("the command succeeded, but masking a secret has changed its output: use --env for that"
             .to_owned()
             .into());
     }
+
     if !matches!(end, Ok(0)) {
         task.release_errors();
     }
     end
 }
 
+/// Applies the options (user, env file, variables and script) to a command, runs it, and returns its exit code.
 fn launch(exec: &Exec, step: Option<Step>, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, Stop> {
     let user = options.user.as_deref().map(Account::find).transpose()?;
     let mut launch = Launch {
@@ -59,25 +71,32 @@ fn launch(exec: &Exec, step: Option<Step>, options: &HostOptions, task: &mut Tas
         step,
         ..Launch::new(&exec.command)
     };
+
     if let Some(path) = &exec.env_file {
         launch.variables = read_secrets(path, task)?;
     }
     launch.variables.extend(options.variables().map(|(name, value)| (name.clone(), value.clone())));
+
+    // With a script, the command's first word is the script's name. The interpreter and the saved file replace that
+    // word.
     let Some((text, name)) = options.script.as_ref().zip(exec.command.first()) else { return launch.run(task) };
     let script = Script::save(name, text, launch.user, task.folder.path())?;
     launch.words.splice(..1, script.words.iter().cloned());
     launch.run(task)
 }
 
+/// Reads the variables of an env file on this machine.
 fn read_secrets(path: &str, task: &mut Task<'_>) -> Result<Vec<(String, String)>, String> {
-    // A pipe could have no writer.
+    // Only a regular file is read, because a named pipe without a writer would block for ever.
     if fs::metadata(path).is_ok_and(|file| !file.is_file() || file.len() > SECRETS_MAX) {
         return Err(format!("{path} is no regular file, or has more than {SECRETS_MAX} bytes: name another one"));
     }
+
     let bytes = fs::read(path).map_err(|error| format!("cannot read the secrets in {path}: {error}"))?;
     parse_secrets(path, &bytes, task)
 }
 
+/// Parses the content of an env file, logs its warnings, and returns its variables. `path` is only for messages.
 pub(super) fn parse_secrets(path: &str, bytes: &[u8], task: &mut Task<'_>) -> Result<Vec<(String, String)>, String> {
     let locate = |Note { line, text }| format!("{path}:{line}: {text}");
     let file = env_file::parse(bytes).map_err(locate)?;

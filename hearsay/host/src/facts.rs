@@ -1,4 +1,5 @@
-//! What a host is, and how much of it is free.
+//! Collects the *facts* that an agent reports to the control server: the host's system and resources, the features that
+//! the agent supports, and the state of the software that Hearsay has installed.
 
 use std::fs;
 use std::path::Path;
@@ -9,11 +10,15 @@ use serde_json::{Value, json};
 
 use super::steps::{members, report};
 
-/// Reads the facts. `folder` is that of the orders.
+/// Returns the facts as a JSON object. `folder` is `orders/` in the agent's data folder, and the disk figures refer to
+/// its file system.
 pub(super) fn read(folder: &Path) -> Value {
     let (machine, load) = (uname(), sysinfo());
     let disk = statvfs(folder).ok();
     let unit = u64::from(load.mem_unit);
+
+    // `options`, `files` and `stdout_only` are feature levels. The kernel gives the load as a fixed-point number with
+    // 16 fractional bits.
     let mut facts = json!({
         "system": system().unwrap_or_else(|| "Linux".to_owned()),
         "kernel": machine.release().to_string_lossy(),
@@ -29,6 +34,7 @@ pub(super) fn read(folder: &Path) -> Value {
         "disk_free_bytes": disk.as_ref().map(|disk| disk.f_bavail * disk.f_frsize),
         "uptime_seconds": load.uptime,
     });
+
     let data = folder.parent().unwrap_or(folder);
     let parts = [json!(report::read(data)), json!(members::tracker::facts(data))];
     for (key, value) in parts.iter().filter_map(Value::as_object).flatten() {
@@ -44,7 +50,7 @@ fn system() -> Option<String> {
     Some(name.trim_matches(['"', '\'']).to_owned())
 }
 
-/// `c_ulong` has 32 bits on some systems.
+/// Converts a `c_ulong`, which has only 32 bits on some systems, to `u64`.
 fn widen(number: impl Into<u64>) -> u64 {
     number.into()
 }

@@ -1,4 +1,7 @@
-//! The agent's folder, and what makes its machine a host of a server.
+//! Enrols a machine as a host of a control server, and keeps the resulting credentials in the agent's data folder.
+//!
+//! To enrol, the agent presents a *join token* (the server's address, its certificate and a secret) together with a
+//! random key, which identifies the host from then on. The data folder has these entries:
 //!
 //! ```text
 //! lock       held by the agent, with its process number
@@ -32,29 +35,30 @@ use super::machine::Machine;
 use super::session;
 use crate::Error;
 
-/// Time between two attempts to enrol.
+/// The interval between two attempts to enrol.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// Longest line with a join token, bytes.
+/// The longest line with a join token that is read from standard input, in bytes.
 const LINE_MAX: u64 = 64 << 10;
 
-/// Remedy for an unreadable file that an enrolment can do without.
+/// The advice for an unreadable file that an enrolment can do without.
 const REMEDY: &str = "Restore it, or move it away to enrol without it";
 
-/// The join token on standard input, which can be read only once.
+/// The join token from standard input. It is kept here because the input can be read only once.
 static PIPED: OnceLock<String> = OnceLock::new();
 
-/// An agent that a server knows.
+/// The data folder and credentials of an enrolled agent.
 #[derive(Debug)]
 pub(crate) struct Identity {
     data: PathBuf,
     token: JoinToken,
+    /// The random secret with which this host authenticates to the server.
     key: String,
-    /// Held until the process ends.
+    /// The lock of the data folder, which is held until the process exits.
     _lock: File,
 }
 
-/// Content of the file `server`.
+/// The content of the files `server` and `server.new`.
 #[derive(Serialize, Deserialize)]
 struct Saved {
     token: String,
@@ -66,7 +70,8 @@ impl Saved {
         stored::read(file)?.as_deref().map(Self::parse).transpose()
     }
 
-    /// Reads `server.new`. Older versions wrote it in place, so a crash before the request may have truncated it.
+    /// Reads `server.new`, which belongs to an unfinished enrolment. A truncated file counts as missing: older versions
+    /// wrote it in place, so a crash before the request may have cut it short.
     fn read_pending(file: &Path) -> Result<Option<Self>, Error> {
         let parse = |text: String| Self::parse(text.trim_end_matches('\0'));
         match stored::read(file).and_then(|text| text.map(parse).transpose()) {
@@ -83,15 +88,18 @@ impl Saved {
         Ok(saved)
     }
 
-    /// Returns the token to use, if the given one is that of this enrolment, with any address.
+    /// Returns the token to use if `given` is the token of this enrolment, perhaps with another server address. Returns
+    /// `None` if it belongs to another enrolment.
     fn continued_by(&self, given: &JoinToken) -> Option<JoinToken> {
         given.succeeding(&self.token.parse().ok()?)
     }
 }
 
 impl Identity {
-    /// Locks the agent's folder, and enrols the machine if that has not been done with this token. Waits for as long as
-    /// the server does not answer. Only an enrolment calls `machine_id`, with the folder.
+    /// Locks the agent's data folder, and enrols the machine unless it is already enrolled with this token. An
+    /// enrolment waits for as long as the server does not answer. The token `-` is read from standard input.
+    ///
+    /// `machine_id` is called with the data folder, and only if an enrolment is needed.
     pub(crate) async fn enrol(
         token: &str,
         config: &Config,
@@ -102,10 +110,13 @@ impl Identity {
         let token: JoinToken = text.parse().map_err(|reason: String| usage(&reason))?;
         let data = config.data.clone().ok_or_else(|| usage("the orders need a folder: name one with --data"))?;
         let name = config.name.clone().ok_or_else(|| usage("this host needs a name: set one with --name"))?;
+
         let failed = |error: io::Error| Error::Failed(format!("cannot use the folder {}: {error}", data.display()));
-        // Commands run in another folder than the agent, and know theirs by its full path.
+        // The path must be absolute, because commands have another working directory and find their task's folder by
+        // its path.
         let data = fs::create_dir_all(&data).and_then(|()| fs::canonicalize(&data)).map_err(failed)?;
         let lock = lock(&data)?;
+
         let (file, new) = (data.join("server"), data.join("server.new"));
         let has_token = |saved: &Saved| saved.continued_by(&token).is_some();
         let damaged = |error| {
@@ -114,6 +125,7 @@ impl Identity {
                 "cannot read {file}: {error}. Remove it, and enrol {name} again with a token of `hearsay host add {name}`"
             ))
         };
+
         let known = Saved::read(&file).map_err(damaged)?.filter(has_token);
         let is_enrolled = known.is_some();
         let saved = match known {
@@ -125,13 +137,17 @@ impl Identity {
             },
         };
         let identity = Self { data: data.clone(), token, key: saved.key.clone(), _lock: lock };
+
         if !is_enrolled {
             check_keyring(&data.join("keyring"))?;
-            // The request may have to be repeated with the same key. Until it is granted, the former server stays.
+            // The key is saved first, because the request may have to be repeated with the same key. The former
+            // enrolment stays in `server` until the new one is granted.
             write(&new, &serde_json::to_vec(&saved).map_err(Error::failed)?).map_err(failed)?;
+
             let (orders, _) = Orders::open(Machine, &data).map_err(failed)?;
             let machine = machine(&data, machine_id(&data).await?)?;
             let EnrolReply { gossip_key } = identity.ask(name, machine, orders.last()).await?;
+
             let keyring = data.join("keyring");
             if stored::read_edited(&keyring).map_err(failed)?.is_some_and(|former| former != gossip_key) {
                 warn!(
@@ -142,13 +158,15 @@ impl Identity {
             write(&keyring, gossip_key.as_bytes()).map_err(failed)?;
             atomic::rename(&new, &file).map_err(failed)?;
         }
+
         if let Err(error) = identity.note_address(&saved) {
             warn!(%error, "cannot write the file `address` in {}: tasks cannot transfer files", data.display());
         }
         Ok(identity)
     }
 
-    /// Tells the processes of tasks where the server is now.
+    /// Saves the server's current address in the file `address`, where the processes of tasks look for it. Removes the
+    /// file if the address is still that of the enrolment.
     fn note_address(&self, saved: &Saved) -> io::Result<()> {
         let file = self.data.join("address");
         if saved.token.parse().is_ok_and(|enrolled: JoinToken| enrolled.server == self.token.server) {
@@ -157,10 +175,11 @@ impl Identity {
         write(&file, self.token.server.as_bytes())
     }
 
-    /// Asks the server until it answers.
+    /// Sends the enrolment request, and repeats it until the server grants or refuses it.
     async fn ask(&self, name: String, machine: String, last_order: u64) -> Result<EnrolReply, Error> {
         let (secret, key) = (self.token.secret_text(), self.key.clone());
         let request = EnrolRequest { secret, name, machine, key, last_order };
+
         loop {
             let reply = match session::connect(&self.token).await {
                 Ok(mut client) => session::answer(client.enrol(request.clone())).await,
@@ -173,6 +192,8 @@ impl Identity {
                 }
                 Err(status) => status,
             };
+
+            // These errors are temporary. Any other status is a refusal.
             let passes = matches!(
                 status.code(),
                 Code::Unavailable
@@ -185,6 +206,7 @@ impl Identity {
             if !passes {
                 return Err(Error::Failed(format!("{} refuses this host: {}", self.token.server, status.message())));
             }
+
             warn!(server = self.token.server, "cannot enrol yet: {}", status.message());
             tokio::time::sleep(PAUSE).await;
         }
@@ -203,35 +225,40 @@ impl Identity {
     }
 }
 
-/// Returns the token and the key with which the agent of this folder reaches its server.
+/// Returns the token and the key with which the agent of this data folder reaches its server.
 pub(super) fn credentials(data: &Path) -> Result<(JoinToken, String), String> {
     let unreadable = |error: io::Error| format!("cannot read the enrolment in {}: {error}", data.display());
     let saved = Saved::read(&data.join("server")).map_err(unreadable)?;
     let Saved { token, key } = saved.ok_or_else(|| format!("{} belongs to no host of a server", data.display()))?;
+
     let token: JoinToken = token.parse()?;
     let address = stored::read(&data.join("address")).map_err(unreadable)?;
     Ok((JoinToken { server: address.unwrap_or(token.server), ..token }, key))
 }
 
-/// Takes the gossip network of the server at which this machine is enrolled, where the settings name no other. `token`
-/// is the setting `server`, which has the server's present address.
+/// Configures the agent to join the gossip network of the server at which it is enrolled. The address to join and the
+/// keyring are set only if `config` has none.
+///
+/// `token` is the join token from the setting `server`, which has the server's current address.
 pub fn join_network(token: &str, config: &mut Config) {
     let Some(data) = &config.data else { return };
     let Ok(Some(saved)) = Saved::read(&data.join("server")) else { return };
+
     if config.join.is_empty() {
         let given = PIPED.get().filter(|_| token == "-").map_or(token, String::as_str).parse().ok();
         let token = given.and_then(|given| saved.continued_by(&given)).or_else(|| saved.token.parse().ok());
         config.join.extend(token.and_then(|token| token.gossip_address()));
     }
+
     if config.keyring.is_none() {
-        // It is empty if the network has no keys.
+        // The keyring file is empty if the gossip network has no keys.
         let has_keys =
             |file: &PathBuf| !stored::is_missing(file) && !fs::metadata(file).is_ok_and(|file| file.len() == 0);
         config.keyring = Some(data.join("keyring")).filter(has_keys);
     }
 }
 
-/// Fails if the key file that an enrolment would replace is unreadable.
+/// Fails if the gossip keyring that an enrolment would replace is unreadable.
 fn check_keyring(file: &Path) -> Result<(), Error> {
     if stored::read_edited(file).map_err(|error| unreadable(file, &error))?.is_some() {
         keyring_file::read(file).map_err(|error| Error::Failed(format!("{error}. {REMEDY}")))?;
@@ -243,11 +270,13 @@ fn unreadable(file: &Path, error: &io::Error) -> Error {
     Error::Failed(format!("cannot read {}: {error}. {REMEDY}", file.display()))
 }
 
-/// Locks the folder, or names the agent that has it.
+/// Locks the data folder, and writes this process's id into the lock file. If another agent has the lock, the error
+/// names its process.
 fn lock(data: &Path) -> Result<File, Error> {
     let path = data.join("lock");
     let mut open = File::options();
     let mut file = open.read(true).write(true).create(true).truncate(false).open(&path).map_err(Error::failed)?;
+
     if file.try_lock().is_err() {
         let mut pid = String::new();
         let _ = file.read_to_string(&mut pid);
@@ -257,11 +286,13 @@ fn lock(data: &Path) -> Result<File, Error> {
             pid.trim()
         )));
     }
+
     file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id())).map_err(Error::failed)?;
     Ok(file)
 }
 
-/// Returns the identity of the machine. An image may have an empty /etc/machine-id, so one is drawn for it.
+/// Returns the id of the machine: the content of the file `machine`, or else `machine_id`. A system image may have an
+/// empty /etc/machine-id, in which case a random id is generated and saved.
 fn machine(data: &Path, machine_id: String) -> Result<String, Error> {
     let own = data.join("machine");
     let saved = stored::read_unless_blank(&own).map_err(|error| unreadable(&own, &error))?;
@@ -269,19 +300,21 @@ fn machine(data: &Path, machine_id: String) -> Result<String, Error> {
     if !text.trim().is_empty() {
         return Ok(text.trim().to_owned());
     }
+
     let machine = draw()?;
     write(&own, machine.as_bytes()).map_err(Error::failed)?;
     Ok(machine)
 }
 
-/// Draws 256 random bits, as hexadecimal digits.
+/// Returns 256 random bits as hexadecimal digits.
 fn draw() -> Result<String, Error> {
     let mut bytes = [0; 32];
     SysRng.try_fill_bytes(&mut bytes).map_err(Error::failed)?;
     Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
-/// Reads a line of standard input, and lets signals end the agent meanwhile.
+/// Reads the join token from standard input. The read runs on another thread, so that a signal can still stop the
+/// agent.
 async fn read_line() -> Result<&'static str, Error> {
     let read = || {
         let mut line = String::new();

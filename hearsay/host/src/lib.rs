@@ -1,22 +1,27 @@
-//! What an agent does for a server: it runs orders, and reports how they end. It is internal to Hearsay, and may change
-//! with any release.
+//! The managed host of the control plane: the part of an agent that runs a control server's orders and reports their
+//! results. This crate is internal to Hearsay, and may change with any release.
+//!
+//! An *order* is the numbered message in which the server tells a host to run a task. Each order gets a folder, and a
+//! process of its own, the *runner*. One thread of the agent, the *order thread*, manages all orders.
 //!
 //! ```text
 //!  server ◀─ gRPC ─▶ session ◀─ messages ─▶ host, on a thread of its own ─▶ orders/57/ ◀─ runner ─▶ command
 //! ```
 //!
-//! - `identity`: the agent's folder, its key, and how a machine becomes a host.
-//! - `session`: the stream to the server, which is opened again whenever it breaks.
-//! - [`Host`] decides what happens to each order. `machine` gives it the files and processes, `log` the output, `facts`
-//!   what the machine is.
-//! - `runner`: the process that runs one order, its `task`. It and the agent `wake` each other.
-//! - `command` starts and ends a command, perhaps under another `account`. `processes` finds what that started.
-//! - `exec`, `file`, `reboot`: the actions. `env_file` and `script` serve `exec`.
-//! - `steps`: the parts of updates, and the health of what they installed. `unpack` extracts archives.
-//! - `ssh`: the same actions on another machine, which has no agent.
+//! - `identity` manages the agent's data folder and key, and enrols the machine at the server.
+//! - `session` keeps the gRPC stream to the server, and reopens it whenever it breaks.
+//! - [`Host`] decides what happens to each order. `machine` gives it access to files and processes, `log` stores the
+//!   output, and `facts` describes the machine.
+//! - `runner` is the process that runs one order, and `task` holds that order's log and time limit. The runner and the
+//!   agent notify each other through `wake`.
+//! - `command` starts and stops a command, optionally under another user's `account`. `processes` finds the processes
+//!   that the command has started.
+//! - `exec`, `file` and `reboot` implement the actions of those names. `env_file` and `script` serve `exec`.
+//! - `steps` installs software updates, and checks the health of what they installed. `unpack` extracts archives.
+//! - `ssh` performs the same actions on another machine, which has no agent.
 //!
-//! No order runs twice: one whose runner has died without a result ends as "interrupted". Neither the end of the agent
-//! nor that of the server disturbs a command.
+//! No order runs twice: if a runner dies without a result, its order ends as "interrupted". A running command is not
+//! disturbed when the agent or the server stops.
 
 #![forbid(unsafe_code)]
 
@@ -68,38 +73,41 @@ use machine::Machine;
 use steps::tracker::Components;
 use wake::Watches;
 
-/// Most messages of the server that wait for the disk.
+/// The capacity of the queue of server messages that wait for the order thread, which may be blocked on the disk.
 const INPUTS_MAX: usize = 64;
 
-/// The file that makes an agent's folder that of a host by SSH. None of its orders may touch this machine.
+/// The file that marks a data folder as belonging to a host that is reached by SSH. No order in such a folder may run
+/// on this machine.
 const SSH_FILE: &str = "ssh";
 
-/// Something that happens to the host.
+/// An event that the session passes to the order thread.
 #[derive(Debug)]
 enum Input {
-    /// A session begins. The host sends its messages there, and is at this address in the gossip network.
+    /// A session has begun. The fields are the channel for messages to the server, and this host's address in the
+    /// gossip network.
     Connected(UnboundedSender<FromHost>, String),
-    /// The agent ends the session.
+    /// The agent has ended the session.
     #[cfg(feature = "ssh")]
     Disconnected,
-    /// The server says something.
+    /// A message from the server has arrived.
     Received(ToHost),
-    /// The server gave up this host.
+    /// The server has removed this host.
     Removed,
 }
 
-/// The orders of this machine, and the server that gives them.
+/// An enrolled host that is ready to run its server's orders.
 #[derive(Debug)]
 pub struct Tasks {
     identity: Identity,
     host: Host<Machine>,
+    /// Tracks the health of the software that updates have installed.
     components: Components,
 }
 
-/// The state that the thread of the orders shares with an agent that stands in for another machine.
+/// The state that the order thread shares with an agent that acts for another machine by SSH.
 #[derive(Debug, Default)]
 struct Proxy {
-    /// They replace the facts of this machine.
+    /// The description of the remote machine, as JSON. It is sent to the server in place of this machine's facts.
     facts: Mutex<String>,
     /// True while an order waits or runs.
     is_busy: AtomicBool,
@@ -111,19 +119,21 @@ impl Proxy {
     }
 }
 
-/// Returns whether the agent with this folder is, or may be, that of a host by SSH.
+/// Returns whether a data folder belongs to a host that is reached by SSH. If the marker file cannot be examined, the
+/// answer is yes.
 fn is_by_ssh(data: &Path) -> bool {
     !base::stored::is_missing(&data.join(SSH_FILE))
 }
 
 impl Tasks {
-    /// Makes the machine a host of the server with this join token, if it is none yet. Waits for as long as the server
-    /// does not answer.
+    /// Enrols the machine with this join token unless it is enrolled already, and loads its orders. If an enrolment is
+    /// needed, this waits for as long as the server does not answer.
     pub async fn prepare(token: &str, config: &Config) -> Result<Self, Error> {
         if let Some(data) = config.data.as_deref().filter(|data| data.is_dir() && is_by_ssh(data)) {
             let data = data.display();
             return Err(Error::Usage(format!("{data} is the folder of a host by SSH: add --ssh, or name another one")));
         }
+
         let machine = async |_: &Path| Ok(std::fs::read_to_string("/etc/machine-id").unwrap_or_default());
         Self::open(Identity::enrol(token, config, machine).await?, config)
     }
@@ -136,47 +146,60 @@ impl Tasks {
         Ok(Self { identity, host, components })
     }
 
-    /// Runs orders until the agent ends. `address` is that of the agent in the gossip network.
+    /// Starts running orders in the background, until the agent exits. `address` is the agent's address in the gossip
+    /// network.
     pub fn start(self, address: SocketAddr) {
         let (identity, host) = self.work(None);
         tokio::spawn(async move { session::run(&identity, address.to_string(), &host).await });
     }
 
-    /// Starts the thread of the orders, and returns the way to it.
+    /// Starts the order thread, and returns the host's identity and the channel to that thread.
     fn work(self, proxy: Option<Arc<Proxy>>) -> (Identity, Sender<Input>) {
         let Self { identity, host, components } = self;
         let (sender, inputs) = channel(INPUTS_MAX);
-        // Disks are slow at times, and the members wait for this agent's answers.
+        // The work gets a thread of its own, because a slow disk must not delay this agent's answers to other gossip
+        // members.
         tokio::task::spawn_blocking(move || work(host, components, inputs, proxy.as_deref()));
         (identity, sender)
     }
 }
 
+/// The loop of the order thread. It drives the host's state machine and the health checks of installed software, until
+/// the channel of inputs is closed.
 fn work(mut host: Host<Machine>, mut components: Components, mut inputs: Receiver<Input>, proxy: Option<&Proxy>) {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
     let _context = runtime.enter();
+
     let mut watches = Watches::default();
     let begin = Instant::now();
     let mut session: Option<UnboundedSender<FromHost>> = None;
+
     loop {
         host.work(begin.elapsed());
         if host.take_ended_update() {
             components.forget();
         }
+
+        // Health checks pause while a step of an update is running.
         let is_tracking = !host.is_updating();
         if is_tracking && components.work(begin.elapsed()) {
             host.tell_facts();
         }
+
         while let Some(mut message) = host.poll_message() {
             if let (FromHost::Facts(facts), Some(proxy)) = (&mut message, proxy) {
                 facts.clone_from(&proxy.facts());
             }
-            // Should the session have ended, the next one begins with all that is still worth telling.
+            // A message may be lost if the session has ended. The next session begins by sending all that still
+            // matters.
             if let Some(session) = &session {
                 let _ = session.send(message);
             }
         }
         proxy.inspect(|proxy| proxy.is_busy.store(host.is_busy(), Ordering::Relaxed));
+
+        // Wait for an input (`Ok`). A runner's output or exit, a finished health check and the timeout all give
+        // `Err(())`, which only starts the next round.
         let time = watches.update(host.running()).unwrap_or(host::FACTS);
         let time = components.patience(begin.elapsed()).filter(|_| is_tracking).map_or(time, |due| due.min(time));
         let woken = poll_fn(|context| match inputs.poll_recv(context) {
@@ -184,6 +207,7 @@ fn work(mut host: Host<Machine>, mut components: Components, mut inputs: Receive
             Poll::Pending => watches.poll(context).map(Err),
             input => input.map(Ok),
         });
+
         match runtime.block_on(timeout(time, woken)).unwrap_or(Err(())) {
             Ok(None) => return,
             Ok(Some(Input::Connected(messages, address))) => {

@@ -1,29 +1,31 @@
-//! The output of a command on disk, in pieces.
+//! Stores the output of a task on the host's disk, in pieces. The task's process writes the log, and the agent reads it
+//! to send it to the server.
 //!
-//! Each piece is a file that is named by the offset of its first byte: `log.0`, `log.8388608`. The first piece and the
-//! last two stay, so a log takes at most 24 MiB of the disk. What is missing between two pieces is a gap, which the
-//! server shows. So is output for which the disk had no room.
+//! Each piece is a file that is named after the offset of its first byte: `log.0`, `log.8388608`. Only the first piece
+//! and the last two are kept, so a log takes at most 24 MiB. Output that is missing between two pieces is a gap, which
+//! the server shows to the user. Output for which the disk had no room is a gap too.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-/// Length at which the next piece begins.
+/// The length in bytes at which a piece is full, and the next one begins.
 const PIECE: u64 = 8 << 20;
 
-/// Most pieces that a log has.
+/// The most pieces of one log that are kept.
 const PIECES_MAX: usize = 3;
 
-/// The end of a log that grows.
+/// Appends output to a log.
 #[derive(Debug)]
 pub(super) struct Writer {
     folder: PathBuf,
-    /// Length of the whole output, with what was lost.
+    /// The length of the whole output, including the bytes that were lost.
     length: u64,
-    /// Offsets of the pieces.
+    /// The offsets of the pieces on disk.
     pieces: Vec<u64>,
-    /// The last piece, unless it is full or the disk was.
+    /// The open last piece. It is `None` if the next write must start a new piece, because this one or the disk was
+    /// full.
     file: Option<File>,
 }
 
@@ -36,21 +38,25 @@ impl Writer {
         self.length
     }
 
-    /// Appends output. What the disk does not take is lost: the command goes on.
+    /// Appends output. Bytes that cannot be written are lost without an error, so that the command can continue.
     pub(super) fn write(&mut self, bytes: &[u8]) {
         if self.pieces.last().is_some_and(|begin| self.length - begin >= PIECE) {
             self.file = None;
         }
+
         if self.append(bytes).is_err() {
             self.file = None;
-            // An empty piece would push out another one later.
+            // A piece that this failed write has just begun is removed, because it would later push out a piece with
+            // content.
             if self.pieces.pop_if(|begin| *begin == self.length).is_some() {
                 let _ = fs::remove_file(piece(&self.folder, self.length));
             }
         }
+
         self.length += bytes.len() as u64;
     }
 
+    /// Writes to the open piece, or starts a new one. If there are too many pieces, the second one is deleted.
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.file.is_none() {
             if self.pieces.len() == PIECES_MAX {
@@ -63,11 +69,12 @@ impl Writer {
     }
 }
 
-/// Reads at most `max` bytes at the offset, or at the next one that the log has. Returns the offset with them, or
-/// nothing at the end.
+/// Reads at most `max` bytes at `offset`, or after the gap if `offset` lies in one. Returns the actual offset and the
+/// bytes, or `None` at the end of the log.
 pub(super) fn read(folder: &Path, offset: u64, max: usize) -> io::Result<Option<(u64, Vec<u8>)>> {
     let pieces = find_pieces(folder)?;
     let first = pieces.partition_point(|&begin| begin <= offset).saturating_sub(1);
+
     for &begin in &pieces[first..] {
         let offset = offset.max(begin);
         let mut bytes = vec![0; max];
@@ -86,7 +93,7 @@ pub(super) fn length(folder: &Path) -> io::Result<u64> {
     last.map_or(Ok(0), |begin| Ok(begin + fs::metadata(piece(folder, begin))?.len()))
 }
 
-/// Returns the offsets of all pieces, in their order.
+/// Returns the offsets of all pieces, in ascending order.
 fn find_pieces(folder: &Path) -> io::Result<Vec<u64>> {
     let begin = |entry: io::Result<fs::DirEntry>| {
         Ok(entry?.file_name().to_str().and_then(|name| name.strip_prefix("log.")?.parse().ok()))
@@ -105,7 +112,7 @@ fn piece(folder: &Path, begin: u64) -> PathBuf {
 mod tests {
     use super::*;
 
-    /// Reads a whole log: the offset and length of each run without a gap.
+    /// Reads a whole log and checks its content. Returns the offset and length of each stretch without a gap.
     fn runs(folder: &Path) -> Vec<(u64, u64)> {
         let mut runs: Vec<(u64, u64)> = Vec::new();
         let mut at = 0;
@@ -121,7 +128,7 @@ mod tests {
         runs
     }
 
-    /// Returns bytes that differ between two MiB.
+    /// Returns test data whose byte value is the offset in MiB, so that a read from the wrong place is noticed.
     fn content(offset: u64, length: u64) -> Vec<u8> {
         vec![(offset >> 20) as u8; length as usize]
     }
@@ -135,10 +142,12 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let mut log = Writer::new(folder.path());
         assert_eq!(runs(folder.path()), []);
+
         for _ in 0..23 {
             write(&mut log, 1 << 20);
         }
         assert_eq!(runs(folder.path()), [(0, 23 << 20)]);
+
         for _ in 0..18 {
             write(&mut log, 1 << 20);
         }
@@ -151,10 +160,12 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let mut log = Writer::new(folder.path());
         write(&mut log, 10);
+
         for _ in 0..9 {
             log.file = Some(File::options().write(true).open("/dev/full").unwrap());
             write(&mut log, 5);
         }
+
         write(&mut log, 10);
         assert_eq!(runs(folder.path()), [(0, 10), (55, 10)]);
     }

@@ -1,4 +1,7 @@
-//! The real files and processes of a host.
+//! Implements `System`, through which the host's state machine reaches files and processes, for the real machine. The
+//! simulator has another implementation.
+//!
+//! An *order* is a task from the control server. Each order has a folder, and a *runner* process that carries it out.
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, Seek as _, Write as _};
@@ -14,7 +17,7 @@ use rustix::process::Signal;
 use super::command::step_settings;
 use super::{facts, log, processes, reboot, runner, wake};
 
-/// This machine.
+/// The machine on which this process runs.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Machine;
 
@@ -97,9 +100,11 @@ impl System for Machine {
     }
 
     fn start_runner(&self, folder: &Path, order: File) -> io::Result<Child> {
-        // An upgrade removes the program at its usual path.
+        // `/proc/self/exe` still works after an upgrade has removed the running program from its usual path.
         let mut command = Command::new("/proc/self/exe");
         command.arg0("hearsay").arg("runner").arg(folder);
+
+        // The runner's standard output is a pipe that wakes the agent. Without that pipe, the agent polls.
         let output = wake::create_for_agent(folder).map_or_else(|_| Stdio::null(), Stdio::from);
         command.env_clear().envs(step_settings());
         command.current_dir("/").stdin(order).stdout(output).stderr(Stdio::null()).spawn()

@@ -1,4 +1,4 @@
-//! Replaces secrets in output, however that is split into writes.
+//! Replaces secrets in a task's output with `***`, even if a secret is split across several writes.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -9,25 +9,30 @@ use aho_corasick::nfa::noncontiguous::NFA;
 
 const REPLACEMENT: &[u8] = b"***";
 
-/// Shortest line of a longer secret that is masked, in bytes. Shorter ones, such as `}`, would damage other output.
+/// The shortest line of a multi-line secret that is masked, in bytes. Masking shorter lines, such as `}`, would damage
+/// other output.
 const LINE_MIN: usize = 4;
 
+/// A streaming filter that replaces each run of secret bytes with one `***`.
 #[derive(Clone)]
 pub(super) struct Mask {
+    /// An Aho-Corasick automaton that matches all spellings of all secrets.
     secrets: NFA,
     start: StateID,
     state: StateID,
-    /// The output that may be the beginning of a secret, and the secrets in it.
+    /// The output that is held back, because it may be the beginning of a secret.
     held: Vec<u8>,
+    /// The ranges of `held` that are secret, in order. Overlapping and adjacent ranges are merged.
     found: Vec<Range<usize>>,
-    /// True if the last byte before `held` was of a secret.
+    /// True if the last byte before `held` belonged to a secret, so that the `***` for its run has been written.
     is_within: bool,
+    /// True once any secret has been replaced.
     pub(super) has_replaced: bool,
 }
 
 impl Mask {
-    /// Returns nothing if no value has anything to mask. Each line of a value is a secret of its own, so that it is
-    /// found with other line ends or an indentation too.
+    /// Creates a filter for these values, or returns `None` if they have nothing to mask. Each line of a value is a
+    /// secret of its own, so that it is also found with other line endings or with indentation.
     pub(super) fn new<'a>(values: impl IntoIterator<Item = &'a String>) -> Option<Self> {
         let lines = |value: &'a String| {
             let shortest = if value.trim().contains('\n') { LINE_MIN } else { 1 };
@@ -37,6 +42,7 @@ impl Mask {
         if lines.is_empty() {
             return None;
         }
+
         let secrets = NFA::builder().prefilter(false).build(lines).expect("an order is far below the library's limits");
         let start = secrets.start_state(Anchored::No).expect("this kind of automaton has both starts");
         Some(Self {
@@ -50,14 +56,16 @@ impl Mask {
         })
     }
 
-    /// Takes output, and returns what is certain by now.
+    /// Takes more output, and returns the masked bytes that can no longer become part of another secret.
     pub(super) fn push(&mut self, bytes: &[u8]) -> Vec<u8> {
+        // The number of bytes, counted from the start of `held`, that no unfinished match reaches back into.
         let mut certain = 0;
         for (end, &byte) in (self.held.len() + 1..).zip(bytes) {
             self.state = self.secrets.next_state(Anchored::No, self.state, byte);
             if self.state == self.start {
                 certain = end;
             } else if self.secrets.is_match(self.state) {
+                // Take the longest secret that ends here, and merge it with the earlier ranges that it touches.
                 let length = |index| self.secrets.pattern_len(self.secrets.match_pattern(self.state, index));
                 let mut start = end - (0..self.secrets.match_len(self.state)).map(length).max().unwrap_or(0);
                 while let Some(earlier) = self.found.pop_if(|earlier| earlier.end >= start) {
@@ -66,16 +74,18 @@ impl Mask {
                 self.found.push(start..end);
             }
         }
+
         self.held.extend(bytes);
         self.release(certain.max(self.held.len().saturating_sub(self.secrets.max_pattern_len())))
     }
 
-    /// Returns all that is held.
+    /// Returns all output that is still held back, with its secrets masked.
     pub(super) fn finish(&mut self) -> Vec<u8> {
         self.state = self.start;
         self.release(self.held.len())
     }
 
+    /// Removes the first `length` bytes from `held`, and returns them with their secrets replaced.
     fn release(&mut self, length: usize) -> Vec<u8> {
         let (mut output, mut at) = (Vec::with_capacity(length), 0);
         for secret in self.found.iter().take_while(|secret| secret.start < length) {
@@ -87,9 +97,11 @@ impl Mask {
             at = secret.end.min(length);
         }
         output.extend(&self.held[at..length]);
+
         if length > 0 {
             self.is_within = at == length;
         }
+
         self.held.drain(..length);
         self.found.retain(|secret| secret.end > length);
         for secret in &mut self.found {
@@ -99,7 +111,7 @@ impl Mask {
     }
 }
 
-/// Returns a secret as it is, and as shells quote it in the trace of `set -x`.
+/// Returns a secret unchanged, and in the forms in which shells quote it in the trace of `set -x`.
 fn spellings(secret: &str) -> [String; 5] {
     [
         secret.to_owned(),
@@ -107,7 +119,7 @@ fn spellings(secret: &str) -> [String; 5] {
         secret.replace('\'', r#"'"'"'"#),
         // Bash writes a value with a control character, such as a line break, as $'…'.
         secret.replace('\\', r"\\").replace('\'', r"\'").replace('\t', r"\t"),
-        // On the right of `==` in `[[ ]]`, it escapes each character.
+        // On the right of `==` in `[[ ]]`, Bash escapes each character.
         secret.chars().flat_map(|letter| ['\\', letter]).collect(),
     ]
 }
@@ -116,6 +128,7 @@ fn spellings(secret: &str) -> [String; 5] {
 mod tests {
     use super::*;
 
+    /// Masks a text that arrives in writes of `size` bytes.
     fn mask(secrets: &[&str], text: &str, size: usize) -> String {
         let mut mask = Mask::new(&secrets.iter().map(|&it| it.to_owned()).collect::<Vec<_>>()).unwrap();
         let mut output: Vec<u8> = text.as_bytes().chunks(size).flat_map(|chunk| mask.push(chunk)).collect();
@@ -126,8 +139,10 @@ mod tests {
     #[test]
     fn each_run_of_secret_bytes_is_replaced_however_it_arrives() {
         let secrets = ["aba", "bb", "abaab"];
+        // Try every text of seven characters from `a`, `b` and `-`, and compare the result with a naive search.
         for number in 0..3_usize.pow(7) {
             let text: String = (0..7).map(|place| ['a', 'b', '-'][number / 3_usize.pow(place) % 3]).collect();
+
             let covers = |at: usize, secret: &&str| {
                 (at.saturating_sub(secret.len() - 1)..=at).any(|start| text[start..].starts_with(*secret))
             };
@@ -138,6 +153,7 @@ mod tests {
                 (true, true) => "",
             };
             let expected: String = (0..7).map(piece).collect();
+
             for size in [1, 3, 7] {
                 assert_eq!(mask(&secrets, &text, size), expected, "{text} in writes of {size}");
             }

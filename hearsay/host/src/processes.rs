@@ -1,4 +1,8 @@
-//! Finds and ends the processes of a command.
+//! Finds and signals the processes that a command has started, by reading `/proc`.
+//!
+//! Processes are found as descendants of a known process, or by a *mark*: an environment variable that they inherit.
+//! There is a mark for each order (a task from the control server), and for each command of a step (a part of an update
+//! or of a service's operation).
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,35 +16,38 @@ use rustix::process::{
     Pid, PidfdFlags, Signal, WaitId, WaitIdOptions, getpid, kill_process, pidfd_open, pidfd_send_signal, waitid,
 };
 
-/// Name of the file with the process of an order's command.
+/// The file in an order's folder that identifies the process of its command.
 const COMMAND: &str = "command";
 
-/// Name of the variable that marks the processes of an order. Its value is the order's folder.
+/// The environment variable that marks the processes of an order. Its value is the order's folder.
 pub(super) const MARK: &str = "HEARSAY_TASK";
 
-/// Name of the variable that marks the commands of a step. Its value begins with the step's mark.
+/// The environment variable that marks the commands of a step. Its value begins with a prefix that identifies the step.
 pub(super) const STEP_MARK: &str = "HEARSAY_STEP";
 
-/// A process at the time of the look.
+/// A snapshot of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Process {
     pid: i32,
     parent: i32,
-    /// Time of its start. With it a number that is used again is recognised.
+    /// The start time, in clock ticks since boot. It distinguishes this process from a later one with the same id.
     started: u64,
-    /// True if it has ended, and waits for its parent.
+    /// True if the process has exited, and its parent has not yet reaped it.
     is_zombie: bool,
 }
 
 impl Process {
+    /// Reads `/proc/PID/stat`. Returns `None` if there is no such process.
     fn read(pid: i32) -> Option<Self> {
         let text = fs::read(format!("/proc/{pid}/stat")).ok()?;
         // The second field is the name, which may have spaces and parentheses.
         let end = text.iter().rposition(|&byte| byte == b')')?;
         let mut fields = str::from_utf8(&text[end + 1..]).ok()?.split_ascii_whitespace();
+
         let state = fields.next()?;
         let parent = fields.next()?.parse().ok()?;
-        // The first thread is a zombie while the others still hold files and ports.
+        // Field 20 is the number of threads, and field 22 the start time. The state `Z` alone is not enough, because
+        // the main thread may be a zombie while other threads still hold files and ports.
         let is_zombie = fields.nth(15)?.parse::<u32>().ok()? <= 1 && state == "Z";
         Some(Self { pid, parent, started: fields.nth(1)?.parse().ok()?, is_zombie })
     }
@@ -53,15 +60,15 @@ impl Process {
         Self::read(self.pid).is_some_and(|process| process.started == self.started && !process.is_zombie)
     }
 
-    /// Returns a text that no other process has, also after a restart of the machine.
+    /// Returns a text that identifies this process uniquely, even across reboots.
     fn describe(self, machine_start: &str) -> String {
         format!("{} {} {machine_start}", self.pid, self.started)
     }
 
-    /// Sends a signal to this very process. One that has ended needs none.
+    /// Sends a signal to this process, unless it has exited or its id has been reused.
     ///
-    /// Linux before 5.3 has no pidfd, and a seccomp filter may forbid it. Then the number is used, just after checking
-    /// it.
+    /// Linux before 5.3 has no pidfd, and a seccomp filter may forbid it. The signal is then sent by process id, just
+    /// after checking that the id still belongs to this process.
     pub(super) fn signal(self, signal: Signal) {
         let Some(pid) = Pid::from_raw(self.pid) else { return };
         let pidfd = pidfd_open(pid, PidfdFlags::empty());
@@ -72,7 +79,8 @@ impl Process {
         }
     }
 
-    /// Returns whether it has the mark, and is not in a container that may have the same path.
+    /// Returns whether an entry `NAME=value` of the process's environment satisfies `is_mark`. Processes in other PID
+    /// namespaces never match, because a container may use the same path in its own marks.
     fn has_mark(self, is_mark: impl Fn(&[u8]) -> bool) -> bool {
         let namespace = |pid: &str| fs::read_link(format!("/proc/{pid}/ns/pid")).ok();
         let environment = fs::read(format!("/proc/{}/environ", self.pid)).unwrap_or_default();
@@ -80,17 +88,18 @@ impl Process {
     }
 }
 
-/// Returns a text that changes when the machine restarts. Containers have the boot id of their machine, so the start of
-/// process 1 counts as well.
+/// Returns a text that changes when the machine reboots. A container has the boot id of its machine, so the start time
+/// of process 1 is included too.
 pub(super) fn machine_start() -> io::Result<String> {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
     let first = Process::read(1).ok_or_else(|| io::Error::other("cannot read /proc/1/stat"))?;
     Ok(format!("{} {}", boot.trim(), first.started))
 }
 
-/// Returns a file that becomes readable when a child exits. The child is not reaped.
+/// Returns a descriptor that becomes readable when a child exits. The child is not reaped.
 pub(super) fn watch_exit(child: Pid) -> io::Result<OwnedFd> {
     pidfd_open(child, PidfdFlags::empty()).or_else(|_| {
+        // Without pidfd, a thread waits for the child and then closes a pipe.
         let (reader, writer) = io::pipe()?;
         std::thread::Builder::new().spawn(move || {
             let _ = retry_on_intr(|| waitid(WaitId::Pid(child), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT));
@@ -100,41 +109,45 @@ pub(super) fn watch_exit(child: Pid) -> io::Result<OwnedFd> {
     })
 }
 
-/// Returns all processes below `root`.
+/// Returns all descendants of `root`.
 pub(super) fn below(root: Pid) -> io::Result<Vec<Process>> {
     Ok(with_children(&all()?, [root.as_raw_pid()].into()))
 }
 
-/// Notes the process of a command. Its environment may be empty, and with it the mark.
+/// Records the process of a command in its order's folder. The mark is not enough, because the command may clear its
+/// environment.
 pub(super) fn note(command: Pid, folder: &Path) {
     if let (Some(process), Ok(machine)) = (Process::read(command.as_raw_pid()), machine_start()) {
-        // On a full disk the mark has to do.
+        // On a full disk the error is ignored, and only the mark identifies the processes.
         let _ = fs::write(folder.join(COMMAND), process.describe(&machine));
     }
 }
 
-/// Returns the command of a folder, all processes with its mark, and those below them.
+/// Returns the processes that the order with this folder has left running: its command, all processes with its mark,
+/// and their descendants.
 pub(super) fn left(folder: &Path) -> io::Result<Vec<Process>> {
     let all = all()?;
     let mark = [MARK.as_bytes(), b"=", folder.as_os_str().as_bytes()].concat();
     let command = fs::read_to_string(folder.join(COMMAND)).unwrap_or_default();
     let machine = machine_start().unwrap_or_default();
     let is_command = |process: &Process| command == process.describe(&machine);
+
     let marked = all.iter().copied().filter(|process| is_command(process) || process.has_mark(|it| it == mark));
     let marked: Vec<Process> = marked.collect();
     let below = with_children(&all, marked.iter().map(|process| process.pid).collect());
     Ok([marked, below].concat())
 }
 
-/// Returns the processes whose step mark begins with `mark`, and those below them.
+/// Returns the processes whose step mark begins with `mark`, and their descendants.
 ///
-/// This process and those above it are spared: a hook may have started the agent.
+/// This process and its ancestors are left out, because a script of an update may have started the agent itself.
 pub(super) fn of_step(mark: &str) -> io::Result<Vec<Process>> {
     let mut all = all()?;
     let mut spared = getpid().as_raw_pid();
     while let Some(index) = all.iter().position(|process| process.pid == spared) {
         spared = all.swap_remove(index).parent;
     }
+
     let mark = format!("{STEP_MARK}={mark}");
     let marked = all.iter().copied().filter(|process| process.has_mark(|it| it.starts_with(mark.as_bytes())));
     let marked: Vec<Process> = marked.collect();
@@ -147,7 +160,7 @@ fn all() -> io::Result<Vec<Process>> {
     Ok(fs::read_dir("/proc")?.filter_map(|entry| Process::read(pid(entry.ok()?)?)).collect())
 }
 
-/// Returns the processes below `parents`.
+/// Returns the descendants of `parents`, without the parents themselves.
 fn with_children(all: &[Process], mut parents: BTreeSet<i32>) -> Vec<Process> {
     let mut found = Vec::new();
     loop {

@@ -1,4 +1,7 @@
-//! The action `reboot`: restarts the machine. The agent that finds it restarted reports the success.
+//! Implements the action `reboot` on a managed host.
+//!
+//! The reboot kills the process that runs the task. So that process first saves an id of the current boot in the task's
+//! folder, and the agent reports success when it later finds a different id.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -11,15 +14,18 @@ use super::machine::Folder;
 use super::processes;
 use super::task::{Stop, Task};
 
-/// Returns only if the machine does not restart: the exit code of `reboot`, or another reason.
+/// Runs `reboot`, and waits for the shutdown. Returns only if the machine does not reboot, with the exit code of
+/// `reboot` or another reason.
 pub(super) fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
     check_machine(task.folder, &fs::read_to_string("/etc/machine-id").unwrap_or_default())?;
     save(task.folder).map_err(|error| format!("cannot note the present start of the machine: {error}"))?;
+
     let exit_code = Launch::new(&["reboot"]).run(task)?;
     if exit_code != 0 {
         return Ok(exit_code);
     }
-    // The shutdown ends this process.
+
+    // Wait for the shutdown to kill this process.
     while !task.time_left().is_zero() {
         task.check_cancel("cancelled after `reboot`")?;
         task.wait(task.time_left(), []);
@@ -27,12 +33,13 @@ pub(super) fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
     Err(format!("`reboot` succeeded, but the machine still runs after {} s", task.order.timeout_seconds).into())
 }
 
-/// Refuses to restart a machine that several agents share, such as those of `hearsay demo`. They have identities of
-/// their own.
+/// Fails if several agents share this machine, as those of `hearsay demo` do. Such an agent has an id of its own in the
+/// file `machine`, which differs from the real machine id in the argument `machine`.
 pub(super) fn check_machine(folder: &Folder<'_>, machine: &str) -> Result<(), String> {
     let Some(data) = folder.path().parent().and_then(Path::parent) else { return Ok(()) };
     let own = data.join("machine");
     let agent = stored::read(&own).map_err(|error| format!("cannot read {}: {error}. Restore it", own.display()))?;
+
     let (agent, machine) = (agent.as_deref().unwrap_or_default().trim(), machine.trim());
     if agent.is_empty() || machine.is_empty() || agent == machine {
         return Ok(());
@@ -40,7 +47,7 @@ pub(super) fn check_machine(folder: &Folder<'_>, machine: &str) -> Result<(), St
     Err(format!("this agent shares its machine with others, says {}: restart the machine by hand", own.display()))
 }
 
-/// Writes down which start of the machine this is.
+/// Saves the id of the current boot durably in the task's folder.
 fn save(folder: &Folder<'_>) -> io::Result<()> {
     let mut file = File::create_new(folder.path().join("start"))?;
     file.write_all(processes::machine_start()?.as_bytes())?;
@@ -48,8 +55,8 @@ fn save(folder: &Folder<'_>) -> io::Result<()> {
     base::atomic::sync_folder(folder.path())
 }
 
-/// Returns whether the machine has restarted since an order for that. Returns nothing if this is another order, or has
-/// not come so far.
+/// Returns whether the machine has rebooted since the task with this folder asked it to. Returns `None` if the task is
+/// not a reboot, or has not got that far.
 pub(super) fn is_done(folder: &Folder<'_>) -> io::Result<Option<bool>> {
     match fs::read_to_string(folder.path().join("start")) {
         Ok(start) if start.is_empty() => Ok(None),

@@ -1,4 +1,7 @@
-//! The process that runs one order. It outlives its agent, and the next agent finds it by the lock of the file `order`.
+//! The *runner*: the process that carries out one order, which is a task from the control server.
+//!
+//! The agent starts `hearsay runner FOLDER` with the order's locked file `order` as standard input. The runner outlives
+//! its agent, and a later agent sees from that lock that it is still running.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,47 +18,54 @@ use super::task::{Stop, Task};
 use super::{exec, file, reboot, script, transfer};
 use crate::Error;
 
-/// Runs `hearsay runner FOLDER`, if that is the command line. Each task would otherwise pay for the parser of all
-/// commands and for a runtime.
+/// Runs `hearsay runner FOLDER`, or returns `None` for any other command line. It reads the arguments directly, so that
+/// a task does not pay for building the parser of all commands and an async runtime.
 pub fn from_agent() -> Option<Result<(), Error>> {
     let [_, command, folder] = <[_; 3]>::try_from(std::env::args_os().collect::<Vec<_>>()).ok()?;
     (command == "runner" && !folder.as_encoded_bytes().starts_with(b"-")).then(|| run_order(folder.into()))
 }
 
-/// Runs the order that standard input has, and writes its result into its folder.
+/// Reads an order from standard input, runs it, and writes its result into `folder`.
 pub fn run_order(folder: PathBuf) -> Result<(), Error> {
     let order: Order = serde_json::from_reader(io::stdin().lock())
         .map_err(|error| Error::Usage(format!("standard input is no order: {error}. Only an agent starts a runner")))?;
-    // A terminal's Ctrl-C is for the agent alone.
+
+    // Start a new session, so that Ctrl-C in the agent's terminal does not reach the runner.
     let _ = setsid();
+
     let folder = Folder::new(&Machine, folder);
     let mut task = Task::new(&order, &folder);
     let end = run(&mut task);
     task.flush();
     folder.write_result(&task.result(end)).map_err(Error::failed)?;
-    // The exit wakes the agent, and may do so before it releases the lock.
+
+    // Unlock explicitly, because the exit wakes the agent, and may do so before it has released the lock.
     let _ = flock(io::stdin(), FlockOperation::Unlock);
     Ok(())
 }
 
-/// Returns the exit code of the action.
+/// Performs the order's action, and returns its exit code.
 fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
     task.check_cancel("cancelled before it started")?;
+
     let work =
         Work::from_json(&task.order.action).map_err(|error| format!("this version cannot read the action: {error}"))?;
     task.mask(work.options.secret_env.values());
+
     if let Some(data) = ssh_agent(task.folder) {
         #[cfg(feature = "ssh")]
         return super::ssh::actions::run(data, &work, task);
         #[cfg(not(feature = "ssh"))]
         return Err(format!("{} is a host by SSH: build this program with the feature `ssh`", data.display()).into());
     }
+
     let Work { action, options, .. } = work;
     match action.view() {
         ActionView::Command(exec) => exec::run(exec, &options, task),
         ActionView::File(file) => file::run(file, None, options.owner.as_deref(), options.parents, task).map(|()| 0),
         ActionView::Reboot => reboot::run(task),
-        // The runner does these itself, as it does `file`, so it could not honour an option such as `user`.
+        // The runner performs these two steps itself, without a command, so it could not honour an option such as
+        // `user`.
         ActionView::Step(step @ (Step::Put(_) | Step::Get(_)), _) if !options.names().is_empty() => {
             Err(format!("`{step}` takes no options of `exec`: remove them").into())
         }
@@ -65,17 +75,18 @@ fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
     }
 }
 
-/// Returns the folder of the order's agent, if that is one of a host by SSH.
+/// Returns the agent's data folder if the order in `folder` is for a host that is reached by SSH.
 fn ssh_agent<'a>(folder: &'a Folder<'_>) -> Option<&'a Path> {
     folder.path().parent()?.parent().filter(|data| super::is_by_ssh(data))
 }
 
 /// Undoes what the dead runner of an order left half done.
 pub(super) fn recover(folder: &Folder<'_>) -> Result<(), String> {
-    // There the end of the connection has done so.
+    // On a host that is reached by SSH, the remote shell has cleaned up when the connection ended.
     if ssh_agent(folder).is_some() {
         return Ok(());
     }
+
     let order = folder.read_order().map_err(|error| format!("cannot read the order to undo it: {error}"))?;
     let Ok(Work { action, options, .. }) = Work::from_json(&order.action) else { return Ok(()) };
     match action.view() {

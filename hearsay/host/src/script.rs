@@ -1,11 +1,12 @@
-//! The script of an order, as a file for its interpreter.
+//! Saves the script of an `exec` task as a temporary file for its interpreter. In the path, `ORDER` is a hash of the
+//! task's folder:
 //!
 //! ```text
 //! /dev/shm/hearsay-script-ORDER-RANDOM/deploy.sh
 //! ```
 //!
-//! The file is read and never executed, so `noexec` does not matter. It has a path, since interpreters such as Node.js
-//! cannot load a file without one.
+//! The file is read and never executed, so a `noexec` mount does not matter. It needs a real path, because interpreters
+//! such as Node.js cannot load a file without one.
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, Permissions};
@@ -18,32 +19,36 @@ use rustix::process::geteuid;
 use super::account::Account;
 use super::names;
 
-/// Folders for scripts. The first place is memory: it works when the disk is full, and a power failure clears it.
+/// The folders for scripts, in order of preference. The first is in memory, so it works when the disk is full, and a
+/// power failure clears it.
 const PLACES: [&str; 2] = ["/dev/shm", "/tmp"];
 
-/// Longest name of a file, in bytes.
+/// The longest file name, in bytes.
 const NAME_MAX: usize = 255;
 
-/// A script that only its user can read. Dropping it removes it.
+/// A saved script that only its user can read. Dropping this value deletes the script.
 #[derive(Debug)]
 pub(super) struct Script {
     folder: PathBuf,
-    /// The interpreter, its argument if it has one, and the file.
+    /// The command that runs the script: the interpreter, its argument if it has one, and the file.
     pub(super) words: Vec<OsString>,
 }
 
 impl Script {
-    /// Saves the script of the order with this folder.
+    /// Saves a script so that `user` can read it. `order` is the task's folder.
     pub(super) fn save(name: &str, text: &str, user: Option<&Account>, order: &Path) -> Result<Self, String> {
         let text = base::text::strip_mark(text);
         let interpreter = interpreter(text).map_err(|problem| format!("{name}:1: {problem}"))?;
         let file = file_name(name);
+
         let save = |place: &str| {
             let folder = Path::new(place).join(prefix(order) + &names::random()?);
             DirBuilder::new().mode(0o700).create(&folder)?;
             let path = folder.join(file);
             let words = interpreter.iter().map(OsString::from).chain([path.clone().into()]).collect();
+            // The value is created before the file, so that the folder is removed if writing fails.
             let script = Self { folder, words };
+
             let mut file = File::options().write(true).create_new(true).mode(0o500).open(path)?;
             file.write_all(text.as_bytes())?;
             if let Some(user) = user {
@@ -52,6 +57,7 @@ impl Script {
             }
             Ok(script)
         };
+
         let [first, second] = PLACES;
         save(first).or_else(|_| save(second)).map_err(|error: io::Error| {
             format!("cannot save the script in {first} or {second}: {error}. Make room in one of them")
@@ -65,37 +71,41 @@ impl Drop for Script {
     }
 }
 
-/// Removes the script of an order whose runner has died.
+/// Removes the script of a task whose process has died. `order` is the task's folder.
 pub(super) fn remove_left(order: &Path) -> Result<(), String> {
     let prefix = prefix(order);
     let is_left = |entry: &fs::DirEntry| {
         entry.file_name().to_string_lossy().starts_with(&prefix)
             && entry.metadata().is_ok_and(|folder| folder.is_dir() && folder.uid() == geteuid().as_raw())
     };
+
     let entries = PLACES.iter().filter_map(|place| fs::read_dir(place).ok()).flatten().flatten();
     entries.filter(is_left).map(|entry| entry.path()).try_for_each(|folder| {
         fs::remove_dir_all(&folder).map_err(|error| format!("cannot remove {}: {error}", folder.display()))
     })
 }
 
-/// Returns the name of the file for a script.
+/// Returns the last component of a script's name, or `script` if that is not usable as a file name.
 pub(super) fn file_name(name: &str) -> &str {
     Path::new(name).file_name().and_then(|name| name.to_str()).filter(|name| name.len() <= NAME_MAX).unwrap_or("script")
 }
 
+/// Returns the prefix of the name of a task's script folder, by which `remove_left` finds it again.
 fn prefix(order: &Path) -> String {
     format!("hearsay-script-{}-", names::digest(order.as_os_str().as_encoded_bytes()))
 }
 
-/// Returns the interpreter of a script. As for Linux, all that follows it in the first line is one argument
-/// (execve(2)). Unlike Linux it finds `#!` after blank lines and indentation too: otherwise `#!/bin/bash -e` would be
-/// lost silently.
+/// Returns the interpreter of a script, and its argument if it has one. The default is `/bin/sh`.
+///
+/// As in Linux, everything after the interpreter on the `#!` line is one argument (execve(2)). Unlike Linux, this also
+/// finds `#!` after blank lines and indentation, because `#!/bin/bash -e` would otherwise be ignored silently.
 pub(super) fn interpreter(text: &str) -> Result<Vec<&str>, &'static str> {
     const BLANKS: [char; 2] = [' ', '\t'];
     let first = text.trim_start_matches([' ', '\t', '\n']).split('\n').next().unwrap_or_default();
     if first.contains('\r') {
         return Err("the line has a carriage return: save the script with Unix line ends");
     }
+
     let Some(line) = first.strip_prefix("#!").map(|line| line.trim_matches(BLANKS)) else { return Ok(vec!["/bin/sh"]) };
     match line.split_once(BLANKS) {
         Some((program, argument)) => Ok(vec![program, argument.trim_start_matches(BLANKS)]),
@@ -115,6 +125,7 @@ mod tests {
         assert_eq!(interpreter("\n  #!/bin/bash -e\n  false"), Ok(vec!["/bin/bash", "-e"]));
         assert_eq!(interpreter("#! /bin/bash \ntrue"), Ok(vec!["/bin/bash"]));
         assert_eq!(interpreter("#!/usr/bin/env \t-S perl -w \n"), Ok(vec!["/usr/bin/env", "-S perl -w"]));
+
         assert!(interpreter("#!\n").is_err_and(|error| error.contains("no interpreter")));
         assert!(interpreter("#!/bin/sh\r\n").is_err_and(|error| error.contains("Unix line ends")));
     }

@@ -1,4 +1,5 @@
-//! The stream between an agent and its server. The agent dials.
+//! Keeps the *session*: the gRPC stream over which an agent receives orders from its control server and reports
+//! results. The agent opens the connection, and reconnects whenever it breaks.
 
 use std::time::{Duration, Instant};
 
@@ -17,32 +18,36 @@ use tracing::{info, warn};
 
 use super::{Identity, Input};
 
-/// Time between two signs of life, and the longest wait for an answer to one. So a dead connection ends after twice
-/// this time.
+/// The interval between two keep-alive pings, and the timeout for the answer to a ping. A dead connection is therefore
+/// closed after twice this time. It is also the timeout for the TCP connection.
 const PING: Duration = Duration::from_secs(5);
 
-/// Time for the name server, TCP and TLS together, and for the server's first answer after them. After a restart of the
-/// server all agents come at once.
+/// The timeout for DNS, TCP and TLS together, and again for the server's first answer. It is generous, because all
+/// agents connect at once after a restart of the server.
 const HANDSHAKE: Duration = Duration::from_secs(15);
 
-/// Waiting time before the second attempt to connect. It doubles each time.
+/// The delay before the second attempt to connect. It doubles with each further attempt.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// Longest waiting time, and that after a refusal, which only people can change.
+/// The longest delay between two attempts to connect.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The delay after the server has refused this host. It is long, because only a person can change that.
 const PAUSE_REFUSED: Duration = Duration::from_secs(60);
 
-/// Keeps a session open for as long as the agent lives.
+/// Keeps a session open for as long as the agent runs. `address` is the agent's address in the gossip network, and
+/// `host` leads to the thread that handles the orders.
 pub(super) async fn run(identity: &Identity, address: String, host: &Sender<Input>) {
     let mut pause = PAUSE;
-    // The same trouble is logged once.
+    // The last error message. A repeated error is logged only once.
     let mut trouble = String::new();
+
     loop {
         let begin = Instant::now();
         let status = open(identity, address.clone(), host, &mut trouble)
             .await
             .err()
             .unwrap_or_else(|| Status::aborted("the server ended the session"));
+
         if status.message() != trouble {
             status.message().clone_into(&mut trouble);
             warn!(server = identity.token().server, "no session: {trouble}");
@@ -50,23 +55,29 @@ pub(super) async fn run(identity: &Identity, address: String, host: &Sender<Inpu
         if status.code() == Code::PermissionDenied && host.send(Input::Removed).await.is_err() {
             return;
         }
+
+        // The backoff starts again after a session or an attempt that has lasted a while.
         if begin.elapsed() > PAUSE_MAX {
             pause = PAUSE;
         }
         let is_refused = matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated);
         let longest = if is_refused { PAUSE_REFUSED } else { pause };
-        // Not all agents at once after a restart of the server.
+
+        // Wait between half and all of the delay, so that the agents do not all reconnect at once after a restart of
+        // the server.
         let part = f64::from(SysRng.try_next_u32().unwrap_or(u32::MAX)) / f64::from(u32::MAX);
         sleep(longest.mul_f64((1.0 + part) / 2.0)).await;
         pause = PAUSE_MAX.min(pause * 2);
     }
 }
 
-/// Opens a session, and passes on what the server says until it ends.
+/// Opens a session, and forwards the server's messages to `host` until the session ends. Clears `trouble`, the last
+/// logged error, when the server welcomes the host.
 async fn open(identity: &Identity, address: String, host: &Sender<Input>, trouble: &mut String) -> Result<(), Status> {
     let mut client = connect(identity.token()).await?;
     let (messages, receiver) = unbounded_channel();
     host.send(Input::Connected(messages, address)).await.map_err(|_| Status::cancelled("the agent ends"))?;
+
     let messages = stream::unfold(receiver, |mut receiver| async {
         receiver.recv().await.map(|message| (proto::FromHost::from(message), receiver))
     });
@@ -74,8 +85,9 @@ async fn open(identity: &Identity, address: String, host: &Sender<Input>, troubl
     let key = identity.key().parse().map_err(|_| Status::internal("the agent's key is damaged"))?;
     request.metadata_mut().insert(KEY, key);
     let mut replies = answer(client.session(request)).await?.into_inner();
+
     while let Some(message) = replies.message().await? {
-        // A newer server may say something that this version does not know.
+        // A newer server may send messages that this version does not know.
         let Ok(message) = ToHost::try_from(message) else { continue };
         if matches!(message, ToHost::Welcome(_)) {
             info!(server = identity.token().server, "connected");
@@ -86,12 +98,12 @@ async fn open(identity: &Identity, address: String, host: &Sender<Input>, troubl
     Ok(())
 }
 
-/// Connects to the server of a token, and to no other.
+/// Connects to the server that a join token names, and trusts only the certificate in that token.
 pub(super) async fn connect(token: &JoinToken) -> Result<ControlClient<Channel>, Status> {
     channel(token).await.map(ControlClient::new)
 }
 
-/// Like [`connect`], for any of its services.
+/// Like [`connect`], but returns a channel that can be used for any of the server's gRPC services.
 pub(super) async fn channel(token: &JoinToken) -> Result<Channel, Status> {
     let tls =
         ClientTlsConfig::new().ca_certificate(Certificate::from_pem(token.certificate_pem())).domain_name(SERVER_NAME);
@@ -103,17 +115,18 @@ pub(super) async fn channel(token: &JoinToken) -> Result<Channel, Status> {
         .http2_keep_alive_interval(PING)
         .keep_alive_timeout(PING)
         .keep_alive_while_idle(true);
-    // `connect_timeout` covers TCP only.
+
+    // `connect_timeout` covers only TCP, so the whole attempt needs a timeout of its own.
     answer(async { endpoint.connect().await.map_err(|error| Status::unavailable(explain(&error))) }).await
 }
 
-/// Waits for a step of the handshake with the server, but not for ever.
+/// Awaits one step of the handshake with the server, and fails after the timeout `HANDSHAKE`.
 pub(super) async fn answer<T>(step: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     let silent = |_| Err(Status::unavailable(format!("no answer within {} s", HANDSHAKE.as_secs())));
     timeout(HANDSHAKE, step).await.unwrap_or_else(silent)
 }
 
-/// Returns an error with its causes. The outermost one says only "transport error".
+/// Describes an error by its causes, if it has any, because tonic's outermost error says only "transport error".
 fn explain(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |error| error.source()).map(ToString::to_string);
     let causes: Vec<String> = causes.collect();

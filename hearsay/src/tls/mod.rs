@@ -1,4 +1,5 @@
-//! Encrypted connections to a server. `trust` decides which certificates are accepted.
+//! Opens the TLS connections from the command line to the control server. The module `trust` decides which certificates
+//! are accepted.
 
 mod trust;
 
@@ -15,19 +16,23 @@ use tokio_rustls::rustls::{ClientConfig, DigitallySignedStruct, Error, OtherErro
 
 pub(crate) use trust::{Chain, Distrust, Trust};
 
-/// Encrypts a connection to the server with a name or IP address. Without `trust` any certificate is accepted.
+/// Performs the TLS handshake with the server whose DNS name or IP address is `name`. If `trust` is `None`, any
+/// certificate is accepted.
 pub(crate) async fn encrypt(stream: TcpStream, name: &str, trust: Option<Trust>) -> io::Result<TlsStream<TcpStream>> {
     let provider = Arc::new(provider());
     let verifier = Arc::new(Verifier { trust, name: name.to_owned(), provider: Arc::clone(&provider) });
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config =
         config.map_err(io::Error::other)?.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
-    // A host that has no valid name can still have a pinned certificate. An address is not sent.
+
+    // A server whose name is not a valid DNS name can still have a pinned certificate. Its IP address then stands in
+    // for the name, and an address is not sent in the handshake.
     let name = ServerName::try_from(name.to_owned()).or_else(|_| stream.peer_addr().map(|peer| peer.ip().into()))?;
     TlsConnector::from(Arc::new(config)).connect(name, stream).await
 }
 
-/// Returns why a handshake failed, unless it may succeed when it is tried again.
+/// Explains a handshake that has failed with a TLS error. Returns `None` for any other I/O error, after which a retry
+/// may succeed.
 pub(crate) fn refusal(error: &io::Error) -> Option<String> {
     Some(match error.get_ref()?.downcast_ref()? {
         Error::Other(OtherError(distrust)) => distrust.to_string(),
@@ -42,9 +47,13 @@ fn provider() -> CryptoProvider {
     ring::default_provider()
 }
 
+/// Replaces rustls's check of the server's certificate with that of a `Trust`. The signatures of the handshake are
+/// verified as usual.
 #[derive(Debug)]
 struct Verifier {
+    /// `None` accepts any certificate.
     trust: Option<Trust>,
+    /// The server's DNS name or IP address.
     name: String,
     provider: Arc<CryptoProvider>,
 }

@@ -1,4 +1,7 @@
-//! Which certificates a login accepts from its server.
+//! Decides which server certificates the command line accepts.
+//!
+//! `hearsay login` saves a *login*: the server's address, a token, and what to trust, which is either certificate
+//! authorities or one pinned certificate.
 
 use std::sync::LazyLock;
 use std::time::{Duration, UNIX_EPOCH};
@@ -7,28 +10,30 @@ use sha2::{Digest as _, Sha256};
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime};
 use webpki::{EndEntityCert, Error, KeyUsage, anchor_from_trusted_cert};
 
-/// The system's authorities, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`. Reading them takes longer than a request.
+/// The system's certificate authorities, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`. They are loaded on first use,
+/// because reading them takes longer than a request.
 static SYSTEM: LazyLock<Vec<CertificateDer<'static>>> = LazyLock::new(base::pem::system_authorities);
 
-/// The reason to believe a certificate. None accepts one outside of its period of validity.
+/// The rule by which a server's certificate is accepted. No rule accepts a certificate outside its period of validity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Trust {
-    /// One of the system's authorities has issued it for the server's name.
+    /// One of the system's authorities must have issued the certificate for the server's name.
     System,
-    /// One of these authorities has issued it for the server's name.
+    /// One of these authorities must have issued the certificate for the server's name.
     Authorities(Vec<CertificateDer<'static>>),
-    /// It is this certificate, or a renewal of it: see [`Chain::renews`].
+    /// The server must present this certificate, or a renewal of it: see [`Chain::renews`].
     Pinned(CertificateDer<'static>),
 }
 
 /// The certificates that a server presents.
 #[derive(Debug)]
 pub(crate) struct Chain {
+    /// The server's own (end-entity) certificate.
     pub(crate) own: CertificateDer<'static>,
     issuers: Vec<CertificateDer<'static>>,
 }
 
-/// Reason why a certificate is not accepted.
+/// The reason why a certificate is not accepted. In the messages, "it" is the server.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Distrust {
     #[error("its certificate expired at {}: renew it, and reload the server or its proxy", date(*.0))]
@@ -60,7 +65,7 @@ fn list(names: &[String]) -> String {
 }
 
 impl Trust {
-    /// Judges the certificates of the server with a name or IP address.
+    /// Checks the certificates that a server has presented. `name` is the server's DNS name or IP address.
     pub(crate) fn check(&self, chain: &Chain, name: &str) -> Result<(), Distrust> {
         chain.check_period()?;
         match self {
@@ -73,7 +78,7 @@ impl Trust {
 }
 
 impl Chain {
-    /// Takes certificates in the order in which a server sends them.
+    /// Builds a chain from certificates in the order in which a server sends them. Returns `None` if there are none.
     pub(crate) fn new(certificates: &[CertificateDer<'_>]) -> Option<Self> {
         certificates.split_first().map(|(own, issuers)| Self::of(own, issuers))
     }
@@ -88,9 +93,9 @@ impl Chain {
         Sha256::digest(&self.own).iter().map(|byte| format!("{byte:02X}")).collect::<Vec<_>>().join(":")
     }
 
-    /// Fails outside of the certificate's period of validity.
+    /// Fails if the server's certificate has expired or is not yet valid.
     pub(crate) fn check_period(&self) -> Result<(), Distrust> {
-        // The period is checked before an issuer is looked for.
+        // webpki checks the period before it looks for an issuer, so this works without any authorities.
         match verify(&self.parse()?, &[], &[], UnixTime::now()) {
             Err(Error::CertExpired { not_after, .. }) => Err(Distrust::Expired(not_after)),
             Err(Error::CertNotValidYet { not_before, .. }) => Err(Distrust::Early(not_before)),
@@ -98,6 +103,7 @@ impl Chain {
         }
     }
 
+    /// Fails unless one of the authorities has issued the server's certificate for `name`.
     fn check_issued(&self, authorities: &[CertificateDer<'_>], name: &str) -> Result<(), Distrust> {
         let own = self.parse()?;
         match verify(&own, authorities, &self.issuers, UnixTime::now()) {
@@ -109,24 +115,32 @@ impl Chain {
         }
     }
 
-    /// Returns true if the certificate has the key of the pinned one, or is for the same server and comes from one of
-    /// the system's authorities or from the issuer of the pinned one. Only a server that presents this issuer can prove
-    /// the latter.
+    /// Returns whether the server's certificate is the pinned one or an acceptable renewal of it.
+    ///
+    /// A certificate with the same public key is always accepted. One with a new key must be for the same server, and
+    /// must come either from one of the system's authorities or from the issuer of the pinned certificate. That issuer
+    /// can be verified only if the server includes it in its chain.
     fn renews(&self, pinned: &CertificateDer<'_>, name: &str) -> bool {
         let (Ok(own), Ok(old)) = (self.parse(), EndEntityCert::try_from(pinned)) else { return false };
         if own.subject_public_key_info() == old.subject_public_key_info() {
             return true;
         }
-        // A login may use an address or a tunnel. The names in a self-signed certificate prove nothing.
+
+        // A login may reach the server by an IP address or through a tunnel, so that `name` is in no certificate. It is
+        // then enough to have all DNS names of the pinned certificate, unless that is self-signed and its names prove
+        // nothing.
         let has_old_names = old.issuer() != old.subject()
             && old.valid_dns_names().next().is_some()
             && old.valid_dns_names().all(|old| own.valid_dns_names().any(|new| new.eq_ignore_ascii_case(old)));
+
         let now = UnixTime::now();
-        // Without intermediates: anybody can issue one that leads from the true issuer's key to their own.
+        // No intermediates are allowed here. `issuer` comes from the server, and anybody can issue an intermediate that
+        // links the true issuer's key to their own.
         let issued_both = |issuer| {
             let issuer = std::slice::from_ref(issuer);
             verify(&own, issuer, &[], now).is_ok() && verify(&old, issuer, &[], valid_from(&old)).is_ok()
         };
+
         (is_for(&own, name) || has_old_names)
             && (self.issuers.iter().any(issued_both) || verify(&own, &SYSTEM, &self.issuers, now).is_ok())
     }
@@ -136,6 +150,8 @@ impl Chain {
     }
 }
 
+/// Verifies that a server certificate is valid at `time` and leads to one of the authorities. It does not check the
+/// server's name.
 fn verify(
     certificate: &EndEntityCert<'_>,
     authorities: &[CertificateDer<'_>],
@@ -148,12 +164,14 @@ fn verify(
     certificate.verify_for_usage(algorithms, &anchors, intermediates, time, usage, None, None).map(drop)
 }
 
+/// Returns whether a certificate is valid for this DNS name or IP address.
 fn is_for(certificate: &EndEntityCert<'_>, name: &str) -> bool {
     ServerName::try_from(name).is_ok_and(|name| certificate.verify_is_valid_for_subject_name(&name).is_ok())
 }
 
 /// Returns the beginning of a certificate's period of validity.
 fn valid_from(certificate: &EndEntityCert<'_>) -> UnixTime {
+    // Verifying the certificate at the Unix epoch fails with an error that contains the date.
     let epoch = UnixTime::since_unix_epoch(Duration::ZERO);
     match verify(certificate, &[], &[], epoch) {
         Err(Error::CertNotValidYet { not_before, .. }) => not_before,

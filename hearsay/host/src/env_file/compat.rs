@@ -1,34 +1,43 @@
-//! The literal reading of release 0.1.1, and the choice between it and that of sh.
+//! Chooses between the two ways to read an env file (lines `NAME=value` with variables for a command).
+//!
+//! The parent module reads quotes as sh does. This module has the literal reading of release 0.1.1, which only removes
+//! a pair of quotes around a whole value.
 
 use std::collections::HashSet;
 
 use super::{EnvFile, NO_ASSIGNMENT, Note, decode, is_name, parse_as_sh};
 
+/// The warning for a line whose value differs between the two readings.
 const DIFFERS: &str = "this value is read as sh would, but release 0.1.1 took it literally: to choose, add the line \
                        `# hearsay: sh` or `# hearsay: literal`";
+/// The warning for a file that can only be read literally.
 const ONLY_LITERAL: &str = "sh could not read this line, so the whole file is read literally, as in release 0.1.1: \
                             correct its quotes, or add the line `# hearsay: literal`";
 
-/// A variable with the number of its line.
+/// A line number, with the name and value that the line assigns.
 type Assignment = (usize, (String, String));
 
-/// Reads a file as its line `# hearsay: …` says. Without one, it is read as sh would if that is possible.
+/// Parses a file in the way that its line `# hearsay: sh` or `# hearsay: literal` asks for. Without such a line, the
+/// file is read as sh would if that is possible, and otherwise literally.
 pub(crate) fn parse(bytes: &[u8]) -> Result<EnvFile, Note> {
-    // Not decoded where possible: a carriage return within a line belongs to a literal value.
+    // Valid UTF-8 bypasses `decode`, which would turn a carriage return within a literal value into a line break.
     let text = str::from_utf8(bytes).map_or_else(|_| decode(bytes), |text| Ok(text.to_owned()))?;
     let text = base::text::strip_mark(&text);
     let file = |literal: Vec<Assignment>, warnings| EnvFile {
         variables: literal.into_iter().map(|(_, variable)| variable).collect(),
         warnings,
     };
+
     for line in text.split(['\n', '\r']) {
         match line.replace(char::is_whitespace, "").to_ascii_lowercase().as_str() {
             "#hearsay:sh" => return parse_as_sh(bytes),
             "#hearsay:literal" if text.contains('\n') => return Ok(file(read_literally(text)?, Vec::new())),
+            // In a file without any line feed, the carriage returns are the line endings.
             "#hearsay:literal" => return Ok(file(read_literally(&text.replace('\r', "\n"))?, Vec::new())),
             _ => {}
         }
     }
+
     match (parse_as_sh(bytes), read_literally(text)) {
         (as_sh, Err(_)) => as_sh,
         (Err(Note { line, .. }), Ok(literal)) => Ok(file(literal, vec![Note { line, text: ONLY_LITERAL }])),
@@ -42,7 +51,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<EnvFile, Note> {
     }
 }
 
-/// Reads one assignment per line. A value loses only a pair of equal quotes around all of it.
+/// Reads one assignment per line. The only change to a value is that a pair of matching quotes around it is removed.
 fn read_literally(text: &str) -> Result<Vec<Assignment>, Note> {
     let read = |(line, text): (usize, &str)| {
         let assignment = text.split_once('=').filter(|(name, value)| is_name(name) && !value.contains('\0'));
@@ -50,6 +59,7 @@ fn read_literally(text: &str) -> Result<Vec<Assignment>, Note> {
         let inner = ['"', '\''].iter().find_map(|&quote| value.strip_prefix(quote)?.strip_suffix(quote));
         Ok((line, (name.to_owned(), inner.unwrap_or(value).to_owned())))
     };
+
     (1..)
         .zip(text.lines().map(str::trim))
         .filter(|(_, text)| !text.is_empty() && !text.starts_with('#'))
@@ -62,7 +72,7 @@ mod tests {
     use super::super::tests::encodings;
     use super::*;
 
-    /// Returns the values, and the first warning.
+    /// Returns the values joined with `|` and the first warning, or `None` if the file is refused.
     fn read(bytes: impl AsRef<[u8]>) -> Option<(String, Option<Note>)> {
         let EnvFile { variables, warnings } = parse(bytes.as_ref()).ok()?;
         let values: Vec<String> = variables.into_iter().map(|(_, value)| value).collect();
@@ -71,6 +81,7 @@ mod tests {
 
     #[test]
     fn each_file_of_5318529_opens_and_a_changed_value_is_named() {
+        // Each case has the file's text, its literal values, and its values for sh if sh can read it.
         for (text, literal, as_sh) in [
             (r#"A="{"user":"ann"}""#, r#"{"user":"ann"}"#, Some("{user:ann}")),
             ("A='k7'x'p2'", "k7'x'p2", Some("k7xp2")),
@@ -86,6 +97,7 @@ mod tests {
                 read(format!("# secrets\n{text}\n")),
                 Some((as_sh.unwrap_or(literal).to_owned(), Some(warning)))
             );
+
             assert_eq!(read(format!("{text}\n#Hearsay: SH")), as_sh.map(|value| (value.to_owned(), None)));
             for bytes in encodings(&format!("# hearsay: literal\n{text}\n")) {
                 assert_eq!(read(bytes), Some((literal.to_owned(), None)), "{text}");

@@ -1,4 +1,5 @@
-//! Extended attributes of a file: its ACL, its SELinux label, its capabilities, and those of users (xattr(7)).
+//! Copies the extended attributes of a file that `hearsay put` replaces: its ACL, SELinux label, capabilities and user
+//! attributes (xattr(7)).
 
 use std::fs::File;
 use std::io;
@@ -7,39 +8,45 @@ use std::path::Path;
 use rustix::fs::{XattrFlags, fgetxattr, flistxattr, fremovexattr, fsetxattr, getxattr};
 use rustix::io::Errno;
 
-/// Longest value, and longest list of names, in bytes. These are the limits of Linux.
+/// The largest size of an attribute's value, and of a file's list of attribute names, in bytes. Both are limits of
+/// Linux.
 const BYTES_MAX: usize = 64 << 10;
 
 const ACL: &[u8] = b"system.posix_acl_access";
 const DEFAULT_ACL: &str = "system.posix_acl_default";
 
-/// These vouch for the old content. The kernel computes them anew.
+/// The attributes that vouch for the old content, and so are not copied. The kernel computes them anew.
 const NOT_COPIED: [&[u8]; 2] = [b"security.ima", b"security.evm"];
 
-/// Tags of the entries of an ACL (`include/uapi/linux/posix_acl.h`).
+/// This and the next three constants are the tags of ACL entries (`include/uapi/linux/posix_acl.h`).
 const OWNER: u8 = 0x01;
 const GROUP: u8 = 0x04;
 const MASK: u8 = 0x10;
 const OTHER: u8 = 0x20;
 
-/// Gives a new file the attributes of the old one, and no ACL from its folder. The ACL is adjusted to `mode`.
+/// Gives a new file the attributes of the old one, and removes any ACL that it has inherited from its folder. The
+/// copied ACL is adjusted to `mode`.
 pub(super) fn copy(old: &File, new: &File, mode: u32) -> io::Result<()> {
     let failed = |name: &[u8], error: Errno| {
         io::Error::other(format!("cannot keep its attribute {}: {}", name.escape_ascii(), io::Error::from(error)))
     };
+
     let mut names = list(old)?;
     names.retain(|name| !NOT_COPIED.contains(&name.as_slice()));
-    // An ACL may take away the permission to write the others.
+    // The ACL is set last, because it may take away the write permission that setting the other attributes needs.
     names.sort_by_key(|name| name.starts_with(b"system."));
+
     if list(new)?.iter().any(|name| name == ACL) {
         fremovexattr(new, ACL).map_err(|error| failed(ACL, error))?;
     }
+
     for name in &names {
         let mut value = read(old, name).map_err(|error| failed(name, error))?;
         if name == ACL {
             apply_mode(&mut value, mode);
         }
-        // A policy may forbid setting even the label that a file has.
+
+        // An equal value is not set again, because a security policy may forbid setting even the label that a file has.
         if read(new, name).as_ref() != Ok(&value) {
             fsetxattr(new, name.as_slice(), &value, XattrFlags::empty()).map_err(|error| failed(name, error))?;
         }
@@ -47,15 +54,19 @@ pub(super) fn copy(old: &File, new: &File, mode: u32) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the permission bits that the default ACL of a folder lets a new file have. All, if it has none (acl(5)).
+/// Returns the permission bits that a folder's default ACL allows a new file, or all bits if the folder has no default
+/// ACL (acl(5)).
 pub(super) fn allowed_in(folder: &Path) -> u32 {
     let mut acl = vec![0; BYTES_MAX];
     let length = getxattr(folder, DEFAULT_ACL, &mut acl[..]).unwrap_or(0);
+
+    // `apply_mode` describes the layout of an ACL.
     let (entries, _) = acl.get(4..length).unwrap_or_default().as_chunks::<8>();
     let bits = |tag| entries.iter().find(|entry| entry[0] == tag).map(|entry| u32::from(entry[2] & 7));
     bits(OWNER).unwrap_or(7) << 6 | bits(MASK).or(bits(GROUP)).unwrap_or(7) << 3 | bits(OTHER).unwrap_or(7)
 }
 
+/// Returns the names of a file's extended attributes. The list is empty if the file system does not support them.
 fn list(file: &File) -> io::Result<Vec<Vec<u8>>> {
     let mut names = vec![0; BYTES_MAX];
     let length = match flistxattr(file, &mut names[..]) {
@@ -72,9 +83,11 @@ fn read(file: &File, name: &[u8]) -> Result<Vec<u8>, Errno> {
     Ok(value)
 }
 
-/// Changes an ACL as `chmod` does (acl(5)). Setting the old one first would open the new content to the old readers.
+/// Changes an ACL as `chmod` does (acl(5)). Setting the old ACL first and calling `chmod` later would briefly let the
+/// old file's readers read the new content.
 ///
-/// After a header of four bytes, each entry is a tag and permissions of two bytes each, and an id, all little-endian.
+/// An ACL has a header of four bytes. Each entry then has a tag and permissions of two bytes each, and an id of four,
+/// all little-endian.
 fn apply_mode(acl: &mut [u8], mode: u32) {
     let (entries, _) = acl.get_mut(4..).unwrap_or_default().as_chunks_mut::<8>();
     let group = if entries.iter().any(|entry| entry[0] == MASK) { MASK } else { GROUP };

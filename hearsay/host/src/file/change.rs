@@ -1,4 +1,8 @@
-//! The replacement of a file. After a crash at any step, the file is either the old one or the complete new one.
+//! Replaces one file for `hearsay put`, so that after a crash at any step it is either the old file or the complete new
+//! one.
+//!
+//! The user may give a *check*, a command that must succeed with the new file in place. A journal in the lock file
+//! records how to undo the change until then. Replacing `/etc/motd` uses these files:
 //!
 //! ```text
 //! /etc/.motd.hearsay-lock         the lock, with the journal
@@ -22,12 +26,12 @@ use super::target::{Old, Target, Wanted, remove};
 use crate::account::{group_name, user_name};
 use crate::names;
 
-/// A change of a target, under its lock.
+/// A replacement of one file that is in progress, and holds the file's lock.
 #[derive(Debug)]
 pub(super) struct Change<'a> {
     target: &'a Target,
     lock: Lock,
-    /// Set once the lock has it.
+    /// Set once the journal has been written to the lock file.
     journal: Option<Journal>,
     /// True once the new file is in its place.
     is_installed: bool,
@@ -36,21 +40,22 @@ pub(super) struct Change<'a> {
 /// The data needed to undo a change.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Journal {
-    /// The random part of the temporary names.
+    /// The random part of the names of the temporary files.
     pub(super) id: String,
     pub(super) way_back: WayBack,
-    /// SHA-256 of the new content.
+    /// The SHA-256 of the new content.
     pub(super) content: [u8; 32],
 }
 
+/// The way in which a change is undone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum WayBack {
     /// There is no check, so the new file is final.
     None,
-    /// The old file is kept.
+    /// The old file is kept under a temporary name, and is renamed back.
     Restore,
-    /// There was no old file.
+    /// There was no old file, so the new one is removed.
     Remove,
 }
 
@@ -59,8 +64,8 @@ impl<'a> Change<'a> {
         Self { target, lock, journal: None, is_installed: false }
     }
 
-    /// Puts the new file in its place, and returns its mode. `fill` writes its content. Only with `has_check` can
-    /// that be undone.
+    /// Puts the new file in place, and returns its mode. `fill` writes the content. A completed installation can be
+    /// undone only if `has_check` is true.
     pub(super) fn install(
         &mut self,
         old: Option<&Old>,
@@ -73,14 +78,18 @@ impl<'a> Change<'a> {
             (true, Some(_)) => WayBack::Restore,
             (true, None) => WayBack::Remove,
         };
+
         let journal = Journal { id: names::random()?, way_back, content: wanted.content.digest() };
         self.lock.write(&serde_json::to_vec(&journal)?)?;
         let journal = self.journal.insert(journal);
+
         if let (WayBack::Restore, Some(old)) = (way_back, old) {
             journal.keep(self.target, old, wanted)?;
         }
         let [new, _] = journal.paths(self.target);
         let mode = create(&new, fill, old, wanted)?;
+
+        // The lock file and the backup must be durable before the old file is replaced.
         if has_check {
             self.target.sync()?;
         }
@@ -89,27 +98,30 @@ impl<'a> Change<'a> {
         Ok(mode)
     }
 
-    /// Makes the new file final.
+    /// Makes the new file final: removes the backup and releases the lock.
     pub(super) fn commit(self) -> io::Result<()> {
         self.journal.iter().try_for_each(|journal| journal.discard(self.target))?;
         self.lock.release()?;
         self.target.sync()
     }
 
-    /// Brings back what was there before `install`. After an error the journal stays for the next change.
-    /// If somebody has written the file since, returns the place at which that content is kept.
+    /// Restores the state before `install`. If somebody has written to the file since, that content is saved, and its
+    /// path is returned. After an error the journal stays, so that the next change can undo this one.
     pub(super) fn undo(self) -> Result<Option<PathBuf>, String> {
         let Self { target, lock, journal: Some(journal), is_installed } = self else { return Ok(None) };
+
         let undo = || {
             let mut written = None;
             if is_installed {
                 written = journal.keep_written(target)?;
                 journal.restore(target)?;
             }
+
             journal.discard(target)?;
             lock.release()?;
             target.sync().map(|()| written)
         };
+
         undo().map_err(|error| {
             let [_, kept] = journal.paths(target);
             let from = if kept.exists() { format!(" from {}", kept.display()) } else { String::new() };
@@ -118,27 +130,31 @@ impl<'a> Change<'a> {
     }
 }
 
-/// Undoes the change of a runner that has died. If somebody has written the file since, it stays, with a warning as
-/// result.
+/// Undoes the change of a process that has died, given the content of its lock file. If somebody has written to the
+/// file since, the file stays as it is, and a warning is returned.
 pub(super) fn undo_abandoned(target: &Target, journal: &[u8]) -> io::Result<Option<String>> {
-    // Nothing happens before the journal is safe.
+    // An empty or zero-filled journal was never synced, and nothing is changed before that.
     if journal.iter().all(|&byte| byte == 0) {
         return Ok(None);
     }
+
     let journal = serde_json::from_slice(journal).ok().filter(|journal: &Journal| names::is_part(&journal.id));
     let journal = journal.ok_or_else(|| io::Error::other("it has an unknown content"))?;
     journal.undo_unless_written(target)
 }
 
 impl Journal {
-    /// Undoes a change that may have got to any step. A file that somebody has written since stays, with a warning.
+    /// Undoes a change that may have stopped at any step. If somebody has written to the file since, the file stays as
+    /// it is, and a warning is returned.
     pub(super) fn undo_unless_written(&self, target: &Target) -> io::Result<Option<String>> {
         let ([new, kept], now) = (self.paths(target), digest(&target.path)?);
+        // A change is open if there may still be something to undo.
         let is_open = match self.way_back {
             WayBack::None => false,
             WayBack::Restore => !stored::is_missing(&kept),
             WayBack::Remove => now.is_some(),
         };
+
         let mut warning = None;
         if is_open && now.is_none_or(|now| now == self.content) {
             self.restore(target)?;
@@ -146,17 +162,20 @@ impl Journal {
             let old = if kept.exists() { format!(": the former file is {}", kept.display()) } else { String::new() };
             warning = Some(format!("{} was written after an unchecked change, and stays{old}", target.path.display()));
         }
+
+        // After a warning the backup stays, because the warning refers the user to it.
         if warning.is_some() { remove(&new) } else { self.discard(target) }?;
         Ok(warning)
     }
 
-    /// Gives the old file its temporary name, beside its own.
+    /// Keeps a backup of the old file under its temporary name, as a hard link if possible.
     pub(super) fn keep(&self, target: &Target, old: &Old, wanted: &Wanted<'_>) -> io::Result<()> {
         let [new, kept] = self.paths(target);
         if fs::hard_link(&target.path, &kept).is_ok() {
             return Ok(());
         }
-        // Some file systems have no hard links.
+
+        // Some file systems have no hard links, so the backup is a copy.
         let copy = |file: &mut File| io::copy(&mut &old.file, file).map(drop);
         create(&new, copy, Some(old), &Wanted { mode: None, owner: Default::default(), ..*wanted })?;
         fs::rename(&new, &kept)
@@ -167,17 +186,20 @@ impl Journal {
         ["new", "old"].map(|end| target.beside(&format!("{}.{end}", self.id)))
     }
 
-    /// Gives the target another name if it has neither the new nor the old content.
+    /// Saves the target as a `.bak` file if it has neither the new nor the old content, because somebody else has
+    /// written to it. Returns the path of that file.
     fn keep_written(&self, target: &Target) -> io::Result<Option<PathBuf>> {
         let ([_, kept], now) = (self.paths(target), digest(&target.path).ok().flatten());
         if now.is_none_or(|now| now == self.content) || now == digest(&kept).ok().flatten() {
             return Ok(None);
         }
+
         let written = target.beside(&format!("{}.bak", self.id));
         fs::hard_link(&target.path, &written).or_else(|_| fs::rename(&target.path, &written))?;
         Ok(Some(written))
     }
 
+    /// Moves the old file back into place, or removes the new file if there was no old one.
     fn restore(&self, target: &Target) -> io::Result<()> {
         let [_, kept] = self.paths(target);
         match self.way_back {
@@ -185,7 +207,8 @@ impl Journal {
             WayBack::Restore => fs::rename(kept, &target.path)?,
             WayBack::Remove => remove(&target.path)?,
         }
-        // The journal must not vanish before this is safe.
+
+        // The restored state must be durable before the journal is removed.
         target.sync()
     }
 
@@ -195,7 +218,8 @@ impl Journal {
     }
 }
 
-/// Creates a complete and safe file, and returns its mode. At no time can more users open it than in the end.
+/// Creates a file with its content, owner, attributes and mode, syncs it, and returns the mode. At no time can more
+/// users open the file than in the end.
 pub(super) fn create(
     path: &Path,
     fill: impl FnOnce(&mut File) -> io::Result<()>,
@@ -204,31 +228,37 @@ pub(super) fn create(
 ) -> io::Result<u32> {
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
     fill(&mut file)?;
+
     let created = file.metadata()?;
     let given = (wanted.owner.uid.unwrap_or(created.uid()), wanted.owner.gid.unwrap_or(created.gid()));
     let (uid, gid) = old.map_or(given, |old| wanted.owner_after(old));
-    // Writing and `chown` clear capabilities and set-id bits, so they come first.
+    // Writing and `chown` clear capabilities and set-id bits, so both come before the attributes and the mode.
     if (uid, gid) != (created.uid(), created.gid()) {
         fchown(&file, Some(uid), Some(gid)).map_err(|error| {
             io::Error::other(format!("cannot give it to {}:{}: {error}", user_name(uid), group_name(gid)))
         })?;
     }
+
     let mode = wanted.mode_after(old);
     old.iter().try_for_each(|old| attributes::copy(&old.file, &file, mode))?;
     if file.metadata()?.mode() & 0o7777 != mode {
         file.set_permissions(Permissions::from_mode(mode))?;
     }
-    // Some file systems ignore both without an error.
+
+    // Some file systems ignore a change of owner or mode without an error. A different mode is accepted only for a new
+    // file whose mode the user has not chosen.
     let result = file.metadata()?;
     let is_mode_free = old.is_none() && wanted.mode.is_none();
     if (result.uid(), result.gid()) != (uid, gid) || (result.mode() & 0o7777 != mode && !is_mode_free) {
         let owner = format!("{}:{}", user_name(uid), group_name(gid));
         return Err(io::Error::other(format!("the file system does not take the mode {mode:03o} and owner {owner}")));
     }
+
     file.sync_all()?;
     Ok(result.mode() & 0o7777)
 }
 
+/// Renames `new` to `path`, with a clearer error if `path` is a mount point.
 pub(super) fn put_in_place(new: &Path, path: &Path) -> io::Result<()> {
     fs::rename(new, path).map_err(|error| match error.kind() {
         ErrorKind::ResourceBusy => io::Error::other("it is a mount point (write the file that is mounted there)"),
@@ -236,7 +266,8 @@ pub(super) fn put_in_place(new: &Path, path: &Path) -> io::Result<()> {
     })
 }
 
-/// Returns the SHA-256 of a file, or nothing if it is missing. A link has one that tells it from other links.
+/// Returns the SHA-256 of a file, or `None` if it is missing. For a symbolic link it hashes the link's target path, so
+/// that different links have different digests.
 pub(super) fn digest(path: &Path) -> io::Result<Option<[u8; 32]>> {
     if stored::is_missing(path) {
         return Ok(None);
@@ -244,6 +275,7 @@ pub(super) fn digest(path: &Path) -> io::Result<Option<[u8; 32]>> {
     if let Ok(target) = fs::read_link(path) {
         return Ok(Some(Sha256::digest([b"\0link\0", target.as_os_str().as_encoded_bytes()].concat()).into()));
     }
+
     let irregular = || io::Error::other(format!("{} is no regular file", path.display()));
     Old::open(path)?.ok_or_else(irregular)?.digest().map(Some)
 }

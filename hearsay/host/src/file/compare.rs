@@ -1,4 +1,4 @@
-//! The text of a dry run.
+//! Writes the output of `hearsay put --dry-run` for one file: a diff of the content, and the changes of mode and owner.
 
 use std::time::Duration;
 
@@ -10,24 +10,25 @@ use crate::account::{Owner, group_name, user_name};
 use crate::task::{Stop, Task};
 use crate::transfer;
 
-/// Longest old file that is compared, in bytes.
+/// The largest content for which a diff is shown, in bytes.
 const OLD_MAX: u64 = 1 << 20;
 
-/// Time for the shortest difference. After that a longer one does.
+/// The time limit of the search for the shortest diff. After it, a longer diff is accepted.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Returns the difference between the old content and a text.
+/// Returns a unified diff between the old file, if there is one, and a text.
 pub(super) fn with_text(path: &str, old: Option<&Old>, text: &str) -> Result<String, String> {
     let Some(old) = old else { return Ok(difference("/dev/null", "", path, text)) };
     if old.metadata.len() > OLD_MAX {
         return Err(format!("{path} has {} bytes, and is compared up to {OLD_MAX}", old.metadata.len()));
     }
+
     let content = old.read().map_err(|error| format!("cannot read {path}: {error}"))?;
     Ok(difference(path, &String::from_utf8_lossy(&content), path, text))
 }
 
-/// Returns the difference between the old content and another one in an artifact. Unless both are short, and the
-/// artifact is a text, that is their sizes.
+/// Describes how an artifact (a file that is stored at the server) differs from the old file. The result is a diff if
+/// both are small and the artifact is text, and otherwise gives only their sizes.
 pub(super) fn with_artifact(
     path: &str,
     old: Option<&Old>,
@@ -37,6 +38,7 @@ pub(super) fn with_artifact(
     let before = old.map(|old| old.metadata.len());
     let (size, content) = transfer::peek(task, artifact, if before > Some(OLD_MAX) { 0 } else { OLD_MAX })?;
     let text = content.and_then(|bytes| String::from_utf8(bytes).ok());
+
     Ok(match (text.filter(|text| !text.contains('\0') && before <= Some(OLD_MAX)), before) {
         (Some(text), _) => with_text(path, old, &text)?,
         (None, Some(before)) => format!("the content differs: {before} bytes become {size} bytes\n"),
@@ -44,7 +46,7 @@ pub(super) fn with_artifact(
     })
 }
 
-/// Describes what would change. `text` is the difference of the content.
+/// Completes `text`, which describes the change of content, with the changes of mode and owner.
 pub(super) fn describe(mut text: String, old: Option<&Old>, wanted: &Wanted<'_>) -> String {
     let mode = wanted.mode_after(old);
     let Some(old) = old else {
@@ -58,6 +60,7 @@ pub(super) fn describe(mut text: String, old: Option<&Old>, wanted: &Wanted<'_>)
         }
         return text + &format!("would create (mode {mode:03o})\n");
     };
+
     if old.mode() != mode {
         text += &format!("mode {:o} becomes {mode:o}\n", old.mode());
     }
@@ -65,6 +68,7 @@ pub(super) fn describe(mut text: String, old: Option<&Old>, wanted: &Wanted<'_>)
         let name = |(uid, gid)| format!("{}:{}", user_name(uid), group_name(gid));
         text += &format!("owner {} becomes {}\n", name(old.owner()), name(wanted.owner_after(old)));
     }
+
     if text.is_empty() { "no change\n".to_owned() } else { text }
 }
 

@@ -1,4 +1,7 @@
-//! The files that a runner of release 0.1.1 leaves when it dies.
+//! Undoes an interrupted file replacement of release 0.1.1, which had no journal.
+//!
+//! An *order* is a numbered task from the control server, and its *runner* is the process that carries it out. If a
+//! runner of that release dies while order 57 replaces `/etc/motd`, it may leave these files:
 //!
 //! ```text
 //! /etc/.motd.57.new   the new file until it is complete
@@ -13,15 +16,16 @@ use std::path::Path;
 
 use super::target::{Target, remove};
 
-/// Name of the file that marks the order of a later runner.
+/// The file in an order's folder that shows that its runner is newer than release 0.1.1.
 const MARK: &str = "journalled";
 
-/// Marks an order. Files with its number beside the target then belong to an older host that shares the folder.
+/// Marks the folder of an order, so that `undo` skips it. Any files with this order's number beside the target then
+/// belong to an older host that shares the target's folder.
 pub(super) fn mark(order: &Path) {
     let _ = File::create(order.join(MARK));
 }
 
-/// Brings back what was there before an unmarked order. If there is nothing to bring back, it does nothing.
+/// Restores the state before an unmarked order. Does nothing if the order has left none of the files above.
 pub(super) fn undo(target: &Target, order: &Path) -> Result<(), String> {
     let [new, old] = [".new", ".old"].map(|end| {
         let (file, number) = (target.path.file_name().unwrap_or_default(), order.file_name().unwrap_or_default());
@@ -32,11 +36,12 @@ pub(super) fn undo(target: &Target, order: &Path) -> Result<(), String> {
     if order.join(MARK).exists() || ![&new, &old, &absent].iter().any(|path| path.exists()) {
         return Ok(());
     }
+
     let undo = || {
         remove(&new)?;
         if old.try_exists()? {
             fs::rename(&old, &target.path)?;
-            // Two names of the same file both stay.
+            // `rename` does nothing if both names are hard links to the same file, so the backup may still exist.
             remove(&old)?;
         } else if absent.try_exists()? {
             remove(&target.path)?;
@@ -44,6 +49,7 @@ pub(super) fn undo(target: &Target, order: &Path) -> Result<(), String> {
         }
         target.sync()
     };
+
     undo().map_err(|error: io::Error| {
         format!("cannot bring back {} from {}: {error}", target.path.display(), old.display())
     })

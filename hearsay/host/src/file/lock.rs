@@ -1,7 +1,8 @@
-//! The lock of a target: the file `.NAME.hearsay-lock` beside it, on which its holder has a `flock`.
+//! Lets only one task at a time replace a file (the *target*). The lock is the file `.NAME.hearsay-lock` beside the
+//! target, on which the holder has a `flock`.
 //!
-//! The file exists only while it is held, or after its holder has died. Its content is the holder's journal, so that
-//! the next task can undo the change, also on another host.
+//! The lock file exists only while it is held, or after its holder has died, in which case it is *abandoned*. It
+//! contains the holder's *journal*, with which the next task can undo the change, even on another host.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Read as _, Write as _};
@@ -14,15 +15,16 @@ use rustix::process::geteuid;
 
 use super::target::{Target, is_same, open_plainly, remove};
 
-/// Most bytes of a journal that are read.
+/// The most bytes of a journal that are read.
 const JOURNAL_MAX: u64 = 4096;
 
-/// A lock that this process holds. Dropping it releases it, but leaves a journal for the next holder.
+/// A lock that this process holds. Dropping it releases the lock, but a journal that was written stays for the next
+/// holder.
 #[derive(Debug)]
 pub(super) struct Lock {
     path: PathBuf,
     file: File,
-    /// True if the file is left in place, or is gone already.
+    /// True if dropping must not remove the lock file, because it has a journal or has been removed already.
     is_kept: bool,
 }
 
@@ -31,19 +33,20 @@ impl Lock {
         target.beside("lock")
     }
 
-    /// Returns whether no change is under way or abandoned.
+    /// Returns whether there is no lock file, so that no change is under way or abandoned.
     pub(super) fn is_absent(target: &Target) -> bool {
         stored::is_missing(&Self::path(target))
     }
 
-    /// Takes the lock, unless it is held or abandoned.
+    /// Takes the lock. Returns `None` if it is held or abandoned.
     pub(super) fn try_take(target: &Target) -> io::Result<Option<Self>> {
         let path = Self::path(target);
         let file = match File::options().write(true).create_new(true).mode(0o600).open(&path) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(None),
             file => file?,
         };
-        // Until then another process may take the file for abandoned, and remove it.
+
+        // Until the `flock` is taken, another process may mistake the new file for an abandoned lock, and remove it.
         match hold(&file, &path) {
             Ok(is_held) => Ok(is_held.then(|| Self { path, file, is_kept: false })),
             Err(error) => {
@@ -53,7 +56,8 @@ impl Lock {
         }
     }
 
-    /// Removes an abandoned lock, once `undo` has dealt with its journal. Returns nothing if there is no such lock.
+    /// Passes the journal of an abandoned lock to `undo`, removes the lock, and returns the result of `undo`. Returns
+    /// `None` if the lock is missing or still held.
     pub(super) fn clear_abandoned<T>(
         target: &Target,
         undo: impl FnOnce(&[u8]) -> io::Result<T>,
@@ -62,7 +66,7 @@ impl Lock {
         let clear = || {
             // NFS grants an exclusive lock only on a file that is open for writing.
             let file = match open_plainly(&path, OFlags::RDWR) {
-                // The agent of another user may hold it.
+                // A lock file that cannot be opened counts as held, because it may belong to the agent of another user.
                 Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {
                     return Ok(None);
                 }
@@ -71,23 +75,26 @@ impl Lock {
             if !hold(&file, &path)? {
                 return Ok(None);
             }
+
             let mut journal = Vec::new();
             (&file).take(JOURNAL_MAX).read_to_end(&mut journal)?;
             if !journal.is_empty() && !is_trusted(&file, target)? {
                 return Err(io::Error::other("it belongs to another user"));
             }
+
             let undone = undo(&journal)?;
             remove(&path)?;
             target.sync()?;
             Ok(Some(undone))
         };
+
         clear().map_err(|error: io::Error| {
             let path = path.display();
             io::Error::other(format!("cannot clear the lock {path}: {error}. Check the file, and remove the lock"))
         })
     }
 
-    /// Writes the journal, once, and makes its content safe.
+    /// Writes the journal and syncs it to the disk. It must be called at most once.
     pub(super) fn write(&mut self, journal: &[u8]) -> io::Result<()> {
         self.file.write_all(journal)?;
         self.file.sync_all()?;
@@ -110,21 +117,23 @@ impl Drop for Lock {
     }
 }
 
-/// Locks a file. Returns whether that worked and the file still has this path: its last holder may have removed it.
+/// Tries to take the `flock` of a file. Returns true only if that worked and `path` still names the file, since the
+/// previous holder may have removed it.
 fn hold(file: &File, path: &Path) -> io::Result<bool> {
     match file.try_lock() {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => return Ok(false),
         Err(TryLockError::Error(error)) => return Err(error),
     }
+
     match fs::symlink_metadata(path).and_then(|named| Ok(is_same(&named, &file.metadata()?))) {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::StaleNetworkFileHandle) => Ok(false),
         is_named => is_named,
     }
 }
 
-/// Returns whether the author of a journal could have replaced the target anyway. In a sticky folder, such as `/tmp`,
-/// anybody can create files.
+/// Returns whether a journal may be acted on, because its author could have replaced the target anyway. That is not a
+/// given in a sticky folder such as `/tmp`, where anybody can create a lock file.
 fn is_trusted(lock: &File, target: &Target) -> io::Result<bool> {
     let folder = fs::metadata(target.folder())?;
     Ok(folder.mode() & 0o1000 == 0 || [0, folder.uid(), geteuid().as_raw()].contains(&lock.metadata()?.uid()))

@@ -1,11 +1,16 @@
-//! The action `file`: puts a file in its place, and brings the old one back if a check fails.
+//! Implements the action `file` (`hearsay put`) on a managed host: it writes a file, and restores the old one if the
+//! user's check command fails.
 //!
-//! - `target`: the file that is there, and what it should become. `attributes` are its ACL, labels and the like.
-//! - `lock`: one change of a file at a time, also among hosts that share its folder.
-//! - `change`: the steps of a replacement, and the way back from each of them.
-//! - `compare`: the text of a dry run.
-//! - `folder`: the same for many files at once.
-//! - `parents`: the missing folders above either.
+//! The content is either a text in the task or an *artifact*, a file that is downloaded from the control server. The
+//! code runs in the *runner*, the process that carries out one order (a task from the server).
+//!
+//! - `target` describes the existing file and the wanted one. `attributes` copies the ACL, labels and other extended
+//!   attributes.
+//! - `lock` allows one change of a file at a time, even among hosts that share its folder.
+//! - `change` replaces the file in steps, each of which can be undone.
+//! - `compare` writes the output of a dry run.
+//! - `folder` copies a whole folder with the same guarantees.
+//! - `parents` creates the missing folders above the destination.
 
 mod attributes;
 mod change;
@@ -32,7 +37,7 @@ use change::Change;
 use lock::Lock;
 use target::{Content, Old, Target, Wanted};
 
-/// The first and the longest time between two attempts to take a lock. It doubles each time.
+/// The first interval between two attempts to take a lock. It doubles each time, up to `RETRY_LONGEST`.
 const RETRY_FIRST: Duration = Duration::from_millis(2);
 const RETRY_LONGEST: Duration = Duration::from_millis(50);
 
@@ -45,7 +50,7 @@ pub(super) fn put(put: &Put, task: &mut Task<'_>) -> Result<(), Stop> {
     }
 }
 
-/// Like [`recover`], for an artifact.
+/// Like [`recover`], but for a file or folder whose content is an artifact.
 pub(super) fn recover_put(put: &Put, order: &Path) -> Result<(), String> {
     match (put.folder, put.file.dry_run) {
         (true, _) => folder::recover(put, order),
@@ -54,7 +59,8 @@ pub(super) fn recover_put(put: &Put, order: &Path) -> Result<(), String> {
     }
 }
 
-/// Writes a file: the artifact if there is one, or else the text of the action.
+/// Writes one file, whose content is the artifact if there is one, and otherwise the text in `file`. With
+/// `with_parents`, missing folders above it are created first.
 pub(super) fn run(
     file: &File,
     artifact: Option<&Digest>,
@@ -66,6 +72,7 @@ pub(super) fn run(
     if with_parents { parents::around(&file.to, file.dry_run, task, work) } else { work(task) }
 }
 
+/// Does the work of `run` once the parent folders have been dealt with.
 fn write(
     file: &File,
     artifact: Option<&Digest>,
@@ -74,6 +81,7 @@ fn write(
     task: &mut Task<'_>,
 ) -> Result<(), Stop> {
     compat::mark(task.folder.path());
+
     let target = Target::find(&file.to)?;
     let text = file.content.as_deref().unwrap_or_default();
     let wanted = Wanted {
@@ -82,7 +90,8 @@ fn write(
         allowed: attributes::allowed_in(target.folder()),
         owner: owner.map_or(Ok(Owner::default()), Owner::find)?,
     };
-    // A dry run has not created them.
+
+    // In a dry run, the missing parent folders have not been created.
     let old = if with_parents && !target.folder().exists() { None } else { target.open()? };
     if file.dry_run {
         let difference = match artifact {
@@ -93,37 +102,46 @@ fn write(
         task.write(compare::describe(difference, old.as_ref(), &wanted).as_bytes());
         return Ok(());
     }
-    // Without a check, an equal file needs no write at all, not even that of a lock.
+
+    // If the file is already as wanted and there is no check, nothing needs to be written, not even the lock.
     let settled = || old.as_ref().filter(|old| old.is(&wanted) && Lock::is_absent(&target) && target.still_is(old));
     if let Some(old) = file.check.is_none().then(settled).flatten() {
         return keep(file, old, task);
     }
+
     let lock = match wait_for_lock(&target, task, |journal| change::undo_abandoned(&target, journal))? {
         Ok(lock) => lock,
-        // The folder may be read-only.
+        // The folder may be read-only. That is no error if the file is already as wanted.
         Err(error) => return keep(file, settled().ok_or_else(|| format!("cannot write {}: {error}", file.to))?, task),
     };
+
+    // The file is opened again, because another task may have changed it before the lock was taken.
     match target.open()? {
         Some(old) if old.is(&wanted) => keep(file, &old, task),
         old => replace(file, artifact, Change::new(&target, lock), old.as_ref(), &wanted, task),
     }
 }
 
-/// Ends what a runner left that has died: the old file comes back, unless the check had succeeded.
+/// Cleans up after a runner that has died: the old file is restored, unless the check had succeeded. `order` is the
+/// folder of that runner's order.
 pub(super) fn recover(file: &File, order: &Path) -> Result<(), String> {
     let target = Target::find(&file.to)?;
     compat::undo(&target, order)?;
     if Lock::is_absent(&target) {
         return Ok(());
     }
-    // If another host has the lock, that one has undone the change first.
+
+    // If another host holds the lock by now, that host has undone the change before taking it.
     match Lock::clear_abandoned(&target, |journal| change::undo_abandoned(&target, journal)) {
         Ok(warning) => warning.flatten().map_or(Ok(()), Err),
         Err(error) => Err(format!("cannot bring back {}: {error}", file.to)),
     }
 }
 
-/// Takes the lock of a file. The change of a holder that has died is undone first.
+/// Waits for the lock of a file. If the lock's holder has died, `undo` is called with its journal first, and may return
+/// a warning.
+///
+/// The outer error is a cancellation or a timeout. The inner error means that the lock cannot be created or cleared.
 fn wait_for_lock(
     target: &Target,
     task: &mut Task<'_>,
@@ -134,6 +152,7 @@ fn wait_for_lock(
         if let Some(lock) = Lock::try_take(target).transpose() {
             return Ok(lock);
         }
+
         match Lock::clear_abandoned(target, &mut undo) {
             Ok(Some(warning)) => warning.iter().for_each(|warning| task.warn(warning)),
             Ok(None) => {
@@ -142,6 +161,7 @@ fn wait_for_lock(
             }
             Err(error) => return Ok(Err(error)),
         }
+
         task.check_cancel("cancelled before it started")?;
         if task.time_left().is_zero() {
             let (lock, seconds) = (Lock::path(target), task.order.timeout_seconds);
@@ -151,13 +171,14 @@ fn wait_for_lock(
     }
 }
 
-/// Leaves an equal file alone.
+/// Handles a file that is already as wanted: runs the check, and reports the file as unchanged.
 fn keep(file: &File, old: &Old, task: &mut Task<'_>) -> Result<(), Stop> {
     check(file, task).map_err(|stop| Stop { reason: format!("{}: {} is as before", stop.reason, file.to), ..stop })?;
     task.say(&format!("unchanged (mode {:03o})", old.mode()));
     Ok(())
 }
 
+/// Installs the new file and runs the check. Commits the change if both succeed, and undoes it otherwise.
 fn replace(
     file: &File,
     artifact: Option<&Digest>,
@@ -166,8 +187,9 @@ fn replace(
     wanted: &Wanted<'_>,
     task: &mut Task<'_>,
 ) -> Result<(), Stop> {
+    // `fill` can only return an I/O error, so the real reason for a failed download is kept here.
     let mut stopped = None;
-    // An artifact goes straight into the new file, so the disk needs room for one copy only.
+    // An artifact is downloaded straight into the new file, so the disk needs room for only one copy.
     let fill = |new: &mut std::fs::File| match artifact {
         None => new.write_all(file.content.as_deref().unwrap_or_default().as_bytes()),
         Some(artifact) => transfer::fetch_into(task, artifact, new, Path::new(&file.to)).map_err(|stop| {
@@ -175,9 +197,11 @@ fn replace(
             io::ErrorKind::Other.into()
         }),
     };
+
     let installed = change.install(old, wanted, file.check.is_some(), fill);
     let installed =
         installed.map_err(|error| stopped.unwrap_or_else(|| format!("cannot write {}: {error}", file.to).into()));
+
     let mode = match installed.and_then(|mode| check(file, task).map(|()| mode)) {
         Ok(mode) => mode,
         Err(stop) => {
@@ -192,6 +216,7 @@ fn replace(
             return Err(Stop { reason: format!("{}: {end}", stop.reason), ..stop });
         }
     };
+
     change.commit().map_err(|error| format!("{} has the new content, but may lose it again: {error}", file.to))?;
     if old.is_some_and(Old::has_other_names) {
         task.warn(&format!("the other hard links of {} keep the old file", file.to));
@@ -200,7 +225,7 @@ fn replace(
     Ok(())
 }
 
-/// Runs the check, if there is one.
+/// Runs the user's check command, if there is one, and fails unless it exits with 0.
 fn check(file: &File, task: &mut Task<'_>) -> Result<(), Stop> {
     match file.check.as_deref().map_or(Ok(0), |check| Launch::new(&["sh", "-c", check]).run(task))? {
         0 => Ok(()),

@@ -1,4 +1,4 @@
-//! The missing folders above a file or folder that is put.
+//! Creates the missing folders above the destination of `hearsay put --parents`.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -10,10 +10,11 @@ use super::folder::create_folder;
 use crate::account::Owner;
 use crate::task::{Stop, Task};
 
-/// Mode of such a folder.
+/// The mode of a parent folder that is created.
 const MODE: u32 = 0o755;
 
-/// Creates the folders above a path, and does the work. If that fails, they go again unless they have got content.
+/// Creates the missing folders above `to`, and then calls `work`. After a failure the new folders are removed again,
+/// unless they are no longer empty. A dry run only lists them.
 pub(super) fn around(
     to: &str,
     is_dry_run: bool,
@@ -22,19 +23,22 @@ pub(super) fn around(
 ) -> Result<(), Stop> {
     let missing: Vec<&Path> = Path::new(to).ancestors().skip(1).take_while(|path| stored::is_missing(path)).collect();
     let mut created = Vec::new();
+
     let end = missing.into_iter().rev().try_for_each(|path| {
         if is_dry_run {
             task.say(&format!("create  {}/", path.display()));
             return Ok(());
         }
+
         let made = create_folder(path, MODE, Owner::default()).inspect(|()| created.push(path));
         match made.and_then(|()| base::atomic::sync_folder(path.parent().unwrap_or(path))) {
-            // Another host may share the folder.
+            // Another host that shares the file system may have just created the folder.
             Err(error) if error.kind() != ErrorKind::AlreadyExists => {
                 Err(format!("cannot create {}: {error}", path.display()).into())
             }
             _ => Ok(()),
         }
     });
+
     end.and_then(|()| work(task)).inspect_err(|_| created.iter().rev().for_each(|path| drop(fs::remove_dir(path))))
 }

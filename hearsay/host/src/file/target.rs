@@ -1,4 +1,5 @@
-//! The file that an order names: where it is, what it is, and what it should become.
+//! Describes the file that `hearsay put` writes on a managed host: its path (`Target`), the existing file (`Old`), and
+//! the file that the task asks for (`Wanted`).
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind};
@@ -11,31 +12,32 @@ use sha2::{Digest as _, Sha256};
 use crate::account::Owner;
 use crate::names;
 
-/// Mode of a new file.
+/// The default mode of a new file.
 const MODE: u32 = 0o644;
 
-/// Most bytes of a file's name in those of its temporary files, which must fit any file system's limit.
+/// The longest file name, in bytes, that is reused in the names of its temporary files. A longer name is replaced by a
+/// hash, so that those names fit any file system's limit.
 const STEM_MAX: usize = 80;
 
-/// The place of a file.
+/// The path of a file to write. The file need not exist.
 #[derive(Debug)]
 pub(super) struct Target {
     pub(super) path: PathBuf,
 }
 
-/// The file that is there.
+/// The existing file at a target, opened for reading.
 #[derive(Debug)]
 pub(super) struct Old {
     pub(super) file: File,
     pub(super) metadata: Metadata,
 }
 
-/// The file that an order asks for.
+/// The content, mode and owner that a task asks for.
 #[derive(Debug)]
 pub(super) struct Wanted<'a> {
     pub(super) content: Content<'a>,
     pub(super) mode: Option<u32>,
-    /// The permission bits that a new file may have without `mode`.
+    /// The permission bits that a new file may have if `mode` is `None`.
     pub(super) allowed: u32,
     pub(super) owner: Owner,
 }
@@ -44,7 +46,7 @@ pub(super) struct Wanted<'a> {
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Content<'a> {
     Text(&'a str),
-    /// The SHA-256 of content that is elsewhere.
+    /// The SHA-256 of content that is not in memory.
     Hashed([u8; 32]),
 }
 
@@ -58,7 +60,7 @@ impl Content<'_> {
 }
 
 impl Target {
-    /// If the path is a symbolic link, the file behind it is the target.
+    /// Resolves a path. If it is a symbolic link, the file behind the link is the target.
     pub(super) fn find(path: &str) -> Result<Self, String> {
         match fs::canonicalize(path) {
             Ok(path) => Ok(Self { path }),
@@ -74,12 +76,12 @@ impl Target {
         self.path.parent().unwrap_or(Path::new("/"))
     }
 
-    /// Makes the names in its folder safe.
+    /// Syncs the target's folder, so that created, renamed and removed entries are durable.
     pub(super) fn sync(&self) -> io::Result<()> {
         base::atomic::sync_folder(self.folder())
     }
 
-    /// Returns the path of a hidden file beside it.
+    /// Returns the path of the hidden file `.NAME.hearsay-END` beside the target.
     pub(super) fn beside(&self, end: &str) -> PathBuf {
         let name = self.path.file_name().unwrap_or_default();
         let stem = name.to_str().filter(|name| name.len() <= STEM_MAX);
@@ -91,9 +93,10 @@ impl Target {
     pub(super) fn open(&self) -> Result<Option<Old>, String> {
         let path = self.path.display();
         let opened = fs::metadata(&self.path).and_then(|found| {
-            // Opening a device may have an effect.
+            // The type is checked first, because merely opening a device may have side effects.
             if found.is_file() { Old::open(&self.path) } else { Ok(None) }
         });
+
         match opened {
             Ok(Some(old)) => Ok(Some(old)),
             Ok(None) => Err(format!("{path} is no regular file: name another path")),
@@ -105,14 +108,14 @@ impl Target {
         }
     }
 
-    /// Returns whether this file is still in its place.
+    /// Returns whether the target's path still leads to the file that was opened as `old`.
     pub(super) fn still_is(&self, old: &Old) -> bool {
         fs::symlink_metadata(&self.path).is_ok_and(|now| is_same(&now, &old.metadata))
     }
 }
 
 impl Old {
-    /// Opens a regular file. Returns nothing for another kind.
+    /// Opens a regular file. Returns `None` for any other type of file.
     pub(super) fn open(path: &Path) -> io::Result<Option<Self>> {
         let file = open_plainly(path, OFlags::RDONLY)?;
         let metadata = file.metadata()?;
@@ -127,23 +130,25 @@ impl Old {
         (self.metadata.uid(), self.metadata.gid())
     }
 
+    /// Returns whether the file has further hard links.
     pub(super) fn has_other_names(&self) -> bool {
         self.metadata.nlink() > 1
     }
 
-    /// Returns its content, which must fit into memory.
+    /// Returns the file's content, which must fit into memory.
     pub(super) fn read(&self) -> io::Result<Vec<u8>> {
         let mut content = vec![0; usize::try_from(self.metadata.len()).map_err(io::Error::other)?];
         self.file.read_exact_at(&mut content, 0)?;
         Ok(content)
     }
 
-    /// Returns whether it has the wanted content, mode and owner.
+    /// Returns whether the file already has the wanted content, mode and owner.
     pub(super) fn is(&self, wanted: &Wanted<'_>) -> bool {
         (self.mode(), self.owner()) == (wanted.mode_after(Some(self)), wanted.owner_after(self))
             && self.has(wanted.content)
     }
 
+    /// Returns whether the file has this content. A read error counts as a difference.
     pub(super) fn has(&self, content: Content<'_>) -> bool {
         match content {
             Content::Text(text) => {
@@ -153,7 +158,7 @@ impl Old {
         }
     }
 
-    /// Returns the SHA-256 of its content.
+    /// Returns the SHA-256 of the file's content.
     pub(super) fn digest(&self) -> io::Result<[u8; 32]> {
         let (mut hash, mut buffer, mut offset) = (Sha256::new(), vec![0; 64 << 10], 0);
         while let length @ 1.. = self.file.read_at(&mut buffer, offset)? {
@@ -165,7 +170,8 @@ impl Old {
 }
 
 impl Wanted<'_> {
-    /// Returns the mode that the file gets. A set-id bit does not pass to another user or group by itself.
+    /// Returns the mode that the file gets: the requested mode, or else the old file's, or else the default. The old
+    /// set-user-ID or set-group-ID bit is dropped if the user or group changes.
     pub(super) fn mode_after(&self, old: Option<&Old>) -> u32 {
         let kept = |old: &Old| {
             let ((uid, gid), (new_uid, new_gid)) = (old.owner(), self.owner_after(old));
@@ -181,12 +187,13 @@ impl Wanted<'_> {
     }
 }
 
-/// Opens a file without following a symbolic link or waiting for a pipe.
+/// Opens a file without following a symbolic link, and without blocking on a named pipe.
 pub(super) fn open_plainly(path: &Path, access: OFlags) -> io::Result<File> {
     let flags = access | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
     Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
 }
 
+/// Returns whether both values describe the same inode.
 pub(super) fn is_same(one: &Metadata, other: &Metadata) -> bool {
     (one.dev(), one.ino()) == (other.dev(), other.ino())
 }

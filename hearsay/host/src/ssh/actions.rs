@@ -1,4 +1,7 @@
-//! The actions of orders, on the machine at the other end.
+//! Performs the actions `exec`, `file` and `reboot` on a host that is reached by SSH.
+//!
+//! Each action becomes a shell script, such as `exec.sh` or `file.sh` with its variables prepended, which runs on the
+//! remote machine.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,10 +20,11 @@ use super::wrapper::{CAPTURED_MAX, End, Script};
 use crate::task::{Stop, Task};
 use crate::{exec, reboot, script, transfer};
 
-/// Time between two attempts to reach a machine that restarts.
+/// The interval between two attempts to reach a machine that is rebooting.
 const RESTART_PAUSE: Duration = Duration::from_secs(2);
 
-/// Runs the order of the agent with this folder. Returns the exit code of its action.
+/// Performs a task's action on the remote machine, and returns its exit code. `data` is the agent's data folder.
+/// Actions and options that need an agent on the machine itself are refused.
 pub(crate) fn run(data: &Path, work: &Work, task: &mut Task<'_>) -> Result<i32, Stop> {
     match work.action.view() {
         ActionView::Command(_) if work.options.stdout_only => {
@@ -44,13 +48,15 @@ pub(crate) fn run(data: &Path, work: &Work, task: &mut Task<'_>) -> Result<i32, 
     }
 }
 
+/// Runs a command or a script through `exec.sh`, and returns its exit code.
 fn run_command(remote: &Remote, exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, Stop> {
     let mut variables = exec.env_file.as_ref().map_or(Ok(Vec::new()), |path| read_secrets(remote, path, task))?;
     variables
         .extend(options.variables().chain(&task.order.variables).map(|(name, value)| (name.clone(), value.clone())));
-    // That one marks the processes on the machine.
+    // The remote wrapper sets this variable to mark the task's processes, so it must not be overridden.
     variables.retain(|(name, _)| name != "HEARSAY_TASK");
     let exports = variables.iter().map(|(name, value)| format!("export {}\n", quote(&format!("{name}={value}"))));
+
     let mut words: Vec<String> = exec.command.iter().map(|word| quote(word)).collect();
     let mut files = vec![("stdin", options.stdin.as_deref().unwrap_or_default())];
     let mut file_name = "";
@@ -61,6 +67,7 @@ fn run_command(remote: &Remote, exec: &Exec, options: &HostOptions, task: &mut T
         files.push(("script", text.as_bytes()));
         file_name = script::file_name(name);
     }
+
     let text = [
         assign("user", options.user.as_deref().unwrap_or_default()),
         assign("cwd", options.cwd.as_deref().unwrap_or("/")),
@@ -68,15 +75,18 @@ fn run_command(remote: &Remote, exec: &Exec, options: &HostOptions, task: &mut T
         format!("set_variables() {{ :\n{}}}\nset -- {}\n", exports.collect::<String>(), words.join(" ")),
         include_str!("exec.sh").to_owned(),
     ];
+
     let need = options.user.as_deref().map(Need::User);
     Script { text: text.concat(), files, need, ..Script::default() }.run(remote, task, None)?.code()
 }
 
-/// Reads a file of the machine with variables. They pass through this process, and are saved nowhere here.
+/// Reads an env file on the remote machine, and returns its variables. They pass through this process, but are never
+/// saved on this machine.
 fn read_secrets(remote: &Remote, path: &str, task: &mut Task<'_>) -> Result<Vec<(String, String)>, Stop> {
     let text = format!("{}[ -f \"$path\" ] && exec cat \"$path\"\n", assign("path", path));
     let mut bytes = Vec::new();
     let mut script = Script { text, need: Some(Need::Read(path)), ..Script::default() };
+
     match script.run(remote, task, Some(&mut bytes))? {
         End::Code(0) if bytes.len() <= CAPTURED_MAX => Ok(exec::parse_secrets(path, &bytes, task)?),
         End::Code(_) => {
@@ -87,7 +97,8 @@ fn read_secrets(remote: &Remote, path: &str, task: &mut Task<'_>) -> Result<Vec<
     }
 }
 
-/// Writes a file: the artifact if there is one, or else the text of the action.
+/// Writes a remote file through `file.sh`. The content is the artifact (a file that is stored at the server) if there
+/// is one, and otherwise the text in `file`.
 fn put(
     remote: &Remote,
     file: &File,
@@ -96,6 +107,7 @@ fn put(
     task: &mut Task<'_>,
 ) -> Result<i32, Stop> {
     let (owner, content) = (owner.unwrap_or_default(), artifact.map(|artifact| fetch(artifact, task)).transpose()?);
+
     let text = [
         assign("to", &file.to),
         assign("mode", &file.mode_bits()?.map(|mode| format!("{mode:o}")).unwrap_or_default()),
@@ -105,38 +117,46 @@ fn put(
         assign("size", &content.as_ref().map(|(_, size)| size.to_string()).unwrap_or_default()),
         include_str!("file.sh").to_owned(),
     ];
+
     let files = vec![("content", file.content.as_deref().unwrap_or_default().as_bytes())];
     let need = Some(Need::Write { to: &file.to, owner });
     let mut script = Script { text: text.concat(), files, content, need, refusal: None };
     let code = script.run(remote, task, None)?.code()?;
-    // A check may have left its last line open.
+
+    // The script's error message may begin in the middle of a line, if the output of the user's check lacks a final
+    // newline.
     match task.last_line().split_once("hearsay: ").filter(|_| code == 1) {
         Some((_, reason)) => Err(script.explain(reason)),
         None => Ok(code),
     }
 }
 
-/// Returns an artifact as a file of this machine, and its size. It has no name, so it ends with this runner.
+/// Downloads an artifact to this machine, and returns the open file and its size. The file is unlinked at once, so it
+/// disappears when this process exits.
 fn fetch(artifact: &Digest, task: &mut Task<'_>) -> Result<(Arc<std::fs::File>, u64), Stop> {
     let path = task.folder.path().join("content");
     let cannot = |error| format!("cannot write {} on the agent's machine: {error}", path.display());
     let file = std::fs::File::create_new(&path).map_err(cannot)?;
     std::fs::remove_file(&path).map_err(cannot)?;
+
     transfer::fetch_into(task, artifact, &file, &path)?;
     let size = file.metadata().map_err(cannot)?.len();
     Ok((Arc::new(file), size))
 }
 
-/// Succeeds when the machine is back with another start.
+/// Reboots the remote machine, and succeeds when it answers again with another boot id.
 fn restart(remote: &Remote, task: &mut Task<'_>) -> Result<i32, Stop> {
     let before = Probe::run(remote, Some(task))?;
     reboot::check_machine(task.folder, before.machine())?;
-    // The shutdown may end the connection, or the command with a signal.
+
+    // The shutdown may close the connection or kill the command with a signal. So only an exit code from 1 to 127
+    // counts as a failure.
     let mut script = Script { text: "exec reboot\n".to_owned(), need: Some(Need::Reboot), ..Script::default() };
     if let End::Code(code @ 1..128) = script.run(remote, task, None)? {
         script.refusal.iter().for_each(|refusal| task.warn(refusal));
         return Ok(code);
     }
+
     let mut state = "still runs".to_owned();
     while !task.time_left().is_zero() {
         task.check_cancel("cancelled after `reboot`")?;
@@ -144,6 +164,7 @@ fn restart(remote: &Remote, task: &mut Task<'_>) -> Result<i32, Stop> {
             Ok(now) if now.start() != before.start() && !now.start().is_empty() => return Ok(0),
             Ok(_) => "still runs".clone_into(&mut state),
             Err(stop) if task.check_stop().is_ok() => state = format!("is not back ({})", stop.reason),
+            // A probe that fails after a cancellation or the timeout says nothing about the machine.
             Err(_) => {}
         }
         task.wait(RESTART_PAUSE.min(task.time_left()), []);

@@ -1,4 +1,7 @@
-//! The agent of a host by SSH. It does not gossip, and has no API: its session alone tells whether the host is there.
+//! The agent that acts for a host that is reached by SSH.
+//!
+//! It does not gossip and has no API, so only its session (its connection to the control server) shows whether the host
+//! is up. It therefore probes the machine regularly by logging in, and keeps the session only while that succeeds.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,16 +18,19 @@ use super::probe::Probe;
 use crate::Error;
 use crate::{Identity, Input, Proxy, SSH_FILE, Tasks, session};
 
-/// Time between two probes, and between two of a machine that does not answer.
+/// The interval between two probes of a machine that answers.
 const PAUSE: Duration = Duration::from_secs(15);
+/// The interval between two probes of a machine that does not answer.
 const PAUSE_ABSENT: Duration = Duration::from_secs(5);
 
-/// Longest time for which the session outlasts a failed probe. Running orders notice a lost connection within it, and
-/// the server would otherwise wait for them until their timeout.
+/// The longest time for which the session stays open after a failed probe. Running tasks notice the lost connection
+/// within this time and report it. The server would otherwise wait for them until their timeout.
 const LINGER: Duration = Duration::from_secs(15);
+/// The interval at which the agent checks, during `LINGER`, whether tasks are still running.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Is a host of the server with this join token. Returns only with an error.
+/// Enrols the machine at `destination` with this join token, and runs its tasks. `file` is the configuration file for
+/// `ssh`. Returns only after an error.
 pub async fn run(token: &str, destination: &str, file: Option<&Path>, config: &Config) -> Result<(), Error> {
     let remote = Remote::new(destination.to_owned(), file.map(find_config).transpose()?);
     if let Some(data) = &config.data
@@ -36,22 +42,29 @@ pub async fn run(token: &str, destination: &str, file: Option<&Path>, config: &C
             "{data} is the folder of this machine's own agent: name another with --data"
         )));
     }
+
     let save = |data: &Path| {
         remote.save(data).map_err(|error| Error::Failed(format!("cannot use the folder {}: {error}", data.display())))
     };
+    // The machine id is needed only for an enrolment. The SSH settings are saved before that, because their file marks
+    // the data folder as one for a remote machine.
     let machine = async |data: &Path| {
         save(data)?;
         Ok(reach(&remote).await.machine().to_owned())
     };
     let identity = Identity::enrol(token, config, machine).await?;
     save(identity.data())?;
+
     let proxy = Arc::new(Proxy::default());
     let (identity, host) = Tasks::open(identity, config)?.work(Some(Arc::clone(&proxy)));
+
     loop {
         let probe = reach(&remote).await;
         *proxy.facts() = probe.facts(destination).to_string();
         info!(destination, "reachable");
+
         tokio::select! {
+            // The gossip address is empty, since this agent does not gossip.
             () = session::run(&identity, String::new(), &host) => {}
             () = watch(&remote, &proxy) => {}
         }
@@ -59,19 +72,21 @@ pub async fn run(token: &str, destination: &str, file: Option<&Path>, config: &C
     }
 }
 
-/// Returns the full path of a configuration, since `ssh` runs in another folder.
+/// Checks that a configuration file for `ssh` can be opened, and returns its absolute path, because `ssh` runs in
+/// another working directory.
 fn find_config(file: &Path) -> Result<PathBuf, Error> {
     let found = std::fs::File::open(file).and_then(|_| std::path::absolute(file));
     found.map_err(|error| Error::Usage(format!("ssh_config: cannot read {}: {error}", file.display())))
 }
 
+/// Probes the machine once, on a thread that may block.
 async fn probe(remote: &Remote) -> Result<Probe, String> {
     let remote = remote.clone();
     let probed = tokio::task::spawn_blocking(move || Probe::run(&remote, None).map_err(|stop| stop.reason));
     probed.await.map_err(|error| error.to_string())?
 }
 
-/// Waits until the machine answers. The same trouble is logged once.
+/// Probes the machine until it answers. A repeated error is logged only once.
 async fn reach(remote: &Remote) -> Probe {
     let mut trouble = String::new();
     loop {
@@ -87,7 +102,8 @@ async fn reach(remote: &Remote) -> Probe {
     }
 }
 
-/// Keeps the facts current, and returns when the session has to end.
+/// Probes the machine regularly, and updates the facts that are reported about it. Returns after a failed probe, when
+/// the session has to end.
 async fn watch(remote: &Remote, proxy: &Proxy) {
     loop {
         sleep(PAUSE).await;
@@ -96,10 +112,12 @@ async fn watch(remote: &Remote, proxy: &Proxy) {
             Err(reason) => break warn!("ending the session: {}", base::terminal::escape(&reason)),
         }
     }
+
     let until = Instant::now() + LINGER;
     while proxy.is_busy.load(Ordering::Relaxed) && Instant::now() < until {
         sleep(LOOK).await;
     }
-    // The last results are on their way.
+
+    // Give the last results time to reach the server.
     sleep(LOOK).await;
 }

@@ -1,7 +1,8 @@
-//! One `ssh`, with a shell at its other end that reads scripts from standard input.
+//! One `ssh` process, with a shell on the remote machine that reads scripts from standard input.
 //!
-//! The shell reports with lines that begin with a random marker. So neither the greeting of a login script nor a daemon
-//! that keeps standard output open can be mistaken for a command's output or delay its end.
+//! The shell sends *reports*, such as an exit code, as lines of standard output that begin with a random marker. So the
+//! greeting of a login script cannot be mistaken for a command's output, and a daemon that keeps standard output open
+//! cannot delay the command's end.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -20,62 +21,73 @@ use crate::names;
 use crate::processes::MARK;
 use crate::task::{Stop, Task};
 
-/// Time until the shell must answer. `ConnectTimeout` covers neither the login nor its scripts.
+/// The time within which a new shell must report. `ConnectTimeout` covers neither the login nor the login scripts.
 const LOGIN: Duration = Duration::from_secs(30);
 
-/// Time for `ssh` to give its reason after its output has ended.
+/// The time that `ssh` has to print its error message after its standard output has closed.
 const FAREWELL: Duration = Duration::from_secs(1);
 
-/// Most bytes that are read at once, and most that are kept of what `ssh` itself says.
+/// The most bytes that are read at once.
 const READ_MAX: usize = 64 << 10;
+/// The most bytes that are kept of the messages of `ssh`, and of the output before an awaited report.
 const SAID_MAX: usize = 4096;
 
+/// A connection to a remote shell. Dropping it kills `ssh`.
 pub(super) struct Connection {
     ssh: Child,
-    /// A thread writes it, since the other end may not read. Dropping it closes standard input.
+    /// The queue for standard input. A thread does the writing, because the remote side may not be reading. Dropping
+    /// the sender closes standard input.
     input: Option<Sender<Part>>,
+    /// Tells the writing thread to stop in the middle of a file.
     is_aborted: Arc<AtomicBool>,
     output: Option<ChildStdout>,
     errors: Option<ChildStderr>,
+    /// The end of what `ssh` has written to standard error.
     said: Vec<u8>,
-    /// A word that no other connection has. A report is U+0001, this word, a space and a line.
+    /// A random word that identifies this connection. A report consists of U+0001, this word, a space and one line of
+    /// text.
     pub(super) token: String,
-    /// Output that may be the beginning of a report.
+    /// Output that is held back, because it may be the beginning of a report.
     held: Vec<u8>,
 }
 
-/// A part of standard input.
+/// A piece of the remote shell's standard input.
 enum Part {
     Script(String),
     File(Arc<File>),
 }
 
 impl Connection {
-    /// Logs in. After an error nothing has run on the machine.
+    /// Logs in, and waits until the remote shell is ready. After an error, nothing has run on the machine.
     pub(super) fn open(remote: &Remote, task: Option<&mut Task<'_>>) -> Result<Self, Stop> {
         let mut command = remote.command();
         command.envs(task.as_ref().map(|task| (MARK, task.folder.path())));
         let token = names::random().map_err(|error| format!("cannot draw a name: {error}"))?;
         let ssh = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
         let mut ssh = ssh.map_err(|error| format!("cannot run `ssh`: {error}. Install OpenSSH's client"))?;
+
         let ((input, parts), stdin) = (channel(), ssh.stdin.take());
         let (output, errors, is_aborted) = (ssh.stdout.take(), ssh.stderr.take(), Arc::<AtomicBool>::default());
         let aborted = Arc::clone(&is_aborted);
         let (input, said, held) = (Some(input), Vec::new(), Vec::new());
         let mut this = Self { ssh, input, is_aborted, output, errors, said, token, held };
+
         let write = move || stdin.map(|mut stdin| parts.iter().try_for_each(|part| write(part, &mut stdin, &aborted)));
         std::thread::Builder::new().spawn(write).map_err(|error| format!("cannot start a thread: {error}"))?;
+
         this.greet(&format!("cannot log in to {}", remote.destination), task)?;
         Ok(this)
     }
 
-    /// Teaches a new shell to report, and waits until it does. An error begins with `failure`.
+    /// Defines the function `report` in a new remote shell, and waits for its first report. An error message begins
+    /// with `failure`.
     pub(super) fn greet(&mut self, failure: &str, task: Option<&mut Task<'_>>) -> Result<(), Stop> {
         self.send(format!("report() {{ printf '\\001%s %s\\n' {} \"$1\"; }}; report ready\n", self.token));
         self.await_report(failure, task).map(drop)
     }
 
-    /// Waits for a report before any command runs. Returns the end of the output before it, and the report.
+    /// Waits up to `LOGIN` for a report, at a stage when no command is running yet. Returns the end of the output
+    /// before the report, and the report's text. An error message begins with `failure`.
     pub(super) fn await_report(
         &mut self,
         failure: &str,
@@ -89,6 +101,7 @@ impl Connection {
             if let Some(report) = report {
                 return Ok((String::from_utf8_lossy(&before).into_owned(), report));
             }
+
             task.as_ref().map_or(Ok(()), |task| task.check_stop())?;
             if self.is_closed() {
                 return Err(format!("{failure}: {}", self.trouble()).into());
@@ -98,17 +111,19 @@ impl Connection {
         }
     }
 
+    /// Queues a script for the remote shell.
     pub(super) fn send(&self, script: String) {
-        // The end of the output tells that `ssh` is gone.
+        // An error is ignored, because the end of the output shows that `ssh` has exited.
         let _ = self.input.as_ref().map(|input| input.send(Part::Script(script)));
     }
 
-    /// Sends a whole file as it is. A command at the other end must be reading, in place of the shell.
+    /// Queues the raw content of a file. A remote command must be reading standard input, or the shell would run the
+    /// content.
     pub(super) fn send_file(&self, file: Arc<File>) {
         let _ = self.input.as_ref().map(|input| input.send(Part::File(file)));
     }
 
-    /// Closes standard input, also in the middle of a file.
+    /// Closes standard input, even in the middle of a file.
     pub(super) fn close_input(&mut self) {
         self.is_aborted.store(true, Ordering::Relaxed);
         self.input = None;
@@ -118,11 +133,13 @@ impl Connection {
         self.output.is_none()
     }
 
-    /// Waits for output, but may return earlier. Returns it, and the report that follows it.
+    /// Waits for output until `until`, but may return earlier. Returns the output, and the text of the report that
+    /// follows it, if there is a complete one.
     pub(super) fn read(&mut self, until: Instant, task: Option<&mut Task<'_>>) -> (Vec<u8>, Option<String>) {
         let time = until.saturating_duration_since(Instant::now());
         let sources = [self.output.as_ref().map(AsFd::as_fd), self.errors.as_ref().map(AsFd::as_fd)];
         let [has_output, has_errors] = task.map_or_else(|| wait(time, sources), |task| task.wait(time, sources));
+
         if has_output {
             append(&mut self.output, &mut self.held);
         }
@@ -130,15 +147,17 @@ impl Connection {
             append(&mut self.errors, &mut self.said);
             self.said.drain(..self.said.len().saturating_sub(SAID_MAX));
         }
+
         split(&mut self.held, format!("\u{1}{} ", self.token).as_bytes())
     }
 
-    /// Says why the connection has ended.
+    /// Returns the reason why the connection has ended: the last two lines that `ssh` has written to standard error.
     pub(super) fn trouble(&mut self) -> String {
         let until = Instant::now() + FAREWELL;
         while self.errors.is_some() && Instant::now() < until {
             self.read(until, None);
         }
+
         let said = String::from_utf8_lossy(&self.said);
         let lines: Vec<&str> = said.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
         if lines.is_empty() {
@@ -156,11 +175,13 @@ impl Drop for Connection {
     }
 }
 
+/// Writes one piece of standard input. Writing a file stops early if `is_aborted` is set.
 fn write(part: Part, to: &mut impl Write, is_aborted: &AtomicBool) -> io::Result<()> {
     let file = match part {
         Part::Script(text) => return to.write_all(text.as_bytes()),
         Part::File(file) => file,
     };
+
     let (mut bytes, mut offset) = (vec![0; READ_MAX], 0);
     while !is_aborted.load(Ordering::Relaxed)
         && let length @ 1.. = file.read_at(&mut bytes, offset)?
@@ -171,17 +192,18 @@ fn write(part: Part, to: &mut impl Write, is_aborted: &AtomicBool) -> io::Result
     Ok(())
 }
 
-/// Like [`Task::wait`], without an order.
+/// Like [`Task::wait`], for callers that have no task. Returns for each source whether it is readable.
 fn wait(time: Duration, sources: [Option<BorrowedFd<'_>>; 2]) -> [bool; 2] {
     let time = Timespec { tv_sec: time.as_secs().cast_signed(), tv_nsec: time.subsec_nanos().into() };
     let mut all: Vec<_> =
         sources.iter().flatten().map(|&source| PollFd::from_borrowed_fd(source, PollFlags::IN)).collect();
     let _ = poll(&mut all, Some(&time));
+
     let mut ready = all.iter().map(|source| !source.revents().is_empty());
     sources.map(|source| source.is_some() && ready.next() == Some(true))
 }
 
-/// Reads what a pipe has, and closes it at its end.
+/// Appends the bytes that a pipe has ready to `to`. Closes the pipe at end of file or after an error.
 fn append(pipe: &mut Option<impl Read>, to: &mut Vec<u8>) {
     let mut bytes = vec![0; READ_MAX];
     match pipe.as_mut().map_or(Ok(0), |pipe| pipe.read(&mut bytes)) {
@@ -190,11 +212,13 @@ fn append(pipe: &mut Option<impl Read>, to: &mut Vec<u8>) {
     }
 }
 
-/// Takes the bytes before a report, and the report if it is complete. What may become one stays.
+/// Removes and returns the output before a report, and the report's text if its line is complete. Bytes that may still
+/// become a report stay in `bytes`.
 fn split(bytes: &mut Vec<u8>, marker: &[u8]) -> (Vec<u8>, Option<String>) {
     let may_begin = |&at: &usize| bytes[at..].iter().zip(marker).all(|(byte, wanted)| byte == wanted);
     let start = (0..bytes.len()).find(may_begin).unwrap_or(bytes.len());
     let output = bytes.drain(..start).collect();
+
     let end = bytes.iter().position(|&byte| byte == b'\n');
     let line = end.map(|end| bytes.drain(..=end).take(end).skip(marker.len()).collect::<Vec<u8>>());
     (output, line.map(|line| String::from_utf8_lossy(&line).into_owned()))
@@ -215,6 +239,7 @@ mod tests {
                 output.extend(bytes);
                 report
             });
+
             assert_eq!((&output[..], report.as_deref()), (&b"a\x01to\n\x01"[..], Some("17")), "{size}");
         }
     }

@@ -1,13 +1,14 @@
-//! Hosts by SSH: an agent on one machine is the host of another, on which nothing is installed.
+//! Manages a machine on which nothing is installed. An agent on another machine enrols in its name, and runs its orders
+//! (tasks from the control server) through `ssh`. As on any host, each order has a local process, the *runner*.
 //!
 //! ```text
 //!  server ◀─▶ agent ─▶ orders/57/ ◀─ runner ─▶ ssh ═══▶ sh: wrapper.sh ─▶ command
 //! ```
 //!
-//! - `agent` has a session only while its `probe` of the machine succeeds.
-//! - `connection` is one `ssh` with a shell at its other end. `shell` writes text for that.
-//! - `wrapper` runs a script there, and ends its processes if it is cancelled or the connection is lost.
-//! - `sudo` makes that shell one of root, for what the login may not do itself.
+//! - `agent` keeps a session with the server only while its `probe` of the remote machine succeeds.
+//! - `connection` is one `ssh` process with a remote shell. `shell` quotes text for that shell.
+//! - `wrapper` runs a script remotely, and stops its processes after a cancellation or a lost connection.
+//! - `sudo` replaces the remote shell with a root shell, if the SSH user's own rights do not suffice.
 //! - `actions` turns an order into such scripts.
 
 pub(super) mod actions;
@@ -27,17 +28,20 @@ use serde::{Deserialize, Serialize};
 
 use super::SSH_FILE;
 
-/// The variables of the agent that `ssh` gets. A runner has no environment of its own.
+/// The agent's environment variables that `ssh` gets. They are saved in `Remote`, because a runner does not inherit the
+/// agent's environment.
 const VARIABLES: [&str; 4] = ["PATH", "HOME", "SSH_AUTH_SOCK", "KRB5CCNAME"];
 
-/// They override the configuration, since the first value of an option counts (ssh_config(5)).
+/// The options for `ssh`. They override its configuration files, because the first value of an option counts
+/// (ssh_config(5)).
 const OPTIONS: [&str; 10] = [
     "BatchMode=yes",
     "StrictHostKeyChecking=yes",
     "ConnectTimeout=10",
     "ServerAliveInterval=5",
     "ServerAliveCountMax=3",
-    // The end of one order must not end a connection that others share.
+    // A runner must not become the master of a shared connection, because the end of its order would close it for the
+    // others.
     "ControlMaster=no",
     "ClearAllForwardings=yes",
     "RemoteCommand=none",
@@ -45,10 +49,11 @@ const OPTIONS: [&str; 10] = [
     "LogLevel=ERROR",
 ];
 
-/// The way to the machine. The agent saves it in its folder for the runners.
+/// The settings for reaching the remote machine. The agent saves them in its data folder, where the runners read them.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Remote {
     destination: String,
+    /// The configuration file for `ssh -F`.
     config: Option<PathBuf>,
     variables: BTreeMap<String, String>,
 }
@@ -69,15 +74,17 @@ impl Remote {
         base::atomic::write(&data.join(SSH_FILE), &serde_json::to_vec(self)?)
     }
 
-    /// Returns the command for a shell on the machine. The login shell, whichever it is, sees only the word `sh`.
+    /// Returns the `ssh` command that starts `sh` on the remote machine. The user's login shell, whichever it is, sees
+    /// only the word `sh`.
     fn command(&self) -> Command {
         let mut command = Command::new("ssh");
         command.env_clear().envs(&self.variables).current_dir("/");
+
         if let Some(config) = &self.config {
             command.arg("-F").arg(config);
         }
         command.args(OPTIONS.iter().flat_map(|option| ["-o", option]));
-        // No terminal, and neither the key agent nor the display is forwarded.
+        // These flags turn off the terminal, and the forwarding of the SSH agent and of X11.
         command.args(["-T", "-a", "-x", "--", &self.destination, "sh"]);
         command
     }

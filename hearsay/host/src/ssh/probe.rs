@@ -1,4 +1,5 @@
-//! Finds out whether the machine takes commands, and what it is.
+//! Probes a host that is reached by SSH: logs in, checks that the needed tools are installed, and collects the *facts*
+//! (system, resources and load) that the agent reports to the control server.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -9,19 +10,21 @@ use super::Remote;
 use super::connection::Connection;
 use crate::task::{Stop, Task};
 
-/// Time for the answer after the login.
+/// The timeout for the output of `probe.sh`, counted from the login.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// Longest answer, in bytes.
+/// The most bytes of output that are accepted from `probe.sh`.
 const ANSWER_MAX: usize = 16 << 10;
 
-/// The lines of `probe.sh`, by name.
+/// The values of the lines `NAME=VALUE` that `probe.sh` has printed, by name.
 pub(super) struct Probe(BTreeMap<String, String>);
 
 impl Probe {
+    /// Logs in and runs `probe.sh`. Fails if the machine does not answer, or lacks a tool.
     pub(super) fn run(remote: &Remote, mut task: Option<&mut Task<'_>>) -> Result<Self, Stop> {
         let mut connection = Connection::open(remote, task.as_deref_mut())?;
         connection.send(format!("{}probe 2>/dev/null </dev/null; report done; exit\n", include_str!("probe.sh")));
+
         let (until, mut answer, destination) = (Instant::now() + PATIENCE, Vec::new(), &remote.destination);
         loop {
             let (output, report) = connection.read(until, task.as_deref_mut());
@@ -34,6 +37,7 @@ impl Probe {
                 return Err(format!("{destination} does not tell its facts within {} s", PATIENCE.as_secs()).into());
             }
         }
+
         let probe = Self::parse(&String::from_utf8_lossy(&answer));
         match probe.text("missing") {
             "" => Ok(probe),
@@ -50,7 +54,7 @@ impl Probe {
         self.0.get(name).map_or("", String::as_str)
     }
 
-    /// Returns the content of its `/etc/machine-id`, which may be empty.
+    /// Returns the content of the machine's `/etc/machine-id`, which may be empty.
     pub(super) fn machine(&self) -> &str {
         self.text("machine")
     }
@@ -60,13 +64,16 @@ impl Probe {
         self.text("start")
     }
 
-    /// Returns the facts that an agent on the machine would tell. Without `steps` the server sends none,
-    /// except the `put` of one file, which `ssh_put` announces.
+    /// Returns the facts that an agent on the machine itself would report.
+    ///
+    /// The key `steps` is left out, so the server sends no steps (work that needs Hearsay's program on the host). The
+    /// exception is the `put` of one file, which the key `ssh_put` announces.
     pub(super) fn facts(&self, destination: &str) -> Value {
         let word = |name, index| self.text(name).split_whitespace().nth(index).unwrap_or_default();
         let whole = |name, index| word(name, index).split('.').next()?.parse::<u64>().ok();
         let bytes = |name, index| whole(name, index)?.checked_mul(1024);
         let system = Some(self.text("PRETTY_NAME").trim_matches(['"', '\''])).filter(|name| !name.is_empty());
+
         json!({
             "system": system.unwrap_or("Linux"),
             "kernel": self.text("kernel"),

@@ -1,4 +1,5 @@
-//! Gets root's rights for an order that the login cannot do itself. `sudo.sh` is the other side.
+//! Switches the remote shell of a host that is reached by SSH to root, if the SSH user's own rights do not suffice for
+//! a task. `sudo.sh` is the part that runs on the remote machine.
 
 use control::model::text;
 
@@ -7,17 +8,17 @@ use super::connection::Connection;
 use super::shell::assign;
 use crate::task::{Stop, Task};
 
-/// Most bytes of sudo's own words in a reason.
+/// The most bytes of sudo's message that are quoted in an error.
 const QUOTE_MAX: usize = 200;
 
-/// The work of a script that may need root.
+/// An operation of a script that may need root's rights.
 #[derive(Clone, Copy)]
 pub(super) enum Need<'a> {
-    /// It runs a command as this user.
+    /// Running a command as this user.
     User(&'a str),
-    /// It reads this file.
+    /// Reading this file.
     Read(&'a str),
-    /// It replaces a file. `owner` may be empty.
+    /// Replacing the file `to`. `owner` may be empty.
     Write {
         to: &'a str,
         owner: &'a str,
@@ -26,25 +27,31 @@ pub(super) enum Need<'a> {
 }
 
 impl Need<'_> {
-    /// Makes the connection's shell one of root, if that is needed. If sudo refuses, it returns why: the login may
-    /// still succeed, as with a file that is right already. Only a change of the user is hopeless then.
+    /// Replaces the connection's shell with a root shell, if the operation needs one.
+    ///
+    /// If sudo refuses, the reason is returned as `Some`, because the SSH user may still succeed, for example if the
+    /// file is correct already. A refusal is an error only for running a command as another user.
     pub(super) fn meet(
         self,
         connection: &mut Connection,
         remote: &Remote,
         task: &mut Task<'_>,
     ) -> Result<Option<String>, Stop> {
+        // Each condition is a command for `sudo.sh` that succeeds if root is needed.
         let (variables, condition) = match self {
             Self::User(user) => (assign("user", user), "other_user"),
             Self::Read(path) => (assign("path", path), "unreadable"),
             Self::Write { to, owner } => (assign("to", to) + &assign("owner", owner), "unwritable"),
             Self::Reboot => (String::new(), "true"),
         };
+
         let (token, destination) = (&connection.token, &remote.destination);
-        // The shell reads ahead, so nothing may follow before its report.
+        // Nothing else may be sent before the report, because the old shell reads ahead and would take the root shell's
+        // input.
         connection.send(format!("token={token}\n{variables}{}become_root {condition}\n", include_str!("sudo.sh")));
         let failure = format!("cannot become root on {destination}");
         let (said, report) = connection.await_report(&failure, Some(task))?;
+
         match report.as_str() {
             "root" => connection.greet(&failure, Some(task)).map(|()| None),
             "refused" => {

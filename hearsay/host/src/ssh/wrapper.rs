@@ -1,4 +1,8 @@
-//! Runs a script on the machine, within the time of its order. `wrapper.sh` is the other side.
+//! Runs a script on a host that is reached by SSH, within the time limit of its task.
+//!
+//! `wrapper.sh` is the part that runs on the remote machine. It stops the script's processes when standard input
+//! closes, and answers with *reports*: an exit code, `send` (ready for a large file), `full` (no room), `short` (the
+//! file is incomplete) or `left` (processes have survived).
 
 use std::fs::File;
 use std::path::Path;
@@ -10,41 +14,47 @@ use super::sudo::Need;
 use super::{Remote, shell};
 use crate::task::{Stop, Task};
 
-/// Most logins of an agent's runners at once. By default sshd drops connections from the tenth on that has not logged
-/// in yet (`MaxStartups` in sshd_config(5)).
+/// The most logins that an agent's tasks may have in progress at once. By default, sshd starts to drop connections when
+/// ten have not yet logged in (`MaxStartups` in sshd_config(5)).
 const LOGINS_MAX: usize = 6;
+/// The interval at which a task checks whether it may log in.
 const LOGIN_PAUSE: Duration = Duration::from_millis(20);
 
-/// Time after the order's own at which the machine ends the command by itself. It may be cut off by then.
+/// The time after the task's timeout at which the remote machine stops the command by itself, in case the connection is
+/// lost by then.
 const MARGIN: Duration = Duration::from_secs(5);
 
-/// Time for the machine to confirm that the processes have ended.
+/// The time that the remote machine has to confirm that the processes of a stopped task have exited.
 const CONFIRMATION: Duration = Duration::from_secs(20);
 
-/// Most bytes of output that are kept for the runner itself.
+/// The most bytes of output that a caller may capture. One more byte is kept, so that the caller can detect an excess.
 pub(super) const CAPTURED_MAX: usize = 1 << 20;
 
-/// A script for `sh`. Its variable `dir` names a private folder with its files.
+/// A script for the remote `sh`. Its variable `$dir` names a private folder that contains its files.
 #[derive(Default)]
 pub(super) struct Script<'a> {
     pub(super) text: String,
+    /// The names and contents of the small files to create in `$dir`.
     pub(super) files: Vec<(&'static str, &'a [u8])>,
-    /// The file `content` with its size, if it is too large for the shell's memory.
+    /// A file that is too large for the shell's memory, with its size. It is streamed to `$dir/content`.
     pub(super) content: Option<(Arc<File>, u64)>,
+    /// The operation for which the script may need root's rights.
     pub(super) need: Option<Need<'a>>,
-    /// After a run: why it lacked root's rights, although it needed them.
+    /// Set by `run` to sudo's reason, if the script needed root's rights and ran without them.
     pub(super) refusal: Option<String>,
 }
 
-/// The end of a script that has started.
+/// The way in which a started script has ended.
 pub(super) enum End {
+    /// The script has exited with this code.
     Code(i32),
-    /// The connection has ended first, for this reason.
+    /// The connection ended before the script did, for this reason.
     Lost(String),
 }
 
 impl End {
-    /// Returns the exit code. `ssh` itself has 255 for its errors, so that one never counts as a known outcome.
+    /// Returns the exit code, or an error if the outcome is unknown. The code 255 counts as unknown, because `ssh` uses
+    /// it for its own errors.
     pub(super) fn code(self) -> Result<i32, Stop> {
         match self {
             Self::Code(255) => {
@@ -57,7 +67,8 @@ impl End {
 }
 
 impl Script<'_> {
-    /// Runs it once. Its output goes to the log, or else to `captured`.
+    /// Logs in and runs the script once. Its output goes to `captured` if that is given, and otherwise to the task's
+    /// log.
     pub(super) fn run(
         &mut self,
         remote: &Remote,
@@ -71,8 +82,10 @@ impl Script<'_> {
         if let Some(need) = self.need {
             self.refusal = need.meet(&mut connection, remote, task)?;
         }
+
         task.check_cancel("cancelled before it started")?;
         connection.send(self.wrapped(&connection.token, task));
+
         let (mut until, mut stop) = (Instant::now() + task.time_left(), None::<Stop>);
         let report = loop {
             let (output, report) = connection.read(until, Some(task));
@@ -80,11 +93,14 @@ impl Script<'_> {
                 Some(all) => all.extend(output.iter().take((CAPTURED_MAX + 1).saturating_sub(all.len()))),
                 None => task.write(&output),
             }
+
             if let (Some("send"), Some((file, _))) = (report.as_deref(), &self.content) {
                 connection.send_file(Arc::clone(file));
             } else if report.is_some() || connection.is_closed() || stop.is_some() && Instant::now() >= until {
                 break report;
             }
+
+            // After a cancellation or the timeout, closing standard input tells the wrapper to stop the script.
             if stop.is_none()
                 && let Err(reason) = task.check_stop()
             {
@@ -92,6 +108,7 @@ impl Script<'_> {
                 (until, stop) = (Instant::now() + CONFIRMATION, Some(reason));
             }
         };
+
         let destination = &remote.destination;
         match (report.as_deref(), stop) {
             (Some("full"), _) => {
@@ -114,19 +131,23 @@ impl Script<'_> {
         }
     }
 
-    /// Returns the reason for a failure, with that of sudo if it has refused.
+    /// Returns an error with this reason, to which sudo's reason is added if sudo has refused.
     pub(super) fn explain(&self, reason: &str) -> Stop {
         self.refusal.as_ref().map_or_else(|| reason.to_owned(), |refusal| format!("{reason}; {refusal}")).into()
     }
 
-    /// Returns all that the shell reads. Nothing runs before its last line, so a part of it has no effect.
+    /// Returns the whole text for the remote shell. Nothing runs before its last line, so a truncated text has no
+    /// effect.
     fn wrapped(&self, token: &str, task: &Task<'_>) -> String {
         let exclusive = if task.order.exclusive { "1" } else { "" };
+        // For an exclusive task, `wrapper.sh` opens the SSH user's folder as descriptor 4, which serves as the lock.
         let lock = if task.order.exclusive { "flock 4 || exit\n" } else { "" };
         let body = format!("{lock}exec 4<&-\ndir=$1\n{}", self.text);
+
         let files = self.files.iter().copied().chain([("body", body.as_bytes())]);
         let files: Vec<String> = files.map(|(name, bytes)| format!("{} >{name}", shell::print(bytes))).collect();
         let (files, seconds) = (files.join(" &&\n"), (task.time_left() + MARGIN).as_secs());
+
         let wrapper = include_str!("wrapper.sh");
         let bytes = self.content.as_ref().map(|(_, size)| size.to_string()).unwrap_or_default();
         let variables = format!("token={token} seconds={seconds} exclusive={exclusive} bytes={bytes}");
@@ -134,12 +155,13 @@ impl Script<'_> {
     }
 }
 
-/// Waits until this runner may log in. It may for as long as it has the file.
+/// Waits until this task may log in, and returns a locked file that reserves its turn until it is dropped.
 fn wait_for_turn(task: &mut Task<'_>) -> Result<Option<File>, Stop> {
     let data = task.folder.path().parent().and_then(Path::parent).unwrap_or(Path::new("/"));
     let open = |number| File::options().append(true).create(true).open(data.join(format!("login.{number}"))).ok();
-    // Without the files, as on a full disk, there is no limit.
+    // If no lock file can be opened, as on a full disk, there is no limit and the result is `None`.
     let mut files: Vec<File> = (0..LOGINS_MAX).filter_map(open).collect();
+
     while !files.is_empty() {
         let is_taken = |file: &File| matches!(file.try_lock(), Err(std::fs::TryLockError::WouldBlock));
         if let Some(index) = files.iter().position(|file| !is_taken(file)) {

@@ -1,4 +1,8 @@
-//! The folder of a component.
+//! Gives access to the folder of a *component*, a piece of software that updates manage on this host.
+//!
+//! The folder has a *record* of each update, which is named after the update's *ticket*, a random
+//! identifier. *Neighbours* are the systemd units that an update may stop as a side effect. The *verdict* is the result
+//! of the regular health checks that the agent's tracker runs. The layout within the agent's data folder is:
 //!
 //! ```text
 //! components/
@@ -33,6 +37,7 @@ use serde_json::Value;
 
 use super::{cannot, lock, reserved};
 
+/// The folder of one component. It need not exist yet.
 #[derive(Debug, Clone)]
 pub(super) struct Component {
     path: PathBuf,
@@ -61,7 +66,7 @@ impl Component {
         &self.path
     }
 
-    /// Returns the agent's folder.
+    /// Returns the agent's data folder.
     pub(super) fn data(&self) -> &Path {
         self.path.ancestors().nth(2).unwrap_or(&self.path)
     }
@@ -74,29 +79,34 @@ impl Component {
         self.path.join("releases")
     }
 
-    /// Returns the path of one of the agent's own files.
+    /// Returns the path of a file in the private folder `state`.
     pub(super) fn state(&self, name: &str) -> PathBuf {
         self.path.join("state").join(name)
     }
 
+    /// Returns the path of the lock that a step holds while it installs or restores. All components share it.
     pub(super) fn agent_lock(&self) -> PathBuf {
         self.path.with_file_name(".lock")
     }
 
+    /// Returns the path of the lock that a step also holds if the agent has started it without the server.
     pub(super) fn recovery_lock(&self) -> PathBuf {
         self.path.with_file_name(".recovery")
     }
 
+    /// Returns the path of the lock that a step holds if it found this component consistent.
     pub(super) fn change_lock(&self) -> PathBuf {
         self.state("changing")
     }
 
-    /// Creates all that must not need room on the disk later.
+    /// Creates the component's folders, lock files and health file in advance, so that later steps need no disk space
+    /// for them.
     pub(super) fn create(&self) -> Result<(), String> {
         for folder in [self.data().join("components"), self.path.clone(), self.root(), self.releases()] {
             create_folder(&folder, 0o755)?;
         }
         create_folder(&self.path.join("state"), 0o700)?;
+
         for file in [self.agent_lock(), self.recovery_lock(), self.change_lock()] {
             lock::open(&file)?;
         }
@@ -115,12 +125,14 @@ impl Component {
         reserved::write(&path, record).map_err(cannot("write", &path))
     }
 
+    /// Deletes the record of an update, and its list of neighbours.
     pub(super) fn remove(&self, record: &Record) -> Result<(), String> {
         let path = self.record(record);
         let _ = reserved::remove(&self.neighbours(record));
         reserved::remove(&path).map_err(cannot("delete", &path))
     }
 
+    /// Returns the path of the file that lists the neighbours before an update.
     pub(super) fn neighbours(&self, record: &Record) -> PathBuf {
         self.state(&format!("{}.units", record.ticket))
     }
@@ -129,7 +141,8 @@ impl Component {
         self.state(&format!("{}.json", record.ticket))
     }
 
-    /// Returns the tracker's verdict. The next check replaces one that is unreadable.
+    /// Returns the result of the last health checks, or the default if its file is unreadable. The next check replaces
+    /// such a file.
     pub(super) fn verdict(&self) -> Verdict {
         reserved::read(&self.state("health")).ok().flatten().unwrap_or_default()
     }
@@ -140,30 +153,33 @@ impl Component {
     }
 }
 
+/// Reads the record of an update, or returns `None` if the file is missing. Fails if its format is too new.
 fn read_record(path: &Path) -> Result<Option<Record>, String> {
     let unreadable = |error: String| format!("cannot read {}: {error}. Repair it, or move it away", path.display());
     let Some(json) = reserved::read::<Value>(path).map_err(|error| unreadable(error.to_string()))? else {
         return Ok(None);
     };
+
     if json["format"].as_u64().is_some_and(|format| format > FORMAT_WITH_OPTIONS.into()) {
         return Err(format!("a newer version of Hearsay wrote {}: upgrade this agent", path.display()));
     }
     serde_json::from_value(json).map_err(|error| unreadable(error.to_string()))
 }
 
-/// Returns the sorted names in a folder, and none if it is missing.
+/// Returns the sorted names in a folder. The list is empty if the folder is missing.
 pub(super) fn list(folder: &Path) -> io::Result<Vec<String>> {
     let entries = match fs::read_dir(folder) {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(Vec::new()),
         entries => entries?,
     };
+
     let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
     let mut names = names.collect::<io::Result<Vec<_>>>()?;
     names.sort();
     Ok(names)
 }
 
-/// Creates a folder durably, with this mode whatever the umask. One that exists stays as it is.
+/// Creates a folder durably, with this mode regardless of the umask. An existing folder stays as it is.
 pub(super) fn create_folder(path: &Path, mode: u32) -> Result<(), String> {
     let created = match DirBuilder::new().mode(mode).create(path) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(()),
@@ -172,7 +188,7 @@ pub(super) fn create_folder(path: &Path, mode: u32) -> Result<(), String> {
     created.and_then(|()| sync_folder(path.parent().unwrap_or(path))).map_err(cannot("create", path))
 }
 
-/// Deletes a file, or a folder with all that is in it. It may be missing.
+/// Deletes a file, or a folder with all its content. A missing path is no error.
 pub(super) fn delete(path: &Path) -> Result<(), String> {
     let deleted = match fs::symlink_metadata(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),

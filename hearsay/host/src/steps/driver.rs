@@ -1,7 +1,8 @@
-//! The kind `driver`: one kernel module.
+//! Implements updates of the kind `driver`, which replace one kernel module.
 //!
-//! The new module is loaded from the store, and reaches the kernel's folder only after the soak. A machine that crashes
-//! before then boots the old one.
+//! The new module is first loaded from the component's own folder. It is copied to `/lib/modules` only after
+//! the *soak*, the time for which it must stay healthy. A machine that crashes before then boots with the old module.
+//! The parameter `at` is the context of the running step.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read as _};
@@ -25,29 +26,32 @@ use super::shell::tool;
 use super::stale::kernel;
 use crate::transfer;
 
-/// Time within which the server must answer.
+/// The timeout for connecting to the control server in a health check.
 const REACH_TIME: Duration = Duration::from_secs(10);
 
+/// The kind of update that replaces a kernel module.
 pub(super) struct Driver;
 
+/// The data that `prepare` saves in the update's record for the later steps.
 #[derive(Serialize, Deserialize)]
 struct Details {
-    /// Release of the kernel.
+    /// The release of the kernel that was running, as `uname -r` prints it.
     kernel: String,
-    /// The module that was loaded.
+    /// The version of the module that was loaded before the update, if one was.
     old: Option<Identity>,
     new: Identity,
 }
 
-/// The module of an update, and its files.
+/// The name of an update's module, and the paths of its files.
 struct Files {
     name: String,
+    /// The stored file of the new module.
     new: PathBuf,
     /// A copy of the file that was at `target`, if there was one.
     old: PathBuf,
-    /// The place that depmod prefers to the kernel's own modules.
+    /// The module's final path, in the folder that depmod prefers to the kernel's own modules.
     target: PathBuf,
-    /// A root in which modprobe finds the kernel's modules as they will be.
+    /// A root folder in which modprobe finds the kernel's modules as they will be after the update.
     preview: PathBuf,
 }
 
@@ -58,12 +62,14 @@ impl Files {
         Self { name, new: store.join("new.ko"), old: store.join("old.ko"), target, preview: store.join("root") }
     }
 
-    /// Sets a module aside that somebody else has put at the target since the update was prepared.
+    /// Renames the file at `target` if it is neither the old nor the new module, because somebody else has put it there
+    /// since the update was prepared.
     fn keep_foreign(&self, say: &mut dyn FnMut(&str)) -> Result<(), String> {
         let Self { new, old, target, .. } = self;
         if !target.exists() || is_same(new, target) || is_same(old, target) {
             return Ok(());
         }
+
         let mut names = (1..u32::MAX).map(|number| target.with_extension(format!("set-aside-{number}")));
         let kept = names.find(|name| !name.exists()).unwrap_or_default();
         fs::rename(target, &kept).map_err(cannot("set aside", target))?;
@@ -88,15 +94,20 @@ impl Kind for Driver {
         let kernel = kernel();
         let files = Files::new(at, ticket, new, &kernel);
         let old = module::prepare(new, &files.name)?;
+
         let download = at.download(new.artifact.as_ref().ok_or("the release has no module")?)?;
         create_folder(&at.component.releases().join(ticket.as_str()), 0o700)?;
         fs::rename(&download, &files.new).map_err(cannot("move", &download))?;
         check_file(at, &files, &kernel)?;
+
         let identity = Identity::of_file(&mut at.shell, files.new.as_ref())?;
+        // Given a name instead of a path, this examines the file that modprobe would load.
         let on_disk = Identity::of_file(&mut at.shell, files.name.as_ref()).ok();
         let is_loaded = |file: &Identity| old.as_ref().is_some_and(|old| old.matches(file));
+        // The record of the last update counts only if its module is still the loaded one.
         let ours = current.filter(|record| details::<Details>(record).is_ok_and(|it| is_loaded(&it.new)));
         let is_identical = !new.force && is_loaded(&identity) && is_same(&files.new, &files.target);
+
         if !is_identical {
             module::refuse_used(&files.name, &new.services)?;
         }
@@ -107,12 +118,14 @@ impl Kind for Driver {
                  --no-rollback"
             ));
         }
+
         if !is_identical {
             build_preview(at, &files, &kernel)?;
         }
         if files.target.exists() {
             fs::copy(&files.target, &files.old).map_err(cannot("copy", &files.target))?;
         }
+
         // Most modules that come with the kernel have no version of their own.
         let version = |old: &Identity| if old.version.is_empty() { kernel.clone() } else { old.version.clone() };
         let previous = ours.map(|record| record.release.version.clone()).or_else(|| old.as_ref().map(version));
@@ -127,13 +140,14 @@ impl Kind for Driver {
 
     fn install(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
         let (files, details) = Files::of(at, record)?;
-        // An agent of the release 0.1.2 may have prepared the update.
+        // The preview is missing if an agent of release 0.1.2 has prepared the update.
         if !files.preview.exists() {
             build_preview(at, &files, &details.kernel)?;
         }
+
         module::unload(&mut at.shell, &files.name)?;
         at.shell.say(&format!("loading {}", files.name));
-        // The variable also reaches the modprobe that an `install` rule runs.
+        // Unlike an argument, the variable also reaches the modprobe that an `install` rule of `modprobe.d` runs.
         let options = format!("--dirname \"{}\"", files.preview.display());
         at.shell.run("modprobe", tool("modprobe", &["--", &files.name]).env("MODPROBE_OPTIONS", options)).map(drop)
     }
@@ -141,10 +155,12 @@ impl Kind for Driver {
     fn commit(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
         let (files, details) = Files::of(at, record)?;
         files.keep_foreign(&mut |line| at.shell.say(line))?;
+
         let Files { name, new, target, .. } = files;
         at.shell.say(&format!("writing {}", target.display()));
         place(&new, &target)?;
         at.shell.run("depmod", &mut tool("depmod", &[&details.kernel]))?;
+
         let found = at.shell.ask("modinfo", &mut tool("modinfo", &["-n", &name]))?;
         if is_same(Path::new(found.trim()), &target) {
             return Ok(());
@@ -156,25 +172,30 @@ impl Kind for Driver {
         let (files, details) = Files::of(at, record)?;
         files.keep_foreign(&mut |line| at.shell.say(line))?;
         let Files { name, old, target, .. } = files;
+
         match old.exists() {
             true if is_same(&old, &target) => {}
             true => place(&old, &target)?,
             false => delete(&target)?,
         }
-        // An earlier restore may have ended just before this. The index is only written if it is wrong.
+
+        // An earlier restore may have stopped just before depmod, so the index is checked even if no file has changed
+        // now. Without an old file, it is rebuilt only if it does not lead to an existing module.
         let found = at.shell.ask("modinfo", &mut tool("modinfo", &["-k", &details.kernel, "-n", &name]));
         let is_indexed = !old.exists() && found.is_ok_and(|file| Path::new(file.trim()).exists());
         if !is_indexed && Path::new("/lib/modules").join(&details.kernel).exists() {
             at.shell.run("depmod", &mut tool("depmod", &[&details.kernel]))?;
         }
-        // Another kernel has never loaded the new module.
+
+        // If another kernel is running by now, it has never loaded the new module.
         if details.kernel == kernel() { module::restore(&mut at.shell, &name, details.old.as_ref()) } else { Ok(()) }
     }
 
     fn check(&self, at: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
         let Details { old, new, .. } = details(record)?;
         module::check(&name(&record.release), &if side == Side::New { new } else { old.unwrap_or_default() })?;
-        // A network driver may cut off its host, which then has to decide alone.
+        // A new network driver may cut the host off from the server, so the host itself must decide to restore the old
+        // one.
         if side == Side::New && record.phase == Phase::Installing {
             reach(at.component.data()).map_err(|error| format!("the server is not reachable: {error}"))?;
         }
@@ -182,20 +203,21 @@ impl Kind for Driver {
     }
 }
 
+/// Returns the name of a release's module, as the kernel spells it.
 fn name(release: &Release) -> String {
     canonical(release.module.as_ref().unwrap_or(&release.name))
 }
 
-/// Opens a connection to the server.
+/// Fails unless a connection to the control server can be opened. `data` is the agent's data folder.
 pub(super) fn reach(data: &Path) -> Result<(), String> {
     let runtime = Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
     let connected = runtime.block_on(async { timeout(REACH_TIME, transfer::connect(data)).await });
-    // A name server that does not answer must not delay the restore.
+    // Do not wait for blocking tasks, because a DNS lookup that hangs must not delay the restore.
     runtime.shutdown_background();
     connected.map_err(|_| "no answer".to_owned())?.map(drop).map_err(|status| status.message().to_owned())
 }
 
-/// Fails unless the new file is this module for this kernel.
+/// Fails unless the new file is a kernel module with the expected name, and fits the running kernel.
 fn check_file(at: &mut Bench, Files { name, new, .. }: &Files, kernel: &str) -> Result<(), String> {
     let mut magic = [0; 4];
     if File::open(new).and_then(|mut file| file.read_exact(&mut magic)).is_err() || magic != *b"\x7fELF" {
@@ -203,6 +225,7 @@ fn check_file(at: &mut Bench, Files { name, new, .. }: &Files, kernel: &str) -> 
             "the file is not a kernel module: give a .ko file, and decompress it if it is compressed".to_owned()
         );
     }
+
     let vermagic = field(&mut at.shell, new.as_ref(), "vermagic")?;
     let built_for = vermagic.split(' ').next().unwrap_or_default();
     if built_for != kernel {
@@ -212,44 +235,53 @@ fn check_file(at: &mut Bench, Files { name, new, .. }: &Files, kernel: &str) -> 
         }
         at.warn(&format!("{difference}: the kernel judges it by the versions of its symbols"));
     }
-    // Modules of old kernels do not have this field.
+
+    // Modules for old kernels have no field `name`, so an empty name is accepted.
     match canonical(&field(&mut at.shell, new.as_ref(), "name")?) {
         found if found.is_empty() || found == *name => Ok(()),
         found => Err(format!("the file has the module {found}, not {name}: add --module {found}")),
     }
 }
 
-/// Returns whether the kernel would ignore the release in a module's vermagic, as far as one of its own modules shows.
+/// Returns whether the kernel would load a module although its vermagic names another kernel release. That requires the
+/// same features and matching symbol versions, which are compared with one of the kernel's own modules.
 fn has_fitting_symbols(at: &mut Bench, name: &str, new: &Path, vermagic: &str) -> bool {
     let loaded = fs::read_to_string("/proc/modules").unwrap_or_default();
     let mut names = [name].into_iter().chain(loaded.lines().filter_map(|line| line.split(' ').next()));
     let find = |name| at.shell.ask("modinfo", &mut tool("modinfo", &["-n", name])).ok();
     let Some(model) = names.find_map(find).map(|file| PathBuf::from(file.trim())) else { return false };
+
     let features = |vermagic: &str| vermagic.split_once(' ').map(|(_, rest)| rest.trim().to_owned());
     let is_alike =
         field(&mut at.shell, model.as_ref(), "vermagic").is_ok_and(|own| features(&own) == features(vermagic));
     let [ours, theirs] = [new, &model].map(|file| {
         at.shell.ask("modprobe", tool("modprobe", &["--dump-modversions", "--"]).arg(file)).unwrap_or_default()
     });
+
     is_alike && vermagic.contains(" modversions") && symbols_agree(&ours, &theirs)
 }
 
-/// Compares lines of a checksum and a symbol. Each module with symbol versions has `module_layout`.
+/// Returns whether two lists of symbol versions agree on all symbols that both have. Each line has a checksum and a
+/// symbol. A list without `module_layout` never agrees, because every module with symbol versions has that symbol.
 fn symbols_agree(ours: &str, theirs: &str) -> bool {
     let differs =
         |line: &str| theirs.lines().any(|other| other != line && other.split('\t').nth(1) == line.split('\t').nth(1));
     [ours, theirs].iter().all(|list| list.contains("module_layout")) && !ours.lines().any(differs)
 }
 
-/// Links the kernel's modules and the new one into `preview`, and lets depmod index them.
+/// Builds the folder `preview`: links the kernel's modules and the new module into it, and lets depmod index them.
+/// Fails if modprobe would then not choose the new module.
 fn build_preview(at: &mut Bench, Files { name, new, preview, .. }: &Files, kernel: &str) -> Result<(), String> {
     let (real, partial) = (Path::new("/lib/modules").join(kernel), preview.with_extension("partial"));
     let copy = partial.join("lib/modules").join(kernel);
     delete(&partial)?;
+
     let link = || {
         fs::create_dir_all(copy.join("updates"))?;
-        // Newer versions of kmod look there.
+        // Newer versions of kmod look in `usr/lib/modules`.
         symlink(".", partial.join("usr"))?;
+
+        // The index files are not linked, because depmod writes new ones.
         let is_index = |entry: &str| {
             entry.starts_with("modules.") && !matches!(&entry[8..], "order" | "builtin" | "builtin.modinfo")
         };
@@ -262,15 +294,18 @@ fn build_preview(at: &mut Bench, Files { name, new, preview, .. }: &Files, kerne
         fs::hard_link(new, copy.join(format!("updates/{name}.ko")))
     };
     link().map_err(cannot("create", &copy))?;
+
     at.shell.run("depmod", tool("depmod", &["--basedir"]).arg(&partial).arg(kernel))?;
     let found = at.shell.ask("modinfo", tool("modinfo", &["-n", name, "--basedir"]).arg(&partial))?;
     if !is_same(Path::new(found.trim()), new) {
         let other = found.trim().replacen(&*partial.to_string_lossy(), "", 1);
         return Err(format!("modprobe would prefer {other}: remove it, or update its package"));
     }
+
     fs::rename(&partial, preview).map_err(cannot("create", preview))
 }
 
+/// Returns whether both files can be read and have the same content.
 fn is_same(one: &Path, other: &Path) -> bool {
     fs::read(one).is_ok_and(|one| fs::read(other).is_ok_and(|other| one == other))
 }
@@ -297,10 +332,12 @@ mod tests {
         let [new, old, target] = ["new.ko", "old.ko", "a.ko"].map(|name| folder.path().join(name));
         let files = Files { name: "a".to_owned(), new, old, target, preview: PathBuf::new() };
         fs::write(&files.new, "new").unwrap();
+
         for content in ["new", "one", "two"] {
             fs::write(&files.target, content).unwrap();
             files.keep_foreign(&mut |_| {}).unwrap();
         }
+
         let kept = [1, 2].map(|number| fs::read_to_string(folder.path().join(format!("a.set-aside-{number}"))));
         assert_eq!(kept.map(Result::unwrap), ["one", "two"]);
     }

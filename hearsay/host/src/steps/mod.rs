@@ -1,14 +1,20 @@
-//! The steps of updates on this machine. `control::installer` decides their order.
+//! Runs the *steps* of software updates on a managed host: prepare, install, verify and restore. Each step is a process
+//! `hearsay step VERB JSON`, and `control::installer` decides what it does in which order. A *component* is a piece of
+//! software that updates manage.
 //!
-//! - `site` is the machine as the installer sees it. It hands the work to a `kind`, and `health` judges the result.
-//! - The kinds are `archive`, `packages`, `container`, and `driver` with `module`.
-//! - `services` are units. `neighbours` keeps those running that depend on a component, and `restarts` renews those
-//!   that are `stale`. Both learn from the `usage` of files by processes. `notes` has what users must know.
-//! - `component` is the folder with the records, which are `reserved` files, and its `lock`s.
-//! - `shell` runs commands, and `output` takes what they and their daemons write.
+//! - `site` is the machine as the installer sees it. It hands the work to the component's `kind` (its way of
+//!   installing), and `health` checks the result.
+//! - The kinds are `archive`, `packages`, `container` and `driver`, which uses `module`.
+//! - `services` controls systemd units. `neighbours` keeps the units running that depend on a component, and `restarts`
+//!   restarts those that still use replaced files, which `stale` finds. `usage` reads which files processes use.
+//! - `notes` saves warnings and results for the user.
+//! - `component` is a component's folder. It has the records of its updates, as `reserved` files that can be rewritten
+//!   on a full disk, and its `lock` files.
+//! - `shell` runs commands, and `output` logs what they and their daemons write.
 //! - `own` adds the checks for an update of Hearsay itself.
-//! - `members` has the steps and checks of services.
-//! - In the agent, `report` reads the facts, and `tracker` starts health checks and recoveries.
+//! - `members` has the steps and checks of services, such as Redis.
+//! - `report` and `tracker` run in the agent: `report` describes the components to the server, and `tracker` starts
+//!   health checks and recoveries.
 
 mod archive;
 mod component;
@@ -50,24 +56,29 @@ use crate::Error;
 use component::Component;
 use site::Site;
 
-/// Longest reason for a failure, in bytes.
+/// The longest reason for a failure, in bytes.
 const REASON_MAX: usize = 2048;
 
-/// The verbs of processes that belong to no order. Their argument is a component's folder or log.
+/// This and the next two verbs start processes that belong to no task from the server. Their argument is not JSON, but
+/// a component's folder or, for `DRAIN`, its log file.
 const CHECK: &str = "check-health";
 const RECOVER: &str = "recover";
 const DRAIN: &str = "keep-output";
 
-/// Runs `hearsay step VERB JSON`, if that is the command line. It needs neither the parser nor a runtime.
+/// Runs `hearsay step VERB JSON`, or returns `None` for any other command line. It needs neither the argument parser
+/// nor an async runtime.
 ///
-/// The runner takes the reason for a failure from the last line of the output.
+/// The runner, the process that starts a step for a task, takes the reason for a failure from the last line of the
+/// output.
 pub fn from_agent() -> Option<Result<ExitCode, Error>> {
     let mut arguments = std::env::args_os().skip(1);
     arguments.next().filter(|command| command == "step")?;
+
     let usage = |problem: &str| Error::Usage(format!("{problem}. Only an agent starts a step"));
     let Ok([verb, body]) = <[OsString; 2]>::try_from(arguments.collect::<Vec<_>>()) else {
         return Some(Err(usage("a step has two arguments")));
     };
+
     let end = match &*verb.to_string_lossy() {
         CHECK => tracker::check(&Component::at(body.into())),
         RECOVER => tracker::recover(&Component::at(body.into())),
@@ -84,6 +95,7 @@ pub fn from_agent() -> Option<Result<ExitCode, Error>> {
             (Err(error), _) => return Some(Err(usage(&format!("this version cannot read the step: {error}")))),
         },
     };
+
     Some(match end {
         Ok(()) => Ok(ExitCode::SUCCESS),
         Err(Failure::Failed(reason)) => Err(Error::Failed(text::clean(&output::one_line(&reason), REASON_MAX))),
@@ -94,15 +106,17 @@ pub fn from_agent() -> Option<Result<ExitCode, Error>> {
     })
 }
 
-/// Runs the step of the order with this folder.
+/// Runs a step for a task. `order` is the task's folder, `orders/N` in the agent's data folder.
 fn run(step: &Step, order: &Path) -> Result<(), Failure> {
     let data = order.ancestors().nth(2).ok_or_else(|| format!("{MARK} is not the folder of an order"))?;
     let site = |name: &str, ticket| Site::new(Component::new(data, name), Some((order, ticket)));
+
     match step {
         Step::Prepare(ticket, release) => {
             let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
             let mut release = own::complete(release, &groups);
-            // The record keeps the choice, whatever is installed later.
+            // The package manager is chosen now and saved in the update's record, so that installing another one later
+            // changes nothing.
             if let Some(choice) = release.patch.as_mut().filter(|choice| choice.manager.is_none()) {
                 choice.manager = Some(packages::of_system()?);
             }
@@ -117,7 +131,7 @@ fn run(step: &Step, order: &Path) -> Result<(), Failure> {
     }
 }
 
-/// Runs work of the installer. A [`Site`] blocks and never yields.
+/// Runs a future of the installer to its end. One poll is enough, because a [`Site`] blocks and never yields.
 fn finish<T>(work: impl Future<Output = T>) -> T {
     match pin!(work).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(end) => end,
@@ -125,7 +139,7 @@ fn finish<T>(work: impl Future<Output = T>) -> T {
     }
 }
 
-/// Returns a function that explains an error with a file.
+/// Returns a function that turns an error into the message "cannot VERB PATH: ERROR".
 fn cannot<'a, E: std::fmt::Display>(verb: &'a str, path: &'a Path) -> impl Fn(E) -> String + 'a {
     move |error| format!("cannot {verb} {}: {error}", path.display())
 }

@@ -1,8 +1,9 @@
-//! Copies a folder: all its differences are applied, or none. No link in it is followed.
+//! Copies a folder to a managed host for `hearsay put`: either all differences are applied, or none. The folder arrives
+//! from the server as a tar archive. Symbolic links within the folder are never followed.
 //!
-//! - `survey`: the differences between the unpacked archive and the folder that is there.
-//! - `surplus`: the entries that only the folder has, if they are to be deleted.
-//! - `plan`: the steps of a change, and the way back from each of them.
+//! - `survey` finds the differences between the unpacked archive and the destination folder.
+//! - `surplus` finds the entries that only the destination has, if they are to be deleted.
+//! - `plan` applies the change in steps, each of which can be undone.
 
 mod plan;
 mod surplus;
@@ -28,12 +29,14 @@ pub(super) use plan::create_folder;
 use surplus::Surplus;
 use survey::{Difference, Survey};
 
-/// Most differences that a log names.
+/// The most entries that the log lists of each kind: deletions, differences and warnings.
 const NAMED_MAX: usize = 200;
 
-/// The archive and its content, in the folder of the order. They go with this value.
+/// A temporary folder, inside the task's own folder, with the downloaded archive and its unpacked content. Dropping
+/// this value deletes it.
 struct Unpacked(PathBuf);
 
+/// Downloads and unpacks the archive, and applies its differences to the destination. A dry run only reports them.
 pub(super) fn run(put: &Put, task: &mut Task<'_>) -> Result<(), Stop> {
     let (to, root) = (&put.file.to, Target::find(&put.file.to)?);
     let is_new = stored::is_missing(&root.path);
@@ -46,31 +49,40 @@ pub(super) fn run(put: &Put, task: &mut Task<'_>) -> Result<(), Stop> {
     if put.delete && fs::canonicalize(task.folder.path()).is_ok_and(|order| order.starts_with(&root.path)) {
         return Err(format!("{to} has the agent's own data, so nothing is deleted in it: name another folder").into());
     }
+
     let (exclusions, deletes) = (&Exclusions::new(&put.exclude)?, put.delete);
     let owner = put.owner.as_deref().map_or(Ok(Owner::default()), Owner::find)?;
     let unpacked = Unpacked::fetch(put, task)?;
     let (from, mode) = (unpacked.0.join("content"), put.file.mode_bits()?);
     let survey = Survey { from: &from, to: &root.path, mode, preserve: put.preserve, owner, exclusions, deletes };
+
     if put.file.dry_run {
         report(&survey.differences(task)?, &survey.surplus(task)?, is_new, true, task);
         return Ok(());
     }
+
     let is_new = is_new
         && match plan::create_folder(&root.path, unpacked.top_mode(), owner) {
-            // Another host may share the folder.
+            // Another host that shares the file system may have just created the folder.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => false,
             created => created.and_then(|()| root.sync()).map(|()| true).map_err(|error| cannot_write(to, &error))?,
         };
+
+    // After a failure, a destination that was created here is removed again if it is empty.
     change(put, &survey, is_new, task).inspect_err(|_| drop(is_new.then(|| fs::remove_dir(&root.path))))
 }
 
-/// Ends what a runner left that has died.
+/// Cleans up after a runner (the process of a task) that has died: undoes its change, or completes it if it was
+/// committed. `order` is that task's folder.
 pub(super) fn recover(put: &Put, order: &Path) -> Result<(), String> {
+    // Dropping the value deletes the unpacked archive.
     drop(Unpacked(order.join("unpacked")));
+
     let anchor = anchor(&Target::find(&put.file.to)?.path);
     if put.file.dry_run || !anchor.folder().is_dir() || Lock::is_absent(&anchor) {
         return Ok(());
     }
+
     let mut is_new = false;
     match Lock::clear_abandoned(&anchor, |journal| plan::end_abandoned(&anchor, journal, &mut is_new)) {
         Ok(warning) => {
@@ -81,7 +93,8 @@ pub(super) fn recover(put: &Put, order: &Path) -> Result<(), String> {
     }
 }
 
-/// Returns the name beside which the lock and the plan are. The folder above may be read-only.
+/// Returns the *anchor*: a path that need not exist, beside which the lock and the plan are stored. It is inside the
+/// destination, because the folder above may be read-only.
 fn anchor(root: &Path) -> Target {
     Target { path: root.join("hearsay-put") }
 }
@@ -90,13 +103,17 @@ fn cannot_write(path: &str, error: &io::Error) -> String {
     format!("cannot write {path}: {error}")
 }
 
+/// Applies all differences under the lock, and runs the user's check. Commits the change if that succeeds, and undoes
+/// it otherwise. `is_new` is true if the destination was created for this change.
 fn change(put: &Put, survey: &Survey<'_>, is_new: bool, task: &mut Task<'_>) -> Result<(), Stop> {
     let (to, anchor) = (&put.file.to, anchor(survey.to));
     let lock = wait_for_lock(&anchor, task, |journal| plan::end_abandoned(&anchor, journal, &mut false))?;
     let mut lock = lock.map_err(|error| cannot_write(to, &error))?;
+
     let (differences, surplus) = (survey.differences(task)?, survey.surplus(task)?);
     let plan =
         Plan::begin(&anchor, &mut lock, &differences, &surplus, is_new).map_err(|error| cannot_write(to, &error))?;
+
     if let Err(stop) = plan.install(survey, &differences, task).and_then(|()| check(&put.file, task)) {
         let end = match plan.undo(&anchor).and_then(|warning| lock.release().map(|()| warning)) {
             Ok(warning) => warning.unwrap_or_else(|| format!("{to} is as before")),
@@ -104,12 +121,14 @@ fn change(put: &Put, survey: &Survey<'_>, is_new: bool, task: &mut Task<'_>) -> 
         };
         return Err(Stop { reason: format!("{}: {end}", stop.reason), ..stop });
     }
+
     let committed = plan.commit(&anchor).and_then(|()| lock.release()).and_then(|()| anchor.sync());
     committed.map_err(|error| format!("{to} has the new content, but may lose it again: {error}"))?;
     report(&differences, &surplus, is_new, false, task);
     Ok(())
 }
 
+/// Logs the deleted entries, warnings about private files, and a summary. A dry run also lists each difference.
 fn report(differences: &[Difference], surplus: &[Surplus], is_new: bool, is_dry_run: bool, task: &mut Task<'_>) {
     for Surplus { path, is_folder } in surplus.iter().take(NAMED_MAX) {
         let (path, slash) = (base::terminal::escape(&path.to_string_lossy()), if *is_folder { "/" } else { "" });
@@ -118,18 +137,21 @@ fn report(differences: &[Difference], surplus: &[Surplus], is_new: bool, is_dry_
     if surplus.len() > NAMED_MAX {
         task.say(&format!("and {} more", surplus.len() - NAMED_MAX));
     }
+
     if is_dry_run {
         differences.iter().take(NAMED_MAX).for_each(|difference| task.say(&difference.to_string()));
         if differences.len() > NAMED_MAX {
             task.say(&format!("and {} more", differences.len() - NAMED_MAX));
         }
     }
+
     for Difference { path, mode, .. } in differences.iter().filter(|it| it.is_exposed).take(NAMED_MAX) {
         let path = base::terminal::escape(&path.to_string_lossy());
         task.warn(&format!(
             "{path} is private (mode {mode:o}), but keeps a mode here that lets others read it: add --preserve"
         ));
     }
+
     let replaced = differences.iter().filter(|difference| difference.exists).count();
     let counts = format!(
         "{}{} new, {replaced} replaced{}",
@@ -146,6 +168,7 @@ fn report(differences: &[Difference], surplus: &[Surplus], is_new: bool, is_dry_
 }
 
 impl Unpacked {
+    /// Downloads the archive from the server, and unpacks it.
     fn fetch(put: &Put, task: &mut Task<'_>) -> Result<Self, Stop> {
         let unpacked = Self(task.folder.path().join("unpacked"));
         let (archive, content) = (unpacked.0.join("archive"), unpacked.0.join("content"));
@@ -155,12 +178,14 @@ impl Unpacked {
             File::create(&archive)
         };
         let file = create().map_err(|error| cannot_write(&archive.display().to_string(), &error))?;
+
         transfer::fetch_into(task, &put.artifact, &file, &archive)?;
         unpack::unpack_with(&archive, &content, if put.outside_links { Links::Anywhere } else { Links::Optional })?;
         Ok(unpacked)
     }
 
-    /// Returns the mode of the archive's first entry, if that is the folder itself.
+    /// Returns the mode for a new destination folder: that of the archive's first entry if this is `.`, and
+    /// otherwise 755. The owner always gets all permissions, and nobody else may write.
     fn top_mode(&self) -> u32 {
         let read = || {
             let mut archive = tar::Archive::new(File::open(self.0.join("archive")).ok()?);

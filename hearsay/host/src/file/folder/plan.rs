@@ -1,4 +1,8 @@
-//! The change of a folder. After a crash at any step, all files come back unless the check had succeeded.
+//! Changes many files of a folder as one transaction, for `hearsay put`. After a crash at any step, all old files come
+//! back, unless the user's check command had succeeded.
+//!
+//! The *top* is the destination folder. The *anchor* is the path `hearsay-put` in it, from which the lock and the plan
+//! get their names. A change of `/srv/app` uses these files:
 //!
 //! ```text
 //! /srv/app/.hearsay-put.hearsay-lock          the lock. Its journal is RANDOM
@@ -27,16 +31,19 @@ use crate::file::target::{Old, Target, open_plainly, remove};
 use crate::names;
 use crate::task::{Stop, Task};
 
-/// The data needed to undo a change. Paths begin below the top, since hosts may mount a shared folder anywhere.
+/// The data needed to undo a change. Paths are relative to the top, because hosts may mount a shared folder at
+/// different places.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Plan {
+    /// The random part of the names of the plan and of all temporary files.
     id: String,
     /// True if the top was created for this change.
     is_new: bool,
-    /// New folders, each before those in it.
+    /// The folders to create, each listed before its subfolders.
     folders: Vec<OsString>,
+    /// The files and links to write, each with the journal that undoes it.
     files: Vec<(OsString, Journal)>,
-    /// The entries that go. Plans of release 0.1.2 have none.
+    /// The entries to delete. Plans of release 0.1.2 lack this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     deleted: Vec<OsString>,
 }
@@ -47,7 +54,7 @@ fn paths(anchor: &Target, id: &str) -> [PathBuf; 2] {
 }
 
 impl Plan {
-    /// Makes the plan safe. Nothing has changed yet.
+    /// Builds the plan and saves it durably, before any entry changes.
     pub(super) fn begin(
         anchor: &Target,
         lock: &mut Lock,
@@ -57,6 +64,7 @@ impl Plan {
     ) -> io::Result<Self> {
         let deleted = surplus.iter().map(|entry| entry.path.clone().into()).collect();
         let mut plan = Self { id: names::random()?, is_new, folders: Vec::new(), files: Vec::new(), deleted };
+
         for Difference { path, kind, exists, .. } in differences {
             let way_back = if *exists { WayBack::Restore } else { WayBack::Remove };
             match *kind {
@@ -66,6 +74,7 @@ impl Plan {
                 }
             }
         }
+
         lock.write(plan.id.as_bytes())?;
         let [path, _] = paths(anchor, &plan.id);
         let mut file = BufWriter::new(File::options().write(true).create_new(true).mode(0o600).open(path)?);
@@ -78,6 +87,7 @@ impl Plan {
     pub(super) fn install(&self, survey: &Survey<'_>, differences: &[Difference], task: &Task<'_>) -> Result<(), Stop> {
         let cannot_write = |path: &Path, error| format!("cannot write {}: {error}", path.display());
         let mut journals = self.files.iter().map(|(_, journal)| journal);
+
         for difference in differences {
             task.check_stop()?;
             let target = Target { path: survey.to.join(&difference.path) };
@@ -87,11 +97,14 @@ impl Plan {
             };
             written.map_err(|error| cannot_write(&target.path, error))?;
         }
+
         self.sync(survey.to).map_err(|error| cannot_write(survey.to, error))?;
         for (target, journal) in self.targets(survey.to) {
             let [new, _] = journal.paths(&target);
             change::put_in_place(&new, &target.path).map_err(|error| cannot_write(&target.path, error))?;
         }
+
+        // Deleted entries are only renamed until the commit, so that they can be restored.
         for (path, kept) in self.deletions(survey.to) {
             match fs::rename(&path, kept) {
                 Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -112,23 +125,26 @@ impl Plan {
         self.discard(anchor)
     }
 
-    /// Removes the old files of a change that is final.
+    /// Removes the backups and the plan file of a committed change.
     fn discard(&self, anchor: &Target) -> io::Result<()> {
         self.targets(anchor.folder()).try_for_each(|(target, journal)| journal.discard(&target))?;
         for (_, kept) in self.deletions(anchor.folder()) {
             let is_folder = fs::symlink_metadata(&kept).is_ok_and(|found| found.is_dir());
             if is_folder { fs::remove_dir_all(&kept) } else { remove(&kept) }?;
         }
+
         self.sync(anchor.folder())?;
         remove(&paths(anchor, &self.id)[1])
     }
 
-    /// Brings back what was there. A file that somebody has written since stays, with a warning as result.
+    /// Restores the state before the change. Returns a warning if something had to stay: a file that somebody has
+    /// written since, or a new folder that now has other files.
     pub(super) fn undo(&self, anchor: &Target) -> io::Result<Option<String>> {
         let mut warnings = Vec::new();
         for (target, journal) in self.targets(anchor.folder()) {
             warnings.extend(journal.undo_unless_written(&target)?);
         }
+
         for (path, kept) in self.deletions(anchor.folder()).filter(|(_, kept)| !stored::is_missing(kept)) {
             if stored::is_missing(&path) {
                 fs::rename(kept, path)?;
@@ -139,29 +155,32 @@ impl Plan {
             }
         }
         self.sync(anchor.folder())?;
+
         let mut kept = None;
         for folder in self.folders.iter().rev().map(|folder| anchor.folder().join(folder)) {
             if fs::remove_dir(&folder).is_err_and(|error| error.kind() == ErrorKind::DirectoryNotEmpty) {
                 kept.get_or_insert_with(|| format!("{} has other files now, and stays", folder.display()));
             }
         }
+
         remove(&paths(anchor, &self.id)[0])?;
         let more =
             if warnings.len() > 1 { format!(", as do {} other files", warnings.len() - 1) } else { String::new() };
         Ok(warnings.into_iter().next().map(|first| first + &more).or(kept))
     }
 
+    /// Returns each file or link to write, with its journal. `root` is the top.
     fn targets(&self, root: &Path) -> impl Iterator<Item = (Target, &Journal)> {
         self.files.iter().map(move |(path, journal)| (Target { path: root.join(path) }, journal))
     }
 
-    /// Returns the path of each entry that goes, and its temporary one.
+    /// Returns the path of each entry to delete, and the temporary path at which it is kept until the commit.
     fn deletions(&self, root: &Path) -> impl Iterator<Item = (PathBuf, PathBuf)> {
         let targets = self.deleted.iter().map(move |path| Target { path: root.join(path) });
         targets.map(|target| (target.path.clone(), target.beside(&format!("{}.old", self.id))))
     }
 
-    /// Makes the names safe in all folders that change.
+    /// Syncs each folder whose entries the plan changes.
     fn sync(&self, root: &Path) -> io::Result<()> {
         let entries = self.folders.iter().chain(&self.deleted).chain(self.files.iter().map(|(path, _)| path));
         let folders: std::collections::BTreeSet<&Path> = entries.filter_map(|path| Path::new(path).parent()).collect();
@@ -172,58 +191,70 @@ impl Plan {
     }
 }
 
-/// Undoes or completes the change of a runner that has died. `is_new` is set if the top should go as well.
+/// Undoes the change of a process that has died, or completes it if it was committed. `journal` is the content of the
+/// lock file.
+///
+/// Sets `is_new` if the undone change had created the top, which the caller may then remove. Returns the warning of
+/// `Plan::undo`, if there is one.
 pub(super) fn end_abandoned(anchor: &Target, journal: &[u8], is_new: &mut bool) -> io::Result<Option<String>> {
-    // Nothing happens before the journal is safe.
+    // An empty or zero-filled journal was never synced, and nothing is changed before that.
     if journal.iter().all(|&byte| byte == 0) {
         return Ok(None);
     }
+
     let id = str::from_utf8(journal).ok().filter(|id| names::is_part(id));
     let [open, done] = paths(anchor, id.ok_or_else(|| io::Error::other("it has an unknown content"))?);
     if let Some(plan) = read(&done)? {
         return plan.discard(anchor).map(|()| None);
     }
+
     let Some(plan) = read(&open)? else { return remove(&open).map(|()| None) };
     *is_new = plan.is_new;
     plan.undo(anchor)
 }
 
-/// Reads a plan. Returns nothing if it is missing or incomplete, since nothing happens before it is safe.
+/// Reads a plan. Returns `None` if it is missing or incomplete, which is harmless because nothing changes before the
+/// plan is durable.
 fn read(path: &Path) -> io::Result<Option<Plan>> {
     let file = match open_plainly(path, OFlags::RDONLY) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         file => file?,
     };
-    // A plan can name any file.
+
+    // A plan can name any file, so it is trusted only if it belongs to root or to this user.
     if ![0, geteuid().as_raw()].contains(&file.metadata()?.uid()) {
         return Err(io::Error::other(format!("{} belongs to another user", path.display())));
     }
+
     match serde_json::from_reader(BufReader::new(file)) {
         Err(error) if error.is_io() || error.is_data() => Err(error.into()),
         plan => Ok(plan.ok()),
     }
 }
 
-/// Keeps the old entry, and writes the new one, under their temporary names.
+/// Backs up the old file or link and writes the new one, both under temporary names.
 fn write_beside(survey: &Survey<'_>, difference: &Difference, target: &Target, journal: &Journal) -> io::Result<()> {
     let (from, [new, kept]) = (survey.from.join(&difference.path), journal.paths(target));
     let is_link = target.path.is_symlink();
     let old = if difference.exists && !is_link { Old::open(&target.path)? } else { None };
     let wanted = survey.wanted(&target.path, journal.content, difference.mode, old.is_some());
+
     if let Some(old) = &old {
         journal.keep(target, old, &wanted)?;
     } else if is_link {
         symlink(fs::read_link(&target.path)?, kept)?;
     }
+
     if matches!(difference.kind, Kind::Link(_)) {
         symlink(fs::read_link(from)?, &new)?;
         return lchown(&new, survey.owner.uid, survey.owner.gid);
     }
+
     let copy = |file: &mut File| io::copy(&mut File::open(from)?, file).map(drop);
     change::create(&new, copy, old.as_ref(), &wanted).map(drop)
 }
 
-/// Creates a folder. It keeps the set-group-ID bit that it inherits.
+/// Creates a folder with this mode and owner. It keeps the set-group-ID bit if it inherits that from its parent.
 pub(in crate::file) fn create_folder(path: &Path, mode: u32, owner: Owner) -> io::Result<()> {
     DirBuilder::new().mode(0o700).create(path)?;
     let adjust = || {

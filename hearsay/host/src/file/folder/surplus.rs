@@ -1,4 +1,5 @@
-//! The entries that `delete` removes: those that the archive lacks, unless they are excluded.
+//! Finds the entries that `hearsay put --delete` removes from the destination folder: those that the copied archive
+//! lacks, unless they are excluded.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -13,25 +14,27 @@ use rustix::fs::{Access, access};
 use super::survey::Survey;
 use crate::task::{Stop, Task};
 
-/// An entry to delete. A folder goes with all that is in it.
+/// An entry to delete. A folder is deleted with all its content.
 pub(super) struct Surplus {
-    /// Its path below the top.
+    /// The path relative to the destination folder.
     pub(super) path: PathBuf,
     pub(super) is_folder: bool,
 }
 
-/// Returns the entries in order. None is within another.
+/// Returns the entries to delete, sorted by path. No entry lies within another.
 pub(super) fn find(survey: &Survey<'_>, exclusions: &Exclusions, task: &Task<'_>) -> Result<Vec<Surplus>, Stop> {
     let device = match fs::metadata(survey.to) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         top => top.map_err(|error| format!("cannot read {}: {error}", survey.to.display()))?.dev(),
     };
+
     let mut found = Vec::new();
     Search { survey, exclusions, task }.visit(Path::new(""), device, &mut found)?;
     found.sort_by(|one, other| one.path.cmp(&other.path));
     Ok(found)
 }
 
+/// The context of a recursive walk through the destination folder.
 struct Search<'a> {
     survey: &'a Survey<'a>,
     exclusions: &'a Exclusions,
@@ -39,11 +42,13 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Adds what is surplus in a folder, and returns whether that is all its content. PATH_MAX limits the depth.
+    /// Adds the entries to delete in `folder` to `found`, and returns whether nothing would remain in the folder.
+    /// `device` is the folder's device number. PATH_MAX limits the depth of the recursion.
     fn visit(&self, folder: &Path, device: u64, found: &mut Vec<Surplus>) -> Result<bool, Stop> {
         let place = self.survey.to.join(folder);
         let cannot = |error: io::Error| format!("cannot delete in {}: {error}", place.display());
         let (mut is_all, mut has_surplus) = (true, false);
+
         for entry in fs::read_dir(&place).and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(cannot)? {
             self.task.check_stop()?;
             let old = match entry.metadata() {
@@ -55,14 +60,17 @@ impl Search<'_> {
                 is_all = false;
                 continue;
             }
+
             let is_missing = stored::is_missing(&self.survey.from.join(&path));
             if is_missing && is_folder && old.dev() != device {
                 return Err(
                     format!("{} is a mount point, and would be deleted: exclude it", entry.path().display()).into()
                 );
             }
+
             let is_empty_then = !is_folder || self.visit(&path, old.dev(), found)?;
             if is_missing && is_empty_then {
+                // The folder as a whole replaces the entries that were found within it.
                 found.truncate(start);
                 found.push(Surplus { path, is_folder });
                 has_surplus = true;
@@ -70,7 +78,8 @@ impl Search<'_> {
                 is_all = false;
             }
         }
-        // Otherwise this would show only after the change is final.
+
+        // Check the permission now, because otherwise its lack might show only after the change has been committed.
         if has_surplus {
             access(&place, Access::WRITE_OK).map_err(|error| cannot(error.into()))?;
         }
@@ -78,7 +87,7 @@ impl Search<'_> {
     }
 }
 
-/// Returns whether a name is that of a lock, a plan or a kept file of some task.
+/// Returns whether a name is that of a lock, a plan or a temporary file of some Hearsay task.
 fn is_own(name: &OsStr) -> bool {
     name.to_string_lossy().strip_prefix('.').is_some_and(|rest| rest.contains(".hearsay-"))
 }

@@ -1,4 +1,4 @@
-//! The differences between an unpacked archive and the folder that is there.
+//! Compares an unpacked archive with the destination folder, to find the entries that `hearsay put` must write.
 
 use std::fmt;
 use std::fs::{self, Metadata};
@@ -15,31 +15,36 @@ use crate::file::change::digest;
 use crate::file::target::{Content, Old, Wanted};
 use crate::task::{Stop, Task};
 
-/// Two folders, and the wishes for the files.
+/// The two folders to compare, and the options of the copy.
 pub(super) struct Survey<'a> {
+    /// The unpacked archive.
     pub(super) from: &'a Path,
+    /// The destination folder.
     pub(super) to: &'a Path,
+    /// The mode for all files, if the user has given one.
     pub(super) mode: Option<u32>,
+    /// True if existing files get the archive's mode too, instead of keeping their own.
     pub(super) preserve: bool,
     pub(super) owner: Owner,
     pub(super) exclusions: &'a Exclusions,
+    /// True if entries that the archive lacks are to be deleted.
     pub(super) deletes: bool,
 }
 
 /// An entry that has to be written.
 pub(super) struct Difference {
-    /// Its path below the top.
+    /// The path relative to the destination folder.
     pub(super) path: PathBuf,
     pub(super) kind: Kind,
-    /// Its mode in the archive.
+    /// The entry's mode in the archive.
     pub(super) mode: u32,
-    /// True if it replaces a file or a link.
+    /// True if the entry replaces an existing file or link.
     pub(super) exists: bool,
-    /// True if it is private in the archive, and keeps a mode that lets more users read it.
+    /// True if the file is private in the archive, but keeps a mode on this host that lets more users read it.
     pub(super) is_exposed: bool,
 }
 
-/// With the checksum of the new content.
+/// The type of an entry. Files and links carry the SHA-256 of their new content.
 #[derive(Clone, Copy)]
 pub(super) enum Kind {
     Folder,
@@ -60,11 +65,13 @@ impl Survey<'_> {
                 if self.exclusions.has(&path, new.is_dir()) {
                     continue;
                 }
+
                 let cannot_write = |error| format!("cannot write {}: {error}", self.to.join(&path).display());
                 differences.extend(self.compare(&path, &new).map_err(cannot_write)?);
                 folders.extend(new.is_dir().then_some(path));
             }
         }
+
         differences.sort_by(|one: &Difference, other| one.path.cmp(&other.path));
         Ok(differences)
     }
@@ -74,12 +81,15 @@ impl Survey<'_> {
         if self.deletes { surplus::find(self, self.exclusions, task) } else { Ok(Vec::new()) }
     }
 
+    /// Compares one entry of the archive with the destination, and returns `None` if nothing needs to be written. Fails
+    /// if the destination has a type of entry there that cannot be replaced.
     fn compare(&self, path: &Path, new: &Metadata) -> io::Result<Option<Difference>> {
         let to = self.to.join(path);
         let old = match fs::symlink_metadata(&to) {
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             old => Some(old?),
         };
+
         let refuse = |what| Err(io::Error::other(format!("it is {what} on this host. Move it away")));
         match (&old, new.is_dir()) {
             (Some(old), true) if old.is_dir() => return Ok(None),
@@ -87,12 +97,14 @@ impl Survey<'_> {
             (Some(old), false) if !old.is_file() && !old.is_symlink() => return refuse("a folder or a special file"),
             _ => {}
         }
+
         let content = || digest(&self.from.join(path))?.ok_or_else(|| io::Error::from(ErrorKind::NotFound));
         let (kind, mode) = match new {
             _ if new.is_dir() => (Kind::Folder, new.mode() & 0o777),
             _ if new.is_symlink() => (Kind::Link(content()?), 0),
             _ => (Kind::File(content()?), new.mode() & 0o777),
         };
+
         let is_equal = match (kind, &old) {
             (Kind::File(content), Some(old)) if old.is_file() && old.len() == new.len() => {
                 Old::open(&to)?.is_some_and(|old| old.is(&self.wanted(&to, content, mode, true)))
@@ -100,12 +112,15 @@ impl Survey<'_> {
             (Kind::Link(content), Some(old)) if old.is_symlink() => digest(&to)? == Some(content),
             _ => false,
         };
+
         let keeps_mode = self.mode.is_none() && !self.preserve && new.is_file() && mode & 0o004 == 0;
         let is_exposed = keeps_mode && old.as_ref().is_some_and(|old| old.is_file() && old.mode() & 0o044 & !mode != 0);
         Ok((!is_equal).then(|| Difference { path: path.to_owned(), kind, mode, exists: old.is_some(), is_exposed }))
     }
 
-    /// Returns what a file becomes. As with `scp`, a new one gets the original's mode, and an old one keeps its own.
+    /// Returns the content, mode and owner that a file should get. `mode` is its mode in the archive.
+    ///
+    /// As with `scp`, a new file by default gets the original's mode, and an existing file keeps its own.
     pub(super) fn wanted(&self, path: &Path, content: [u8; 32], mode: u32, has_old: bool) -> Wanted<'static> {
         let initial = || mode & path.parent().map_or(0o777, attributes::allowed_in);
         let mode = self.mode.or(self.preserve.then_some(mode)).or_else(|| (!has_old).then(initial));

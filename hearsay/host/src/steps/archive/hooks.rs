@@ -1,4 +1,5 @@
-//! The three programs at the top of an archive.
+//! Validates and starts the *hooks* of an update's archive: the three programs at its top that install the software,
+//! check its health and roll it back.
 
 use std::borrow::Cow;
 use std::fs::{self, File};
@@ -16,8 +17,10 @@ pub(in crate::steps) const INSTALL: &str = "install_update.sh";
 pub(in crate::steps) const CHECK: &str = "health_check.sh";
 pub(in crate::steps) const ROLLBACK: &str = "rollback.sh";
 
+/// The first bytes of a compiled program.
 const ELF: &[u8] = b"\x7fELF";
 
+/// Returns whether a folder contains at least one hook.
 pub(in crate::steps) fn has_any(folder: &Path) -> bool {
     [INSTALL, CHECK, ROLLBACK].iter().any(|name| folder.join(name).exists())
 }
@@ -29,17 +32,19 @@ pub(in crate::steps) fn check(folder: &Path) -> Result<(), String> {
         let Some(file) = fs::metadata(&path).ok().filter(fs::Metadata::is_file) else {
             return Err(missing(folder, name));
         };
+
         if file.permissions().mode() & 0o100 == 0 {
             return Err(format!("{name} is not executable: run `chmod +x {name}`, and pack the archive again"));
         }
         if access(&path, Access::EXEC_OK).is_err() {
             return Err(format!("{name} may not run: the agent's folder needs a file system without `noexec`"));
         }
+
         let start = start(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
         if !start.starts_with(ELF) {
             base::text::check_script(name, &start)?;
         }
-        // The installation may bring the interpreter of the health check.
+        // The interpreter of the health check need not exist yet, because the installation may bring it.
         if name != CHECK {
             check_interpreter(name, &start)?;
         }
@@ -47,17 +52,19 @@ pub(in crate::steps) fn check(folder: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the command that runs a hook in its folder. A script without `#!` is one for `sh`.
+/// Returns the command that runs a hook in its folder. A script without `#!` is run by `sh`.
 pub(in crate::steps) fn command(folder: &Path, name: &str) -> Result<Command, String> {
     let path = folder.join(name);
     let start = start(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
     check_interpreter(name, &start)?;
+
     let is_bare = !start.starts_with(b"#!") && !start.starts_with(ELF);
     let mut command = Command::new(if is_bare { Path::new("/bin/sh") } else { &path });
     command.args(is_bare.then_some(&path)).current_dir(folder);
     Ok(command)
 }
 
+/// Returns the first 4096 bytes of a file.
 fn start(path: &Path) -> io::Result<Vec<u8>> {
     let mut start = Vec::new();
     File::open(path)?.take(4096).read_to_end(&mut start)?;
@@ -68,9 +75,11 @@ fn first_line(start: &[u8]) -> Cow<'_, str> {
     String::from_utf8_lossy(start.split(|&byte| byte == b'\n').next().unwrap_or_default())
 }
 
+/// Fails if the `#!` line in `start` names an interpreter that this host lacks, either directly or through `env`.
 fn check_interpreter(name: &str, start: &[u8]) -> Result<(), String> {
     let line = first_line(start);
     let mut words = line.strip_prefix("#!").unwrap_or_default().split_whitespace();
+
     let absent = match (words.next(), words.next()) {
         (Some(program), _) if program.starts_with('/') && !Path::new(program).exists() => program,
         (Some("/usr/bin/env"), Some(program)) if !program.contains(['-', '=', '/']) && !has(program) => program,
@@ -79,12 +88,14 @@ fn check_interpreter(name: &str, start: &[u8]) -> Result<(), String> {
     Err(format!("{name} needs {absent}, which this host does not have: install it, or change the first line"))
 }
 
-/// Explains a missing hook, with the usual mistakes.
+/// Returns the error message for a missing hook. It points out the usual mistakes: an enclosing folder, or a name in
+/// the wrong case.
 fn missing(folder: &Path, name: &str) -> String {
     let names = list(folder).unwrap_or_default();
     if let Some(top) = names.iter().find(|top| folder.join(top).join(name).is_file()) {
         return format!("{name} is in the folder {top}, not at the top of the archive: use `tar -czf FILE -C {top} .`");
     }
+
     match names.iter().find(|other| *other != name && other.eq_ignore_ascii_case(name)) {
         Some(other) => format!("the archive has {other}, but no {name}: rename it"),
         None => format!(

@@ -1,4 +1,8 @@
-//! The kind `archive`. Its `hooks` install, check and roll back, unless it is a `plain` one.
+//! Implements updates of the kind `archive`. Three scripts in the archive, its *hooks*, install it, check its health
+//! and roll it back. The module `plain` handles archives without hooks.
+//!
+//! Each version is unpacked in the component's folder `releases`, and the link `root/current` points to the installed
+//! one. The parameter `at` is the context of the running step: the component's folder, and a shell for commands.
 
 pub(super) mod hooks;
 mod plain;
@@ -21,17 +25,20 @@ use super::kind::{Bench, Footprint, Kind, changed, details, findings, short};
 use crate::unpack::{Links, unpack_with};
 pub(super) use plain::Plain;
 
+/// The kind of update that installs an archive with its hooks.
 pub(super) struct Archive;
 
+/// The data that `prepare` saves in the update's record for the later steps.
 #[derive(Serialize, Deserialize)]
 struct Details {
-    /// Target of the link `current` when the update was prepared.
+    /// The target of the link `current` when the update was prepared.
     link: Option<PathBuf>,
 }
 
 impl Kind for Archive {
     fn prepare(&self, at: &mut Bench, _: &Ticket, new: &Release, current: Option<&Record>) -> Result<Findings, String> {
         require_link(&link_of(at))?;
+
         let stored = folder(at, new)?;
         if stored.exists() && hooks::check(&stored).is_ok() {
             at.shell.say("the archive is stored already");
@@ -40,12 +47,15 @@ impl Kind for Archive {
             store(at, new, &partial, &stored, hooks::has_any)?;
             hooks::check(&stored).inspect_err(|_| drop(delete(&stored)))?;
         }
+
+        // A rollback needs the folder of the installed version.
         if let Some(old) = current.map(|record| &record.release).filter(|_| !new.no_rollback)
             && !folder(at, old)?.exists()
         {
             let lost = folder(at, old)?;
             return Err(format!("version {} is gone from {}: use --no-rollback", old.version, lost.display()));
         }
+
         let link = read_link(at);
         let is_same = |record: &Record| {
             record.phase == Phase::Installed
@@ -95,9 +105,10 @@ impl Kind for Archive {
     }
 }
 
-/// Downloads an archive, and unpacks it in `partial`. The folder gets its name when it is complete and durable.
+/// Downloads an archive and unpacks it in `partial`. The folder is renamed to `stored` only when it is complete and
+/// durable.
 ///
-/// If all is in one folder that `is_wrapper` accepts, that takes the place of the archive's top.
+/// If the archive has only one top-level folder and `is_wrapper` accepts it, that folder becomes `stored`.
 fn store(
     at: &mut Bench,
     release: &Release,
@@ -107,20 +118,24 @@ fn store(
 ) -> Result<(), String> {
     delete(partial)?;
     let file = at.download(artifact(release)?)?;
+
     at.shell.say("unpacking");
     create_folder(partial, 0o755)?;
     let unpacked = unpack_with(&file, partial, if release.outside_links { Links::Anywhere } else { Links::Optional });
+
     let moved = unpacked.and_then(|link_to_top| {
         let names = list(partial).map_err(cannot("read", partial))?;
         let wrapper = match &Vec::from_iter(names.iter().filter(|name| !is_from_macos(name)))[..] {
             [only] => Some(partial.join(only)).filter(|top| top.is_dir() && !top.is_symlink() && is_wrapper(top)),
             _ => None,
         };
+        // A link to the archive's top would point outside the release once the wrapper folder is stripped.
         if let Some(link) = link_to_top.filter(|_| wrapper.is_some() && !release.outside_links) {
             return Err(format!(
                 "the link {link:?} leads out of the archive's top folder: allow that with --outside-links"
             ));
         }
+
         wrapper
             .iter()
             .flat_map(|top| top.file_name())
@@ -129,32 +144,38 @@ fn store(
         fs::rename(wrapper.as_deref().unwrap_or(partial), stored).map_err(cannot("create", stored))?;
         sync_folder(stored.parent().unwrap_or(stored)).map_err(cannot("create", stored))
     });
+
+    // The temporary files are deleted even after a failure.
     moved.and(delete(partial)).and(delete(&file))
 }
 
-/// Returns whether macOS has added an entry to an archive: its zip keeps attributes in a folder, its tar in a file
-/// beside each entry, and the Finder leaves its settings.
+/// Returns whether a name is that of an entry that macOS adds to archives. Its zip keeps attributes in a folder, its
+/// tar keeps them in a file beside each entry, and the Finder leaves its settings.
 fn is_from_macos(name: &str) -> bool {
     name == "__MACOSX" || name.starts_with("._") || name == ".DS_Store"
 }
 
+/// Returns the digest that names a release's archive at the server.
 fn artifact(release: &Release) -> Result<&Digest, String> {
     release.artifact.as_ref().ok_or_else(|| "the release has no archive".to_owned())
 }
 
+/// Returns the folder in which a release is unpacked.
 fn folder(at: &Bench, release: &Release) -> Result<PathBuf, String> {
     Ok(at.component.releases().join(short(artifact(release)?)))
 }
 
-/// Returns the target of `current` for a release.
+/// Returns the relative path to which the link `current` points for a release.
 fn target(release: &Release) -> Result<PathBuf, String> {
     Ok(Path::new("../releases").join(short(artifact(release)?)))
 }
 
+/// Returns the present target of the link `current`, or `None` if there is no such link.
 fn read_link(at: &Bench) -> Option<PathBuf> {
     fs::read_link(link_of(at)).ok()
 }
 
+/// Returns the path of the link `current`.
 fn link_of(at: &Bench) -> PathBuf {
     at.component.root().join("current")
 }
@@ -167,22 +188,24 @@ fn require_link(link: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Points `current` at a release, or deletes it.
+/// Points the link `current` at a release, or deletes the link if `release` is `None`.
 fn switch(at: &Bench, release: Option<&Release>) -> Result<(), String> {
-    // A hook may have deleted the folder.
+    // A hook may have deleted the folder that contains the link.
     create_folder(&at.component.root(), 0o755)?;
     point(&link_of(at), release.map(target).transpose()?.as_deref())
 }
 
-/// Replaces or deletes a link, atomically and durably.
+/// Points a link at `target`, or deletes the link if that is `None`, atomically and durably.
 fn point(link: &Path, target: Option<&Path>) -> Result<(), String> {
     require_link(link)?;
+
     let new = link.with_file_name(".current");
     delete(&new)?;
     match target {
         Some(target) => symlink(target, &new).and_then(|()| fs::rename(&new, link)).map_err(cannot("replace", link))?,
         None => delete(link)?,
     }
+
     sync_folder(link.parent().unwrap_or(link)).map_err(cannot("replace", link))
 }
 
@@ -193,6 +216,7 @@ fn run(at: &mut Bench, name: &str, record: &Record) -> Result<(), String> {
     at.shell.run(name, &mut command).map(drop)
 }
 
+/// Returns the command for a hook of `release`, with the variables that describe this release and the previous one.
 fn hook(at: &Bench, name: &str, release: &Release, previous: Option<&Release>) -> Result<Command, String> {
     let mut command = hooks::command(&folder(at, release)?, name)?;
     command

@@ -1,6 +1,9 @@
-//! An archive without hooks: it becomes `DIR/releases/VERSION`, and the link `DIR/current` points to it.
+//! Implements updates with an archive that has no install scripts (`--into DIR`). The archive becomes
+//! `DIR/releases/VERSION`, and the link `DIR/current` points to it.
 //!
-//! Preparing unpacks it beside the releases under a hidden name. Installing and restoring only rename.
+//! Preparing unpacks the archive beside the other releases, under a hidden name. Installing and restoring then only
+//! rename folders and switch the link. The *ticket* in hidden names is the update's random identifier, and `at` is the
+//! context of the running step.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -18,24 +21,28 @@ use crate::steps::component::{Component, create_folder, delete, list};
 use crate::steps::kind::{Bench, Footprint, Kind, changed, details, findings};
 use crate::steps::{cannot, reserved};
 
-/// Folders that are part of a release although nothing is beside them.
+/// The folder names that belong to a release's layout. Such a folder is not stripped, even if it is the archive's only
+/// top-level entry.
 const LAYOUT: [&str; 9] = ["bin", "etc", "include", "lib", "lib64", "opt", "sbin", "share", "usr"];
 
+/// The kind of update that unpacks an archive into a folder.
 pub(in crate::steps) struct Plain;
 
+/// The data that `prepare` saves in the update's record for the later steps.
 #[derive(Serialize, Deserialize)]
 struct Details {
-    /// Target of the link `current` when the update was prepared.
+    /// The target of the link `current` when the update was prepared.
     link: Option<PathBuf>,
-    /// The new folder, unless it is installed already.
+    /// The unpacked folder of the new version, or `None` if that version was installed already.
     new: Option<Identity>,
-    /// The folder that had the version's name.
+    /// The folder that was at `releases/VERSION` before the update.
     displaced: Option<Identity>,
-    /// The folder to which the link led.
+    /// The folder to which the link led before the update.
     old: Option<Identity>,
 }
 
-/// Tells a folder from all others under any name. Only folders that this component has made are ever deleted.
+/// The inode number and creation time of a folder, which identify it even after a rename. They ensure that only folders
+/// that this component has created are ever deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Identity(u64, Option<SystemTime>);
 
@@ -47,14 +54,16 @@ impl Identity {
 
 /// The paths of one update.
 struct Places {
+    /// The link `DIR/current`.
     link: PathBuf,
     releases: PathBuf,
-    /// The target of the link for this version.
+    /// The link's target for this version, relative to `DIR`.
     target: PathBuf,
+    /// The folder `DIR/releases/VERSION`.
     installed: PathBuf,
-    /// The new folder while it is not installed.
+    /// The hidden path of the new folder while it is not installed.
     staged: PathBuf,
-    /// The folder that had the version's name, while the new one has it.
+    /// The hidden path to which an existing `releases/VERSION` is moved, to make room for the new folder.
     displaced: PathBuf,
 }
 
@@ -70,7 +79,7 @@ impl Places {
         Self::new(&record.release, &record.ticket)
     }
 
-    /// Fails if a link or a folder is where the other is expected.
+    /// Fails if `releases` is a link, or if `current` exists and is not a link.
     fn check(&self) -> Result<(), String> {
         if self.releases.is_symlink() {
             return Err(format!("{} is a link, through which nothing is written: replace it", self.releases.display()));
@@ -78,6 +87,7 @@ impl Places {
         require_link(&self.link)
     }
 
+    /// Renames a folder within `releases`, durably.
     fn rename(&self, from: &Path, to: &Path) -> Result<(), String> {
         fs::rename(from, to).and_then(|()| sync_folder(&self.releases)).map_err(cannot("move", from))
     }
@@ -94,9 +104,11 @@ impl Kind for Plain {
         let places = Places::new(new, ticket);
         places.check()?;
         refuse_shared(at, new)?;
+
         let (link, displaced) = (fs::read_link(&places.link).ok(), Identity::of(&places.installed));
         let old = places.link.canonicalize().ok().and_then(|folder| Identity::of(&folder));
         let linked = link.as_ref().and_then(|link| link.file_name()).map(|name| name.to_string_lossy().into_owned());
+
         let is_same = |Record { phase, release: old, .. }: &Record| {
             *phase == Phase::Installed
                 && (&old.version, &old.artifact, old.keep_top) == (&new.version, &new.artifact, new.keep_top)
@@ -104,6 +116,7 @@ impl Kind for Plain {
         if !new.force && current.is_some_and(is_same) && link.as_ref() == Some(&places.target) && displaced.is_some() {
             return Ok(findings(linked, true, &Details { link, new: None, displaced, old }));
         }
+
         if displaced.is_some_and(|folder| !owned(at).contains(&folder)) {
             let folder = places.installed.display();
             if !new.force {
@@ -111,12 +124,14 @@ impl Kind for Plain {
             }
             at.warn(&format!("{folder} is not from an update, and will be kept as {}", places.displaced.display()));
         }
+
         let missing = Vec::from_iter(places.releases.ancestors().take_while(|folder| !folder.exists()));
         missing.into_iter().rev().try_for_each(|folder| create_folder(folder, 0o755))?;
         let partial = places.releases.join(".unpacking");
         store(at, new, &partial, &places.staged, |top| {
             !new.keep_top && !LAYOUT.iter().any(|name| top.ends_with(name))
         })?;
+
         let staged = Identity::of(&places.staged);
         set_owned(at, &Vec::from_iter(owned(at).into_iter().chain(staged)))?;
         Ok(findings(linked, false, &Details { link, new: staged, displaced, old }))
@@ -137,10 +152,12 @@ impl Kind for Plain {
     fn install(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
         let places = Places::of(record);
         places.check()?;
+
         if Identity::of(&places.installed).is_some() {
             places.rename(&places.installed, &places.displaced)?;
         }
         places.rename(&places.staged, &places.installed)?;
+
         at.shell.say(&format!("pointing {} at {}", places.link.display(), places.target.display()));
         point(&places.link, Some(&places.target))
     }
@@ -150,6 +167,7 @@ impl Kind for Plain {
         let Some(folder) = link.filter(|_| old.is_some()).map(|link| places.link.with_file_name("").join(link)) else {
             return Ok(());
         };
+
         if folder.exists() || places.displaced.exists() {
             return Ok(());
         }
@@ -160,6 +178,7 @@ impl Kind for Plain {
         let (places, Details { link, new, .. }) = (Places::of(record), details(record)?);
         places.check()?;
         point(&places.link, link.as_deref())?;
+
         if new.is_some() && Identity::of(&places.installed) == new {
             places.rename(&places.installed, &places.staged)?;
         }
@@ -182,13 +201,14 @@ impl Kind for Plain {
         let Some(places) = kept.first().copied().map(Places::of) else { return Ok(()) };
         let all = kept.iter().map(|record| details::<Details>(record)).collect::<Result<Vec<_>, _>>()?;
         let needed = Vec::from_iter(all.iter().flat_map(|it| [it.new, it.displaced, it.old]).flatten());
+
         let (owned, mut staying) = (owned(at), Vec::new());
         for name in list(&places.releases).map_err(cannot("read", &places.releases))? {
             let path = places.releases.join(name);
             match Identity::of(&path).filter(|folder| owned.contains(folder)) {
                 Some(folder) if needed.contains(&folder) => staying.push(folder),
                 Some(_) => {
-                    // Half a release must not keep its name.
+                    // The folder is renamed first, so that a half-deleted release never keeps its version's name.
                     let doomed = places.releases.join(".deleting");
                     if path != doomed {
                         delete(&doomed).and_then(|()| places.rename(&path, &doomed))?;
@@ -198,11 +218,12 @@ impl Kind for Plain {
                 None => {}
             }
         }
+
         set_owned(at, &staying)
     }
 }
 
-/// Returns the folders that this component has made.
+/// Returns the folders that this component has created, and may therefore delete.
 fn owned(at: &Bench) -> Vec<Identity> {
     reserved::read(&at.component.state("folders")).ok().flatten().unwrap_or_default()
 }
@@ -212,9 +233,11 @@ fn set_owned(at: &Bench, folders: &[Identity]) -> Result<(), String> {
     reserved::write(&path, &folders).map_err(cannot("write", &path))
 }
 
-/// Fails if another component has the same folder, or the new one lies among another's releases, which get deleted.
+/// Fails if another component is installed in the same folder, or if the new folder lies among another component's
+/// releases, which get deleted.
 fn refuse_shared(at: &Bench, new: &Release) -> Result<(), String> {
     let folder = |release: &Release| release.into.as_ref().map(|it| Path::new(it).canonicalize().unwrap_or(it.into()));
+
     for other in Component::all(at.component.data()).unwrap_or_default().iter().filter(|it| it.name() != new.name) {
         let records = other.records().unwrap_or_default();
         let (Some(theirs), Some(own)) = (current(&records).and_then(|it| folder(&it.release)), folder(new)) else {

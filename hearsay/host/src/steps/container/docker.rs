@@ -1,4 +1,5 @@
-//! The `docker` command.
+//! Runs the `docker` command for updates of containers, and parses what it prints. Requests to the engine's HTTP API
+//! also go through that command.
 
 use std::io::{self, Write as _};
 use std::process::Command;
@@ -10,19 +11,19 @@ use serde_json::Value;
 use crate::steps::kind::Bench;
 use crate::steps::shell::{Mode, Shell, tool};
 
-/// The parts of `docker container inspect` that matter here.
+/// The parts of the output of `docker container inspect` that updates need.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(in crate::steps) struct Container {
     pub(super) id: String,
     name: String,
-    /// Id of its image.
+    /// The id of the container's image.
     pub(super) image: String,
     pub(super) restart_count: u64,
     state: State,
     config: Config,
     host_config: HostConfig,
-    /// All that Docker has printed.
+    /// The complete JSON that Docker has printed for this container.
     #[serde(skip)]
     pub(super) whole: Value,
 }
@@ -42,6 +43,7 @@ struct Health {
     log: Option<Vec<Probe>>,
 }
 
+/// One run of a container's `HEALTHCHECK`.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Probe {
@@ -75,8 +77,9 @@ impl Container {
         if !ended.status.success() && ended.error.to_lowercase().contains("no such container") {
             return Ok(None);
         }
+
         let found = Self::parse(&ended.success("docker inspect")?)?;
-        // Docker also takes a name such as `db` for the start of an id.
+        // The match is checked, because Docker also takes a name such as `db` for the prefix of an id.
         Ok(found.into_iter().find(|container| container.name() == wanted || container.id == wanted))
     }
 
@@ -85,8 +88,10 @@ impl Container {
         let ids = ask(shell, &mut docker(&["ps", "--all", "--quiet", "--no-trunc"]))?;
         let (mut ids, mut all) = (Vec::from_iter(ids.lines()), Vec::new());
         ids.sort_unstable();
+
         for some in ids.chunks(100) {
-            // It fails for one that has gone since, and prints the others.
+            // The exit status is ignored: the command fails if a container has been removed since, but still prints the
+            // others.
             let ended = shell.execute("docker", docker(&["container", "inspect"]).args(some), Mode::Asked)?;
             all.extend(Self::parse(&ended.out)?);
         }
@@ -111,6 +116,7 @@ impl Container {
         &self.config.image
     }
 
+    /// Returns whether the container was started with `--rm`, so that stopping it deletes it.
     pub(super) fn is_temporary(&self) -> bool {
         self.host_config.auto_remove
     }
@@ -119,7 +125,7 @@ impl Container {
         matches!(&*self.state.status, "running" | "restarting" | "paused")
     }
 
-    /// Returns its restart policy as `--restart` takes it.
+    /// Returns the container's restart policy in the form that `--restart` takes.
     pub(super) fn policy(&self) -> String {
         match &self.host_config.restart_policy {
             RestartPolicy { name, .. } if name.is_empty() => "no".to_owned(),
@@ -128,7 +134,7 @@ impl Container {
         }
     }
 
-    /// Requires it to run, and to be healthy if it has a `HEALTHCHECK`.
+    /// Fails unless the container is running and, if it has a `HEALTHCHECK`, healthy.
     pub(super) fn judge(&self) -> Result<(), String> {
         match (&*self.state.status, &self.state.health) {
             ("exited" | "restarting", _) => Err(format!("the container exited with code {}", self.state.exit_code)),
@@ -146,16 +152,17 @@ pub(in crate::steps) fn docker(arguments: &[&str]) -> Command {
     tool("docker", arguments)
 }
 
-/// Runs a command of Docker, and returns its output. The error is Docker's message, without its hint at `--help`.
+/// Runs a Docker command, and returns its trimmed output. The error is Docker's message, without the usage hints.
 pub(in crate::steps) fn ask(shell: &mut Shell, command: &mut Command) -> Result<String, String> {
     let name = format!("docker {}", command.get_args().next().unwrap_or_default().display());
     let mut ended = shell.execute(&name, command, Mode::Asked)?;
+
     let is_cause = |line: &&str| !line.contains("--help'") && !line.starts_with("Usage:");
     ended.error = ended.error.lines().filter(is_cause).collect::<Vec<_>>().join("\n");
     Ok(ended.success(&name)?.trim().to_owned())
 }
 
-/// Sends a request to the engine's API, and returns the JSON of its response.
+/// Sends a POST request to the engine's API, and returns the JSON of the response.
 pub(super) fn post(at: &mut Bench, path: &str, body: &Value) -> Result<Value, String> {
     let response = send(at, "POST", path, &body.to_string())?;
 
@@ -168,7 +175,7 @@ pub(super) fn post(at: &mut Bench, path: &str, body: &Value) -> Result<Value, St
     Err(format!("Docker refuses: {}", content["message"].as_str().or(response.lines().next()).unwrap_or_default()))
 }
 
-/// Returns whether a container has a file or folder, also in one of its volumes. It need not run.
+/// Returns whether a path exists in a container, including its volumes. The container need not be running.
 pub(super) fn has_path(at: &mut Bench, id: &str, path: &str) -> Result<bool, String> {
     let response = send(at, "HEAD", &format!("/containers/{id}/archive?path={}", percent_encode(path)), "")?;
 
@@ -179,15 +186,17 @@ pub(super) fn has_path(at: &mut Bench, id: &str, path: &str) -> Result<bool, Str
     }
 }
 
-/// Makes any text a part of a URL.
+/// Percent-encodes every byte of a text, for use in a URL.
 pub(super) fn percent_encode(text: &str) -> String {
     text.bytes().map(|byte| format!("%{byte:02X}")).collect()
 }
 
-/// Sends a request through the command, which knows where the engine is. Returns the whole response.
+/// Sends an HTTP request through `docker system dial-stdio`, which knows where the engine is. Returns the whole
+/// response, with its headers.
 ///
-/// At the end of its input the command closes its half of the connection, and an engine with the containerd image store
-/// then cancels the request. So the input stays open. The command exits when the engine has responded.
+/// The command's input stays open until the command exits, which it does when the engine has responded. At the end of
+/// its input, it would close its half of the connection, and an engine with the containerd image store would then
+/// cancel the request.
 fn send(at: &mut Bench, method: &str, path: &str, body: &str) -> Result<String, String> {
     let head = format!("{method} {path} HTTP/1.0\r\nHost: docker\r\nContent-Type: application/json\r\n");
     let request = format!("{head}Content-Length: {}\r\n\r\n{body}", body.len());
@@ -196,12 +205,14 @@ fn send(at: &mut Bench, method: &str, path: &str, body: &str) -> Result<String, 
     at.shell.feed(input);
 
     thread::scope(|scope| {
-        // A request may be longer than the pipe. If the command does not take it, that reports the failure.
+        // A thread writes the request, because it may not fit into the pipe. A write error is ignored, because a
+        // command that does not read its input reports the failure itself.
         scope.spawn(|| (&writer).write_all(request.as_bytes()));
         ask(&mut at.shell, &mut docker(&["system", "dial-stdio"]))
     })
 }
 
+/// Returns the status code of an HTTP response.
 fn status(response: &str) -> &str {
     response.split_whitespace().nth(1).unwrap_or_default()
 }
@@ -226,12 +237,14 @@ mod tests {
         let judge = |status: &str, health: Value| {
             container(&json!({ "Status": status, "ExitCode": 3, "Health": health })).judge().err().unwrap_or_default()
         };
+
         assert_eq!(judge("running", Value::Null), "");
         assert_eq!(judge("running", json!({ "Status": "healthy", "Log": [] })), "");
         assert_eq!(judge("running", json!({ "Status": "starting", "Log": null })), "the container is starting");
         let failing = json!({ "Status": "unhealthy", "Log": [{ "Output": "a\nno database\n" }] });
         assert_eq!(judge("running", failing), "the container is unhealthy: no database");
         assert_eq!(judge("restarting", Value::Null), "the container exited with code 3");
+
         assert_eq!(container(&json!({ "Status": "paused", "ExitCode": 0 })).policy(), "on-failure:7");
     }
 }

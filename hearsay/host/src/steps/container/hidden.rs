@@ -1,4 +1,5 @@
-//! Finds the volumes of a new container that would cover data in the mounts that it inherits.
+//! Finds the volumes of a new container that would hide data in the mounts that it inherits from the old container
+//! (`hearsay update --inherit`).
 
 use std::path::Path;
 
@@ -9,15 +10,16 @@ use super::docker::{Container, has_path};
 use super::inherit::{is_anonymous, items, text};
 use crate::steps::kind::Bench;
 
-/// A mount that only the new container has, within one that it inherits.
+/// A mount that only the new container has, and that lies within an inherited mount.
 struct NestedMount<'a> {
     path: &'a str,
     inherited_path: &'a str,
-    /// True if nobody has chosen its source, as for a `VOLUME` of the image. It then begins without the old files.
+    /// True for an anonymous volume, such as a `VOLUME` of the image. Such a volume starts without the old files.
     is_anonymous: bool,
 }
 
-/// Warns of each such volume. Fails if one that nobody has asked for would hide something, unless the update is forced.
+/// Warns of each nested mount. Fails if an anonymous volume would hide an existing path, unless the update is forced.
+/// `trial` is a container that was created with the new options, but never started.
 pub(super) fn check(at: &mut Bench, new: &Release, old: &Container, trial: &Container) -> Result<(), String> {
     for NestedMount { path, inherited_path, is_anonymous } in nested_mounts(&old.whole, &trial.whole) {
         let place = format!("the new volume at {path} lies within the inherited {inherited_path}");
@@ -33,11 +35,12 @@ pub(super) fn check(at: &mut Bench, new: &Release, old: &Container, trial: &Cont
     Ok(())
 }
 
-/// Takes what `docker inspect` prints of both containers.
+/// Returns the nested mounts of the new container. Both arguments are output of `docker inspect`.
 fn nested_mounts<'a>(old: &'a Value, new: &'a Value) -> Vec<NestedMount<'a>> {
     let destination = |mount: &'a Value| text(&mount["Destination"]);
     let old_paths: Vec<&str> = items(&old["Mounts"]).map(destination).collect();
 
+    // An old mount is inherited unless the options explicitly mount something else at its path.
     let is_inherited =
         |path: &str| !items(&new["Mounts"]).any(|mount| destination(mount) == path && !is_anonymous(new, mount));
 
@@ -58,7 +61,8 @@ mod tests {
 
     use super::*;
 
-    /// Takes anonymous volumes as `PATH`, and named ones as `NAME:PATH`.
+    /// Returns the JSON of a container with these volumes. An anonymous volume is written `PATH`, and a named one
+    /// `NAME:PATH`.
     fn container(volumes: &[&str]) -> Value {
         let anonymous = "a".repeat(64);
         let mount = |volume: &&str| {

@@ -1,4 +1,5 @@
-//! The images of a component.
+//! Obtains the Docker image for an update of a container, and remembers the images that the component (the updated
+//! software) has used, so that `--prune` can remove them later.
 
 use control::model::release::Release;
 use serde::{Deserialize, Serialize};
@@ -7,10 +8,10 @@ use super::docker::{Container, ask, docker};
 use crate::steps::kind::Bench;
 use crate::steps::{cannot, reserved};
 
-/// Most images that are remembered for a later `prune`.
+/// The most images that are remembered for a later `prune`.
 const USED_MAX: usize = 1000;
 
-/// An image that the component has had.
+/// An image that the component has used.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Used {
     pub(super) name: String,
@@ -21,6 +22,7 @@ pub(super) fn name(release: &Release) -> &str {
     release.image.as_deref().unwrap_or_default()
 }
 
+/// Returns the id of a local image. Fails if the host has no such image.
 pub(super) fn id(at: &mut Bench, image: &str) -> Result<String, String> {
     inspect(at, image, "{{.Id}}")
 }
@@ -29,7 +31,8 @@ fn inspect(at: &mut Bench, image: &str, format: &str) -> Result<String, String> 
     ask(&mut at.shell, &mut docker(&["image", "inspect", "--format", format, image]))
 }
 
-/// Loads or pulls the image. Returns its id.
+/// Loads the image from the release's file, or else pulls it, and checks its architecture. Returns the image's id.
+/// `old` is the container that will be replaced.
 pub(super) fn obtain(at: &mut Bench, new: &Release, old: Option<&Container>) -> Result<String, String> {
     let name = name(new);
     if let Some(artifact) = &new.artifact {
@@ -38,7 +41,8 @@ pub(super) fn obtain(at: &mut Bench, new: &Release, old: Option<&Container>) -> 
         let output = ask(&mut at.shell, docker(&["load", "--quiet", "--input"]).arg(file))?;
         let loaded: Vec<&str> =
             output.lines().filter_map(|line| line.strip_prefix("Loaded ")?.rsplit(' ').next()).collect();
-        // The host may have an older image of this name.
+
+        // Check that the file really had this image, because the host may have an older image of the same name.
         let id = self::id(at, name).ok();
         if id.is_none() || !loaded.iter().any(|image| self::id(at, image).ok() == id) {
             return Err(format!("the file has {}, not {name}: change --image", loaded.join(", ")));
@@ -48,7 +52,8 @@ pub(super) fn obtain(at: &mut Bench, new: &Release, old: Option<&Container>) -> 
         if let Err(error) = ask(&mut at.shell, &mut docker(&["pull", "--quiet", name])) {
             let failure = format!("cannot pull {name}: {error}");
             let id = self::id(at, name).map_err(|_| &failure)?;
-            // With a tag such as `latest` the update would succeed and change nothing.
+            // A local image of this name is the fallback. But if it came from a registry and is already running, an
+            // update to a tag such as `latest` would succeed without changing anything.
             let is_running = old.is_some_and(|old| old.image == id);
             if is_running && !new.force && inspect(at, name, "{{len .RepoDigests}}")? != "0" {
                 return Err(format!("{failure}. Use --force to keep the image that runs now"));
@@ -56,14 +61,17 @@ pub(super) fn obtain(at: &mut Bench, new: &Release, old: Option<&Container>) -> 
             at.warn(&format!("using this host's {name}, since {error}"));
         }
     }
+
     let built_for = inspect(at, name, "{{.Architecture}}")?;
     let engine = ask(&mut at.shell, &mut docker(&["version", "--format={{.Server.Arch}}"]))?;
     if built_for != engine && !new.arguments.iter().any(|argument| argument.starts_with("--platform")) {
         return Err(format!("{name} is for {built_for}, and this host is {engine}: use another image, or --platform"));
     }
+
     id(at, name)
 }
 
+/// Returns the remembered images, oldest first.
 fn used(at: &Bench) -> Vec<Used> {
     reserved::read(&at.component.state("images")).ok().flatten().unwrap_or_default()
 }
@@ -73,21 +81,26 @@ fn set_used(at: &Bench, images: &[Used]) -> Result<(), String> {
     reserved::write(&path, &&images[images.len().saturating_sub(USED_MAX)..]).map_err(cannot("write", &path))
 }
 
+/// Adds an image to the remembered ones, unless it is there already.
 pub(super) fn note(at: &Bench, image: Used) -> Result<(), String> {
     let known = used(at);
     if known.contains(&image) { Ok(()) } else { set_used(at, &[known, vec![image]].concat()) }
 }
 
-/// Removes the images that the component has had, unless a container has them. So the way back stays.
+/// Removes the remembered images that no container uses. Stopped containers count too, so the images that a rollback
+/// needs stay.
 pub(super) fn prune(at: &mut Bench) -> Result<(), String> {
     let mut staying = Vec::new();
     for image in used(at) {
         let users =
             ask(&mut at.shell, &mut docker(&["ps", "--all", "--quiet", &format!("--filter=ancestor={}", image.id)]));
         let Ok(tags) = inspect(at, &image.id, "{{len .RepoTags}}") else { continue };
-        // Its name may have moved on, and other names are somebody else's.
+
+        // The remembered name may refer to another image by now. This image is then removed by its id, but only if it
+        // has no tags, which would be somebody else's.
         let has_name = id(at, &image.name).is_ok_and(|id| id == image.id);
         let reference = if has_name { &image.name } else { &image.id };
+
         if !users?.is_empty()
             || !has_name && tags != "0"
             || ask(&mut at.shell, &mut docker(&["rmi", reference])).is_err()
@@ -97,5 +110,6 @@ pub(super) fn prune(at: &mut Bench) -> Result<(), String> {
             at.shell.say(&format!("removed the image {reference}"));
         }
     }
+
     set_used(at, &staying)
 }

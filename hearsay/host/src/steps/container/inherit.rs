@@ -1,13 +1,16 @@
-//! Compares a new container with the old one, and completes its configuration with what only the old one has.
+//! Compares the new container of an update with the old one, and completes its configuration with the settings that
+//! only the old one has. The result serves for `hearsay update --inherit`, and for warnings without that flag.
 //!
-//! Docker has parsed the options of both, so this works on what `docker inspect` prints, and on nothing else.
+//! Docker has already parsed the options of both containers, so the comparison works on the JSON that `docker inspect`
+//! prints. "The options" are the options of `docker run` that the update gives for the new container.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::options::Options;
 
-/// Settings that options may set to their default, which would then look as if they were left out.
+/// The settings that an option may set to their default value, with those options. The JSON alone would not show that
+/// the user has set them.
 const EXPLICIT: [(&str, &[&str]); 9] = [
     ("RestartPolicy", &["--restart"]),
     ("User", &["--user", "-u"]),
@@ -20,7 +23,7 @@ const EXPLICIT: [(&str, &[&str]); 9] = [
     ("LogConfig", &["--log-driver"]),
 ];
 
-/// Settings that are compared in their own way, or belong to one container.
+/// The settings that `Comparison::settings` skips, because they are compared separately or apply to only one container.
 const SPECIAL: [&str; 19] = [
     "AttachStderr",
     "AttachStdin",
@@ -43,7 +46,7 @@ const SPECIAL: [&str; 19] = [
     "VolumesFrom",
 ];
 
-/// Lists and maps that options add to. The paths start in `HostConfig`.
+/// The lists and maps that options add to, rather than replace, as JSON pointers within `HostConfig`.
 const CUMULATIVE: [&str; 12] = [
     "/CapAdd",
     "/CapDrop",
@@ -59,31 +62,36 @@ const CUMULATIVE: [&str; 12] = [
     "/Ulimits",
 ];
 
-/// The prefixes of labels that a tool has set to recognise its own container.
+/// The prefixes of labels by which a tool recognises its own containers. These labels are not inherited.
 const FOREIGN_LABELS: [&str; 2] = ["hearsay.", "com.docker.compose."];
 
-/// The bodies of the requests that create a container and connect its further networks. They may have secrets.
+/// The full configuration of a container, as request bodies for Docker's API. It may contain secrets.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Blueprint {
+    /// The body of the request that creates the container.
     pub(super) create: Value,
+    /// The further networks to connect afterwards, each with its endpoint settings.
     pub(super) networks: Vec<(String, Value)>,
 }
 
-/// Two containers, and what each would have without any option.
+/// The output of `docker inspect` for the old and the new container. Each `_bare` field describes a container of the
+/// same image without any options, and so shows which settings are only defaults.
 pub(super) struct Comparison<'a> {
     pub(super) old: &'a Value,
     pub(super) old_bare: &'a Value,
     pub(super) new: &'a Value,
     pub(super) new_bare: &'a Value,
     pub(super) options: &'a Options<'a>,
-    /// True if only that is named which can be kept.
+    /// True if the update has `--inherit`. Networks that cannot be inherited are then left out of the returned names.
     pub(super) is_inheriting: bool,
 }
 
+/// Returns the elements of a JSON array, or nothing for any other value.
 pub(super) fn items(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
+/// Returns the fields of a JSON object, or nothing for any other value.
 fn fields(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
     value.as_object().into_iter().flatten()
 }
@@ -92,11 +100,12 @@ pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
+/// Appends an item to a JSON array. Any other value counts as an empty array.
 fn push(list: &mut Value, item: Value) {
     *list = items(list).cloned().chain([item]).collect();
 }
 
-/// Versions of Docker write an unset value in several ways.
+/// Returns whether a setting is unset. Versions of Docker write that in several ways.
 fn is_unset(value: &Value) -> bool {
     match value {
         Value::Array(items) => items.is_empty(),
@@ -109,7 +118,7 @@ fn is_same(a: &Value, b: &Value) -> bool {
     a == b || is_unset(a) && is_unset(b)
 }
 
-/// Returns what an entry of a cumulative list is about. Another entry with this key replaces it.
+/// Returns the key of an entry in one of the `CUMULATIVE` lists. A new entry replaces an old one with the same key.
 fn entry_key(list: &str, entry: &Value) -> String {
     let (whole, before) = (text(entry), |signs: &[char]| text(entry).split(signs).next().unwrap_or_default());
     match list {
@@ -124,19 +133,20 @@ fn entry_key(list: &str, entry: &Value) -> String {
 }
 
 impl Blueprint {
-    /// Returns that of a container as it is.
+    /// Returns the configuration of an existing container, given its output of `docker inspect`.
     pub(super) fn of(container: &Value) -> Self {
         let mut create = container["Config"].clone();
         create["HostConfig"] = container["HostConfig"].clone();
         if !has_own_hostname(container) {
             create["Hostname"] = json!("");
         }
+
         let mut blueprint = Self { create, networks: Vec::new() };
         fields(&container["NetworkSettings"]["Networks"]).for_each(|(name, _)| blueprint.connect(container, name));
         blueprint
     }
 
-    /// Like [`of`](Self::of), with the same anonymous volumes.
+    /// Like [`of`](Self::of), but also reuses the container's anonymous volumes.
     pub(super) fn copying(container: &Value) -> Self {
         let mut blueprint = Self::of(container);
         for mount in items(&container["Mounts"]).filter(|mount| is_anonymous(container, mount)) {
@@ -145,6 +155,7 @@ impl Blueprint {
         blueprint
     }
 
+    /// Returns the network mode: the name of the first network, or `host`, `none` or `container:ID`.
     fn mode(&self) -> &str {
         match text(&self.create["HostConfig"]["NetworkMode"]) {
             "default" => "bridge",
@@ -152,17 +163,19 @@ impl Blueprint {
         }
     }
 
+    /// Returns the endpoint settings for a network, or `None` if the blueprint does not have that network.
     fn endpoint(&mut self, network: &str) -> Option<&mut Value> {
         let further = self.networks.iter_mut().find(|(name, _)| name == network).map(|(_, endpoint)| endpoint);
         further.or_else(|| self.create.pointer_mut("/NetworkingConfig/EndpointsConfig")?.get_mut(network))
     }
 
-    /// Adds a network of a container.
+    /// Adds one of `container`'s networks, with its aliases and other endpoint settings.
     fn connect(&mut self, container: &Value, name: &str) {
         let known = &container["NetworkSettings"]["Networks"][name];
         let aliases = items(&known["Aliases"]).filter(|alias| !is_short_id(container, text(alias)));
         let mut endpoint = json!({ "Aliases": Vec::from_iter(aliases) });
         ["IPAMConfig", "Links", "DriverOpts"].into_iter().for_each(|key| endpoint[key] = known[key].clone());
+
         if name == self.mode() || known["NetworkID"] == self.mode() {
             let mode = self.mode().to_owned();
             self.create["NetworkingConfig"] = json!({ "EndpointsConfig": { mode: endpoint } });
@@ -171,11 +184,12 @@ impl Blueprint {
         }
     }
 
-    /// Adds a mount of a container, in place of an anonymous volume at its destination.
+    /// Adds one of `container`'s mounts. It replaces an anonymous volume at the same destination.
     fn mount(&mut self, container: &Value, mount: &Value) {
         let (from, own, destination) =
             (&container["HostConfig"], &mut self.create["HostConfig"], &mount["Destination"]);
         own["Mounts"] = items(&own["Mounts"]).filter(|spec| spec["Target"] != *destination).cloned().collect();
+
         if let Some(bind) = items(&from["Binds"]).find(|bind| is_bind_at(bind, destination)) {
             push(&mut own["Binds"], bind.clone());
         } else if let Some(spec) = items(&from["Mounts"]).find(|spec| spec["Target"] == *destination) {
@@ -191,35 +205,42 @@ impl Blueprint {
     }
 }
 
+/// Returns whether a name is the container's short id, which Docker uses as the default host name and as an alias.
 fn is_short_id(container: &Value, name: &str) -> bool {
     name.len() == 12 && text(&container["Id"]).starts_with(name)
 }
 
-/// Returns whether somebody has chosen its host name. With another's network it has that one's name.
+/// Returns whether somebody has chosen the container's host name. A container that shares the network of the host or of
+/// another container gets its name from there.
 fn has_own_hostname(container: &Value) -> bool {
     let (name, settings) = (text(&container["Config"]["Hostname"]), &container["HostConfig"]);
     let is_shared = text(&settings["NetworkMode"]).starts_with("container:") || settings["NetworkMode"] == "host";
     !name.is_empty() && !is_short_id(container, name) && !is_shared && settings["UTSMode"] != "host"
 }
 
+/// Returns the name of a volume, or the host's path for any other mount.
 fn source(mount: &Value) -> &str {
     text(&mount[if mount["Type"] == "volume" { "Name" } else { "Source" }])
 }
 
+/// Returns whether an entry of `Binds`, such as `SOURCE:DESTINATION:ro`, has this destination.
 fn is_bind_at(bind: &Value, destination: &Value) -> bool {
     text(bind).split(':').nth(1).is_some_and(|path| std::path::Path::new(path) == text(destination))
 }
 
+/// Returns whether a mount is an anonymous volume: it has a random name, and no option of the container asks for it.
 pub(super) fn is_anonymous(container: &Value, mount: &Value) -> bool {
     let (settings, name) = (&container["HostConfig"], source(mount));
     let is_named = items(&settings["Binds"]).any(|bind| is_bind_at(bind, &mount["Destination"]))
         || items(&settings["Mounts"]).any(|spec| spec["Source"] == name);
     let is_random = name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+
     mount["Type"] == "volume" && is_random && !is_named && is_unset(&settings["VolumesFrom"])
 }
 
 impl Comparison<'_> {
-    /// Returns the new container with all that it lacks, and the names of those things without their values.
+    /// Returns the new container's configuration, completed with everything that only the old one has. Also returns a
+    /// name for each addition, such as "the variable KEY", which leaves out values that may be secret.
     pub(super) fn merge(&self) -> (Blueprint, Vec<String>) {
         let mut blueprint = Blueprint::of(self.new);
         let steps = [
@@ -231,21 +252,25 @@ impl Comparison<'_> {
             Self::settings,
             Self::entries,
         ];
+
         let names = steps.into_iter().flat_map(|step| step(self, &mut blueprint)).collect();
         (blueprint, names)
     }
 
+    /// Adds the old tmpfs mounts, volumes and bind mounts whose paths the options leave free.
     fn mounts(&self, blueprint: &mut Blueprint) -> Vec<String> {
         let is_taken = |path: &str| {
             !self.new["HostConfig"]["Tmpfs"][path].is_null()
                 || items(&self.new["Mounts"]).any(|it| it["Destination"] == path && !is_anonymous(self.new, it))
         };
+
         let mut names = Vec::new();
         let temporary = &self.old["HostConfig"]["Tmpfs"];
         for (path, options) in fields(temporary).filter(|(path, _)| !is_taken(path)) {
             blueprint.create["HostConfig"]["Tmpfs"][path] = options.clone();
             names.push(format!("the tmpfs at {path}"));
         }
+
         for mount in items(&self.old["Mounts"]) {
             let path = text(&mount["Destination"]);
             if !is_taken(path) && temporary[path].is_null() {
@@ -257,19 +282,21 @@ impl Comparison<'_> {
         names
     }
 
+    /// Adds the old published and exposed ports, unless the options use the same container port or host port.
     fn ports(&self, blueprint: &mut Blueprint) -> Vec<String> {
         let (new, mut names) = (&self.new["HostConfig"]["PortBindings"], Vec::new());
         for (port, bindings) in fields(&self.old["HostConfig"]["PortBindings"]) {
             let protocol = port.rsplit('/').next().unwrap_or_default();
             let taken = fields(new).filter(|(other, _)| other.ends_with(protocol)).flat_map(|(_, all)| items(all));
             let taken = Vec::from_iter(taken.map(|binding| &binding["HostPort"]).filter(|it| !is_unset(it)));
-            // Options that name a port say all about it.
+            // If the options publish a container port, none of its old bindings is inherited.
             for binding in items(bindings).filter(|it| new[port].is_null() && !taken.contains(&&it["HostPort"])) {
                 push(&mut blueprint.create["HostConfig"]["PortBindings"][port], binding.clone());
                 blueprint.create["ExposedPorts"][port] = json!({});
                 names.push(format!("the port {}:{port}", text(&binding["HostPort"])));
             }
         }
+
         for (port, _) in fields(&self.old["Config"]["ExposedPorts"]) {
             let elsewhere = [&self.old_bare["Config"]["ExposedPorts"], &self.old["HostConfig"]["PortBindings"]];
             let is_lacking = elsewhere.iter().chain([&&blueprint.create["ExposedPorts"]]).all(|it| it[port].is_null());
@@ -281,12 +308,14 @@ impl Comparison<'_> {
         names
     }
 
+    /// Adds the old environment variables and labels, unless they came from the old image or the options set them.
     fn variables(&self, blueprint: &mut Blueprint) -> Vec<String> {
         let own = |container: &Value, bare: &Value| -> Vec<String> {
             let is_own = |variable: &&Value| items(&bare["Config"]["Env"]).all(|usual| usual != *variable);
             items(&container["Config"]["Env"]).filter(is_own).map(|it| text(it).to_owned()).collect()
         };
         let name = |variable: &str| variable.split('=').next().unwrap_or_default().to_owned();
+
         let given = own(self.new, self.new_bare);
         let given = given.iter().map(String::as_str).chain(self.options.values(&["-e", "--env"]));
         let (given, mut names) = (Vec::from_iter(given.map(name)), Vec::new());
@@ -296,6 +325,7 @@ impl Comparison<'_> {
             names.push(format!("the variable {}", name(&variable)));
             push(all, variable.into());
         }
+
         for (key, value) in fields(&self.old["Config"]["Labels"]) {
             let is_own = *value != self.old_bare["Config"]["Labels"][key];
             let is_given = self.new["Config"]["Labels"][key] != self.new_bare["Config"]["Labels"][key];
@@ -307,20 +337,24 @@ impl Comparison<'_> {
         names
     }
 
+    /// Adds the old networks, and takes over the old network mode if the options name no network.
     fn networks(&self, blueprint: &mut Blueprint) -> Vec<String> {
         let (old, mut names) = (Blueprint::of(self.old), Vec::new());
+        // These modes cannot be combined with any other network.
         let is_exclusive = |mode: &str| matches!(mode, "host" | "none") || mode.starts_with("container:");
         let (is_given, mut known) = (!self.options.networks().is_empty(), &self.new["NetworkSettings"]["Networks"]);
+
         if !is_given && old.mode() != blueprint.mode() {
             blueprint.create["HostConfig"]["NetworkMode"] = old.mode().into();
             (blueprint.create["NetworkingConfig"], known) = (Value::Null, &Value::Null);
             names.extend(is_exclusive(old.mode()).then(|| format!("the network {}", old.mode())));
         }
+
         if is_exclusive(old.mode()) {
             return names;
         }
         for (name, _) in fields(&self.old["NetworkSettings"]["Networks"]).filter(|(name, _)| known[name].is_null()) {
-            // The default network only stood in for the one that the options name now.
+            // The default network is not inherited if the options now name a network, because it only stood in for one.
             if !(is_given && name == "bridge" && old.mode() == "bridge") {
                 if !is_exclusive(blueprint.mode()) {
                     blueprint.connect(self.old, name);
@@ -333,7 +367,7 @@ impl Comparison<'_> {
         names
     }
 
-    /// Completes the networks that the options name again.
+    /// Adds the old aliases, fixed addresses, links and driver options to the networks that both containers have.
     fn endpoints(&self, blueprint: &mut Blueprint) -> Vec<String> {
         let mut names = Vec::new();
         for (network, old) in fields(&self.old["NetworkSettings"]["Networks"]) {
@@ -344,6 +378,7 @@ impl Comparison<'_> {
                     names.push(format!("the alias {} in the network {network}", text(alias)));
                 }
             }
+
             for (key, what) in [("IPAMConfig", "fixed address"), ("Links", "links"), ("DriverOpts", "driver options")] {
                 if is_unset(&new[key]) && !is_unset(&old[key]) {
                     new[key] = old[key].clone();
@@ -354,26 +389,30 @@ impl Comparison<'_> {
         names
     }
 
-    /// Completes the lists and maps that the options add to.
+    /// Adds the old entries of the `CUMULATIVE` lists and maps, unless the options have an entry with the same key.
     fn entries(&self, blueprint: &mut Blueprint) -> Vec<String> {
         let (old, given, mut names) = (&self.old["HostConfig"], &self.new["HostConfig"], Vec::new());
         let keys = |settings: &Value, list| {
             Vec::from_iter(settings.pointer(list).into_iter().flat_map(items).map(|entry| entry_key(list, entry)))
         };
         let capabilities = [keys(given, "/CapAdd"), keys(given, "/CapDrop")].concat();
+
         for list in CUMULATIVE {
             let settings = &mut blueprint.create["HostConfig"];
             let is_other_driver = list.starts_with("/Log") && settings["LogConfig"]["Type"] != old["LogConfig"]["Type"];
             let (mut taken, setting) = (keys(settings, list), list.split('/').nth(1).unwrap_or_default());
             let Some((old, new)) = old.pointer(list).zip(settings.pointer_mut(list)) else { continue };
+
             if list.starts_with("/Cap") {
                 taken.extend_from_slice(&capabilities);
-                // An inherited list must not undo the other one.
+                // An inherited `CapAdd` must not undo a `CapDrop` in the options, nor the other way round. So a
+                // capability that the options name only in the other list is removed from this one.
                 let own = keys(given, list);
                 let is_kept =
                     |it: &&Value| [&capabilities, &own].map(|all| all.contains(&entry_key(list, it))) != [true, false];
                 *new = items(new).filter(is_kept).cloned().collect();
             }
+
             for entry in items(old).filter(|entry| !taken.contains(&entry_key(list, entry))) {
                 push(new, entry.clone());
                 names.push(format!("{} in the setting {setting}", entry_key(list, entry)));
@@ -388,12 +427,15 @@ impl Comparison<'_> {
         names
     }
 
+    /// Adds all remaining settings in which the old container differs from its image's defaults, unless the options set
+    /// them.
     fn settings(&self, blueprint: &mut Blueprint) -> Vec<String> {
         let mut names = Vec::new();
         let is_explicit = |key: &str| {
             EXPLICIT.iter().any(|(setting, flags)| *setting == key && !self.options.values(flags).is_empty())
                 || key == "Cmd" && !self.options.command.is_empty()
         };
+
         for part in ["Config", "HostConfig"] {
             for (key, value) in fields(&self.old[part]).filter(|(key, _)| !SPECIAL.contains(&&***key)) {
                 let is_given = is_explicit(key) || !is_same(&self.new[part][key], &self.new_bare[part][key]);
@@ -405,6 +447,7 @@ impl Comparison<'_> {
                 }
             }
         }
+
         let is_shared = blueprint.mode().starts_with("container:");
         if has_own_hostname(self.old) && !has_own_hostname(self.new) && !is_shared {
             blueprint.create["Hostname"] = self.old["Config"]["Hostname"].clone();
@@ -418,6 +461,7 @@ impl Comparison<'_> {
 mod tests {
     use super::*;
 
+    /// Returns the JSON of a container with an anonymous volume at `/data`, whose name repeats the character `volume`.
     fn container(volume: char, variables: &[&str], settings: &Value, networks: &Value) -> Value {
         json!({
             "Id": "0123456789abcdef",
@@ -440,12 +484,14 @@ mod tests {
         new["HostConfig"]["PortBindings"] = json!({ "90/tcp": [{ "HostPort": "8081" }] });
         let [old_bare, new_bare] =
             ["VERSION=1", "VERSION=2"].map(|version| container('c', &[version], &usual, &bridge));
+
         let merge = |arguments: &[&str]| {
             let arguments = Vec::from_iter(arguments.iter().map(ToString::to_string));
             let options = &Options::parse(&arguments);
             Comparison { old: &old, old_bare: &old_bare, new: &new, new_bare: &new_bare, options, is_inheriting: true }
                 .merge()
         };
+
         let (Blueprint { create, networks }, names) = merge(&[]);
         let volume = format!("the volume {} at /data", "a".repeat(64));
         let rest = ["the port 8080:80/tcp", "the variable KEY", "the network back", "the network front"];
@@ -454,6 +500,7 @@ mod tests {
         assert_eq!(create["HostConfig"]["Binds"], json!([format!("{}:/data", "a".repeat(64))]));
         assert_eq!(create["NetworkingConfig"]["EndpointsConfig"]["front"]["Aliases"], json!(["www"]));
         assert_eq!((&create["Hostname"], networks.len()), (&json!(""), 1));
+
         assert_eq!(merge(&["--restart", "no"]).0.create["HostConfig"]["RestartPolicy"]["Name"], "no");
     }
 
@@ -466,16 +513,19 @@ mod tests {
         let networks = json!({ "front": { "Aliases": ["www"], "IPAMConfig": { "IPv4Address": "10.0.0.50" } } });
         let mut old = container('a', &[], &settings, &networks);
         old["Config"]["ExposedPorts"] = json!({ "999/tcp": {} });
+
         let settings = json!({
             "NetworkMode": "front", "CapAdd": null, "CapDrop": ["CAP_SYS_PTRACE"], "ExtraHosts": ["b:10.0.0.3"],
             "LogConfig": { "Type": "local", "Config": { "max-file": "2" } },
         });
         let new = container('b', &[], &settings, &json!({ "front": { "Aliases": ["extra"] } }));
         let bare = &container('c', &[], &json!({}), &json!({}));
+
         let arguments = ["--network=front".to_owned()];
         let options = &Options::parse(&arguments);
         let (Blueprint { create, .. }, names) =
             Comparison { old: &old, old_bare: bare, new: &new, new_bare: bare, options, is_inheriting: true }.merge();
+
         let expected = [
             "the exposed port 999/tcp",
             "the alias www in the network front",

@@ -1,4 +1,8 @@
-//! The kind `container`. The old container is kept, stopped and under another name, so a restore revives it as it was.
+//! Implements updates of the kind `container`, which replace a Docker container. The old container is stopped and kept
+//! under another name, so that a restore can revive it as it was.
+//!
+//! *Sidecars* are other containers that are tied to the replaced one, for example by sharing its network, and are
+//! replaced along with it. A *ticket* is an update's random identifier, and `at` is the context of the running step.
 
 pub(super) mod docker;
 mod hidden;
@@ -23,14 +27,17 @@ use inherit::Blueprint;
 use sidecars::{Sidecar, Tied};
 use swap::{COPIED, LABEL, Old, REPLACED};
 
+/// The kind of update that replaces a Docker container.
 pub(super) struct Containers;
 
+/// The data that `prepare` saves in the update's record for the later steps.
 #[derive(Serialize, Deserialize)]
 struct Details {
-    /// Id of the new image.
+    /// The id of the new image.
     image: String,
+    /// The container that is replaced, or `None` in a first installation.
     old: Option<Old>,
-    /// The new container, if it inherits anything.
+    /// The full configuration of the new container, if it inherits any settings from the old one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     blueprint: Option<Blueprint>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -53,10 +60,13 @@ impl Kind for Containers {
             let name = &new.name;
             return Err(format!("{name} runs with --rm, so stopping would delete it: start it again without --rm"));
         }
+
         let image = images::obtain(at, new, old.as_ref())?;
         images::note(at, Used { name: images::name(new).to_owned(), id: image.clone() })?;
         let trial = trial::rehearse(at, ticket, new, &image)?;
+
         let has_image = |image: &str| old.as_ref().is_some_and(|old| old.image == image);
+        // The record of the last update counts only if the existing container still has that update's image.
         let ours = current.filter(|record| details::<Details>(record).is_ok_and(|it| has_image(&it.image)));
         let is_same = |Record { phase, release, .. }: &Record| {
             let has_options = release.arguments == new.arguments || new.inherit && new.arguments.is_empty();
@@ -65,6 +75,7 @@ impl Kind for Containers {
         let is_identical =
             !new.force && has_image(&image) && ours.is_some_and(is_same) && old.iter().any(Container::is_started);
         let previous = old.as_ref().map(|old| ours.map_or(old.image_name(), |it| &it.release.version).to_owned());
+
         let mut details = Details { image, old: old.as_ref().map(Old::of), blueprint: None, sidecars: Vec::new() };
         if let Some(old) = old.as_ref().filter(|_| !is_identical) {
             if new.inherit {
@@ -83,9 +94,11 @@ impl Kind for Containers {
     fn confirm(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
         let Details { image, old, sidecars, .. } = details(record)?;
         let found = Container::find(&mut at.shell, &record.release.name)?;
+
         let ids = |sidecars: &[Sidecar]| Vec::from_iter(sidecars.iter().map(|it| it.old.id.clone()));
         let replaced = found.as_ref().filter(|_| !record.findings.is_identical);
         let tied = replaced.map(|it| sidecars::find(at, it)).transpose()?.unwrap_or_default();
+
         let is_unchanged = ids(&tied.running) == ids(&sidecars)
             && found.map(|found| found.id) == old.map(|old| old.id)
             && images::id(at, images::name(&record.release)).is_ok_and(|id| id == image);
@@ -94,14 +107,18 @@ impl Kind for Containers {
 
     fn install(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
         let (Details { old, blueprint, sidecars, .. }, name) = (details(record)?, &record.release.name);
+
+        // Sidecars stop in reverse order, each before the containers that it depends on.
         sidecars.iter().rev().try_for_each(|it| it.old.set_aside(at, &it.name, COPIED, &record.ticket))?;
         old.iter().try_for_each(|old| old.set_aside(at, name, REPLACED, &record.ticket))?;
+
         at.shell.say(&format!("starting the container {name}"));
         let id = match &blueprint {
             Some(blueprint) => swap::build(at, blueprint, name, &record.ticket)?,
             None => swap::create(at, &record.release, name, &record.ticket)?,
         };
         ask(&mut at.shell, &mut docker(&["start", &id]))?;
+
         sidecars
             .iter()
             .try_for_each(|it| it.start_copy(at, &record.ticket).map_err(|error| format!("{}: {error}", it.name)))
@@ -125,9 +142,12 @@ impl Kind for Containers {
     fn confirm_harmless(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
         let (Details { old, sidecars, .. }, name) = (details(record)?, &record.release.name);
         old.iter().try_for_each(|old| old.find(at).and_then(|old| sidecars::confirm_free(at, &old)))?;
+
         let (Some(main), own) = (Container::find(&mut at.shell, name)?, labelled(at, &record.ticket)?) else {
             return Ok(());
         };
+
+        // Apart from this update's own copies of sidecars, no running container may depend on the new container.
         let is_copy = |it: &Sidecar| own.contains(&it.old.id) && sidecars.iter().any(|known| known.name == it.name);
         let tied = sidecars::find(at, &main)?;
         let Some(Sidecar { name: other, .. }) = tied.running.iter().find(|it| !is_copy(it)) else { return Ok(()) };
@@ -137,9 +157,10 @@ impl Kind for Containers {
 
     fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
         let (name, Details { old, image, sidecars, .. }) = (&record.release.name, details(record)?);
-        // The newest comes first, so a sidecar goes before the container that it shares.
+        // Docker lists the newest container first, so a sidecar is removed before the container that it depends on.
         for id in labelled(at, &record.ticket)? {
-            // `docker commit` passes the label on to an image, and so to other people's containers.
+            // The label is not proof enough, because `docker commit` passes it on to an image, and so to other people's
+            // containers.
             let is_own = |it: &Container| it.image == image || sidecars.iter().any(|own| own.image == it.image);
             let Some(found) = Container::find(&mut at.shell, &id)?.filter(is_own) else { continue };
             at.shell.say(&format!("removing the new container {}, whose last output was:", found.name()));
@@ -147,6 +168,7 @@ impl Kind for Containers {
             let _ = ask(&mut at.shell, &mut docker(&["stop", &id]));
             ask(&mut at.shell, &mut docker(&["rm", "--force", &id]))?;
         }
+
         old.iter().try_for_each(|old| old.revive(at, name))?;
         sidecars.iter().try_for_each(|it| it.old.revive(at, &it.name).map_err(|error| format!("{}: {error}", it.name)))
     }
@@ -158,12 +180,14 @@ impl Kind for Containers {
         if !is_right {
             return Err(format!("another container has the name {name}, with the image {}", found.image_name()));
         }
+
         let has_restarted = Restarts::of(&at.component).count("/container", found.restart_count);
         found.judge()?;
         if has_restarted {
             return Err("the container ended, and Docker restarted it".to_owned());
         }
-        // Between updates a sidecar is somebody else's concern.
+
+        // Sidecars are checked only during an update. At other times their health is not this component's concern.
         sidecars.iter().filter(|_| record.is_unfinished()).try_for_each(|sidecar| sidecar.check(at))
     }
 
@@ -173,7 +197,9 @@ impl Kind for Containers {
         let tickets = own.filter(|(name, _)| *name == at.component.name()).map(|(_, ticket)| ticket);
         let obsolete = Vec::from_iter(tickets.filter(|ticket| kept.iter().all(|record| record.ticket != *ticket)));
         let is_obsolete = |name, infix| swap::aside(name, infix).is_some_and(|(_, ticket)| obsolete.contains(&ticket));
-        // Sidecars go first, since only the name of the component's container says whose their ticket is.
+
+        // Sidecars are removed first, because only the name of the component's own old container shows that their
+        // ticket belongs to this component.
         let of = |infix| names.lines().filter(move |name| is_obsolete(name, infix));
         for name in of(COPIED).chain(of(REPLACED)) {
             if let Some(old) = Container::find(&mut at.shell, name)? {
@@ -185,21 +211,24 @@ impl Kind for Containers {
     }
 }
 
-/// Says what the replacement of a container does beside changing its image.
+/// Tells the user about the side effects of replacing a container. `lacking` names the old container's settings that
+/// the new one lacks, or inherits with `--inherit`.
 fn explain(at: &mut Bench, ticket: &Ticket, new: &Release, old: &Container, lacking: &[String], tied: &Tied) {
     let name = &new.name;
     let (variables, others): (Vec<_>, Vec<_>) = lacking.iter().partition(|it| it.starts_with("the variable "));
-    // A container may have dozens of variables, and a report has few lines.
+    // Variables are listed eight to a line, because a container may have dozens, and the update's report has few lines.
     let names = variables.chunks(8).map(|some| Vec::from_iter(some.iter().filter_map(|it| it.rsplit(' ').next())));
     let variables =
         names.map(|some| format!("the variable{} {}", if some.len() == 1 { "" } else { "s" }, some.join(", ")));
     let (labels, others): (Vec<_>, Vec<_>) = others.into_iter().cloned().partition(|it| it.starts_with("the label "));
+
     if let Some(project) = old.whole["Config"]["Labels"]["com.docker.compose.project"].as_str() {
         at.warn(&format!(
             "{name} belongs to the Compose project {project}, whose `up` would start {name}-before-{ticket} beside \
              the new container: remove the service from its file, or change the image there instead"
         ));
     }
+
     for Sidecar { name: other, .. } in &tied.running {
         at.warn(&format!("{other} is tied to {name}, and is replaced by a copy with the same volumes"));
     }
@@ -207,6 +236,7 @@ fn explain(at: &mut Bench, ticket: &Ticket, new: &Release, old: &Container, lack
         let stopped = tied.stopped.join(", ");
         at.warn(&format!("stopped containers are tied to the old {name}, and must be created again: {stopped}"));
     }
+
     for thing in others.into_iter().chain(variables).chain(labels) {
         if new.inherit {
             at.shell.say(&format!("inheriting {thing}"));
@@ -216,6 +246,7 @@ fn explain(at: &mut Bench, ticket: &Ticket, new: &Release, old: &Container, lack
     }
 }
 
+/// Returns the ids of the containers that have the label of this update, newest first.
 fn labelled(at: &mut Bench, ticket: &Ticket) -> Result<Vec<String>, String> {
     let ids = ask(
         &mut at.shell,

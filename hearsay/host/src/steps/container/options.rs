@@ -1,7 +1,9 @@
-//! The options of `docker run`, as `docker create` and `docker network connect` take them.
+//! Parses the `docker run` options of an update, and converts them into arguments for `docker create` and `docker
+//! network connect`.
 
-/// The options without a value. All others take one.
+/// The short options that take no value.
 const SHORT_SWITCHES: &str = "ditPq";
+/// The long options that take no value. Every option that is in neither list takes one.
 const LONG_SWITCHES: [&str; 15] = [
     "--detach",
     "--disable-content-trust",
@@ -20,15 +22,17 @@ const LONG_SWITCHES: [&str; 15] = [
     "--use-api-socket",
 ];
 
-/// Those that only `docker run` has.
+/// The options that `docker run` has, but `docker create` lacks.
 const ATTACHING: [&str; 4] = ["-d", "--detach", "--detach-keys", "--sig-proxy"];
 
 const NETWORK: [&str; 2] = ["--network", "--net"];
 
+/// The parsed options of a container, and its command.
 #[derive(Debug, Default)]
 pub(super) struct Options<'a> {
-    /// Each option with its value. A stray word stands in the place of an option, for Docker to judge.
+    /// Each option with its value. A stray word is kept as if it were an option, so that Docker can judge it.
     pairs: Vec<(String, Option<&'a str>)>,
+    /// The container's command, which follows `--`.
     pub(super) command: &'a [String],
 }
 
@@ -36,6 +40,7 @@ impl<'a> Options<'a> {
     pub(super) fn parse(arguments: &'a [String]) -> Self {
         let mut parts = arguments.splitn(2, |argument| argument == "--");
         let (mut words, command) = (parts.next().unwrap_or_default().iter(), parts.next().unwrap_or_default());
+
         let mut pairs = Vec::new();
         while let Some(word) = words.next() {
             let mut next = || words.next().map(String::as_str);
@@ -46,6 +51,7 @@ impl<'a> Options<'a> {
                     pairs.push((word.clone(), (!LONG_SWITCHES.contains(&&**word)).then(next).flatten()));
                 }
                 (joined, _) => {
+                    // Short options may be joined, as in `-dp 80:8080`. The first one that takes a value ends the word.
                     for (at, letter) in joined.char_indices() {
                         let value = match &joined[at + letter.len_utf8()..] {
                             rest if rest.starts_with('=') => Some(&rest[1..]),
@@ -61,9 +67,11 @@ impl<'a> Options<'a> {
                 }
             }
         }
+
         Self { pairs, command }
     }
 
+    /// Returns the values of all options with one of these names. An option without a value gives an empty string.
     pub(super) fn values(&self, names: &[&str]) -> Vec<&'a str> {
         let named = self.pairs.iter().filter(|(name, _)| names.contains(&&**name));
         named.map(|(_, value)| value.unwrap_or_default()).collect()
@@ -73,15 +81,17 @@ impl<'a> Options<'a> {
         self.values(&NETWORK)
     }
 
-    /// Returns the words for `docker create`. Engines before 25 accept only one network there.
+    /// Returns the options for `docker create`. Only the first network is kept, because engines before version 25
+    /// accept only one there.
     pub(super) fn for_create(&self) -> Vec<String> {
         let mut networks = 0;
         let mut is_kept = |name: &str| {
             networks += usize::from(NETWORK.contains(&name));
             !ATTACHING.contains(&name) && (networks == 1 || !NETWORK.contains(&name))
         };
+
         let words = |(name, value): &(String, Option<&str>)| match value {
-            // `-e=` would be the value `=`.
+            // An empty value must be a word of its own, because Docker would read `-e=` as the value `=`.
             Some("") => vec![name.clone(), String::new()],
             Some(value) => vec![format!("{name}={value}")],
             None => vec![name.clone()],
@@ -89,7 +99,8 @@ impl<'a> Options<'a> {
         self.pairs.iter().filter(|(name, _)| is_kept(name)).flat_map(words).collect()
     }
 
-    /// Returns the words for `docker network connect`, up to the container, for each further network.
+    /// Returns the arguments of `docker network connect` for each network after the first. The caller appends the
+    /// container.
     pub(super) fn for_connect(&self) -> Vec<Vec<String>> {
         let words = |network: &&str| {
             let fields = network.split(',').map(|field| field.split_once('=').unwrap_or(("name", field)));
@@ -111,6 +122,7 @@ mod tests {
                     --network c -- serve -d --";
         let arguments: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let options = Options::parse(&arguments);
+
         assert_eq!(options.for_create(), ["-p=80:8080", "-i", "-t", "-e=-d", "-e=A=b", "--init", "--net=a"]);
         assert_eq!(options.for_connect(), [&["--alias=db", "--", "b"][..], &["--", "c"]]);
         assert_eq!((options.values(&["-e"]), options.command.join(" ")), (vec!["-d", "A=b"], "serve -d --".to_owned()));

@@ -1,6 +1,8 @@
-//! Containers that share the network, the processes or the IPC of the one that an update replaces, or link to it.
+//! Finds and copies *sidecars*: containers that share the network, PID or IPC namespace of the container that an update
+//! replaces, or that link to it.
 //!
-//! Docker ties them to its id, so they are replaced too, by copies with the same image and volumes.
+//! Docker ties a sidecar to the id of that container. So the update replaces the sidecar too, by a copy with the same
+//! image and volumes.
 
 use control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
@@ -10,25 +12,27 @@ use super::inherit::Blueprint;
 use super::swap::{self, COPIED, Old, REPLACED};
 use crate::steps::kind::Bench;
 
-/// The settings that may be `container:ID`.
+/// The settings that may have the value `container:ID`, which shares another container's namespace.
 const SHARING: [&str; 3] = ["NetworkMode", "PidMode", "IpcMode"];
 
+/// A running sidecar, as the update's record stores it.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Sidecar {
     pub(super) name: String,
+    /// The original container, which the update sets aside.
     pub(super) old: Old,
-    /// Id of its image.
+    /// The id of the sidecar's image.
     pub(super) image: String,
-    /// It refers to the new container by name.
+    /// The configuration of the copy. It refers to the new container by name.
     blueprint: Blueprint,
 }
 
-/// The containers that are tied to one, also through each other.
+/// The containers that are tied to one container, directly or through each other.
 #[derive(Default)]
 pub(super) struct Tied {
-    /// Each follows those that it is tied to.
+    /// The running containers. Each comes after those that it depends on.
     pub(super) running: Vec<Sidecar>,
-    /// The names of the others.
+    /// The names of the stopped containers.
     pub(super) stopped: Vec<String>,
 }
 
@@ -37,31 +41,37 @@ fn shared<'a>(container: &'a Container, key: &str) -> Option<&'a str> {
     container.whole["HostConfig"][key].as_str()?.strip_prefix("container:")
 }
 
-/// Returns the names or ids of the containers that one cannot start without.
+/// Returns the names or ids of the containers without which `container` cannot start.
 fn needed(container: &Container) -> impl Iterator<Item = &str> {
     let links = container.whole["HostConfig"]["Links"].as_array().into_iter().flatten();
     let linked = links.filter_map(|link| link.as_str()?.trim_start_matches('/').split(':').next());
     SHARING.into_iter().filter_map(|key| shared(container, key)).chain(linked)
 }
 
+/// Returns whether `name` is the container's name, or at least the first 12 characters of its id.
 fn is_named(container: &Container, name: &str) -> bool {
     name == container.name() || name.len() >= 12 && container.id.starts_with(name)
 }
 
+/// Returns whether a container is an old one that an update has stopped and renamed.
 fn is_aside(container: &Container) -> bool {
     [REPLACED, COPIED].iter().any(|infix| swap::aside(container.name(), infix).is_some())
 }
 
+/// Returns the containers that are tied to `main`, except those that an update has set aside.
 pub(super) fn find(at: &mut Bench, main: &Container) -> Result<Tied, String> {
     let all = Container::all(&mut at.shell)?;
     let needs_any = |container: &Container, others: &[&Container]| {
         needed(container).any(|name| others.iter().any(|other| is_named(other, name)))
     };
+
     let mut rest = Vec::from_iter(all.iter().filter(|it| it.id != main.id && !is_aside(it)));
     let mut reached = vec![main];
     while let Some(next) = rest.iter().position(|it| needs_any(it, &reached)) {
         reached.push(rest.remove(next));
     }
+
+    // Sort the containers so that each comes after those that it depends on.
     let (mut waiting, mut tied) = (reached[1..].to_vec(), Tied::default());
     while !waiting.is_empty() {
         let found = waiting.remove(waiting.iter().position(|it| !needs_any(it, &waiting)).unwrap_or_default());
@@ -74,7 +84,7 @@ pub(super) fn find(at: &mut Bench, main: &Container) -> Result<Tied, String> {
     Ok(tied)
 }
 
-/// Fails if a container is tied to one that a later update has replaced.
+/// Fails if `container` is tied to a container that is gone, or that a later update has replaced.
 pub(super) fn confirm_free(at: &mut Bench, container: &Container) -> Result<(), String> {
     for name in needed(container) {
         let Some(other) = Container::find(&mut at.shell, name)? else {
@@ -88,12 +98,14 @@ pub(super) fn confirm_free(at: &mut Bench, container: &Container) -> Result<(), 
 }
 
 impl Sidecar {
-    /// `replaced` starts with the component's container.
+    /// Describes a running sidecar and its copy. `replaced` lists all containers that are tied together, starting with
+    /// the one that is updated.
     fn of(at: &mut Bench, found: &Container, replaced: &[&Container]) -> Result<Self, String> {
         let name = found.name().to_owned();
         if found.is_temporary() {
             return Err(format!("{name} is tied to {} and runs with --rm: stop it first", replaced[0].name()));
         }
+
         let mut blueprint = Blueprint::copying(&found.whole);
         for key in SHARING {
             if let Some(other) = shared(found, key).and_then(|name| replaced.iter().find(|it| is_named(it, name))) {
@@ -101,13 +113,16 @@ impl Sidecar {
             }
         }
         if shared(found, "NetworkMode").is_some() {
-            // Docker refuses them in the request, and takes those of the image by itself.
+            // With a shared network, Docker refuses exposed ports in the request, and adds those of the image by
+            // itself.
             blueprint.create["ExposedPorts"].take();
         }
-        // Its tag may name a newer image by now.
+
+        // The image is named by its id if its tag no longer refers to the same image.
         if super::images::id(at, found.image_name()).ok().as_ref() != Some(&found.image) {
             blueprint.create["Image"] = found.image.clone().into();
         }
+
         Ok(Self { name, old: Old::of(found), image: found.image.clone(), blueprint })
     }
 
@@ -117,6 +132,7 @@ impl Sidecar {
         ask(&mut at.shell, &mut docker(&["start", &id])).map(drop)
     }
 
+    /// Fails unless the container with the sidecar's name is running and healthy.
     pub(super) fn check(&self, at: &mut Bench) -> Result<(), String> {
         let found = Container::find(&mut at.shell, &self.name)?.ok_or_else(|| "there is no such container".to_owned());
         found.and_then(|found| found.judge()).map_err(|reason| format!("{}: {reason}", self.name))

@@ -1,4 +1,5 @@
-//! Creates containers, and sets old ones aside in a way that can be undone.
+//! Creates the new containers of an update, and sets old ones aside (stops and renames them) in a way that can be
+//! undone. A *ticket* is the random identifier of an update.
 
 use control::model::release::Release;
 use control::model::step::Ticket;
@@ -14,22 +15,25 @@ use crate::steps::kind::Bench;
 /// The label whose value is the ticket of the update that created a container.
 pub(super) const LABEL: &str = "hearsay.update";
 
-/// Between the name and the ticket in the name of a component's old container.
+/// The infix in `NAME-before-TICKET`, the name under which the updated container is set aside.
 pub(super) const REPLACED: &str = "-before-";
 
-/// The same for a sidecar. It may be a component too, whose updates must not take this container for theirs.
+/// The infix for a sidecar, a container that is copied because it depends on the updated one. It differs from
+/// `REPLACED`, because the sidecar may have updates of its own, which must not take this container for theirs.
 pub(super) const COPIED: &str = "-beside-";
 
-/// Returns the former name of a container that an update has set aside, and the ticket of that update.
+/// Returns the former name of a container that an update has set aside, and the ticket of that update. Returns `None`
+/// if `name` does not have that form.
 pub(super) fn aside<'a>(name: &'a str, infix: &str) -> Option<(&'a str, Ticket)> {
     let (former, ticket) = name.rsplit_once(infix)?;
     Some((former, Ticket::try_from(ticket.to_owned()).ok()?))
 }
 
-/// A container before an update.
+/// The state of a container before an update, which is needed to revive it.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Old {
     pub(super) id: String,
+    /// The restart policy, in the form that `--restart` takes.
     policy: String,
     was_started: bool,
 }
@@ -44,23 +48,28 @@ impl Old {
         found.ok_or_else(|| "somebody has removed the old container: update to its version".to_owned())
     }
 
-    /// Stops it and frees its name. `infix` is [`REPLACED`] or [`COPIED`].
+    /// Stops the container, and renames it to free its name. `infix` is [`REPLACED`] or [`COPIED`].
     pub(super) fn set_aside(&self, at: &mut Bench, name: &str, infix: &str, ticket: &Ticket) -> Result<(), String> {
         at.shell.say(&format!("stopping the container {name}"));
-        // The next start of the engine would otherwise run it beside the new one.
+        // The restart policy is turned off, or the next start of the engine would run this container beside the new
+        // one.
         ask(&mut at.shell, &mut docker(&["update", "--restart=no", &self.id]))?;
         ask(&mut at.shell, &mut docker(&["stop", &self.id]))?;
         ask(&mut at.shell, &mut docker(&["rename", &self.id, &format!("{name}{infix}{ticket}")])).map(drop)
     }
 
+    /// Undoes `set_aside`, even if that was interrupted: restores the name and the restart policy, and starts the
+    /// container if it was running.
     pub(super) fn revive(&self, at: &mut Bench, name: &str) -> Result<(), String> {
         let (Self { id, policy, was_started }, found) = (self, self.find(at)?);
         if found.name() != name {
             ask(&mut at.shell, &mut docker(&["rename", id, name]))?;
         } else if found.policy() != *policy {
-            // The engine may still be carrying out the stop of a killed step.
+            // `set_aside` was killed before the rename, and the engine may still be carrying out its stop. Let that
+            // finish first.
             ask(&mut at.shell, &mut docker(&["stop", id]))?;
         }
+
         ask(&mut at.shell, &mut docker(&["update", "--restart", policy, id]))?;
         if *was_started {
             at.shell.say(&format!("starting the old container {name}"));
@@ -75,17 +84,19 @@ pub(super) fn create(at: &mut Bench, release: &Release, name: &str, ticket: &Tic
     let options = Options::parse(&release.arguments);
     let mut create = docker(&["create", "--name", name, "--label", &format!("{LABEL}={ticket}")]);
     let id = ask(&mut at.shell, create.args(options.for_create()).arg(images::name(release)).args(options.command))?;
+
     let connect = |words| ask(&mut at.shell, docker(&["network", "connect"]).args(words).arg(&id)).map(drop);
     let connected = options.for_connect().into_iter().try_for_each(connect);
     connected.inspect_err(|_| discard(at, &id)).map(|()| id)
 }
 
-/// Like [`create`], with a configuration that has passed through no command line.
+/// Like [`create`], but sends a full configuration to Docker's API, so that it passes through no command line.
 pub(super) fn build(at: &mut Bench, blueprint: &Blueprint, name: &str, ticket: &Ticket) -> Result<String, String> {
     let mut body = blueprint.create.clone();
     body["Labels"][LABEL] = ticket.as_str().into();
     let created = post(at, &format!("/containers/create?name={name}"), &body)?;
     let id = created["Id"].as_str().ok_or("Docker has not said which container it created")?.to_owned();
+
     let connect = |(network, endpoint): &(String, _)| {
         let network = percent_encode(network);
         post(at, &format!("/networks/{network}/connect"), &json!({ "Container": id, "EndpointConfig": endpoint }))
@@ -95,8 +106,8 @@ pub(super) fn build(at: &mut Bench, blueprint: &Blueprint, name: &str, ticket: &
     connected.inspect_err(|_| discard(at, &id)).map(|()| id)
 }
 
-/// Removes a container that has never run, with the volumes that were made for it. Inherited ones have a name, and
-/// stay.
+/// Removes a container that has never run, with its anonymous volumes. Inherited volumes are mounted by name, and so
+/// they stay.
 pub(super) fn discard(at: &mut Bench, id: &str) {
     if let Err(error) = ask(&mut at.shell, &mut docker(&["rm", "--volumes", id])) {
         at.shell.say(&format!("warning: {error}"));

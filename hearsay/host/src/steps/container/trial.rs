@@ -1,4 +1,5 @@
-//! Containers that never run. They let Docker judge the options before anything stops, and show what those mean.
+//! Creates *trial* containers, which are inspected and removed without ever running. They let Docker validate an
+//! update's options before the old container stops, and show which configuration those options produce.
 
 use control::model::release::Release;
 use control::model::step::Ticket;
@@ -21,13 +22,15 @@ fn examine(at: &mut Bench, id: &str) -> Result<Container, String> {
     trial?.ok_or_else(|| "somebody has removed the trial container: try again".to_owned())
 }
 
-/// Returns the container that the options of a release make.
+/// Creates a trial container with the options of a release, and returns its description. Fails if Docker refuses the
+/// options, or they do not suit an update. `image` is the id of the expected image.
 pub(super) fn rehearse(at: &mut Bench, ticket: &Ticket, new: &Release, image: &str) -> Result<Container, String> {
     let name = name(new, ticket);
     let id = swap::create(at, new, &name, ticket).map_err(|error| {
         let lacks_network = new.inherit && error.replace('-', " ").contains("user defined networks");
         if lacks_network { format!("{error}. Name the network with --network, also with --inherit") } else { error }
     })?;
+
     let problem = match examine(at, &id)? {
         trial if trial.is_temporary() => "--rm would delete the container when the next update stops it",
         trial if trial.name() != name => "--name is not possible: the container has the component's name",
@@ -37,7 +40,8 @@ pub(super) fn rehearse(at: &mut Bench, ticket: &Ticket, new: &Release, image: &s
     Err(problem.to_owned())
 }
 
-/// Returns the trial with all that only the old container has, and the names of those things.
+/// Returns the trial's configuration, completed with the settings that only the old container has, and the names of
+/// those settings. With `--inherit`, Docker also validates the completed configuration.
 pub(super) fn compare(
     at: &mut Bench,
     ticket: &Ticket,
@@ -46,10 +50,12 @@ pub(super) fn compare(
 ) -> Result<(Blueprint, Vec<String>), String> {
     let name = name(new, ticket);
     let (old_bare, new_bare) = (&bare(at, &name, &old.image)?, &bare(at, &name, &trial.image)?);
+
     let options = &Options::parse(&new.arguments);
     let (blueprint, names) =
         Comparison { old: &old.whole, old_bare, new: &trial.whole, new_bare, options, is_inheriting: new.inherit }
             .merge();
+
     if new.inherit && !names.is_empty() {
         let id =
             swap::build(at, &blueprint, &name, ticket).map_err(|it| format!("with the inherited options, {it}"))?;
@@ -58,11 +64,12 @@ pub(super) fn compare(
     Ok((blueprint, names))
 }
 
-/// Returns the container that an image makes without any option.
+/// Returns what `docker inspect` prints for a container of this image without any options.
 fn bare(at: &mut Bench, name: &str, image: &str) -> Result<Value, String> {
     let mut create = |command: &[&str]| ask(&mut at.shell, docker(&["create", "--name", name, image]).args(command));
-    // An image need not have a command.
+    // Docker needs a command, but an image need not have one. A placeholder is then given, and removed from the result.
     let (id, has_command) = create(&[]).map(|id| (id, true)).or_else(|_| create(&["none"]).map(|id| (id, false)))?;
+
     let mut container = examine(at, &id)?.whole;
     if !has_command {
         container["Config"]["Cmd"].take();
