@@ -1,5 +1,5 @@
-//! Linker options. In a release build they reduce the resident memory of an agent, for the reasons in
-//! `docs/decisions/0018-code-layout.md`. In a debug build they let the program start sooner.
+//! Chooses the linker options of the program `hearsay`. In a release build they reduce the resident memory of an agent,
+//! for the reasons in `docs/decisions/0018-code-layout.md`. In a debug build they let the program start sooner.
 
 use std::env;
 use std::path::Path;
@@ -7,7 +7,9 @@ use std::process::Command;
 
 fn main() {
     println!("cargo::rerun-if-changed=layout.ld");
+
     let variable = |name| env::var(name).unwrap_or_default();
+    // Each option is tested by running a program, which a cross build cannot do.
     if variable("HOST") != variable("TARGET") {
         return;
     }
@@ -28,15 +30,17 @@ fn main() {
     }
 }
 
-/// Links an empty program with an option, and runs it. Only LLD reads the script, and glibc before 2.36 cannot
-/// load packed relocations.
+/// Returns whether an empty program links with an option and then runs. The test is needed because only LLD reads the
+/// linker script `layout.ld`, and glibc before 2.36 cannot load packed relocations.
 fn is_supported(option: &str) -> Result<bool, Box<dyn std::error::Error>> {
     let program = Path::new(&env::var("OUT_DIR")?).join("probe");
     let source = program.with_extension("rs");
     std::fs::write(&source, "fn main() {}")?;
+
     let mut rustc = Command::new(env::var("RUSTC")?);
     rustc.args(env::var("CARGO_ENCODED_RUSTFLAGS")?.split('\x1f').filter(|flag| !flag.is_empty()));
     rustc.args(env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")));
     rustc.arg(format!("-Clink-arg={option}")).arg(&source).arg("-o").arg(&program);
+
     Ok(rustc.output()?.status.success() && Command::new(&program).output()?.status.success())
 }

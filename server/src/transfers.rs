@@ -1,4 +1,7 @@
-//! The second service for agents: artifacts go to hosts, and the files of `get` come from them.
+//! The gRPC service through which agents transfer files, beside the service for their sessions.
+//!
+//! Hosts download artifacts (files stored at the server) through it, and upload the files that `hearsay get` asks for.
+//! It also accepts an agent's request to update its own host.
 
 use std::fs::File;
 use std::io::{self, Seek as _, SeekFrom};
@@ -27,20 +30,22 @@ use crate::files::sink::STALL;
 use crate::files::{blocking, disk_problem, is_full, read_chunk};
 use crate::{relay, secret};
 
-/// Most hosts that are sent an artifact at a time. Each costs the buffers of a connection.
+/// The largest number of hosts that download an artifact at the same time. Each one costs the buffers of a connection.
 const SENDING_MAX: usize = 32;
 
-/// Bytes of one call. After them a host waits behind the others, and its right to the artifact is checked again.
+/// The number of bytes that one `fetch` call sends. For the next section, the host queues behind the other hosts again,
+/// and its right to the artifact is checked again.
 const SECTION: u64 = 32 << 20;
 
-/// Time between two replies to a host that waits for its turn.
+/// The interval between the empty replies that a host gets while it waits for its turn.
 const HEARTBEAT: Duration = Duration::from_secs(10);
 
 type Replies = mpsc::Sender<Result<FetchReply, Status>>;
 
-/// The gRPC service.
+/// The implementation of the gRPC service `Transfer`.
 pub(crate) struct Transfers {
     app: Arc<App>,
+    /// One permit for each host that may download at the same time.
     turns: Arc<Semaphore>,
 }
 
@@ -49,7 +54,7 @@ impl Transfers {
         Self { app, turns: Arc::new(Semaphore::new(SENDING_MAX)) }
     }
 
-    /// Returns the name of the host whose key a call has.
+    /// Authenticates a call by the host key in its metadata, and returns the host's name.
     async fn host(&self, metadata: &MetadataMap) -> Result<String, Status> {
         let hash = secret::hash(metadata.get(KEY).and_then(|key| key.to_str().ok()).unwrap_or_default());
         let host = self.app.read(move |store| store.host_of_key(&hash)).await.map_err(unavailable)?;
@@ -65,10 +70,12 @@ impl Transfer for Transfers {
         let host = self.host(request.metadata()).await?;
         let FetchRequest { sha256, offset } = request.into_inner();
         let sha256: Digest = sha256.parse().map_err(Status::invalid_argument)?;
+
         let (name, path) = (sha256.clone(), self.app.artifacts.path(&sha256));
         if !self.app.read(move |store| store.is_used_on(&name, &host)).await.map_err(unavailable)? {
             return Err(Status::permission_denied("no running task of this host uses the artifact"));
         }
+
         let open = move || {
             let mut file = File::open(path)?;
             let size = file.metadata()?.len();
@@ -79,6 +86,7 @@ impl Transfer for Transfers {
             io::ErrorKind::NotFound => Status::not_found("the server has deleted the artifact: upload the file again"),
             _ => disk_status(&error),
         })?;
+
         let (replies, mut receiver) = mpsc::channel(1);
         tokio::spawn(send(file, size, Arc::clone(&self.turns), replies));
         Ok(Response::new(Box::pin(poll_fn(move |context| receiver.poll_recv(context)))))
@@ -90,17 +98,22 @@ impl Transfer for Transfers {
         let mut message = next(&mut incoming).await?;
         let UploadRequest { order, size, mode, .. } = message;
         check_size(size)?;
+
         let task = self.app.read(move |store| store.running_get(&host, order)).await.map_err(unavailable)?;
         let task = task.ok_or_else(|| Status::permission_denied("this order is no running `get` of this host"))?;
+
         let folder = fetched::folder(&self.app.data, &task);
         let claim = self.app.artifacts.parts.claim(folder.clone());
         let claim = claim.ok_or_else(|| Status::unavailable("an earlier attempt to send the file has not ended"))?;
         let mut arrival = blocking(move || Arrival::begin(folder, claim, size)).await.map_err(|it| disk_status(&it))?;
+
         loop {
             let UploadRequest { data, sha256, .. } = message;
             check_size(arrival.sink.length() + data.len() as u64)?;
             let write = move || arrival.sink.append(&data).map(|()| arrival);
             arrival = blocking(write).await.map_err(|error| disk_status(&error))?;
+
+            // Only the last message of an upload has a checksum.
             if sha256 == arrival.sink.digest().as_str() {
                 blocking(move || arrival.keep(mode)).await.map_err(|error| disk_status(&error))?;
                 return Ok(Response::new(UploadReply {}));
@@ -108,6 +121,7 @@ impl Transfer for Transfers {
             if !sha256.is_empty() {
                 return Err(Status::data_loss("the file has arrived with another SHA-256 than the host computed"));
             }
+
             message = next(&mut incoming).await?;
         }
     }
@@ -118,10 +132,12 @@ impl Transfer for Transfers {
     }
 }
 
-/// Sends a section of a file, when it is this host's turn. Returns nothing if the host leaves.
+/// Waits for the host's turn, and then sends one section of a file. Returns `None` if the host has disconnected or
+/// stopped reading.
 async fn send(mut file: File, size: u64, turns: Arc<Semaphore>, replies: Replies) -> Option<()> {
-    // A host that takes nothing must not keep its turn.
+    // Sending has a timeout, because a host that reads nothing must not keep its turn.
     let reply = async |reply| replies.send_timeout(reply, STALL * 3).await.ok();
+
     let mut turn = pin!(turns.acquire());
     let _turn = loop {
         reply(Ok(FetchReply { size, data: Vec::new() })).await?;
@@ -129,6 +145,7 @@ async fn send(mut file: File, size: u64, turns: Arc<Semaphore>, replies: Replies
             break turn;
         }
     };
+
     let mut sent = 0;
     while sent < SECTION {
         let data;
@@ -137,12 +154,14 @@ async fn send(mut file: File, size: u64, turns: Arc<Semaphore>, replies: Replies
             Ok(read) => read,
             Err(error) => return reply(Err(disk_status(&error))).await,
         };
+
         sent += data.len() as u64;
         reply(Ok(FetchReply { size, data })).await?;
     }
     Some(())
 }
 
+/// Returns the next message of an upload. A stream that stalls or ends is an error.
 async fn next(incoming: &mut Streaming<UploadRequest>) -> Result<UploadRequest, Status> {
     let message = timeout(STALL, incoming.message()).await;
     let message = message.map_err(|_| Status::deadline_exceeded("the rest of the file does not come"))??;
@@ -158,7 +177,7 @@ fn unavailable(problem: Problem) -> Status {
     Status::unavailable(problem.detail)
 }
 
-/// Returns a status after which a host does not try again, if the disk is full.
+/// Converts a disk error into a gRPC status. For a full disk, it is a status after which the host does not retry.
 fn disk_status(error: &io::Error) -> Status {
     let problem = disk_problem(error);
     if is_full(error) { Status::failed_precondition(problem.detail) } else { unavailable(problem) }

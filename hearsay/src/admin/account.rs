@@ -1,3 +1,4 @@
+// `hearsay account`: lists, adds, changes and removes the accounts of the control server.
 use std::collections::BTreeMap;
 
 use clap::Subcommand;
@@ -42,6 +43,7 @@ pub(crate) enum Command {
     Rm { name: String },
 }
 
+/// An account as the server's API lists it.
 #[derive(Debug, Deserialize)]
 struct Account {
     name: String,
@@ -58,26 +60,33 @@ impl Command {
                 let body = json!({ "name": name, "password": password, "roles": { cluster: role } });
                 client.send("POST", "/api/accounts", &body.to_string()).await.map(drop)
             }
+
             Self::Ls => list(&client.get("/api/accounts").await?, json),
+
             Self::Password { name } => {
                 let password = login::read_new_password(&name)?;
                 client.send("PATCH", &path(&name), &json!({ "password": password }).to_string()).await?;
+                // The change has ended all logins with the old password, which may include this user's own.
                 login::renew(&name, &password).await
             }
+
             Self::Role { name, role, cluster } => {
                 let role = (role != "none").then_some(role);
                 let roles = BTreeMap::from([(cluster, role)]);
                 client.send("PATCH", &path(&name), &json!({ "roles": roles }).to_string()).await.map(drop)
             }
+
             Self::Rm { name } => client.send("DELETE", &path(&name), "").await.map(drop),
         }
     }
 }
 
+/// Prints the server's JSON list of accounts, as it is or as a table.
 fn list(text: &str, json: bool) -> Result<(), Error> {
     if json {
         return output::print_json(text);
     }
+
     let accounts: Vec<Account> = parse(text)?;
     let row = |Account { name, roles, has_password }: Account| {
         let roles = roles.0.iter().map(|(cluster, role)| match cluster.as_str() {
@@ -86,6 +95,7 @@ fn list(text: &str, json: bool) -> Result<(), Error> {
         });
         [name, if has_password { "password" } else { "tokens" }.to_owned(), roles.collect::<Vec<_>>().join(", ")]
     };
+
     let head = ["ACCOUNT", "LOGIN", "ROLES"].map(str::to_owned);
     output::print(output::table(&std::iter::once(head).chain(accounts.into_iter().map(row)).collect::<Vec<_>>()))
 }

@@ -1,5 +1,7 @@
-//! The local files of `put` and `from`. A short text travels in the job, which every agent understands. Anything else
-//! becomes an artifact.
+//! Brings local files into a job, for `hearsay put` and for the key `from` in job files.
+//!
+//! A short text is embedded in the job, a form that agents of every version understand. Anything else is uploaded to
+//! the server as an artifact, which the hosts then download.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -22,22 +24,27 @@ use crate::output;
 /// The local files of a job.
 #[derive(Default)]
 pub(super) struct Contents {
-    /// Those that few may read.
+    /// The files that not everybody may read. The user is warned if their copies become readable by more users.
     pub(super) private: Vec<PrivateFile>,
     uploads: Vec<Upload>,
 }
 
-/// Content that a stage still lacks. Until then it has an empty text.
+/// Content that must still be uploaded for a stage. Until then, the stage's action has an empty text as its content.
 struct Upload {
+    /// The number of the stage, counted from 1.
     stage: u32,
     path: PathBuf,
     opened: Opened,
+    /// True if the copies keep the modes of the local files.
     preserve: bool,
     options: FolderOptions,
 }
 
 impl Contents {
-    /// Gives the action of a stage the content of a path, exactly as it is. `remedy` is that for a private file.
+    /// Makes the file or folder at `path` the content of `file`, the action of a stage. A short text is embedded
+    /// unchanged, and anything else is queued for `upload`.
+    ///
+    /// `remedy` is called with the mode of a private file, and returns the advice for the warning about it.
     pub(super) fn add(
         &mut self,
         stage: u32,
@@ -60,18 +67,21 @@ impl Contents {
                     "{name} is no folder: leave out --delete, --exclude and --outside-links"
                 )));
             }
+
             if file.to.ends_with('/') {
                 file.to += name_in_folder(path, &opened)?;
             }
             if preserve {
-                // Without setuid and setgid, which would apply to another owner there.
+                // The setuid and setgid bits are dropped, because they would apply to a different owner on the host.
                 file.mode = Some(format!("{:o}", opened.metadata.mode() & 0o777));
             }
+
             let text = opened.peek(Action::BYTES_MAX)?.and_then(|bytes| str::from_utf8(bytes).ok());
             text.filter(|text| !text.contains('\0')).map(str::to_owned)
         };
+
         if text.as_deref() == Some("") && !opened.metadata.is_file() {
-            // Release 0.1.1 accepted other empty pipes.
+            // Only `-` is an error. Other empty pipes get a warning, because release 0.1.1 accepted them.
             if path == Path::new("-") {
                 return Err(Error::Failed(format!(
                     "{} gave no content: check the command before the pipe. To empty {}, put an empty file",
@@ -80,6 +90,7 @@ impl Contents {
             }
             output::complain(format_args!("warning: {} gave no content, so the file will be empty", opened.name));
         }
+
         self.private.extend(PrivateFile::find(stage, path, file, remedy));
         if text.is_none() {
             self.uploads.push(Upload { stage, path: path.to_owned(), opened, preserve, options });
@@ -88,30 +99,34 @@ impl Contents {
         Ok(())
     }
 
-    /// Returns a file that does not fit into the job.
+    /// Returns the first file that cannot be embedded in the job and needs an upload, if there is one.
     #[cfg(feature = "kafka")]
     pub(super) fn first_upload(&self) -> Option<&Path> {
         self.uploads.first().map(|upload| upload.path.as_path())
     }
 
-    /// Uploads the artifacts, and puts them into their stages.
+    /// Uploads the queued files and folders, and replaces the action of each one's stage by a step that installs the
+    /// artifact.
     pub(super) async fn upload(&mut self, client: &Client, spec: &mut JobSpec) -> Result<(), Error> {
         if !self.uploads.is_empty() {
-            // A mistake in the job should not cost the time of an upload.
+            // The job is checked first, so that a mistake in it does not cost the time of an upload.
             submit::check(client, spec).await?;
         }
         if self.uploads.iter().any(|upload| upload.options != FolderOptions::default()) {
             submit::check_knows_folders(client).await?;
         }
+
         for Upload { stage, path, opened, preserve, options } in self.uploads.drain(..) {
             let (index, is_folder) = (stage as usize - 1, opened.metadata.is_dir());
             let Action::File(file) = &spec.job.stage[index].action else { continue };
+
             let packing = options.clone();
             let source =
                 Source::prepare(
                     move || if is_folder { folder::pack(&path, Some(&packing)) } else { Source::of_file(opened) },
                 );
             let artifact = artifact::send(client, &source.await?).await?;
+
             let mut put = Put::new(File { content: None, ..file.clone() }, artifact);
             if let Some(StageOptions { host, .. }) = spec.options.stages.get_mut(index) {
                 (put.owner, put.parents) = (host.owner.take(), std::mem::take(&mut host.parents));
@@ -124,7 +139,8 @@ impl Contents {
     }
 }
 
-/// Returns the name that a local file gets in a folder of the hosts.
+/// Returns the name that a local file gets when its destination on the hosts is a folder. Fails for a pipe or standard
+/// input, which have no such name.
 fn name_in_folder<'a>(path: &'a Path, opened: &Opened) -> Result<&'a str, Error> {
     let is_named = opened.metadata.is_file() && path != "-" && path != "/dev/stdin" && !path.starts_with("/dev/fd");
     let name = path.file_name().and_then(|name| name.to_str()).filter(|_| is_named);

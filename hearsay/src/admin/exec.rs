@@ -1,4 +1,5 @@
-//! `hearsay exec`
+//! `hearsay exec`: runs a command on the chosen hosts as a job of the control server, and prints its output. The flags
+//! that say how the command runs are shared with `hearsay batch run`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,7 +18,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::output;
 
-/// Prefix of the variables that hold the values of `--env NAME=VALUE` after they have left the arguments.
+/// The prefix of the environment variables into which `hide_values` moves the values of `--env NAME=VALUE`.
 const HIDDEN: &str = "HEARSAY_ENV_";
 
 #[derive(Debug, clap::Args)]
@@ -73,12 +74,13 @@ pub(super) struct Launch {
     env_file: Option<String>,
 }
 
-/// The job of the arguments.
+/// The job that the arguments describe, and how to submit it.
 struct Prepared {
     spec: JobSpec,
     submit: Submit,
     dry_run: bool,
-    /// True if no warning about standard input is due any more.
+    /// True if no warning about ignored standard input is needed any more, because the input is used or the warning has
+    /// been printed.
     has_warned: bool,
 }
 
@@ -88,19 +90,22 @@ impl Arguments {
         if dry_run {
             return submit::plan(client, &spec, json).await;
         }
+
         let result = submit.run(client, &spec, &[], json).await;
-        // The writer of a pipe may have been slower than this program.
+        // Standard input is checked again, because the writer of a pipe may have been slower than this program.
         if !has_warned {
             warn_of_input();
         }
         result
     }
 
+    /// Returns whether the job is to be submitted through Kafka (`--via`).
     #[cfg(feature = "kafka")]
     pub(crate) fn is_via(&self) -> bool {
         self.via.is_given()
     }
 
+    /// Submits and follows the job through Kafka instead of the HTTP API.
     #[cfg(feature = "kafka")]
     pub(crate) async fn run_via(self, json: bool) -> Result<(), Error> {
         let via = self.via.clone();
@@ -123,32 +128,38 @@ impl Arguments {
 }
 
 impl Launch {
+    /// Returns whether `--stdin` or `--script` consumes standard input.
     pub(super) fn reads_input(&self) -> bool {
         self.stdin || self.script.as_deref().is_some_and(is_standard_input)
     }
 
-    /// Returns a name for the job, its action and the options of that. It may execute this program again, so call it
-    /// before anything is read or printed.
+    /// Returns a name for the job, its action, and the options with which the hosts run the action.
+    ///
+    /// It may re-execute this program to hide the values of `--env`, so call it before anything is read or printed.
     pub(super) fn read(self, command: Vec<String>) -> Result<(String, Exec, HostOptions), Error> {
         let Self { shell, script, stdin, user, cwd, env, secret_env, env_file } = self;
         if env.iter().chain(&secret_env).any(|variable| variable.contains('=')) {
             hide_values();
         }
+
         let mut options = HostOptions::default();
         (options.user, options.cwd, options.env) = (user, cwd, variables("--env", &env)?);
         options.secret_env = variables("--secret-env", &secret_env)?;
+
         if let Some(path) = &script {
             if stdin && is_standard_input(path) {
                 return Err(Error::Usage("--script and --stdin cannot both read standard input".to_owned()));
             }
             options.script = Some(input::script(if is_standard_input(path) { Path::new("/dev/stdin") } else { path })?);
         }
+
         if stdin {
             let (name, remedy) = (Path::new("standard input"), "copy it to the hosts with `hearsay put - /PATH`");
             if options.stdin.insert(input::read(Ok(io::stdin()), name, Action::BYTES_MAX, remedy)?).is_empty() {
                 output::complain("warning: standard input is empty");
             }
         }
+
         let (name, command) = words(command, shell, script.as_deref())?;
         Ok((name, Exec { command, env_file }, options))
     }
@@ -158,7 +169,7 @@ pub(super) fn is_standard_input(path: &Path) -> bool {
     path == "-" || path == "/dev/stdin"
 }
 
-/// Warns if standard input has bytes that the command does not get, and returns whether it did.
+/// Warns if standard input has data that the command will not get. Returns true if it has warned.
 fn warn_of_input() -> bool {
     let is_waiting = input::is_waiting();
     if is_waiting {
@@ -167,7 +178,7 @@ fn warn_of_input() -> bool {
     is_waiting
 }
 
-/// Returns the name of the job, and its command.
+/// Returns the name of the job, and its program with the arguments. `rest` has the words after `--`.
 #[allow(clippy::option_option, reason = "as in `Arguments`")]
 fn words(
     rest: Vec<String>,
@@ -185,8 +196,10 @@ fn words(
         }
         return Ok((line.clone(), vec!["sh".to_owned(), "-c".to_owned(), line]));
     }
+
     let name = script.map(|path| path.file_name().filter(|_| !is_standard_input(path)).unwrap_or("script".as_ref()));
     let command: Vec<String> = name.map(|name| name.to_string_lossy().into_owned()).into_iter().chain(rest).collect();
+
     if let [program] = &command[..]
         && script.is_none()
         && program.contains([' ', '|', ';', '&', '>'])
@@ -196,6 +209,8 @@ fn words(
     Ok((command.join(" "), command))
 }
 
+/// Returns the environment variables that the values of a flag define. A bare name takes its value from the local
+/// environment. `option` is the flag's name, for error messages.
 fn variables(option: &str, flags: &[String]) -> Result<BTreeMap<String, String>, Error> {
     let read = |flag: &String| match flag.split_once('=') {
         Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
@@ -209,11 +224,13 @@ fn variables(option: &str, flags: &[String]) -> Result<BTreeMap<String, String>,
     flags.iter().map(read).collect()
 }
 
-/// Executes this program again with the values of `--env` in its environment, since every user can list arguments.
+/// Re-executes this program with the values of `--env` and `--secret-env` moved from its arguments into its
+/// environment, because every user can list the arguments of a process. Returns only if that fails.
 fn hide_values() {
     let (mut arguments, Ok(program)) = (std::env::args_os(), std::env::current_exe()) else { return };
     let mut command = Command::new(program);
     command.arg0(arguments.next().unwrap_or_default());
+
     let mut is_value = false;
     while let Some(argument) = arguments.next() {
         let text = argument.to_str().unwrap_or_default();
@@ -226,6 +243,7 @@ fn hide_values() {
             None => command.arg(&argument),
         };
     }
+
     let error = command.exec();
     output::complain(format_args!(
         "warning: the values of --env stay visible in the process list ({error}): use --env NAME"

@@ -1,4 +1,4 @@
-//! Warns when a local file that few may read becomes readable by more on a host.
+//! Warns when a job copies a private local file to a host, and the copy is readable by more users than the original.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use super::follow::stream::Filter;
 use crate::client::Client;
 use crate::output;
 
-/// The bits that let a group and all others read.
+/// The permission bits that let the group and all other users read a file.
 const READABLE: u32 = 0o044;
 
 /// A local file that not everybody may read, and that a stage copies without setting a mode.
@@ -22,11 +22,13 @@ pub(super) struct PrivateFile {
     local: PathBuf,
     mode: u32,
     is_dry_run: bool,
+    /// The advice, shown in the warning, on how to keep the file's mode.
     remedy: String,
 }
 
 impl PrivateFile {
-    /// `remedy` gets the local mode, and says how to keep it.
+    /// Returns `Some` if `local` is a private file and the action `file` sets no mode. `remedy` is called with the
+    /// local mode, and returns the advice on how to keep it.
     pub(super) fn find(stage: u32, local: &Path, file: &File, remedy: impl FnOnce(u32) -> String) -> Option<Self> {
         let mode = local.metadata().ok().filter(std::fs::Metadata::is_file)?.mode() & 0o777;
         let (local, is_dry_run) = (local.to_owned(), file.dry_run);
@@ -39,6 +41,7 @@ impl PrivateFile {
         })
     }
 
+    /// Prints a general warning, for when the modes of the copies are not known.
     pub(super) fn warn_in_advance(&self) {
         self.warn("a new copy is readable by all users");
     }
@@ -48,11 +51,13 @@ impl PrivateFile {
         output::complain(format_args!("warning: {local} is private (mode {mode:o}), but {exposure}: {remedy}"));
     }
 
-    /// Returns whether a host's copy is readable by more users. `None` if its agent is too old to tell.
+    /// Returns whether a host's copy is readable by more users than the local file, judging by the mode in the last
+    /// line of the task's output. Returns `None` if the host's agent is too old to report the mode.
     fn is_exposed(&self, outcome: &Outcome) -> Option<bool> {
         let text = String::from_utf8_lossy(&outcome.output);
         let last = text.lines().last().unwrap_or_default();
         let mode = last.rsplit_once("mode ").and_then(|(_, mode)| u32::from_str_radix(mode.strip_suffix(')')?, 8).ok());
+
         match mode {
             Some(_) if last.starts_with("unchanged (") => Some(false),
             Some(mode) => Some(mode & READABLE & !self.mode != 0),
@@ -61,7 +66,8 @@ impl PrivateFile {
     }
 }
 
-/// Warns by the modes that the hosts of an ended job have reported.
+/// Warns about each private file whose copies are exposed, according to the modes that the hosts reported in a job that
+/// has ended.
 pub(super) async fn warn(client: &Client, job: JobId, files: &[PrivateFile]) {
     for file in files {
         let Ok(stages) = collect::read(client, job, &Filter { stage: Some(file.stage), ..Filter::default() }).await
@@ -69,6 +75,7 @@ pub(super) async fn warn(client: &Client, job: JobId, files: &[PrivateFile]) {
             file.warn_in_advance();
             continue;
         };
+
         let copies = stages.iter().flat_map(|(_, outcomes)| outcomes).filter(|it| it.task.state == State::Successful);
         for (verdict, verb) in [(Some(true), if file.is_dry_run { "would be" } else { "is" }), (None, "may be")] {
             let hosts = copies.clone().filter(|outcome| file.is_exposed(outcome) == verdict);

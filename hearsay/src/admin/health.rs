@@ -1,4 +1,5 @@
-//! `hearsay health`
+//! `hearsay health`: lists the components (the software that updates have installed on the hosts) with their versions
+//! and health. The command fails if a component is not healthy.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -38,8 +39,11 @@ impl Arguments {
         let parameters =
             parameters.iter().filter_map(|(key, value)| Some(format!("{key}={}", encode(value.as_ref()?))));
         let text = client.get(&format!("/api/components?{}", parameters.collect::<Vec<_>>().join("&"))).await?;
+
         let rows: Vec<HostComponent> = parse(&text)?;
+        // An error of printing is returned last, so that it cannot hide an unhealthy component.
         let printed = if json { output::print_json(&text) } else { output::print(table(&rows)) };
+
         if self.strict {
             let on = on.map(|on| format!("?on={}", encode(&on))).unwrap_or_default();
             let differences = differences(&rows, &client.read::<Vec<Host>>(&format!("/api/hosts{on}")).await?);
@@ -51,6 +55,7 @@ impl Arguments {
                 }));
             }
         }
+
         match (rows.iter().filter(|row| row.component.state != Health::Healthy).count(), self.name) {
             (0, Some(name)) if rows.is_empty() => Err(Error::Failed(format!("no host has the component {name:?}"))),
             (0, None) if rows.is_empty() => {
@@ -63,16 +68,19 @@ impl Arguments {
     }
 }
 
-/// Names the components that some hosts lack, or have in another version.
+/// Returns a description of each component that some of the hosts lack, or have in a different version. Patches are
+/// left out.
 fn differences(rows: &[HostComponent], hosts: &[Host]) -> Vec<String> {
     let mut components: BTreeMap<&str, BTreeMap<&str, &str>> = BTreeMap::new();
     for HostComponent { host, component, .. } in rows.iter().filter(|row| row.component.name != patch::NAME) {
         components.entry(&component.name).or_default().insert(host, &component.version);
     }
+
     let mut differences = Vec::new();
     for (name, installed) in components {
         let mut versions: BTreeMap<Option<&str>, Vec<&str>> = BTreeMap::new();
         hosts.iter().for_each(|it| versions.entry(installed.get(&*it.name).copied()).or_default().push(&it.name));
+
         let part = |(version, hosts): (&Option<&str>, &Vec<&str>)| {
             format!("{} on {}", version.map_or_else(|| "missing".to_owned(), escape), some(hosts))
         };

@@ -1,3 +1,4 @@
+// `hearsay history`: prints the events that the control server has recorded, and can follow new ones.
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use control::fleet::Event;
@@ -40,12 +41,15 @@ impl Arguments {
         let who = self.who.map(|who| format!("who={}&", encode(&who))).unwrap_or_default();
         let since = self.since.map(|since| format!("since={}&", since.0)).unwrap_or_default();
         let path = format!("/api/events?kinds=all&{host}{job}{who}{since}");
+
         let limit = self.limit.unwrap_or(if self.job.is_some() || self.since.is_some() { 0 } else { pages::LIMIT });
         let (events, has_more) = pages::newest(client, &path, "before", limit).await?;
+
         let mut last = 0;
         for event in events.iter().rev() {
             last = show(event.get(), json)?;
         }
+
         if self.follow {
             return follow(client, &path, last, json).await;
         }
@@ -56,7 +60,8 @@ impl Arguments {
     }
 }
 
-/// Reads a duration before now, or a time as this command prints it, with or without its seconds or its time of day.
+/// Parses the value of `--since`: a duration before now, or a time in UTC as this command prints it. The seconds or the
+/// whole time of day may be left out.
 fn since(text: &str) -> Result<Time, String> {
     let stamp = text.trim().to_uppercase();
     let stamp = stamp.trim_end_matches("UTC").trim_end_matches([' ', 'Z']);
@@ -65,11 +70,12 @@ fn since(text: &str) -> Result<Time, String> {
         let ago = duration::parse(text).ok()?;
         Some(SystemTime::now().checked_sub(ago).unwrap_or(UNIX_EPOCH))
     });
+
     let time = time.ok_or("write a duration such as 2h, or a time in UTC such as \"2026-12-18 10:42\"")?;
     Ok(Time(0).after(time.duration_since(UNIX_EPOCH).unwrap_or_default()))
 }
 
-/// Prints the events after a number for ever, also across restarts of the server.
+/// Prints the events after the number `last` as they happen, without end, even across restarts of the server.
 async fn follow(client: &Client, path: &str, mut last: u64, json: bool) -> Result<(), Error> {
     let mut connected_at = Instant::now();
     loop {

@@ -1,3 +1,4 @@
+// `hearsay host`: lists, adds, labels, moves and removes the hosts of the control server.
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -54,17 +55,22 @@ pub(crate) enum Command {
     Rm { name: String },
 }
 
+/// A host as the server's API lists it.
 #[derive(Debug, Deserialize)]
 struct Host {
     name: String,
     cluster: String,
     labels: BTreeMap<String, String>,
+    /// The agent's report about its host, such as the operating system and the agent's version.
     facts: Value,
+    /// True if the host's agent has a session with the server.
     connected: bool,
+    /// Whether gossip considers the host alive, or `None` if that is unknown.
     alive: Option<bool>,
     seen_at: Time,
 }
 
+/// The server's response with a join token, which lets a machine enrol as a host.
 #[derive(Debug, Deserialize)]
 struct JoinToken {
     token: String,
@@ -83,16 +89,22 @@ impl Command {
                 if json {
                     return output::print_json(&text);
                 }
+
                 let JoinToken { token } = parse(&text)?;
                 if let (Some(name), Some(destination)) = (&name, ssh) {
                     return output::print(commands_for_ssh(name, &destination, &token, &valid));
                 }
-                // Appending keeps a host's other settings. Of two assignments, systemd takes the later one.
-                // The machine may call itself otherwise, such as h4.example.org. The server has checked the name.
+
+                // The commands append to `host.env`, which keeps the host's other settings: of two assignments, systemd
+                // takes the later one.
+                //
+                // The name is set explicitly, because the machine may call itself otherwise, such as h4.example.org. It
+                // needs no escaping, because the server has checked it.
                 let variable =
                     name.as_ref().map(|name| format!("echo 'HEARSAY_NAME={name}' >> /etc/hearsay/host.env\n"));
                 let flag = name.map(|name| format!(" --name {name}"));
                 let (variable, flag) = (variable.unwrap_or_default(), flag.unwrap_or_default());
+
                 output::print(format_args!(
                     "# On the new host, as root. It works for {valid}.\n\
                      (umask 077; printf '\\n%s\\n' 'HEARSAY_SERVER={token}' >> /etc/hearsay/host.env)\n\
@@ -101,7 +113,9 @@ impl Command {
                      # Without systemd, paste the value of HEARSAY_SERVER into: hearsay agent --data DIR{flag} --server -"
                 ))
             }
+
             Self::Label(arguments) => arguments.run(client).await,
+
             Self::Move { name, cluster } => {
                 let path = format!("/api/hosts/{}/move", encode(&name));
                 let text = client.send("POST", &path, &json!({ "cluster": cluster }).to_string()).await?;
@@ -111,7 +125,9 @@ impl Command {
                     output::print(format_args!("{name} is in the cluster {cluster}"))
                 }
             }
+
             Self::Import(arguments) => arguments.run(client, json).await,
+
             Self::Rm { name } => {
                 client.send("DELETE", &format!("/api/hosts/{}", encode(&name)), "").await?;
                 super::service::warn_of_members(client, &name).await;
@@ -121,7 +137,8 @@ impl Command {
     }
 }
 
-/// Returns the commands that start the agent of a host by SSH. They first try the login as that agent does.
+/// Returns the shell commands that start an agent which manages a host over SSH from another machine. The commands
+/// first test the SSH login in the way that the agent will use it.
 fn commands_for_ssh(name: &str, destination: &str, token: &str, valid: &str) -> String {
     format!(
         "# As root on a machine that has hearsay, and a key for {destination}. It works for {valid}.\n\
@@ -134,6 +151,7 @@ fn commands_for_ssh(name: &str, destination: &str, token: &str, valid: &str) -> 
     )
 }
 
+/// Runs `hearsay host ls`. An empty `on` lists all hosts.
 async fn list(client: &Client, on: &str, json: bool) -> Result<(), Error> {
     let filter =
         if on.is_empty() { String::new() } else { format!("?on={}", encode(&target::read_lists(on, Path::new(""))?)) };
@@ -141,6 +159,7 @@ async fn list(client: &Client, on: &str, json: bool) -> Result<(), Error> {
     if json {
         return output::print_json(&text);
     }
+
     let hosts: Vec<Host> = parse(&text)?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let row = |host: Host| {
@@ -158,6 +177,7 @@ async fn list(client: &Client, on: &str, json: bool) -> Result<(), Error> {
                 format!("lost {} ago", humantime::format_duration(Duration::from_secs(seconds)))
             }
         };
+
         let labels: Vec<_> = host.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
         let system = host.facts["system"].as_str().unwrap_or_default();
         let version = match host.facts["agent"].as_str() {
@@ -168,6 +188,7 @@ async fn list(client: &Client, on: &str, json: bool) -> Result<(), Error> {
         let labels = output::escape(&labels.join(","));
         [host.name, host.cluster, gossip.to_owned(), session, output::escape(system), version, labels]
     };
+
     let head = ["HOST", "CLUSTER", "GOSSIP", "SESSION", "SYSTEM", "VERSION", "LABELS"].map(str::to_owned);
     output::print(output::table(&std::iter::once(head).chain(hosts.into_iter().map(row)).collect::<Vec<_>>()))
 }

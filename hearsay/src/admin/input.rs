@@ -1,4 +1,4 @@
-//! Local files and standard input that become part of a job.
+//! Reads local files and standard input that become part of a job, with limits on their size.
 
 use std::fs::File;
 use std::io::{self, Read, Seek as _};
@@ -10,10 +10,11 @@ use control::model::action::Action;
 
 use crate::error::Error;
 
-/// Longest job file or list of hosts, in bytes. The server accepts no longer request.
+/// The largest size of a job file or a list of hosts, in bytes. The server does not accept a larger request.
 pub(super) const FILE_MAX: usize = 1 << 20;
 
-/// Reads at most `max` bytes. More are an error, which ends with the remedy.
+/// Reads all of `source`, and fails if it has more than `max` bytes. The error names the source as `name`, and ends
+/// with the advice `remedy`.
 pub(super) fn read(source: io::Result<impl Read>, name: &Path, max: usize, remedy: &str) -> Result<Vec<u8>, Error> {
     let mut bytes = Vec::new();
     let read = source.and_then(|source| source.take(max as u64 + 1).read_to_end(&mut bytes));
@@ -23,11 +24,13 @@ pub(super) fn read(source: io::Result<impl Read>, name: &Path, max: usize, remed
     }
 }
 
-/// Reads a text that people write, such as a job file or a script. It means the same however an editor saved it.
+/// Reads a text that people write, such as a job file or a script. Its encoding and line ends are normalised, so that
+/// it means the same however an editor has saved it.
 pub(super) fn text(path: &Path, max: usize) -> Result<String, Error> {
     decode(&read(File::open(path), path, max, "split it")?, path)
 }
 
+/// Reads a script, and refuses an empty one.
 pub(super) fn script(path: &Path) -> Result<String, Error> {
     let text = text(path, Action::BYTES_MAX)?;
     if text.trim().is_empty() {
@@ -42,7 +45,7 @@ pub(super) fn decode(bytes: &[u8], path: &Path) -> Result<String, Error> {
         .map_err(|error| Error::Usage(format!("{}:{}: {}", path.display(), error.line, error.reason)))
 }
 
-/// Returns whether standard input is a pipe or a file with bytes that nobody has read. It reads none.
+/// Returns whether standard input is a pipe or a file with unread bytes. It consumes none of them.
 pub(super) fn is_waiting() -> bool {
     let waiting = || -> io::Result<bool> {
         let mut input = File::from(io::stdin().as_fd().try_clone_to_owned()?);

@@ -1,4 +1,4 @@
-//! `hearsay job`
+//! `hearsay job`: submits, lists, shows, follows, cancels, retries and erases the jobs of the control server.
 
 use std::path::PathBuf;
 
@@ -90,12 +90,16 @@ impl Command {
                 }
                 Ok(())
             }
+
             Self::Retry { id, follow, style } => {
                 if follow {
                     submit::check_can_follow(client).await?;
                 }
+
+                // Signals are caught before the request, so that none can leave the new job running unnoticed.
                 let interrupts = follow.then(Interrupts::catch).transpose()?;
                 let job: Job = parse(&client.send("POST", &format!("/api/jobs/{id}/retry"), "").await?)?;
+
                 if follow {
                     return follow::run(client, &job, style, json, interrupts).await;
                 }
@@ -107,22 +111,25 @@ impl Command {
 
 #[cfg(feature = "kafka")]
 impl Command {
+    /// Returns whether the command is to reach the server through Kafka (`--via`).
     pub(crate) fn is_via(&self) -> bool {
         matches!(self, Self::Submit { via, .. } | Self::Log(job_log::Arguments { via, .. }) if via.is_given())
     }
 
-    /// Runs one of the commands for which [`is_via`](Self::is_via) can hold.
+    /// Runs the command through Kafka. Only the commands for which [`is_via`](Self::is_via) can be true support that.
     pub(crate) async fn run_via(self, json: bool) -> Result<(), Error> {
         match self {
             Self::Submit { file, param, keep_going, submit, via, .. } => {
                 let (mut spec, contents) = job_file::read(&file, &param)?;
                 spec.options.keep_going |= keep_going;
+
                 if let Some(path) = contents.first_upload() {
                     let path = path.display();
                     return Err(Error::Usage(format!(
                         "{path} is not a text of up to 128 KiB, so it needs an upload: submit the job without --via"
                     )));
                 }
+
                 contents.private.iter().for_each(super::exposure::PrivateFile::warn_in_advance);
                 submit.run_via(&via, &spec, json).await
             }
@@ -132,7 +139,8 @@ impl Command {
     }
 }
 
-/// Erases a job, and names its artifacts. They stay, since their uploader or another job may still need them.
+/// Erases a job, and warns about its artifacts (the files that were uploaded for it). These stay on the server, because
+/// their uploader or another job may still need them.
 async fn remove(client: &Client, id: JobId, json: bool) -> Result<(), Error> {
     #[derive(serde::Deserialize)]
     struct Artifact {
@@ -147,7 +155,7 @@ async fn remove(client: &Client, id: JobId, json: bool) -> Result<(), Error> {
         output::print(format_args!("removed job {id}"))?;
     }
 
-    // The list is lacking after a passing failure, and on a server of 0.1.3, which has no such route.
+    // The list is missing after a temporary failure, and with a server of release 0.1.3, which has no such route.
     let Ok(artifacts) = listed else {
         output::complain(format_args!(
             "warning: if job {id} sent a folder or a binary or large file, that stays on the server: see \

@@ -1,4 +1,4 @@
-//! `hearsay job ls`
+//! `hearsay job ls`: lists the jobs of the control server, the newest first.
 
 use super::pages;
 use super::view::Job;
@@ -19,6 +19,7 @@ pub(crate) struct Arguments {
     limit: usize,
 }
 
+/// Parses the value of `--state`, in any letter case and with either spelling of "cancelled", into the API's name.
 fn state(text: &str) -> Result<&'static str, &'static str> {
     let name = text.to_ascii_uppercase().replace("CANCELLED", "CANCELED");
     let state = ["PENDING", "RUNNING", "SUCCESSFUL", "FAILED", "CANCELED"].into_iter().find(|&state| state == name);
@@ -30,6 +31,7 @@ impl Arguments {
         let state = self.state.map(|state| format!("state={state}&")).unwrap_or_default();
         let host = self.host.as_ref().map(|host| format!("host={}&", encode(host))).unwrap_or_default();
         let (jobs, has_more) = pages::newest(client, &format!("/api/jobs?{state}{host}"), "after", self.limit).await?;
+
         if json {
             jobs.iter().try_for_each(output::print)?;
         } else {
@@ -38,6 +40,7 @@ impl Arguments {
             let rows = jobs.iter().map(|job| parse(job.get()).map(row));
             output::print(output::table(&std::iter::once(Ok(head)).chain(rows).collect::<Result<Vec<_>, _>>()?))?;
         }
+
         if has_more {
             output::complain(format_args!("these are the newest {} jobs: --limit 0 lists all", jobs.len()));
         }

@@ -1,4 +1,4 @@
-//! `hearsay job log`
+//! `hearsay job log`: prints the output of a job, for all its hosts or for one.
 
 use control::model::job::JobId;
 
@@ -33,6 +33,7 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
+    /// Reads the output through Kafka (`--via`) instead of the HTTP API.
     #[cfg(feature = "kafka")]
     pub(super) async fn run_via(self, json: bool) -> Result<(), Error> {
         let Self { id, host, stage, follow, via, .. } = self;
@@ -44,9 +45,12 @@ impl Arguments {
         let job = Job::read(client, id).await?;
         let mut filter = Filter { host, stage, follow, without_output: false };
         let mut progress = Progress::new(&job, !follow);
+
         let first_host = job.tasks().next().map(|(_, task)| &task.host);
         let is_one_host = filter.host.is_some() || job.tasks().all(|(_, task)| Some(&task.host) == first_host);
+
         if group || (json && !is_one_host) {
+            // Groups and JSON need the complete output, so following means waiting for the end of the job first.
             if follow {
                 let waiting = Filter { without_output: true, ..filter.clone() };
                 read(client, id, &waiting, &mut progress, None).await?;
@@ -61,6 +65,7 @@ impl Arguments {
         } else {
             read(client, id, &filter, &mut progress, Some(Live::of_job(&job))).await?;
         }
+
         if progress.has_hidden_output {
             let reason = "the output of a dry run shows the content of files, so it needs the role operator";
             return Err(Error::Failed(reason.to_owned()));
@@ -69,6 +74,7 @@ impl Arguments {
     }
 }
 
+/// Reads a job's stream to its end, and prints the output if `live` is given.
 async fn read(
     client: &Client,
     id: JobId,
@@ -84,11 +90,13 @@ async fn read(
     live.map_or(Ok(()), Live::finish)
 }
 
-/// Returns the stage of a host that started last, or else its first one. Says so if earlier ones have output.
+/// Returns the number of the last stage that has started on a host, or of its first stage if none has started. Prints a
+/// hint if earlier stages also have output.
 fn last_stage(job: &Job, host: Option<&str>) -> Option<u32> {
     let tasks: Vec<_> = job.tasks().filter(|(_, task)| host.is_none_or(|host| task.host == host)).collect();
     let index = tasks.iter().rposition(|(_, task)| task.started_at.is_some()).unwrap_or(0);
     let number = tasks.get(index)?.0.number;
+
     if tasks[..index].iter().any(|(_, task)| task.log_bytes > 0) {
         output::complain(format_args!("this is stage {number}. --stage NUMBER prints the output of an earlier one"));
     }

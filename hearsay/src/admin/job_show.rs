@@ -1,4 +1,4 @@
-//! `hearsay job show`
+//! `hearsay job show`: prints a job as text, with the state of each host's task and the settings of each stage.
 
 use control::model::action::ActionView;
 use control::model::step::Step;
@@ -10,12 +10,14 @@ use crate::output::{self, escape};
 pub(super) fn print(job: &Job) -> Result<(), Error> {
     let reason = job.reason.as_ref().map(|reason| format!(": {}", escape(reason))).unwrap_or_default();
     output::print(format_args!("job {} {:?} {} by {}{reason}", job.id, job.name, job.state.name(), job.author))?;
+
     let row = |(stage, task): (&Stage, &Task)| {
         let name = format!("{} {}", stage.number, escape(stage.kind()));
         [name, task.host.clone(), format!("{} B", task.log_bytes), escape(&stage.describe(task))]
     };
     let head = ["STAGE", "HOST", "OUTPUT", "STATE"].map(str::to_owned);
     output::print(output::table(&std::iter::once(head).chain(job.tasks().map(row)).collect::<Vec<_>>()))?;
+
     let facts = [
         Some(format!("submitted {}", job.created_at)),
         job.took().map(|took| format!("took {took}")),
@@ -23,9 +25,11 @@ pub(super) fn print(job: &Job) -> Result<(), Error> {
         job.keep_going.then(|| "keeps going after failures".to_owned()),
     ];
     output::print(format_args!("\n{}", facts.into_iter().flatten().collect::<Vec<_>>().join(", ")))?;
+
     job.stages.iter().try_for_each(print_stage)
 }
 
+/// Prints a stage's heading, and each of its settings that has a value.
 pub(super) fn print_stage(stage: &Stage) -> Result<(), Error> {
     let Options { user, cwd, owner, env_names, stdin_bytes, script_bytes, script, parents } = &stage.options;
     let view = stage.action.view();
@@ -35,6 +39,7 @@ pub(super) fn print_stage(stage: &Stage) -> Result<(), Error> {
         ActionView::File(_) | ActionView::Reboot => (None, None),
     };
     let (mode, check) = view.file().map(|file| (file.mode.clone(), file.check.clone())).unwrap_or_default();
+
     let count = |count: u32| (count > 0).then(|| count.to_string());
     let hidden = |bytes: &Option<u64>| bytes.map(|bytes| format!("{bytes} bytes, hidden"));
     let settings = [
@@ -53,6 +58,7 @@ pub(super) fn print_stage(stage: &Stage) -> Result<(), Error> {
         ("tolerate", count(stage.tolerate)),
         ("script", script.clone().or_else(|| hidden(script_bytes))),
     ];
+
     let name = stage.name.as_ref().map(|name| format!(": {}", escape(name))).unwrap_or_default();
     output::print(format_args!("stage {}{name}", stage.number))?;
     for (label, value) in settings {

@@ -1,4 +1,5 @@
-//! `hearsay host label`
+//! `hearsay host label`: adds, removes or replaces the labels of hosts. A label is a pair such as `role=web` that the
+//! control server stores for a host, and by which users choose hosts.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -44,17 +45,24 @@ impl Arguments {
             pair.ok_or_else(|| Error::Usage(format!("{label:?} is not KEY=VALUE")))
         };
         let new: Labels = labels.iter().chain(&add).map(pair).collect::<Result<_, _>>()?;
+
         let path = format!("/api/hosts/{}", encode(&name));
+        // Anything but a plain host name is a choice of hosts, such as `web-*` or `role=db`.
         let is_choice = name == "all" || text::check_name("", &name).is_err();
+
+        // Without `--add` and `--remove`, the given labels replace all labels of one host.
         if add.is_empty() && remove.is_empty() {
-            // `host label role=web`, with its host forgotten, must not drop the labels of all web servers.
+            // `hearsay host label role=web`, with the host's name forgotten, must not drop the labels of all web
+            // servers.
             if is_choice {
                 return Err(Error::Usage(format!(
                     "{name:?} is not the name of a host. To change several hosts, use --add or --remove"
                 )));
             }
+
             let Host { labels: old, .. } = client.read(&path).await?;
             client.send("PATCH", &path, &json!({ "labels": new }).to_string()).await?;
+
             let dropped = old.iter().filter(|(key, _)| !new.contains_key(*key));
             let dropped: Vec<String> = dropped.map(|(key, value)| format!("{key}={value}")).collect();
             if !dropped.is_empty() {
@@ -65,10 +73,12 @@ impl Arguments {
             }
             return Ok(());
         }
+
         let hosts = if is_choice { choose(client, &name).await? } else { vec![client.read(&path).await?] };
         for label in remove.iter().filter(|label| hosts.iter().all(|host| host.key_of(label).is_none())) {
             output::complain(output::escape(&format!("warning: {name} has no label {label}")));
         }
+
         let mut failed = 0;
         for host in &hosts {
             let removed = remove.iter().filter_map(|label| Some((host.key_of(label)?, None)));
@@ -81,6 +91,7 @@ impl Arguments {
                 result => result?,
             }
         }
+
         match failed {
             0 => Ok(()),
             _ => Err(Error::Failed(format!("labelled {} of {} hosts", hosts.len() - failed, hosts.len()))),
@@ -89,19 +100,21 @@ impl Arguments {
 }
 
 impl Host {
-    /// Returns the key of `KEY` or `KEY=VALUE`, if it has that label.
+    /// Returns the key of a label that is given as `KEY` or `KEY=VALUE`, or `None` if the host does not have that
+    /// label.
     fn key_of<'a>(&self, label: &'a str) -> Option<&'a str> {
         let (key, value) = label.split_once('=').map_or((label, None), |(key, value)| (key, Some(value)));
         self.labels.get(key).is_some_and(|own| value.is_none_or(|value| value == own)).then_some(key)
     }
 }
 
-/// Returns the hosts of a choice.
+/// Returns the hosts that `on` selects. It has the syntax of `--on`.
 pub(super) async fn choose(client: &Client, on: &str) -> Result<Vec<Host>, Error> {
     client.read(&format!("/api/hosts?on={}", encode(&target::read_lists(on, Path::new(""))?))).await
 }
 
-/// Sets the labels that have a value, removes those that have none, and keeps the others.
+/// Changes the labels of a host: sets those in `changes` that have a value, removes those that have `None`, and keeps
+/// all others.
 pub(super) async fn merge(client: &Client, host: &str, changes: &BTreeMap<&str, Option<&str>>) -> Result<(), Error> {
     let body = json!({ "merge": changes }).to_string();
     client.send("PATCH", &format!("/api/hosts/{}", encode(host)), &body).await.map(drop)

@@ -1,4 +1,5 @@
-//! Commands for administrators. They talk to the server of the control plane, with the login of a person or program.
+//! The subcommands of `hearsay` for administrators of the control plane. They call the HTTP API of the control server,
+//! with the saved login of a person or program.
 
 mod account;
 mod artifact;
@@ -99,6 +100,7 @@ pub(crate) enum Command {
 }
 
 impl Command {
+    /// Runs the subcommand. `json` is true if the user has asked for the output as JSON.
     pub(crate) async fn run(self, json: bool) -> Result<(), Error> {
         match self {
             Self::Login(arguments) => arguments.run().await,

@@ -1,4 +1,4 @@
-//! Lists of the server that are longer than one response.
+//! Reads lists from the control server's API that are longer than one response, page by page.
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -6,20 +6,23 @@ use serde_json::value::RawValue;
 use crate::client::{Client, parse};
 use crate::error::Error;
 
-/// Length of a list without `--limit`.
+/// The number of elements that a command lists without `--limit`.
 pub(super) const LIMIT: usize = 100;
 
-/// Most elements of one response.
+/// The largest number of elements in one response.
 const PAGE: usize = 1000;
 
+/// The only field of a list's element that paging needs.
 #[derive(Deserialize)]
 struct Element {
     id: u64,
 }
 
-/// Returns the newest elements, the newest first, and whether there are more. A `limit` of 0 means all.
+/// Returns up to `limit` of the newest elements as JSON, the newest first, and whether there are more. A `limit` of 0
+/// means all.
 ///
-/// `path` ends with `?` or `&`. `older` is the parameter that asks for the elements below a number.
+/// `path` must end with `?` or `&`. `older` is the name of the query parameter that asks for the elements below a
+/// number.
 pub(super) async fn newest(
     client: &Client,
     path: &str,
@@ -29,15 +32,18 @@ pub(super) async fn newest(
     let limit = if limit == 0 { usize::MAX } else { limit };
     let (mut elements, mut position) = (Vec::new(), String::new());
     loop {
+        // One element beyond the limit is requested, to learn whether there are more.
         let wanted = (limit - elements.len()).saturating_add(1).min(PAGE);
         let page: Vec<Box<RawValue>> = client.read(&format!("{path}limit={wanted}{position}")).await?;
         let page = page.into_iter().map(|json| Ok((parse::<Element>(json.get())?.id, json)));
         let mut page = page.collect::<Result<Vec<_>, Error>>()?;
         page.sort_by_key(|&(id, _)| std::cmp::Reverse(id));
+
         let next = page.last().filter(|_| page.len() == wanted).map(|(id, _)| format!("&{older}={id}"));
         elements.extend(page.into_iter().map(|(_, json)| json));
         let has_more = elements.len() > limit;
         elements.truncate(limit);
+
         match next {
             Some(next) if !has_more => position = next,
             _ => return Ok((elements, has_more)),

@@ -1,4 +1,7 @@
-//! Stacks, services, and their versions and operations.
+//! The control server's tables of stacks and services, and of each service's settings versions and operations.
+//!
+//! A stack describes how to run some software, and a service is a stack that runs in one cluster. An operation is one
+//! command that acts on a service, such as `restart`.
 
 use control::fleet::ServiceChange;
 use control::model::digest::Digest;
@@ -11,10 +14,11 @@ use super::Store;
 use super::database::{Database, Failure, Result, params};
 use super::rows::{from_json, json, put, word};
 
-/// A change of these tables.
+/// A change to the tables of stacks and services.
 pub(crate) enum Change {
+    /// A change that the fleet, the server's state machine, has decided.
     Fleet(ServiceChange),
-    /// Adds a stack, unless its version is there.
+    /// Adds a stack, unless one with the same name and version exists.
     Stack(Box<Stack>),
 }
 
@@ -48,12 +52,13 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
     }
 }
 
+/// Records that a service needs an artifact (a file stored at the server), which then cannot be removed.
 fn hold(database: &Database, cluster: &str, name: &str, sha256: &Digest) -> Result<()> {
     let sql = "INSERT INTO service_artifact VALUES (?1, ?2, ?3) ON CONFLICT (sha256, cluster, name) DO NOTHING";
     database.execute(sql, params![cluster, name, sha256.as_str()])
 }
 
-/// Deletes the operations that ended before a time, unless their service still exists.
+/// Deletes the operations that ended before `old`, unless their service still exists.
 pub(super) fn clean(database: &Database, old: Time) -> Result<()> {
     let sql = "DELETE FROM service_operation WHERE ended_at < ?1 AND NOT EXISTS (SELECT 1 FROM service
                  WHERE service.cluster = service_operation.cluster AND service.name = service_operation.name)";
@@ -80,7 +85,8 @@ impl Store {
         self.one("SELECT content FROM service_operation WHERE id = ?1", params![word(id)], |row| from_json(row, 0))
     }
 
-    /// Returns the operations of a service with a lower number than `after`, the newest first.
+    /// Returns the operations of a service with a lower number than `after`, the newest first. The operations of a
+    /// removed service that had the same name are left out.
     pub(crate) fn operations(&self, service: &Service, after: Option<u64>, limit: u64) -> Result<Vec<Operation>> {
         let sql = "SELECT content FROM service_operation WHERE cluster = ?1 AND name = ?2 AND id < ?3 AND id >= ?5
                    ORDER BY id DESC LIMIT ?4";
@@ -88,12 +94,14 @@ impl Store {
         self.all(sql, params![service.cluster, service.name, after, word(limit), first], |row| from_json(row, 0))
     }
 
+    /// Returns the operations that have not ended, the oldest first.
     pub(super) fn open_operations(&self) -> Result<Vec<Operation>> {
         let sql = "SELECT content FROM service_operation WHERE ended_at IS NULL ORDER BY id";
         self.all(sql, &[], |row| from_json(row, 0))
     }
 
-    /// Names a stack or a service that needs an artifact.
+    /// Returns a phrase such as `the stack redis` for one stack, service or schedule that needs an artifact, or `None`
+    /// if none of them does.
     pub(super) fn holder(&self, sha256: &Digest) -> Result<Option<String>> {
         let sql = "SELECT 'the stack ' || name FROM stack WHERE sha256 = ?1
                    UNION ALL SELECT 'the service ' || name FROM service_artifact WHERE sha256 = ?1

@@ -1,4 +1,4 @@
-//! SQLite.
+//! The SQLite implementation of the database connection that the control server's store uses.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read as _};
@@ -10,16 +10,17 @@ use rusqlite::{Connection, OpenFlags, params_from_iter};
 
 use super::database::{self, Failure, Result, Row, Value, params};
 
-/// Time for which a statement waits for other connections.
+/// How long a statement waits for the locks of other connections (SQLite's busy timeout).
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Time for which work that is not essential waits for other connections.
+/// The shorter busy timeout for work that is not essential.
 const BRIEFLY: Duration = Duration::from_millis(200);
 
-/// Moves the write-ahead log into the file, and empties it. Its first column is 1 if a reader has prevented that.
+/// The statement that moves the write-ahead log into the database file, and empties the log. The first column of its
+/// result is 1 if a reader has prevented that.
 const CHECKPOINT: &str = "PRAGMA wal_checkpoint(TRUNCATE)";
 
-/// Opens a file, and makes it if it is missing.
+/// Opens a database file for reading and writing, and creates it if it is missing.
 pub(super) fn open(path: &Path) -> Result<Connection> {
     let connection = Connection::open(path)?;
     connection.busy_timeout(PATIENCE)?;
@@ -28,7 +29,7 @@ pub(super) fn open(path: &Path) -> Result<Connection> {
     Ok(connection)
 }
 
-/// Opens a file for reading only.
+/// Opens a database file for reading only.
 pub(super) fn open_reader(path: &Path) -> Result<Connection> {
     let connection = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
     connection.busy_timeout(PATIENCE)?;
@@ -51,9 +52,11 @@ impl database::Connection for Connection {
                 Value::Number(number) => number,
             }
         });
+
         let mut statement = self.prepare_cached(sql)?;
         let columns = statement.column_count();
         let mut rows = statement.query(params_from_iter(params))?;
+
         let mut found = Vec::new();
         while let Some(row) = rows.next()? {
             let value = |column| match row.get(column)? {
@@ -64,11 +67,13 @@ impl database::Connection for Connection {
             };
             found.push(Row((0..columns).map(value).collect::<Result<_>>()?));
         }
+
         Ok(found)
     }
 
     fn compact(&self, _tables: &[&str]) -> Result<()> {
         self.batch("VACUUM")?;
+
         if self.query(CHECKPOINT, &[])?.first().map_or(Ok(0), |row| row.get::<i64>(0))? != 0 {
             return Err(Failure(
                 "another program keeps reading it, so its clear text cannot be erased: end that".into(),
@@ -78,7 +83,7 @@ impl database::Connection for Connection {
     }
 
     fn forget_deleted(&self) {
-        // Beside a long read, such as a backup, later checkpoints overwrite the log.
+        // The checkpoint may fail during a long read, such as a backup. Later checkpoints then overwrite the log.
         let _ = self.busy_timeout(BRIEFLY);
         let _ = self.query(CHECKPOINT, &[]);
         let _ = self.busy_timeout(PATIENCE);
@@ -87,11 +92,14 @@ impl database::Connection for Connection {
     fn copy(&self, version: usize) -> Result<()> {
         let copy = format!("{}.{version}", self.path().unwrap_or_default());
         let new = format!("{copy}.new");
-        // That of an earlier start, which has failed.
+
+        // VACUUM INTO refuses an existing file, and a failed start may have left one.
         let _ = fs::remove_file(&new);
         self.query("VACUUM INTO ?1", params![new])?;
+
         let save = || {
-            // A migration that fails at each start makes equal copies.
+            // An older copy is kept under another name only if it differs, because a migration that fails at every
+            // start would otherwise pile up identical copies.
             if fs::exists(&copy)? && !have_equal_content(&new, &copy)? {
                 gossip_node::keep_replaced(Path::new(&copy))?;
             }
@@ -101,6 +109,7 @@ impl database::Connection for Connection {
     }
 }
 
+/// Compares two files byte by byte.
 fn have_equal_content(one: &str, other: &str) -> io::Result<bool> {
     let bytes = |path| File::open(path).map(|file| BufReader::new(file).bytes().map_while(io::Result::ok));
     Ok(bytes(one)?.eq(bytes(other)?))

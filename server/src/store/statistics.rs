@@ -1,4 +1,5 @@
-//! Counts over many rows.
+//! Queries that count the tasks and jobs in the control server's database, for its statistics and metrics. A task is
+//! one stage of a job on one host.
 
 use control::model::time::Time;
 use serde::{Deserialize, Serialize};
@@ -8,7 +9,7 @@ use super::database::{Row, params};
 use super::rows::{number, some_number, word};
 use super::{Result, Store};
 
-/// What the tasks of a row have in common.
+/// The property by which the statistics group tasks.
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum By {
@@ -17,25 +18,29 @@ pub(crate) enum By {
     Action,
 }
 
-/// Tasks that succeeded or failed.
+/// The figures for one group of tasks. Only tasks that succeeded or failed are counted.
 #[derive(Debug, Serialize)]
 pub(crate) struct Statistic {
+    /// The host, author or kind of action that the tasks have in common.
     name: String,
     count: u64,
     failures: u64,
-    /// Of those that started.
+    /// The median duration of the tasks that started, or `None` if none of them did.
     median_ms: Option<u64>,
 }
 
 impl Store {
-    /// Counts the tasks that ended after a time, in the jobs that an account sees.
+    /// Returns the figures for each group of tasks that have ended since a time. Only the jobs that the account may see
+    /// are counted.
     pub(crate) fn statistics(&self, by: By, since: Time, account: &str) -> Result<Vec<Statistic>> {
         let name = match by {
             By::Host => "task.host",
             By::Author => "job.author",
             By::Action => "stage.kind",
         };
-        // Not every database has a function for the median. Tasks that never started come last, and do not count for it.
+
+        // The median is computed from row numbers, because not every database has a function for it. Tasks that never
+        // started are sorted last, and do not count for the median.
         let sql = format!(
             "SELECT name, count(*), count(CASE WHEN state = 'FAILED' THEN 1 END), max(CASE WHEN place = (started + 1) / 2 THEN took END)
              FROM (SELECT name, state, took, count(took) OVER (PARTITION BY name) AS started,
@@ -48,13 +53,14 @@ impl Store {
              GROUP BY name ORDER BY name",
             sees_job("?2", "seen.id")
         );
+
         self.all(&sql, params![word(since.0), account], |row| {
             let (count, failures) = (number(row, 1)?, number(row, 2)?);
             Ok(Statistic { name: row.get(0)?, count, failures, median_ms: some_number(row, 3)? })
         })
     }
 
-    /// Returns the number of jobs by state, without those of batches.
+    /// Returns the number of jobs in each state. Removed jobs and the jobs of batches are not counted.
     pub(crate) fn jobs_by_state(&self) -> Result<Vec<(String, u64)>> {
         self.all(
             "SELECT state, count(*) FROM job WHERE batch_id IS NULL AND is_removed = 0 GROUP BY state",
@@ -63,7 +69,7 @@ impl Store {
         )
     }
 
-    /// Returns the number of tasks of open jobs by state.
+    /// Returns the numbers of pending and of running tasks in the jobs that have not ended.
     pub(crate) fn open_tasks_by_state(&self) -> Result<Vec<(String, u64)>> {
         let sql = "SELECT task.state, count(*) FROM job JOIN task ON task.job_id = job.id
                    WHERE job.ended_at IS NULL AND task.state IN ('PENDING', 'RUNNING') GROUP BY task.state";
@@ -71,6 +77,7 @@ impl Store {
     }
 }
 
+/// Reads a row that consists of a state and a count.
 fn by_state(row: &Row) -> Result<(String, u64)> {
     Ok((row.get(0)?, number(row, 1)?))
 }

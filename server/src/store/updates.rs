@@ -1,4 +1,8 @@
-//! Updates and components.
+//! The control server's tables of updates and components. This file also writes the events of the server's history.
+//!
+//! An update installs one version of a component (a named piece of software) on many hosts, and is a row of the table
+//! `rollout`. A patch, which upgrades the hosts' packages, is stored as an update with the name `patch::NAME`. A
+//! successful update is *standing* while no later update has replaced it on at least one of its hosts.
 
 use control::engine::SavedJob;
 use control::fleet::rolled_back::is_withdrawn;
@@ -15,18 +19,21 @@ use super::accounts::{cluster, sees_all, sees_host};
 use super::database::{Database, Failure, Result, Row, params};
 use super::rows::{EVENT, from_json, json, number, put, word};
 
-/// Choice of updates.
+/// The query parameters that select the updates of a list.
 #[derive(Debug, Default, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct UpdateFilter {
     pub(crate) name: Option<String>,
-    /// Only those with a lower number.
+    /// Selects only the updates with a lower number than this, to continue a list on its next page.
     pub(crate) after: Option<u64>,
     pub(crate) limit: Option<u64>,
 }
 
-/// The condition for a row of `rollout` to be standing: one of its hosts has the component, and no later update has
-/// succeeded there. A repetition does not replace a change, which may be rolled back without it.
+/// The SQL condition for a row of `rollout` to be standing: the update has succeeded, one of its hosts has the
+/// component, and no later update has succeeded on that host.
+///
+/// A later update that left the host unchanged does not replace an update that changed it, because the earlier update
+/// can still be rolled back by itself.
 const IS_STANDING: &str = "(state = 'SUCCESSFUL' AND EXISTS (
     SELECT 1 FROM rollout_host AS own JOIN component ON component.host = own.host AND component.name = rollout.name
     WHERE own.rollout_id = rollout.id AND NOT EXISTS (
@@ -59,10 +66,13 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
     }
 }
 
-/// Deletes the updates that ended before a time. One that hosts still owe has not ended, and `update sync` needs the
-/// standing ones.
+/// Deletes the updates that ended before `old`.
+///
+/// Standing updates are kept, because `update sync` installs their releases on new and lagging hosts. An update for
+/// which a host still owes a restore has not ended, so it is kept too.
 pub(super) fn clean(database: &Database, old: Time) -> Result<()> {
-    // A rollback on request keeps `update sync` from spreading a release, for as long as a host may still have that.
+    // An update that was rolled back on request prevents `update sync` from spreading its release. It is therefore kept
+    // for as long as a host may still have that release.
     let sql = format!(
         "DELETE FROM rollout WHERE ended_at < ?1 AND NOT {IS_STANDING} AND id NOT IN (
            SELECT undone.id FROM rollout AS undone
@@ -74,32 +84,38 @@ pub(super) fn clean(database: &Database, old: Time) -> Result<()> {
 }
 
 impl Store {
+    /// Returns an update together with its hosts, which are sorted by name.
     pub(crate) fn update(&self, id: JobId) -> Result<Option<SavedUpdate>> {
-        // One statement, so that the update and its hosts are from the same transaction.
+        // A single statement reads the update and its hosts, so that both come from the same transaction. The empty
+        // host name sorts the update's own row first.
         let sql = "SELECT content, '' AS host FROM rollout WHERE id = ?1
                    UNION ALL SELECT content, host FROM rollout_host WHERE rollout_id = ?1 ORDER BY host";
         let rows: Vec<String> = self.all(sql, params![word(id)], |row| row.get(0))?;
         let Some((update, hosts)) = rows.split_first() else { return Ok(None) };
+
         let damaged = |error| Failure(format!("update {id} has an unexpected value: {error}"));
         let hosts = hosts.iter().map(|host| serde_json::from_str(host).map_err(damaged)).collect::<Result<_>>()?;
         let update = self.0.keys.decrypt(update.clone())?;
         let mut saved = SavedUpdate::new(serde_json::from_str(&update).map_err(damaged)?, hosts);
+
         saved.hosts.sort_by(|a, b| a.host.cmp(&b.host));
         Ok(Some(saved))
     }
 
-    /// Returns the update that a job installs or restores. The first step of such a job has the update's ticket.
+    /// Returns the update that a job installs or restores, or `None` for any other job. The first step of such a job
+    /// has the update's ticket, the random name by which hosts know the update.
     pub(crate) fn update_of(&self, saved: &SavedJob) -> Result<Option<Update>> {
         self.update_of_action(saved.job.id, saved.stages.first().map(|stage| &stage.action))
     }
 
-    /// Like [`update_of`](Self::update_of), from the first action of a job.
+    /// Like [`update_of`](Self::update_of), but takes only the job's number and its first action.
     pub(crate) fn update_of_action(&self, id: JobId, action: Option<&Action>) -> Result<Option<Update>> {
         let (name, ticket, earliest) = match action.and_then(|action| action.view().into_step()) {
             Some(Step::Prepare(ticket, release)) => (release.name, ticket, id),
             Some(Step::Restore(target)) => (target.name, target.ticket, 0),
             _ => return Ok(None),
         };
+
         let sql = "SELECT content FROM rollout WHERE name = ?1 AND id BETWEEN ?2 AND ?3";
         let updates = self.all(sql, params![name, word(earliest), word(id)], |row| self.0.readable_json(row, 0))?;
         Ok(updates.into_iter().flatten().find(|update: &Update| update.ticket == ticket))
@@ -110,6 +126,7 @@ impl Store {
         if update.release.no_rollback || update.unchanged {
             return Ok(false);
         }
+
         let is_standing = format!("SELECT id FROM rollout WHERE id = ?1 AND {IS_STANDING}");
         let replaces = |later: &SavedUpdate| later.update.release.is_patch() && later.update.state == State::Successful;
         Ok(match update.state {
@@ -119,12 +136,14 @@ impl Store {
         })
     }
 
+    /// Returns the updates that have not ended, the oldest first.
     pub(super) fn open_updates(&self) -> Result<Vec<SavedUpdate>> {
         let open = self.all("SELECT id FROM rollout WHERE ended_at IS NULL ORDER BY id", &[], |row| number(row, 0))?;
         self.updates_by_id(open)
     }
 
-    /// Returns the updates of which an account sees all hosts, the newest first. Patches need their name.
+    /// Returns the updates of which an account sees all hosts, the newest first. Patches are included only if the
+    /// filter asks for their name. Updates whose encryption key is missing are left out.
     pub(crate) fn updates(&self, filter: &UpdateFilter, limit: u64, account: &str) -> Result<Vec<SavedUpdate>> {
         let (sees_all, sees_host) = (sees_all("?4"), sees_host("?4", "rollout_host.host"));
         let sql = format!(
@@ -132,6 +151,7 @@ impl Store {
                OR NOT EXISTS (SELECT 1 FROM rollout_host WHERE rollout_id = rollout.id AND NOT {sees_host}))
              ORDER BY id DESC LIMIT ?3"
         );
+
         let params = params![filter.after.map_or(i64::MAX, word), filter.name, word(limit), account, patch::NAME];
         let found = self.all(&sql, params, |row| Ok((number(row, 0)?, row.get::<String>(1)?)))?;
         let readable = found.into_iter().filter(|(_, content)| self.0.keys.can_read(content));
@@ -143,8 +163,9 @@ impl Store {
         self.visible_updates(&format!("name = ?1 AND {IS_STANDING}"), name, account)
     }
 
-    /// Returns the updates of a component and the patches that were rolled back on request, and the successful ones
-    /// since the first of these. The account sees all their hosts.
+    /// Returns the updates and patches of a component that were rolled back on request, followed by the successful
+    /// updates and patches since the oldest of these rollbacks. Only updates of which the account sees all hosts are
+    /// included.
     pub(crate) fn rollback_history(&self, name: &str, account: &str) -> Result<Vec<SavedUpdate>> {
         let related = format!("name IN (?1, '{}')", patch::NAME);
         let undone = format!("{related} AND state IN ('ROLLING_BACK', 'ROLLED_BACK', 'INCONSISTENT')");
@@ -160,8 +181,8 @@ impl Store {
         Ok(history)
     }
 
-    /// Returns the updates that meet a condition, and of which an account sees all hosts, the newest first. In the
-    /// condition, `?1` is the name.
+    /// Returns the updates that meet an SQL condition, and of which an account sees all hosts, the newest first. In the
+    /// condition, `?1` stands for `name`.
     fn visible_updates(&self, condition: &str, name: &str, account: &str) -> Result<Vec<SavedUpdate>> {
         let (sees_all, sees_host) = (sees_all("?2"), sees_host("?2", "rollout_host.host"));
         let sql = format!(
@@ -172,11 +193,12 @@ impl Store {
         self.updates_by_id(self.all(&sql, params![name, account], |row| number(row, 0))?)
     }
 
-    /// Returns the rows of the updates that are standing, or of all. Patches are left out.
+    /// Returns all updates or only the standing ones, without their hosts. Patches are left out.
     pub(crate) fn releases(&self, only_standing: bool) -> Result<Vec<Update>> {
         let condition = if only_standing { IS_STANDING } else { "1 = 1" };
         let sql = format!("SELECT content FROM rollout WHERE name <> ?1 AND {condition} ORDER BY id");
-        // The artifact of a standing update must not be taken for unused.
+
+        // A standing update that cannot be decrypted is an error. If it were left out, its artifact would seem unused.
         let read = |row: &Row| {
             if only_standing { self.0.decrypt_json(row, 0).map(Some) } else { self.0.readable_json(row, 0) }
         };
@@ -199,7 +221,7 @@ impl Store {
         )
     }
 
-    /// Like [`clusters_of_job`](Self::clusters_of_job).
+    /// Returns the clusters of an update's hosts, as [`clusters_of_job`](Self::clusters_of_job) does for a job.
     pub(crate) fn clusters_of_update(&self, id: JobId) -> Result<Vec<String>> {
         let sql = format!("SELECT DISTINCT {} FROM rollout_host WHERE rollout_id = ?1", cluster("rollout_host.host"));
         self.all(&sql, params![word(id)], |row| row.get(0))
@@ -210,7 +232,7 @@ impl Store {
         self.one("SELECT name FROM rollout WHERE id = ?1", params![word(id)], |row| row.get(0))
     }
 
-    /// Counts the patches, or the other updates.
+    /// Counts the updates in each state: only the patches if `of_patches` is true, and otherwise all but the patches.
     pub(crate) fn updates_by_state(&self, of_patches: bool) -> Result<Vec<(String, u64)>> {
         let relation = if of_patches { "=" } else { "<>" };
         let sql = format!("SELECT state, count(*) FROM rollout WHERE name {relation} ?1 GROUP BY state");

@@ -1,4 +1,5 @@
-//! Webhooks.
+//! The control server's table of webhooks, and the checks of requests that change it. A webhook is a URL to which the
+//! server posts events, such as a failed job.
 
 use control::engine::{Problem, Refusal};
 
@@ -7,27 +8,31 @@ use super::database::{Database, Result, params};
 use super::rows::{number, put};
 use crate::integrations::webhooks::{Edit, SOURCE, Webhook};
 
-/// Most webhooks.
+/// The largest number of webhooks that a server may have.
 const WEBHOOKS_MAX: u64 = 32;
 
-/// Statements that delete the webhook `?1`.
+/// The statements that delete the webhook named `?1`, together with its position in the history of events.
 pub(super) const ERASE: &[&str] = &[
     "DELETE FROM inbox_position WHERE source = 'webhook' AND name IN (SELECT id FROM webhook WHERE name = ?1)",
     "DELETE FROM webhook WHERE name = ?1",
 ];
 
+/// A request to change the webhooks, which has not been checked yet. The strings are names of webhooks.
 pub(crate) enum Request {
     Add(Box<Webhook>),
     Edit(String, Box<Edit>),
     Remove(String),
 }
 
+/// A checked change to the table of webhooks.
 pub(crate) enum Change {
-    /// A new webhook gets the events after this number.
+    /// Adds or replaces a webhook. A new webhook comes with the number of the latest event, and receives only the
+    /// events after it.
     Put(Box<Webhook>, Option<u64>),
     Remove(String),
 }
 
+/// Returns the refusal of a request that names an unknown webhook.
 pub(crate) fn no_webhook(name: &str) -> Refusal {
     let detail = format!("there is no webhook {name}: `hearsay webhook ls` lists them");
     Refusal { problem: Problem::Missing, detail }
@@ -38,6 +43,7 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
         Change::Put(webhook, after) => {
             let values = params![webhook.name, webhook.id, database.encrypt_json(webhook)?];
             put(database, "webhook", 1, "name, id, content", values)?;
+
             after.iter().try_for_each(|after| {
                 put(
                     database,
@@ -53,7 +59,8 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
 }
 
 impl Store {
-    /// Returns the names of all webhooks in order, each with its settings unless their key is missing.
+    /// Returns the names of all webhooks in order, each with its settings. The settings are `None` if the key that
+    /// decrypts them is missing.
     pub(crate) fn webhooks(&self) -> Result<Vec<(String, Option<Webhook>)>> {
         let sql = "SELECT name, content FROM webhook ORDER BY name";
         self.all(sql, &[], |row| Ok((row.get(0)?, self.0.readable_json(row, 1)?)))
@@ -63,11 +70,13 @@ impl Store {
         self.one("SELECT content FROM webhook WHERE name = ?1", params![name], |row| self.0.decrypt_json(row, 0))
     }
 
-    /// Returns the change that a request makes.
+    /// Checks a request, and returns the change to write or the reason for refusing it. The outer error is a failure of
+    /// the database.
     pub(crate) fn change_webhook(&self, request: Request) -> Result<std::result::Result<Change, Refusal>> {
         let has = |name: &str| self.one("SELECT name FROM webhook WHERE name = ?1", params![name], |_| Ok(()));
         let count = self.one("SELECT count(*) FROM webhook", &[], |row| number(row, 0))?.unwrap_or(0);
         let refuse = |problem, detail| Err(Refusal { problem, detail });
+
         Ok(match request {
             Request::Add(new) if has(&new.name)?.is_some() => {
                 let detail = format!("there is a webhook {} already: `hearsay webhook set` changes it", new.name);

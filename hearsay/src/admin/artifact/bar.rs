@@ -1,8 +1,9 @@
-//! The progress of a transfer, on standard error. It shows only on a terminal, and leaves nothing behind.
+//! The progress bar of a file transfer, on standard error. It appears only on a terminal, and is erased when it ends.
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 
-/// Returns a bar for so many bytes, or a counter if their number is unknown.
+/// Returns a progress bar for a total number of bytes, or a plain counter if the total is unknown. `verb` is its label,
+/// such as `uploading`.
 pub(in crate::admin) fn new(verb: &'static str, bytes: Option<u64>) -> ProgressBar {
     let template = match bytes {
         Some(_) => "{msg:9} [{wide_bar}] {percent:>3}% of {total_bytes}  {bytes_per_sec:>12}  {eta:>3}",

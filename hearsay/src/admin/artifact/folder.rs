@@ -1,4 +1,7 @@
-//! Packs a folder as a tar archive. Equal folders give equal archives, so that a second upload is skipped.
+//! Packs a local folder into a tar archive for upload to the control server.
+//!
+//! The entries are sorted and have no owners or times. Equal folders therefore give equal archives, and a second upload
+//! is skipped.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, BufWriter, Read as _};
@@ -29,23 +32,28 @@ pub(in crate::admin) struct FolderOptions {
     pub(in crate::admin) exclude: Vec<String>,
 }
 
-/// A command without `options` has no such flags, so no error names them.
+/// Packs a folder into a temporary file. `options` is `None` for a command that lacks these flags, so that no error
+/// message suggests them.
 pub(in crate::admin) fn pack(root: &Path, options: Option<&FolderOptions>) -> Result<Source, Error> {
     let entries = list(root, options)?;
     let mut archive = Builder::new(BufWriter::with_capacity(64 << 10, Spool::new(root.display().to_string())?));
     for (path, metadata) in &entries {
         append(&mut archive, &root.join(path), path, metadata)?;
     }
+
     let spool = archive.into_inner().and_then(|buffer| buffer.into_inner().map_err(io::IntoInnerError::into_error));
     spool.map_err(Error::failed)?.finish()
 }
 
-/// Returns the folder itself and all that is in it, each folder before its entries.
+/// Returns the relative path and the metadata of the folder itself and of everything in it, each folder before its
+/// entries. Fails if there is a special file or a forbidden link, or if the folder is too large.
 fn list(root: &Path, options: Option<&FolderOptions>) -> Result<Vec<(PathBuf, Metadata)>, Error> {
     let exclusions = Exclusions::new(options.map_or(&[], |options| &options.exclude)).map_err(Error::Usage)?;
     let cannot_read = |path: &Path, error| unreadable(&path.display().to_string(), &error);
+
     let mut entries = vec![(PathBuf::new(), fs::metadata(root).map_err(|error| cannot_read(root, error))?)];
     let (mut folders, mut bytes) = (vec![PathBuf::new()], 0_u64);
+
     while let Some(folder) = folders.pop() {
         let place = root.join(&folder);
         for entry in fs::read_dir(&place).map_err(|error| cannot_read(&place, error))? {
@@ -55,6 +63,7 @@ fn list(root: &Path, options: Option<&FolderOptions>) -> Result<Vec<(PathBuf, Me
             if exclusions.has(&path, metadata.is_dir()) {
                 continue;
             }
+
             if metadata.is_dir() {
                 folders.push(path.clone());
             } else if metadata.is_file() {
@@ -70,20 +79,24 @@ fn list(root: &Path, options: Option<&FolderOptions>) -> Result<Vec<(PathBuf, Me
                     entry.path().display()
                 )));
             }
+
             entries.push((path, metadata));
             if entries.len() > ENTRIES_MAX {
                 return Err(Error::Usage(format!("{} has more than {ENTRIES_MAX} entries: split it", root.display())));
             }
         }
     }
+
     if bytes > FOLDER_BYTES_MAX {
         return Err(Error::Usage(format!("{} has more than {} GiB: split it", root.display(), FOLDER_BYTES_MAX >> 30)));
     }
+
     entries.sort_by(|(one, _), (other, _)| one.cmp(other));
     Ok(entries)
 }
 
-/// Refuses a link that may lead out of the folder. `depth` is the number of folders between it and the top.
+/// Refuses a link that may lead out of the packed folder. `depth` is the number of folders between the link and the
+/// top. `has_flag` is true if the command has the flag `--outside-links`, which the error then suggests.
 fn check_link(link: &Path, target: &Path, depth: usize, has_flag: bool) -> Result<(), Error> {
     if is_link_inside(target, depth) {
         return Ok(());
@@ -97,29 +110,36 @@ fn check_link(link: &Path, target: &Path, depth: usize, has_flag: bool) -> Resul
     )))
 }
 
+/// Appends the file, folder or link at `from` to the archive, under the name `path`. Fails if a file changes while it
+/// is read.
 fn append(archive: &mut Builder<BufWriter<Spool>>, from: &Path, path: &Path, metadata: &Metadata) -> Result<(), Error> {
     let name = from.display().to_string();
     let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
+
     let mut header = Header::new_gnu();
-    // Without setuid and setgid, which would apply to another owner there.
+    // The setuid and setgid bits are dropped, because they would apply to a different owner on the host.
     header.set_mode(metadata.mode() & 0o777);
     header.set_uid(0);
     header.set_gid(0);
     header.set_mtime(0);
     header.set_size(if metadata.is_file() { metadata.len() } else { 0 });
+
     let cannot_pack = |error| Error::Failed(format!("cannot pack {name}: {error}"));
     if metadata.is_dir() {
         header.set_entry_type(EntryType::Directory);
         return archive.append_data(&mut header, path, io::empty()).map_err(cannot_pack);
     }
+
     if metadata.is_symlink() {
         header.set_entry_type(EntryType::Symlink);
         let target = fs::read_link(from).map_err(|error| unreadable(&name, &error))?;
         return archive.append_link(&mut header, path, target).map_err(cannot_pack);
     }
+
     header.set_entry_type(EntryType::Regular);
     let mut content = File::open(from).map_err(|error| unreadable(&name, &error))?.take(metadata.len());
     archive.append_data(&mut header, path, &mut content).map_err(cannot_pack)?;
+
     let is_whole = content.limit() == 0 && content.get_ref().metadata().is_ok_and(|now| is_unchanged(metadata, &now));
     if is_whole { Ok(()) } else { Err(changed(&name)) }
 }

@@ -1,4 +1,5 @@
-//! `hearsay artifact`, and the uploads of other commands.
+//! `hearsay artifact`, and the functions with which other commands upload files. An artifact is a file that is stored
+//! at the control server and named by its SHA-256.
 
 pub(super) mod bar;
 pub(super) mod folder;
@@ -21,7 +22,7 @@ use crate::output;
 pub(super) use send::{Outage, send};
 use source::{Opened, Source};
 
-/// Most artifacts of one response.
+/// The largest number of artifacts that one request lists.
 const PAGE: usize = 1000;
 
 #[derive(Debug, Subcommand)]
@@ -40,6 +41,7 @@ pub(crate) enum Command {
     },
 }
 
+/// An artifact as the server's API lists it.
 #[derive(Deserialize)]
 struct Artifact {
     sha256: Digest,
@@ -67,7 +69,8 @@ impl Command {
     }
 }
 
-/// Makes a file an artifact of this account, unless it is one. `-` is standard input.
+/// Uploads a file as an artifact of this account, unless the account has it already, and returns its SHA-256. The path
+/// `-` means standard input.
 pub(super) async fn upload(client: &Client, file: &Path) -> Result<Digest, Error> {
     let opened = Opened::new(file)?;
     send(client, &Source::prepare(move || Source::of_file(opened)).await?).await
@@ -81,6 +84,7 @@ pub(super) async fn upload_all(client: &Client, files: &[PathBuf]) -> Result<Vec
     Ok(digests)
 }
 
+/// Prints all artifacts that the account may use, the latest upload first.
 async fn list(client: &Client, json: bool) -> Result<(), Error> {
     let (mut artifacts, mut after) = (Vec::new(), String::new());
     loop {
@@ -94,10 +98,12 @@ async fn list(client: &Client, json: bool) -> Result<(), Error> {
             break;
         }
     }
+
     artifacts.sort_by_key(|(artifact, _)| std::cmp::Reverse(artifact.uploaded_at));
     if json {
         return artifacts.iter().try_for_each(|(_, text)| output::print(text));
     }
+
     let row = |(Artifact { sha256, size, uploaded_at, used_at, release }, _)| {
         let used_at = used_at.map_or_else(|| "never".to_owned(), |time| time.to_string());
         [
@@ -108,6 +114,7 @@ async fn list(client: &Client, json: bool) -> Result<(), Error> {
             release.unwrap_or_default(),
         ]
     };
+
     let head = ["SHA-256", "SIZE", "UPLOADED", "USED", "RELEASE"].map(str::to_owned);
     output::print(output::table(&std::iter::once(head).chain(artifacts.into_iter().map(row)).collect::<Vec<_>>()))
 }

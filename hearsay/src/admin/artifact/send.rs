@@ -1,4 +1,5 @@
-//! Sends content to the server in parts. After any interruption it goes on at the offset that the server names.
+//! Uploads local content to the control server in parts. After an interruption, the upload resumes at the offset that
+//! the server reports.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ use crate::client::{Client, Failure, parse};
 use crate::error::Error;
 use crate::output;
 
-/// Bytes of the smallest part, of the first one, and of the largest.
+/// The sizes in bytes of the smallest part, the first part and the largest part.
 const PART_MIN: usize = 16 << 10;
 const PART_FIRST: usize = 256 << 10;
 const PART_MAX: usize = 8 << 20;
@@ -20,46 +21,52 @@ const PART_MAX: usize = 8 << 20;
 /// Parts grow while they take less time than this, and shrink when they take four times as long.
 const QUICK: Duration = Duration::from_secs(1);
 
-/// Longest time from a failure to the next progress.
+/// How long an interrupted transfer is retried without progress before it fails.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Time between two attempts.
+/// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(500);
 
+/// The server's report on an upload: its total size, and the number of bytes that have arrived.
 #[derive(Deserialize)]
 struct Status {
     size: u64,
     received: u64,
 }
 
-/// The interruptions of a transfer.
+/// Tracks the current interruption of a transfer. It holds the time of the first failure since the last progress.
 #[derive(Default)]
 pub(in crate::admin) struct Outage(Option<Instant>);
 
 struct Upload<'a> {
     client: &'a Client,
     source: &'a Source,
+    /// The artifact's path in the API.
     path: String,
-    /// Bytes of the next part, and the most that a proxy may accept.
+    /// The size of the next part, in bytes.
     part: usize,
+    /// The limit to which parts may grow. It is lowered when a proxy refuses a part as too large.
     part_max: usize,
-    /// True after the server found another checksum. The part of an earlier command may have been damaged.
+    /// True once the server has reported a checksum mismatch. The upload then starts again once, because the bytes that
+    /// an earlier command uploaded may have been damaged.
     has_restarted: bool,
     outage: Outage,
     bar: ProgressBar,
 }
 
-/// Uploads what the server lacks of some content.
+/// Uploads the bytes of `source` that the server does not have yet, and returns the content's SHA-256.
 pub(in crate::admin) async fn send(client: &Client, source: &Source) -> Result<Digest, Error> {
     let (path, bar) = (format!("/api/artifacts/{}", source.sha256), bar::new("uploading", Some(source.size)));
     let (part, part_max, outage) = (PART_FIRST, PART_MAX, Outage::default());
     let mut upload = Upload { client, source, path, part, part_max, has_restarted: false, outage, bar };
-    // A server that is not there at the start is not waited for.
+
+    // The first request is not retried, so the command fails at once if no server answers.
     let mut next = Ok(upload.ask().await.map_err(|failure| failure.error)?);
     loop {
         next = match next {
             Ok(offset) => match upload.put(offset).await {
-                // Also if the server had it all: the empty last part has renewed its time of retention.
+                // Even if the server already had all bytes, an empty last part is sent, which renews the artifact's
+                // retention time.
                 Ok(received) if received == source.size => return Ok(source.sha256.clone()),
                 next => next,
             },
@@ -72,7 +79,7 @@ pub(in crate::admin) async fn send(client: &Client, source: &Source) -> Result<D
 }
 
 impl Upload<'_> {
-    /// Returns the number of bytes that the server has.
+    /// Asks the server how many bytes of the content it has.
     async fn ask(&mut self) -> Result<u64, Failure> {
         let received = match self.client.call("GET", &self.path, Vec::new()).await {
             Err(Failure { status: Some(404), .. }) => 0,
@@ -81,6 +88,7 @@ impl Upload<'_> {
                 _ => 0,
             },
         };
+
         self.advance(received);
         self.bar.reset_eta();
         Ok(received)
@@ -95,6 +103,7 @@ impl Upload<'_> {
         if received != offset + length as u64 {
             return Err(Error::Failed(format!("{} has not taken the bytes from {offset} on", self.client)).into());
         }
+
         self.advance(received);
         self.part = match begin.elapsed() {
             time if time < QUICK => self.part_max.min(self.part * 2),
@@ -104,6 +113,7 @@ impl Upload<'_> {
         Ok(received)
     }
 
+    /// Updates the progress bar. Any progress also ends the current outage.
     fn advance(&mut self, received: u64) {
         if received > self.bar.position() {
             self.outage.end();
@@ -111,10 +121,11 @@ impl Upload<'_> {
         self.bar.set_position(received);
     }
 
-    /// Prepares the next attempt, or returns the error if there is no point in one.
+    /// Prepares the next attempt after a failure, or returns the error if a retry cannot help.
     async fn recover(&mut self, failure: Failure) -> Result<(), Error> {
         let Failure { status, error } = failure;
         let shorter = PART_MIN.max(self.part / 2);
+
         match (status, &error) {
             (Some(413), _) if self.part > PART_MIN => (self.part, self.part_max) = (shorter, shorter),
             (Some(400), _) if !self.has_restarted => self.has_restarted = true,
@@ -131,11 +142,13 @@ impl Upload<'_> {
 }
 
 impl Outage {
+    /// Records that the transfer has made progress, so that the next failure starts a new timeout.
     pub(in crate::admin) fn end(&mut self) {
         self.0 = None;
     }
 
-    /// Waits for the next attempt, or returns the error after too long without progress.
+    /// Pauses before the next attempt, or returns `error` after too long without progress. The first failure of an
+    /// outage is reported on standard error, where `what` names the transfer.
     pub(in crate::admin) async fn wait(&mut self, what: &str, error: Error, bar: &ProgressBar) -> Result<(), Error> {
         let since = *self.0.get_or_insert_with(|| {
             let cause = match &error {
@@ -148,6 +161,7 @@ impl Outage {
             });
             Instant::now()
         });
+
         if since.elapsed() > PATIENCE {
             return Err(error);
         }

@@ -1,4 +1,7 @@
-//! Local content with its checksum. The checksum names the upload, so the content is read twice.
+//! Opens local files and pipes for upload to the control server, and computes their SHA-256.
+//!
+//! The checksum is the name of the upload, so the content is read twice: once to hash it, and once to send it. Content
+//! that can be read only once is first copied to a temporary file.
 
 use std::fs::{File, Metadata};
 use std::io::{self, IsTerminal as _, Read, Seek as _, Write as _};
@@ -15,30 +18,31 @@ use super::bar;
 use crate::error::Error;
 use crate::output;
 
-/// Bytes that are read at once.
+/// The size of the read buffer, in bytes.
 const CHUNK: usize = 256 << 10;
 
-/// A file, pipe or folder, and the bytes that have been read of it.
+/// An open file, pipe or folder that has not been hashed yet.
 pub(in crate::admin) struct Opened {
     pub(in crate::admin) name: String,
     pub(in crate::admin) metadata: Metadata,
     file: File,
-    /// Position in a file before anything was read. Standard input may be in the middle of one.
+    /// The position in the file when it was opened. Standard input may be a file that is already partly read.
     start: u64,
+    /// The bytes that `peek` has already read.
     head: Vec<u8>,
 }
 
-/// Content that can be read at any offset.
+/// Content with a known size and checksum, which can be read at any offset.
 pub(in crate::admin) struct Source {
     pub(super) name: String,
     pub(super) sha256: Digest,
     pub(super) size: u64,
     file: File,
-    /// The file before it was hashed.
+    /// The file's metadata from before it was hashed, by which later changes are detected.
     metadata: Metadata,
 }
 
-/// A temporary file without a name, for content that can be read only once.
+/// An unnamed temporary file that hashes what is written to it. It holds content that can be read only once.
 pub(super) struct Spool {
     name: String,
     file: File,
@@ -47,23 +51,27 @@ pub(super) struct Spool {
 }
 
 impl Opened {
-    /// Opens a path, or standard input for `-`. A file of that name comes first, as in release 0.1.1.
+    /// Opens a path, or standard input for `-`. If a file named `-` exists, it takes precedence, for compatibility with
+    /// release 0.1.1.
     pub(in crate::admin) fn new(path: &Path) -> Result<Self, Error> {
         let is_dash = path == Path::new("-");
         if is_dash && path.exists() {
             crate::output::complain("warning: reading the file named `-`. For standard input, write /dev/stdin");
         }
+
         let (name, file) = if is_dash && !path.exists() {
             ("standard input".to_owned(), io::stdin().as_fd().try_clone_to_owned().map(File::from))
         } else {
             (path.display().to_string(), File::open(path))
         };
+
         let opened = file.and_then(|file| Ok((file.metadata()?, file)));
         let (metadata, mut file) = opened.map_err(|error| unreadable(&name, &error))?;
         Ok(Self { name, metadata, start: file.stream_position().unwrap_or(0), file, head: Vec::new() })
     }
 
-    /// Returns the whole content, if it has at most `max` bytes.
+    /// Returns the whole content if it has at most `max` bytes, and otherwise `None`. The bytes that it reads are kept
+    /// for the upload.
     pub(in crate::admin) fn peek(&mut self, max: usize) -> Result<Option<&[u8]>, Error> {
         let read = (&self.file).take(max as u64 + 1).read_to_end(&mut self.head);
         read.map_err(|error| unreadable(&self.name, &error))?;
@@ -72,13 +80,15 @@ impl Opened {
 }
 
 impl Source {
-    /// Makes a source on another thread, so that signals are noticed meanwhile.
+    /// Runs `work`, which creates a source, on a blocking thread, so that the command still notices signals meanwhile.
     pub(in crate::admin) async fn prepare(
         work: impl FnOnce() -> Result<Self, Error> + Send + 'static,
     ) -> Result<Self, Error> {
         tokio::task::spawn_blocking(work).await.map_err(Error::failed)?
     }
 
+    /// Hashes an open file or pipe. Anything that cannot be read again from its beginning is copied to a temporary
+    /// file.
     pub(in crate::admin) fn of_file(opened: Opened) -> Result<Self, Error> {
         let Opened { name, metadata, mut file, start, head } = opened;
         if metadata.is_dir() {
@@ -87,7 +97,8 @@ impl Source {
         if metadata.file_type().is_char_device() && !file.is_terminal() {
             return Err(Error::Usage(format!("{name} is a device, which may never end: name a file or a pipe")));
         }
-        // The files of /proc have content, but no length.
+
+        // A length of 0 is not trusted, because the files of /proc have content but report no length.
         if !metadata.is_file() || metadata.len() == 0 || start > 0 {
             let mut spool = Spool::new(name.clone())?;
             for_each_chunk(head.chain(file), &name, |chunk| spool.write_all(chunk).map_err(Error::failed))?;
@@ -97,9 +108,11 @@ impl Source {
             }
             return Ok(source);
         }
+
         if metadata.len() > SIZE_MAX {
             return Err(Error::Usage(too_large(&name)));
         }
+
         let (mut hash, bar) = (Sha256::new(), bar::new("hashing", Some(metadata.len())));
         file.rewind().map_err(|error| unreadable(&name, &error))?;
         for_each_chunk((&file).take(metadata.len()), &name, |chunk| {
@@ -107,13 +120,16 @@ impl Source {
             bar.inc(chunk.len() as u64);
             Ok(())
         })?;
+
         let source = Self { name, sha256: digest(hash), size: bar.position(), file, metadata };
         source.check_unchanged().map(|()| source)
     }
 
+    /// Reads `length` bytes at an offset. Fails if the file has changed since it was hashed.
     pub(super) fn read(&self, offset: u64, length: usize) -> Result<Vec<u8>, Error> {
         let mut bytes = vec![0; length];
         let read = self.file.read_exact_at(&mut bytes, offset);
+        // This check comes first, because a file that has shrunk also makes the read fail.
         self.check_unchanged()?;
         read.map(|()| bytes).map_err(|error| unreadable(&self.name, &error))
     }
@@ -143,6 +159,7 @@ impl io::Write for Spool {
         if self.bar.position() > SIZE_MAX {
             return Err(io::Error::other(too_large(&self.name)));
         }
+
         self.file.write_all(bytes).map_err(|error| no_room(&self.name, &error))?;
         self.hash.update(bytes);
         Ok(bytes.len())
@@ -169,10 +186,12 @@ fn digest(hash: Sha256) -> Digest {
     <[u8; 32]>::from(hash.finalize()).into()
 }
 
+/// Returns whether a file still has the same length and modification time.
 pub(super) fn is_unchanged(before: &Metadata, now: &Metadata) -> bool {
     (before.len(), before.modified().ok()) == (now.len(), now.modified().ok())
 }
 
+/// Returns the error for a file that changed while it was read.
 pub(super) fn changed(name: &str) -> Error {
     Error::Failed(format!("{name} changed while it was read: wait until it is complete, and try again"))
 }
@@ -185,6 +204,7 @@ fn too_large(name: &str) -> String {
     format!("{name} has more than {} GiB: split it", SIZE_MAX >> 30)
 }
 
+/// Returns the error for a failure of the temporary file.
 fn no_room(name: &str, error: &io::Error) -> io::Error {
     let folder = std::env::temp_dir();
     io::Error::other(format!("cannot copy {name} to {}: {error}. Set TMPDIR to another folder", folder.display()))

@@ -1,4 +1,5 @@
-//! `hearsay batch run --dry-run`
+//! `hearsay batch run --dry-run`: prints the command for each item of a batch, and the hosts that would run them,
+//! without starting anything.
 
 use std::io::{self, IsTerminal as _};
 
@@ -17,14 +18,17 @@ use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output;
 
+/// The server's response to a dry run of a job.
 #[derive(Deserialize)]
 struct Plan {
+    /// The chosen hosts of each stage.
     hosts: Vec<Vec<String>>,
 }
 
-/// Prints the command of each item. `list` is the text of the file with the items, unless they are numbers.
+/// Prints the command of each item. `list` is the text of the file of items, or `None` if the items are numbers.
 pub(super) async fn print(client: &Client, batch: &NewBatch, list: Option<&str>, json: bool) -> Result<(), Error> {
     let Plan { hosts } = parse(&submit::ask_for_plan(client, &as_job(batch)).await?)?;
+
     let listed = list.unwrap_or_default().lines().filter_map(batch::item_of_line).map(str::to_owned);
     let items = listed.chain((0..batch.count.unwrap_or(0)).map(|number| number.to_string()));
     let (template, is_terminal, mut count) = (batch.template(), io::stdout().is_terminal(), 0);
@@ -38,18 +42,22 @@ pub(super) async fn print(client: &Client, batch: &NewBatch, list: Option<&str>,
         }
         count += 1;
     }
+
     output::ask(format_args!("dry run: {count} items on {}\n", show::name_hosts(&hosts.concat())));
     Ok(())
 }
 
-/// Returns a job that needs the same hosts, rights and options. An older server would take a batch for a real one.
+/// Returns a job that needs the same hosts, rights and options as the batch. The dry run asks the server about this
+/// job, because an older server would mistake a dry run of a batch for a real one and start it.
 fn as_job(batch: &NewBatch) -> JobSpec {
     let exec = Exec { command: batch.command.clone(), env_file: batch.env_file.clone() };
     let stage = vec![NewStage::new(batch.on.clone(), Action::Exec(exec))];
+
     let (mut options, mut stage_options) = (JobOptions::default(), StageOptions::default());
     stage_options.host = batch.options.clone();
-    // Only batches have it.
+    // This option is valid only in a batch.
     stage_options.host.stdout_only = false;
     options.stages = vec![stage_options];
+
     JobSpec::new(NewJob { name: String::new(), exclusive: None, stage }, options)
 }

@@ -1,4 +1,7 @@
-//! Follows a batch to its end, also across restarts of the server. Cancels it on a signal, and exits as it did.
+//! Follows a batch (one command that runs for each of many items) until it ends, even across restarts of the server.
+//!
+//! A command that has started the batch cancels it on Ctrl-C or SIGTERM, and its exit code tells whether the batch
+//! succeeded. `hearsay batch output` and `hearsay batch cancel` are also here.
 
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -16,28 +19,33 @@ use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output;
 
-/// Limits of the time between two requests. In between it is a fiftieth of the time so far.
+/// The shortest and the longest interval between two polls. Within these limits, the interval is a fiftieth of the time
+/// waited so far.
 const INTERVAL_MIN: Duration = Duration::from_millis(25);
 const INTERVAL_MAX: Duration = Duration::from_millis(500);
 
-/// Most failed items that are named when the output is not printed.
+/// The largest number of failed items that are listed when the output is not printed.
 const NAMED_MAX: usize = 10;
 
 /// The behaviour of a command after it has started or retried a batch.
 pub(super) struct Follow {
-    /// None if it does not wait.
+    /// The caught signals, or `None` if the command detaches instead of waiting.
     interrupts: Option<Interrupts>,
     prints_output: bool,
     json: bool,
 }
 
+/// One response with output of a batch.
 #[derive(Deserialize)]
 struct Page {
     batch: Batch,
+    /// Pieces of the items' output, as unparsed JSON.
     parts: Vec<Box<RawValue>>,
+    /// The position at which the next page begins, or `None` after the last item.
     next: Option<Position>,
 }
 
+/// A place in a batch's output: the number of an item, and a byte offset in that item's output.
 #[derive(Default, Deserialize)]
 struct Position {
     number: u32,
@@ -45,21 +53,25 @@ struct Position {
 }
 
 impl Follow {
-    /// Call it before the request, so that no signal leaves a batch running unseen.
+    /// Starts to catch signals, unless `detach` is true. Call this before the request that starts the batch, so that no
+    /// signal can kill the process and leave the batch running unnoticed.
     pub(super) fn new(detach: bool, prints_output: bool, json: bool) -> Result<Self, Error> {
         let interrupts = (!detach).then(Interrupts::catch).transpose()?;
         Ok(Self { interrupts, prints_output: prints_output && !json, json })
     }
 
-    /// Follows the batch whose JSON this is.
+    /// Follows the batch that `text`, the server's JSON response, describes. Fails unless the batch succeeds and no
+    /// printed output is missing.
     pub(super) async fn run(self, client: &Client, text: &str) -> Result<(), Error> {
         let Batch { id, replayed, created_at, .. } = parse(text)?;
         if replayed {
             output::complain(format_args!("the key belongs to batch {id} of {created_at}: nothing new starts"));
         }
+
         let Some(mut interrupts) = self.interrupts else {
             return if self.json { output::print_json(text) } else { output::print(format_args!("batch {id}")) };
         };
+
         let mut printer = Printer::new(false);
         let work = async {
             if self.prints_output {
@@ -73,27 +85,33 @@ impl Follow {
             }
             wait(client, id, &mut printer).await
         };
+
         let ended = tokio::select! {
             ended = work => ended,
             () = cancel_on_signal(client, id, &mut interrupts) => Err(Error::Reported),
         };
+
         let has_gaps = printer.has_gaps;
+        // Dropping the printer erases its progress bar before the summary is printed.
         drop(printer);
         let (batch, text) = ended.inspect_err(|_| {
             output::complain(format_args!("batch {id} may still be open: hearsay batch show {id}"));
         })?;
+
         if !self.prints_output && !self.json && batch.failed > 0 {
             for item in show::items(client, id, State::Failed, NAMED_MAX).await.unwrap_or_default() {
                 output::complain(failure(item.number, &item.item, &item.host, item.job, item.reason.as_deref()));
             }
         }
+
         let printed = if self.prints_output {
-            // Standard output belongs to the items.
+            // The summary goes to standard error, because standard output is reserved for the output of the items.
             output::ask(format_args!("{}\n", batch.summary()));
             Ok(())
         } else {
             output::print(if self.json { text } else { batch.summary() })
         };
+
         if batch.state == State::Successful && !has_gaps { printed } else { Err(Error::Reported) }
     }
 }
@@ -102,6 +120,7 @@ impl Follow {
 async fn cancel_on_signal(client: &Client, id: BatchId, interrupts: &mut Interrupts) {
     interrupts.next().await;
     output::complain(format_args!("cancelling batch {id}. Ctrl-C again stops waiting for its items"));
+
     let mut second = pin!(interrupts.next());
     let path = format!("/api/batches/{id}/cancel");
     tokio::select! {
@@ -111,14 +130,16 @@ async fn cancel_on_signal(client: &Client, id: BatchId, interrupts: &mut Interru
     second.await;
 }
 
-/// `hearsay batch output`
+/// Runs `hearsay batch output`. Fails unless it has printed the complete output of a successful batch.
 pub(super) async fn output(client: &Client, id: BatchId, follows: bool, json: bool) -> Result<(), Error> {
-    // Without a server this fails at once.
+    // Unlike the requests that follow, this one is not retried, so the command fails at once if no server answers.
     client.get(&format!("/api/batches/{id}")).await?;
+
     let mut printer = Printer::new(json);
     let (batch, stop) = print(client, id, follows, &mut printer).await?;
     let is_whole = batch.state == State::Successful && !printer.has_gaps;
     drop(printer);
+
     match stop {
         Some(number) if number < batch.count => Err(Error::Failed(format!(
             "{}. The output ends before item {number}: --follow waits for the rest",
@@ -129,14 +150,17 @@ pub(super) async fn output(client: &Client, id: BatchId, follows: bool, json: bo
     }
 }
 
-/// `hearsay batch cancel`
+/// Runs `hearsay batch cancel`, and waits until the batch has ended.
 pub(super) async fn cancel(client: &Client, id: BatchId, json: bool) -> Result<(), Error> {
     client.send("POST", &format!("/api/batches/{id}/cancel"), "").await?;
     let (batch, text) = wait(client, id, &mut Printer::new(false)).await?;
     output::print(if json { text } else { batch.summary() })
 }
 
-/// Prints the output. Unless it `follows`, it stops at the first open item, and returns its number too.
+/// Prints the output of the items in their order. Unless `follows` is true, it stops at the first item that has not
+/// ended.
+///
+/// Returns the batch's latest state, and the number of the item at which it stopped, or `None` if it printed all items.
 async fn print(
     client: &Client,
     id: BatchId,
@@ -151,12 +175,15 @@ async fn print(
         identity.confirm(batch.created_at, format_args!("batch {id}"))?;
         printer.parts(&batch, &parts)?;
         let Some(next) = next else { return Ok((batch, None)) };
+
         let ended = batch.count - batch.pending - batch.running;
-        // A few more items may have ended, but asking for each one would keep the server busy.
+        // The next page is requested without a pause only if much output is waiting. A few more items may have ended,
+        // but a request for each one would keep the server busy.
         let is_behind = !parts.is_empty() && (!follows || next.offset > 0 || ended > next.number + batch.running + 100);
         if parts.is_empty() && !(follows && batch.state.is_open()) {
             return Ok((batch, Some(next.number)));
         }
+
         if follows && batch.state.is_open() {
             printer.progress(&batch);
             if !is_behind {
@@ -167,7 +194,7 @@ async fn print(
     }
 }
 
-/// Waits for the end of a batch. Returns it with its JSON.
+/// Polls a batch until it has ended. Returns the batch, both parsed and as the server's JSON.
 async fn wait(client: &Client, id: BatchId, printer: &mut Printer) -> Result<(Batch, String), Error> {
     let begin = Instant::now();
     let mut identity = Identity::default();
@@ -175,6 +202,7 @@ async fn wait(client: &Client, id: BatchId, printer: &mut Printer) -> Result<(Ba
         let text = persist(client, "GET", &format!("/api/batches/{id}")).await?;
         let batch: Batch = parse(&text)?;
         identity.confirm(batch.created_at, format_args!("batch {id}"))?;
+
         if !batch.state.is_open() {
             return Ok((batch, text));
         }
@@ -183,6 +211,7 @@ async fn wait(client: &Client, id: BatchId, printer: &mut Printer) -> Result<(Ba
     }
 }
 
+/// Sleeps until the next poll. `begin` is the time at which the waiting began.
 async fn pause(begin: Instant) {
     sleep((begin.elapsed() / 50).clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
 }

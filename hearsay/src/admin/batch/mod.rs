@@ -1,4 +1,5 @@
-//! `hearsay batch`
+//! `hearsay batch` and its subcommands. A batch runs one command once for each of many items (numbers or lines of a
+//! file), on whichever host is free.
 
 mod dry_run;
 mod follow;

@@ -1,4 +1,5 @@
-//! Prints the output of items, and the progress of their batch.
+//! Prints the output of a batch's items to standard output, and the batch's progress and failures to standard error. A
+//! batch runs one command once for each item.
 
 use std::io::{self, IsTerminal as _};
 
@@ -14,7 +15,7 @@ use crate::client::parse;
 use crate::error::Error;
 use crate::output::{self, escape};
 
-/// Most bytes and lines that are shown of a failed item whose batch has only standard output.
+/// The limits, in bytes and in lines, on the end of a failed item's output that is shown with `--stdout-only`.
 const END_BYTES_MAX: usize = 1024;
 const END_LINES_MAX: usize = 5;
 
@@ -27,24 +28,27 @@ struct Part {
     reason: Option<String>,
     job: JobId,
     host: String,
+    /// The number of bytes before this part that the server does not have.
     lost: u64,
+    /// The bytes if they are valid UTF-8. Otherwise they are in `base64`.
     text: Option<String>,
     base64: Option<String>,
+    /// True if this is the item's last part.
     last: bool,
 }
 
 pub(super) struct Printer {
-    /// It shows only on a terminal, and leaves nothing behind.
+    /// The progress bar, which appears only on a terminal and is erased when the printer is dropped.
     bar: ProgressBar,
     is_json: bool,
     is_terminal: bool,
-    /// True if the last byte on a terminal was no line end. The bar would overwrite that line.
+    /// True if the output on the terminal ends in the middle of a line. The progress bar would overwrite that line.
     is_in_line: bool,
     /// True if some output could not be printed because the server does not have it.
     pub(super) has_gaps: bool,
-    /// The last thing that the batch was said to wait for.
+    /// The reason last reported for why items are waiting, so that it is not printed again.
     obstacle: Option<String>,
-    /// The last bytes of an item that are kept from standard output.
+    /// The last bytes of the current item's output, if that output is kept off standard output.
     withheld: Vec<u8>,
 }
 
@@ -58,6 +62,7 @@ impl Printer {
         Self { bar, is_json, is_terminal, is_in_line: false, has_gaps: false, obstacle: None, withheld: Vec::new() }
     }
 
+    /// Updates the progress bar, and prints the reason why items are waiting whenever it changes.
     pub(super) fn progress(&mut self, batch: &Batch) {
         let Batch { id, count, pending, running, failed, .. } = *batch;
         let done = u64::from(count - pending - running);
@@ -71,6 +76,7 @@ impl Printer {
             self.bar.reset_eta();
         }
         self.bar.set_message(format!("{running} running, {failed} failed"));
+
         let obstacle = batch.reason.clone().filter(|_| pending > 0);
         if let Some(reason) = obstacle.as_ref().filter(|_| obstacle != self.obstacle) {
             self.complain(&format!("batch {id} {}", escape(reason)));
@@ -78,11 +84,12 @@ impl Printer {
         self.obstacle = obstacle;
     }
 
+    /// Prints a message to standard error without disturbing the progress bar.
     pub(super) fn complain(&self, text: &str) {
         self.bar.suspend(|| output::complain(text));
     }
 
-    /// Writes parts to standard output, and says on standard error which items did not succeed.
+    /// Writes parts of the output to standard output, and reports failed items on standard error.
     pub(super) fn parts(&mut self, batch: &Batch, parts: &[Box<RawValue>]) -> Result<(), Error> {
         if parts.is_empty() {
             return Ok(());
@@ -96,15 +103,18 @@ impl Printer {
         if self.is_json {
             return output::print(json);
         }
+
         if lost > 0 {
             output::complain(format_args!("{}: {lost} bytes of its output are lost", name(number, &item)));
         }
+
         let bytes = match base64 {
             Some(encoded) => STANDARD.decode(encoded).map_err(Error::failed)?,
             None => text.unwrap_or_default().into_bytes(),
         };
         if stdout_only && state != State::Successful {
-            // The host has appended standard error.
+            // The host appends standard error to the output of an item that did not succeed, so this output must not
+            // reach standard output.
             self.withheld.extend(bytes);
             self.withheld.drain(..self.withheld.len().saturating_sub(END_BYTES_MAX));
         } else if self.is_terminal {
@@ -112,6 +122,7 @@ impl Printer {
         } else {
             output::write(&bytes)?;
         }
+
         if last && state == State::Failed {
             output::complain(failure(number, &item, &host, job, reason.as_deref()));
         }
@@ -123,7 +134,8 @@ impl Printer {
         Ok(())
     }
 
-    /// Writes to a terminal: without control characters, and each item on lines of its own.
+    /// Writes output to a terminal, with control characters escaped. After an item's last part it completes the line,
+    /// so that the next item starts on a new one.
     fn show(&mut self, bytes: &[u8], is_last: bool) -> Result<(), Error> {
         let safe = |c: char| if "\n\t".contains(c) { c.to_string() } else { escape(c.encode_utf8(&mut [0; 4])) };
         let mut text: String = String::from_utf8_lossy(bytes).replace("\r\n", "\n").chars().map(safe).collect();
@@ -135,11 +147,12 @@ impl Printer {
     }
 }
 
-/// Says how an item failed.
+/// Returns the message that says where and why an item failed.
 pub(super) fn failure(number: u32, item: &str, host: &str, job: JobId, reason: Option<&str>) -> String {
     format!("{} failed on {host} (job {job}): {}", name(number, item), escape(reason.unwrap_or_default()))
 }
 
+/// Returns how messages refer to an item: by its number, and also by its text if that differs.
 fn name(number: u32, item: &str) -> String {
     if item == number.to_string() { format!("item {number}") } else { format!("item {number} `{}`", shorten(item)) }
 }

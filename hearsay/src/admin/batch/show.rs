@@ -1,4 +1,5 @@
-//! Batches and items for people: `hearsay batch ls` and `show`.
+//! `hearsay batch ls` and `hearsay batch show`, and the formatting of batches that the other batch commands share. A
+//! batch runs one command once for each of many items.
 
 use control::model::batch::{BatchId, Item, PLACEHOLDER};
 use control::model::job::State;
@@ -10,11 +11,11 @@ use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output::{self, escape};
 
-/// Most batches and items of one response.
+/// The largest numbers of batches and of items in one response of the server.
 const BATCHES_MAX: usize = 100;
 const ITEMS_MAX: usize = 1000;
 
-/// Most characters of a command or an item in a list.
+/// The largest number of characters of a command or an item that a list shows.
 const SHOWN_MAX: usize = 50;
 
 /// A batch as the API shows it.
@@ -36,6 +37,7 @@ pub(super) struct Batch {
     timeout: String,
     pub(super) created_at: Time,
     ended_at: Option<Time>,
+    /// True if the request's idempotency key belonged to this earlier batch, so that nothing new was started.
     #[serde(default)]
     pub(super) replayed: bool,
     #[serde(default)]
@@ -47,6 +49,7 @@ pub(super) struct Batch {
     max_failures: Option<u32>,
 }
 
+/// The options with which the hosts run the command, as the API shows them.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Options {
@@ -59,12 +62,13 @@ pub(super) struct Options {
 }
 
 impl Batch {
+    /// Returns the command as one quoted line that is safe on a terminal.
     fn command(&self) -> String {
         let word = |word: &String| if word == "{}" { word.clone() } else { quote(word) };
         escape(&self.command.iter().map(word).collect::<Vec<_>>().join(" "))
     }
 
-    /// Returns a line with the options that are set, if there are any.
+    /// Returns a line break and a line with the options that are set, or an empty string if none is.
     fn settings(&self) -> String {
         let Options { user, cwd, env_names, stdin_bytes, script_bytes, stdout_only } = &self.options;
         let settings = [
@@ -79,37 +83,43 @@ impl Batch {
             stdout_only.then(|| "stdout only".to_owned()),
             self.max_failures.map(|max| format!("max failures {max}")),
         ];
+
         let line = escape(&settings.into_iter().flatten().collect::<Vec<_>>().join(" · "));
         if line.is_empty() { line } else { format!("\n{line}") }
     }
 
+    /// Returns how long the batch took, or `None` if it has not ended.
     fn took(&self) -> Option<String> {
         Some(length_of_time(self.ended_at?.since(self.created_at)))
     }
 
-    /// Returns the line with its state, such as `batch 3 FAILED: 998 successful, 2 failed in 4.1s`.
+    /// Returns a line with the batch's state and counts, such as `batch 3 FAILED: 998 successful, 2 failed in 4.1s`.
     pub(super) fn summary(&self) -> String {
         let Self { id, successful, failed, canceled, running, pending, .. } = *self;
         let others = [(failed, "failed"), (canceled, "canceled"), (running, "running"), (pending, "pending")];
         let others = others.iter().filter(|(count, _)| *count > 0).map(|(count, name)| format!(", {count} {name}"));
         let took = self.took().map(|took| format!(" in {took}")).unwrap_or_default();
-        // The counts tell the usual reason of a failure.
+
+        // The usual reason, that some items did not succeed, is left out because the counts already say so.
         let reason = self.reason.as_ref().filter(|reason| !reason.ends_with("did not succeed"));
         let reason = reason.map(|reason| format!(" ({})", escape(reason))).unwrap_or_default();
+
         format!("batch {id} {}: {successful} successful{}{took}{reason}", self.state.name(), others.collect::<String>())
     }
 }
 
+/// Returns the names of the hosts, or only their number if there are more than ten.
 pub(super) fn name_hosts(hosts: &[String]) -> String {
     if hosts.len() > 10 { format!("{} hosts", hosts.len()) } else { hosts.join(" ") }
 }
 
-/// Returns the beginning of a text, fit for a terminal.
+/// Truncates a text to `SHOWN_MAX` characters, and escapes it for a terminal.
 pub(super) fn shorten(text: &str) -> String {
     let end = if text.chars().nth(SHOWN_MAX).is_some() { "..." } else { "" };
     escape(&text.chars().take(SHOWN_MAX).collect::<String>()) + end
 }
 
+/// Runs `hearsay batch ls`. A limit of 0 lists all batches.
 pub(super) async fn list(client: &Client, limit: usize, json: bool) -> Result<(), Error> {
     let limit = if limit == 0 { usize::MAX } else { limit };
     let (mut batches, mut after) = (Vec::new(), String::new());
@@ -124,6 +134,7 @@ pub(super) async fn list(client: &Client, limit: usize, json: bool) -> Result<()
             break;
         }
     }
+
     let shown = batches.iter().take(limit);
     if json {
         shown.map(|(_, text)| text).try_for_each(output::print)?;
@@ -132,6 +143,7 @@ pub(super) async fn list(client: &Client, limit: usize, json: bool) -> Result<()
         let rows = std::iter::once(head.map(str::to_owned)).chain(shown.map(|(batch, _)| row(batch)));
         output::print(output::table(&rows.collect::<Vec<_>>()))?;
     }
+
     if batches.len() > limit {
         output::complain(format_args!("these are the newest {limit} batches: --limit 0 lists all"));
     }
@@ -151,11 +163,14 @@ fn row(batch: &Batch) -> [String; 8] {
     ]
 }
 
+/// Runs `hearsay batch show`: prints a batch with up to `limit` running items and as many failed ones. A limit of 0
+/// prints all of them.
 pub(super) async fn one(client: &Client, id: BatchId, limit: usize, json: bool) -> Result<(), Error> {
     let text = client.get(&format!("/api/batches/{id}")).await?;
     if json {
         return output::print_json(&text);
     }
+
     let batch: Batch = parse(&text)?;
     let Batch { count, author, created_at, retries, timeout, hosts, .. } = &batch;
     let hosts = name_hosts(hosts);
@@ -165,6 +180,7 @@ pub(super) async fn one(client: &Client, id: BatchId, limit: usize, json: bool) 
         batch.command(),
         batch.settings()
     ))?;
+
     let limit = if limit == 0 { usize::MAX } else { limit };
     let mut rows = vec![["NUMBER", "STATE", "HOST", "JOB", "ATTEMPTS", "ITEM", "REASON"].map(str::to_owned)];
     for state in [State::Running, State::Failed] {
@@ -173,13 +189,14 @@ pub(super) async fn one(client: &Client, id: BatchId, limit: usize, json: bool) 
     if rows.len() > 1 {
         output::print(format_args!("\n{}", output::table(&rows)))?;
     }
+
     if batch.running.max(batch.failed) as usize > limit {
         output::complain(format_args!("these are the first {limit} items of each state: --limit 0 lists all"));
     }
     Ok(())
 }
 
-/// Returns the first items in a state.
+/// Returns the first `limit` items of a batch that are in the given state.
 pub(super) async fn items(client: &Client, id: BatchId, state: State, limit: usize) -> Result<Vec<Item>, Error> {
     let mut items: Vec<Item> = Vec::new();
     loop {

@@ -1,4 +1,5 @@
-//! `hearsay batch run`
+//! `hearsay batch run`: builds a batch from the arguments, submits it to the control server, and follows it. A batch
+//! runs one command once for each of many items, which are numbers or the lines of a file.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
@@ -19,7 +20,8 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::output;
 
-/// Longest list that is part of the request, in bytes. As JSON it may be six times as long.
+/// The size in bytes up to which the list of items is sent within the request. A longer list is uploaded as a file.
+/// JSON's escapes may make the list six times as long.
 const INLINE_MAX: usize = 64 << 10;
 
 const EXAMPLES: &str = "\
@@ -87,6 +89,7 @@ impl Arguments {
             let remedy = "write the items into a file";
             return Err(Error::Usage(format!("--each cannot share standard input with --stdin or --script: {remedy}")));
         }
+
         let (_, exec, options) = launch.read(command)?;
         let on = Select::try_from(target::read_lists(&on, Path::new(""))?).map_err(Error::Usage)?;
         let mut batch = NewBatch::new(on, exec.command);
@@ -94,9 +97,11 @@ impl Arguments {
         (batch.options, batch.env_file, batch.max_failures) = (options, exec.env_file, self.max_failures);
         (batch.options.stdout_only, batch.placeholder, batch.expand) =
             (self.stdout_only, self.placeholder, self.expand);
-        // Before a long list is read and uploaded.
+
+        // The batch is checked with a dummy item, so that a mistake shows before a long list is read and uploaded.
         batch.items = each.is_some().then(|| vec![String::new()]);
         batch.check().map_err(Error::Usage)?;
+
         warn_of_unexpanded(&batch);
         let has_variable = batch.command.iter().chain(&batch.options.script).any(|it| it.contains("HEARSAY_ITEM"));
         if each.is_some() && !has_variable && !batch.template().has_item() {
@@ -105,10 +110,12 @@ impl Arguments {
                 "warning: the command has no {placeholder}, so it gets the item only in HEARSAY_ITEM"
             ));
         }
+
         let list = each.as_deref().map(read_list).transpose()?;
         if self.dry_run {
             return dry_run::print(client, &batch, list.as_deref(), json).await;
         }
+
         if let Some(text) = list {
             let items = text.lines().filter_map(batch::item_of_line);
             (batch.items, batch.artifact) = match text.len() {
@@ -116,13 +123,15 @@ impl Arguments {
                 _ => (None, Some(upload(client, items).await?)),
             };
         }
+
         let follow = Follow::new(detach, !quiet, json)?;
         let body = serde_json::to_string(&batch).map_err(Error::failed)?;
         follow.run(client, &submit::send(client, "/api/batches", &body, key).await?).await
     }
 }
 
-/// Warns of GNU parallel's replacement strings. An explicit placeholder says that the rest is meant as it is.
+/// Warns if the command contains replacement strings of GNU parallel, such as `{.}`, that will not be expanded. An
+/// explicit `--placeholder` silences the warning, because it shows that the rest of the command is meant literally.
 fn warn_of_unexpanded(batch: &NewBatch) {
     let quoted: Vec<String> =
         batch.template().unexpanded().into_iter().map(|it| format!("`{}`", shorten(it))).collect();
@@ -135,32 +144,37 @@ fn warn_of_unexpanded(batch: &NewBatch) {
     }
 }
 
-/// Reads a list, and checks its items.
+/// Reads the file of items, checks each item and their number, and returns the file's text.
 fn read_list(path: &Path) -> Result<String, Error> {
     let (name, remedy) = (if path == "-" { Path::new("standard input") } else { path }, "split the batch");
     let bytes = match path == "-" {
         true => input::read(Ok(io::stdin()), name, LIST_BYTES_MAX, remedy)?,
         false => input::read(File::open(path), name, LIST_BYTES_MAX, remedy)?,
     };
-    // UTF-16 has such bytes too, but begins with a mark.
+
+    // UTF-16 text contains NUL bytes too, but is recognised by its byte order mark.
     if bytes.contains(&0) && !base::text::is_utf_16(&bytes) {
         let remedy = r"write an item on each line, as UTF-8. `tr '\0' '\n'` converts the output of `find -print0`";
         return Err(Error::Usage(format!("{} has NUL characters: {remedy}", name.display())));
     }
+
     let (text, mut count, mut padded) = (input::decode(&bytes, name)?, 0, None);
     for (item, line) in text.lines().zip(1..).filter_map(|(text, line)| Some((batch::item_of_line(text)?, line))) {
         batch::check_item(item).map_err(|detail| Error::Usage(format!("{}:{line}: {detail}", name.display())))?;
         padded = padded.or((item != item.trim()).then_some(line));
         count += 1;
     }
+
     if let Some(line) = padded {
         let name = name.display();
         output::complain(format_args!("warning: {name}:{line}: the spaces around the item are part of it"));
     }
+
     batch::check_count(&name.display().to_string(), count).map_err(Error::Usage)?;
     Ok(text)
 }
 
+/// Uploads the items to the server as a file with one item on each line, and returns the file's SHA-256.
 async fn upload(client: &Client, mut items: impl Iterator<Item = &str>) -> Result<Digest, Error> {
     let mut write = || {
         let mut file = BufWriter::new(tempfile::tempfile()?);
@@ -171,6 +185,7 @@ async fn upload(client: &Client, mut items: impl Iterator<Item = &str>) -> Resul
         let folder = std::env::temp_dir();
         Error::Failed(format!("cannot copy the list to {}: {error}. Set TMPDIR to another folder", folder.display()))
     })?;
+
     // The file has no name, so nothing is left of it if this process is killed.
     artifact::upload(client, Path::new(&format!("/dev/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&file)))).await
 }

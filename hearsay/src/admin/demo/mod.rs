@@ -1,6 +1,7 @@
-//! A server and some hosts as processes on this machine, to try the control plane.
+//! `hearsay demo`: runs a control server and some hosts as processes on this machine, for trying out the control plane.
 //!
-//! All files are in the folder `demo` beside the login, and the processes are found by this folder in their arguments.
+//! All of a demo's files are in the folder `demo` beside the login file. Its processes are recognised by the path of
+//! this folder in their arguments.
 
 mod ports;
 
@@ -27,15 +28,16 @@ use crate::error::Error;
 use crate::output;
 use crate::tls::Trust;
 
-/// Longest time until everything runs, or has ended.
+/// The timeout for the demo's processes to come up or to exit.
 const PATIENCE: Duration = Duration::from_secs(30);
 
+/// The interval between two polls.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// Longest time until the server serves. It may have to migrate its database first.
+/// The timeout for the server to become ready. It may have to migrate its database first.
 const SERVER_START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Most times that a new demo draws other ports because its own were taken.
+/// How often a new demo may choose other random ports because another program has taken its ports.
 const REDRAWS_MAX: u32 = 5;
 
 #[derive(Debug, Subcommand)]
@@ -76,11 +78,13 @@ impl Command {
 }
 
 struct Demo {
+    /// The path of the login file.
     login: PathBuf,
     folder: PathBuf,
 }
 
 impl Demo {
+    /// Starts the server and the hosts that are not running yet, and waits until all hosts are connected.
     async fn up(&self, hosts: u32, flags: Vec<String>) -> Result<(), Error> {
         if login::exists(&self.login)? && !self.owns_login()? {
             let login = self.login.display();
@@ -88,25 +92,31 @@ impl Demo {
                 "{login} is a login to another server, which the demo would replace: set HEARSAY_LOGIN to a new file first"
             )));
         }
+
         let running = self.running().map_err(Error::failed)?;
         let is_running = |name: &str| running.iter().any(|(_, arguments)| arguments.contains(&self.argument(name)));
+
         fs::create_dir_all(&self.folder).map_err(|error| self.cannot_write(&error))?;
         let ServerPorts { http, .. } = self.start_server(flags).await?;
         let client = self.log_in(http).await?;
+
         for number in 1..=hosts {
             let name = format!("h{number}");
             if is_running(&name) {
                 continue;
             }
+
             let folder = self.folder.join(&name);
-            // Another host of this machine, which the server would otherwise refuse.
+            // Each host gets its own machine ID, because the server would refuse a second host of the same machine.
             let written = fs::create_dir_all(&folder).and_then(|()| fs::write(folder.join("machine"), &name));
             written.map_err(|error| self.cannot_write(&error))?;
+
             let token = self.token(&client, &name).await?;
             let api = folder.join("agent.sock").display().to_string();
             let flags = ["--name", &name, "--bind", "127.0.0.1:0", "--api", &api].map(str::to_owned);
             self.start(&name, "agent", &flags, ("HEARSAY_SERVER", token.as_ref()))?;
         }
+
         let until = Instant::now() + PATIENCE;
         loop {
             let all: Vec<Host> = client.read("/api/hosts").await?;
@@ -128,6 +138,7 @@ impl Demo {
                 sleep(LOOK).await;
                 continue;
             };
+
             if Instant::now() > until {
                 let log = self.folder.join(format!("{}.log", host.name));
                 return Err(Error::Failed(format!("{} does not connect: see {}", host.name, log.display())));
@@ -136,7 +147,8 @@ impl Demo {
         }
     }
 
-    /// Makes the server run with these flags, or without any with those of its last start.
+    /// Ensures that the server runs with the `given` flags, restarting it if they have changed. If none are given, the
+    /// flags of its last start apply.
     async fn start_server(&self, given: Vec<String>) -> Result<ServerPorts, Error> {
         let saved_ports = ServerPorts::read(&self.folder).map_err(Error::failed)?;
         let mut ports = saved_ports.map_or_else(|| ServerPorts::draw(&self.folder), Ok).map_err(Error::failed)?;
@@ -160,7 +172,7 @@ impl Demo {
             sleep(LOOK * 4).await;
         }
 
-        // Another program can take a port between the draw and the server's start. Once the server has run, the login
+        // Another program can take a port between its choice and the server's start. Once the server has run, the login
         // and the hosts know its ports, so only a new demo can choose others.
         let flags = if is_changed { given } else { saved };
         let mut redraws = if saved_ports.is_none() { REDRAWS_MAX } else { 0 };
@@ -181,8 +193,8 @@ impl Demo {
 
     /// Starts the server, and waits until it serves. Returns false if it exits instead.
     ///
-    /// The server reports that as it does to systemd. A response at its port could come from another program, which
-    /// would then be sent the demo's password.
+    /// The server reports its readiness through `NOTIFY_SOCKET`, as it does to systemd. Polling its port would not do:
+    /// another program could answer there, and would then be sent the demo's password.
     async fn launch_server(&self, ports: ServerPorts, flags: &[String]) -> Result<bool, Error> {
         let socket_path = self.folder.join("ready.sock");
         let _ = fs::remove_file(&socket_path);
@@ -230,15 +242,18 @@ impl Demo {
         Error::Failed(format!("the server has ended{reason}. Its log is {}", log.display()))
     }
 
+    /// Returns the process ID of the demo's server, or `None` if it is not running.
     fn server(&self) -> Result<Option<Pid>, Error> {
         let mut running = self.running().map_err(Error::failed)?.into_iter();
         Ok(running.find(|(_, arguments)| arguments.contains(&self.argument("server"))).map(|(pid, _)| pid))
     }
 
+    /// Stops all processes of the demo, and deletes its folder and its login.
     async fn down(&self) -> Result<(), Error> {
         if !self.folder.exists() {
             return Err(Error::Failed("there is no demo: hearsay demo up 3".to_owned()));
         }
+
         let until = Instant::now() + PATIENCE;
         loop {
             let running = self.running().map_err(Error::failed)?;
@@ -250,9 +265,11 @@ impl Demo {
                 let pids: Vec<_> = running.iter().map(|(pid, _)| pid).chain(&steps).map(Pid::to_string).collect();
                 return Err(Error::Failed(format!("these processes do not end: {}", pids.join(" "))));
             }
+
             for (pid, arguments) in running {
                 match arguments.iter().find(|argument| argument.contains("/orders/")) {
-                    // A runner, which ends its command.
+                    // This is a runner, the process that runs one task on a host. The file `cancel` in its folder makes
+                    // it stop its command.
                     Some(order) => drop(File::create(Path::new(order).join("cancel"))),
                     None => drop(kill_process(pid, Signal::TERM)),
                 }
@@ -262,7 +279,7 @@ impl Demo {
                 let _ = (kill_process_group(pid, Signal::KILL), kill_process(pid, Signal::KILL));
             }
 
-            // Most processes end at once. A slow one gets some time before its next signal.
+            // Most processes exit at once. A slow one gets some time before its next signal.
             for _ in 0..10 {
                 sleep(LOOK).await;
                 if self.running().map_err(Error::failed)?.is_empty() {
@@ -270,6 +287,7 @@ impl Demo {
                 }
             }
         }
+
         // Only delete what is recognisably a demo and its login.
         let has_login = self.owns_login()?;
         let remove_login = |()| if has_login { fs::remove_file(&self.login) } else { Ok(()) };
@@ -283,7 +301,8 @@ impl Demo {
         ports.map_or(Ok(false), |ports| login::is_at_port(&self.login, ports.http))
     }
 
-    /// Returns the join token of a host. One that has died keeps its token: with a new one its commands would end.
+    /// Returns the join token with which a host enrols. A host that has run before keeps its saved token, because
+    /// enrolling with a new one would stop its running commands.
     async fn token(&self, client: &Client, host: &str) -> Result<String, Error> {
         let file = self.folder.join(host).join("server");
         let unreadable = |error: io::Error| {
@@ -293,37 +312,43 @@ impl Demo {
             let Token { token } = serde_json::from_str(&saved).map_err(|error| unreadable(error.into()))?;
             return Ok(token);
         }
+
         let body = json!({ "host": host, "cluster": "demo" }).to_string();
         let Token { token } = parse(&client.send("POST", "/api/join-tokens", &body).await?)?;
         Ok(token)
     }
 
-    /// Starts a process that goes on after this one, with one more variable in its environment.
+    /// Starts `hearsay COMMAND` as a process that outlives this one, with its log and its data folder named after
+    /// `name`. `variable` is added to its environment.
     fn start(&self, name: &str, command: &str, flags: &[String], variable: (&str, &OsStr)) -> Result<Child, Error> {
         let start = || {
             let log = File::options().create(true).append(true).open(self.folder.join(format!("{name}.log")))?;
             let mut process = Process::new(std::env::current_exe()?);
             process.arg(command).arg(self.argument(name)).args(flags).process_group(0);
-            // The variables of this shell are for other agents.
+
+            // The `HEARSAY_` variables of the user's shell are meant for other agents, not for the demo's.
             let variables = std::env::vars_os().map(|(name, _)| name);
             for variable in variables.filter(|name| name.as_encoded_bytes().starts_with(b"HEARSAY_")) {
                 process.env_remove(variable);
             }
-            // It has no flag, since it is a secret.
+
+            // The key of the language model is passed on to the server, because as a secret it has no flag.
             let key = std::env::var_os("HEARSAY_LLM_KEY").filter(|_| command == "server");
             process.envs(key.map(|key| ("HEARSAY_LLM_KEY", key)));
             process.envs([variable]);
+
             process.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()
         };
         start().map_err(|error: io::Error| Error::Failed(format!("cannot start {name}: {error}")))
     }
 
-    /// Waits for the server, and logs in unless that was done before.
+    /// Waits until the server answers, logs in unless a login exists, and returns a client with that login.
     async fn log_in(&self, port: u16) -> Result<Client, Error> {
         let url: Url = format!("127.0.0.1:{port}").parse().map_err(Error::failed)?;
         let client = Client::server(url.clone(), Trust::System, String::new());
         let password = self.folder.join("server/first-password");
         let until = Instant::now() + PATIENCE;
+
         loop {
             match client.get("/healthz").await {
                 Ok(_) => break,
@@ -334,6 +359,7 @@ impl Demo {
                 Err(_) => sleep(LOOK).await,
             }
         }
+
         if !login::exists(&self.login)? {
             let password = fs::read_to_string(&password).map_err(|error| self.cannot_write(&error))?;
             login::log_in_here(&self.login, url, "admin", password.trim()).await?;
@@ -341,7 +367,7 @@ impl Demo {
         login::client()
     }
 
-    /// The argument by which the process of this name is found.
+    /// Returns the `--data` argument of the server or host with this name, by which its process is also recognised.
     fn argument(&self, name: &str) -> String {
         format!("--data={}", self.folder.join(name).display())
     }
@@ -361,7 +387,8 @@ impl Demo {
         Ok(fs::read_dir("/proc")?.filter_map(|entry| read(entry.ok()?)).collect())
     }
 
-    /// Returns the steps of updates, their hooks, and the daemons of those. Cancelling would not end them.
+    /// Returns the processes that updates have started on the demo's hosts: their steps, the hook scripts that the
+    /// steps run, and the daemons that the hooks have started. Cancelling a task would not stop them.
     fn of_steps(&self) -> io::Result<Vec<Pid>> {
         let folder = format!("{}/", fs::canonicalize(&self.folder)?.display());
         let (task, step) = (format!("HEARSAY_TASK={folder}"), format!("HEARSAY_STEP={folder}"));
@@ -370,6 +397,7 @@ impl Demo {
             let read = |name| fs::read(entry.path().join(name)).map(|it| String::from_utf8_lossy(&it).into_owned());
             let (arguments, variables) = (read("cmdline").ok()?, read("environ").ok()?);
             let has = |words: &str, start: &str| words.split('\0').any(|word| word.starts_with(start));
+
             let is_step = arguments.split('\0').nth(1) == Some("step");
             (has(&variables, &step) || is_step && (has(&variables, &task) || has(&arguments, &folder))).then_some(pid)
         };

@@ -1,4 +1,5 @@
-//! The two ports of a demo's server. They are drawn for its first start, and kept in the file `ports`.
+//! Chooses the two ports of the server that `hearsay demo up` starts. They are drawn at random for its first start, and
+//! kept in the file `ports` of the demo's folder.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -13,8 +14,8 @@ use base::stored;
 use rand::TryRng as _;
 use rand::rngs::SysRng;
 
-/// These are below Linux's ephemeral range, so no other socket gets one by chance before the server starts or while it
-/// is down.
+/// The range from which ports are drawn. It is below Linux's ephemeral range, so no other socket gets one of these
+/// ports by chance before the server starts or while it is down.
 const CANDIDATES: Range<u16> = 20_000..32_768;
 
 const FILE: &str = "ports";
@@ -22,12 +23,13 @@ const FILE: &str = "ports";
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ServerPorts {
     pub(super) http: u16,
-    /// The port for agents, with TCP and UDP.
+    /// The port to which agents connect, with both TCP and UDP.
     pub(super) listen: u16,
 }
 
 impl ServerPorts {
-    /// Reads the ports. They are the first file of a demo, so a folder that has only other files is not one.
+    /// Reads the saved ports, or returns `None` for a new demo. A demo writes this file first, so a folder that has
+    /// only other files is not a demo, which is an error.
     pub(super) fn read(folder: &Path) -> io::Result<Option<Self>> {
         let file = folder.join(FILE);
         let unreadable = |problem: &str| {
@@ -46,7 +48,7 @@ impl ServerPorts {
         text.map(|text| Self::parse(&text).ok_or_else(|| unreadable("expected two port numbers"))).transpose()
     }
 
-    /// Draws free ports, and saves them.
+    /// Chooses two free ports at random, and saves them in the demo's folder.
     pub(super) fn draw(folder: &Path) -> io::Result<Self> {
         let first = SysRng.try_next_u32().map_err(io::Error::other)? as usize % CANDIDATES.len();
         let candidates = CANDIDATES.cycle().skip(first).take(CANDIDATES.len());
@@ -85,7 +87,8 @@ fn is_free(port: u16) -> bool {
     TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok()
 }
 
-/// Returns the ports of all demos that have a process. While a demo's server is down, its ports only look free.
+/// Returns the ports of all demos that have a running process. While a demo's server is down, its ports seem free but
+/// must not be reused.
 fn ports_of_running_demos() -> io::Result<BTreeSet<u16>> {
     let folders: BTreeSet<PathBuf> =
         fs::read_dir("/proc")?.filter_map(|entry| demo_folder(&entry.ok()?.path())).collect();
@@ -94,7 +97,8 @@ fn ports_of_running_demos() -> io::Result<BTreeSet<u16>> {
     Ok(ports.flat_map(|ports| [ports.http, ports.listen]).collect())
 }
 
-/// Returns the folder of the demo that has started a process, which is given as its folder in `/proc`.
+/// Returns the folder of the demo that has started a process, or `None` if no demo has. `process` is the process's
+/// folder in `/proc`.
 fn demo_folder(process: &Path) -> Option<PathBuf> {
     let arguments = fs::read(process.join("cmdline")).ok()?;
     let data = arguments.split(|&byte| byte == 0).nth(2)?.strip_prefix(b"--data=")?;
@@ -130,7 +134,7 @@ mod tests {
         fs::create_dir(&folder).unwrap();
         let theirs = ServerPorts::draw(&folder).unwrap();
 
-        // The shell has its arguments where an agent has them, and waits for the end of its input.
+        // A shell poses as an agent of that demo: it has the same arguments, and runs until its input is closed.
         let data = format!("--data={}/h1", folder.display());
         fs::write(place.path().join("agent"), "read -r line").unwrap();
         let mut command = Command::new("sh");

@@ -1,4 +1,5 @@
-//! Reads the output of a job into memory. Equal outputs are kept once.
+//! Reads the whole output of a job from the control server into memory, for grouped and JSON output. Identical outputs
+//! of several hosts are stored only once.
 
 use std::collections::{BTreeMap, HashSet};
 use std::rc::Rc;
@@ -13,20 +14,20 @@ use crate::admin::view::{Stage, Task};
 use crate::client::Client;
 use crate::error::Error;
 
-/// Most bytes of output in memory.
+/// The largest number of bytes of output that are held in memory.
 const MEMORY_MAX: usize = 256 << 20;
 
-/// A task with its output.
+/// A task (one stage of a job on one host) with its output.
 #[derive(Debug)]
 pub(in crate::admin) struct Outcome {
     pub(in crate::admin) task: Task,
-    /// It has a note in place of each gap.
+    /// The output, with a note in place of each gap. Identical outputs share one allocation.
     pub(in crate::admin) output: Rc<[u8]>,
-    /// Bytes of output that were dropped.
+    /// The number of bytes that are missing from the output.
     pub(in crate::admin) missing: u64,
 }
 
-/// Returns the stages with their tasks, which are sorted by host.
+/// Reads a job's output, and returns each stage with the outcomes of its tasks, which are sorted by host.
 pub(in crate::admin) async fn read(
     client: &Client,
     id: JobId,
@@ -35,14 +36,17 @@ pub(in crate::admin) async fn read(
     let (mut stream, mut collector, mut stages) = (Stream::new(client, id, filter), Collector::default(), Vec::new());
     loop {
         let frame = stream.next().await?;
+        // A stage is complete when the next stage begins or the stream ends.
         if let (None | Some(Frame::Stage(_)), Some((_, outcomes))) = (&frame, stages.last_mut()) {
             *outcomes = collector.end_stage();
         }
+
         match frame {
             None => return Ok(stages),
             Some(Frame::Stage(stage)) => stages.push((*stage, Vec::new())),
             Some(frame) => collector.add(frame),
         }
+
         if collector.memory > MEMORY_MAX {
             return Err(too_much(id));
         }
@@ -56,13 +60,17 @@ fn too_much(id: JobId) -> Error {
     ))
 }
 
+/// Assembles the frames of a job's stream into outcomes, one stage at a time.
 #[derive(Default)]
 struct Collector {
+    /// The tasks that have not ended, by host.
     tasks: BTreeMap<String, Task>,
-    /// Output and missing bytes of the tasks that have not ended.
+    /// The output so far and the number of missing bytes of each task that has not ended, by host.
     open: BTreeMap<String, (Vec<u8>, u64)>,
     ended: Vec<Outcome>,
+    /// Each different output, so that identical ones can share it.
     distinct: HashSet<Rc<[u8]>>,
+    /// The number of bytes of output held, counting shared output once.
     memory: usize,
 }
 
@@ -86,6 +94,7 @@ impl Collector {
         self.memory += data.len();
     }
 
+    /// Turns a task and its output into an outcome.
     fn end(&mut self, task: Task) {
         self.tasks.remove(&task.host);
         let (output, missing) = self.open.remove(&task.host).unwrap_or_default();
@@ -95,6 +104,7 @@ impl Collector {
         self.ended.push(Outcome { task, output, missing });
     }
 
+    /// Returns the outcomes of the current stage, including its unfinished tasks, sorted by host.
     fn end_stage(&mut self) -> Vec<Outcome> {
         std::mem::take(&mut self.tasks).into_values().for_each(|task| self.end(task));
         self.ended.sort_by(|a, b| a.task.host.cmp(&b.task.host));
@@ -106,9 +116,11 @@ impl Collector {
 pub(in crate::admin) async fn json(client: &Client, id: JobId, filter: &Filter) -> Result<Value, Error> {
     let mut job: Value = client.read(&format!("/api/jobs/{id}")).await?;
     let stages = read(client, id, filter).await?;
+    // In JSON, every task has its own copy of the output, so shared output counts once for each task.
     if stages.iter().flat_map(|(_, outcomes)| outcomes).map(|it| it.output.len()).sum::<usize>() > MEMORY_MAX {
         return Err(too_much(id));
     }
+
     for (stage, outcomes) in stages.iter().filter(|(stage, _)| !stage.output_hidden) {
         let tasks = job.pointer_mut(&format!("/stages/{}/tasks", stage.number - 1)).and_then(Value::as_array_mut);
         for task in tasks.into_iter().flatten() {

@@ -1,4 +1,5 @@
-//! Prints the output of hosts once if it is equal.
+//! Prints the output of a job in groups, as `--group` asks for: hosts with the same output and the same result are
+//! listed together, and their output is printed once.
 
 use std::collections::HashMap;
 
@@ -11,7 +12,7 @@ use crate::admin::view::Stage;
 use crate::error::Error;
 use crate::output;
 
-/// Most hosts that are named one by one. More are written with ranges.
+/// The largest number of hosts that are listed one by one. Longer lists use ranges, such as `h[1-20]`.
 const NAMED_MAX: usize = 10;
 
 /// Prints the groups of each stage, the largest first. `count` is the number of stages of the job.
@@ -24,6 +25,7 @@ pub(in crate::admin) fn print(stages: &[(Stage, Vec<Outcome>)], count: usize) ->
             let state = state(group[0]).map(|state| format!("  {}", output::escape(&state))).unwrap_or_default();
             let silence = if group[0].output.is_empty() && state.is_empty() { "  no output" } else { "" };
             out += &format!("=== {} ({} {unit}){state}{silence}\n", list_hosts(&hosts), hosts.len());
+
             let mut lines = Lines::default();
             lines.push(&group[0].output, "", &mut out);
             lines.finish("", &mut out);
@@ -33,28 +35,32 @@ pub(in crate::admin) fn print(stages: &[(Stage, Vec<Outcome>)], count: usize) ->
     Ok(())
 }
 
-/// Returns the state of a task, unless it succeeded.
+/// Returns a task's failure or state as text, or `None` if the task succeeded.
 fn state(outcome: &Outcome) -> Option<String> {
     let task = &outcome.task;
     task.failure().or_else(|| (task.state != State::Successful).then(|| task.state.name().to_owned()))
 }
 
+/// Groups the outcomes that have the same output and state, the largest group first.
 fn groups(outcomes: &[Outcome]) -> Vec<Vec<&Outcome>> {
     let mut groups: HashMap<_, Vec<&Outcome>> = HashMap::new();
     for outcome in outcomes {
-        // Equal outputs share their memory. One with a gap is not known to equal another.
+        // Identical outputs share one allocation, so comparing pointers is enough. An output with a gap forms its own
+        // group, because it is not known to equal another.
         let unique = (outcome.missing > 0).then_some(&outcome.task.host);
         groups.entry((outcome.output.as_ptr(), state(outcome), unique)).or_default().push(outcome);
     }
+
     let mut groups: Vec<_> = groups.into_values().collect();
     groups.sort_by_key(|group| (std::cmp::Reverse(group.len()), group[0].task.host.clone()));
     groups
 }
 
-/// Writes hosts in a form that `--on` accepts.
+/// Returns a list of hosts in a form that `--on` accepts.
 pub(in crate::admin) fn list_hosts(hosts: &[&str]) -> String {
     let mut names: Vec<Numbered<'_>> = hosts.iter().map(|host| Numbered::new(host)).collect();
     names.sort();
+
     let is_long = hosts.len() > NAMED_MAX;
     let families = names.chunk_by(|a, b| is_long && a.has_stem_of(b)).map(|family| {
         let ranges = family.chunk_by(Numbered::is_followed_by).map(|run| match run {
@@ -67,12 +73,13 @@ pub(in crate::admin) fn list_hosts(hosts: &[&str]) -> String {
     families.collect::<Vec<_>>().join(",")
 }
 
-/// A name, split at its last number.
+/// A host name, split at its last number. The order of the fields sorts names with the same stem by that number.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Numbered<'a> {
     before: &'a str,
     after: &'a str,
     number: Option<u32>,
+    /// The number as the name spells it, with any leading zeros.
     digits: &'a str,
 }
 
@@ -83,11 +90,12 @@ impl<'a> Numbered<'a> {
         Self { before, after, number: digits.parse().ok(), digits }
     }
 
+    /// Returns whether both names have a number, and differ in nothing else.
     fn has_stem_of(&self, other: &Self) -> bool {
         (self.before, self.after) == (other.before, other.after) && self.number.is_some() && other.number.is_some()
     }
 
-    /// Returns whether a range that has this name goes on with the other one.
+    /// Returns whether `other` has the next number, with the same zero padding, so that a range can include both.
     fn is_followed_by(&self, other: &Self) -> bool {
         let width = if self.digits.starts_with('0') { self.digits.len() } else { 0 };
         self.number.is_some_and(|number| format!("{:0width$}", u64::from(number) + 1) == other.digits)

@@ -1,7 +1,7 @@
-//! Notices that a number has got another meaning while a command waits for its job, update, operation or batch.
+//! Detects that the number of a job, update, operation or batch has been reused while a command waits for it.
 //!
-//! A server that was restored from a backup uses the numbers of later jobs again. A waiting command would otherwise
-//! report the success of somebody else's work.
+//! A server that was restored from a backup assigns the numbers of later jobs again. Without this check, a waiting
+//! command could report the success of somebody else's work.
 
 use std::fmt::Display;
 
@@ -9,12 +9,13 @@ use control::model::time::Time;
 
 use crate::error::Error;
 
-/// The time of creation in the first response.
+/// Identifies the awaited work by the creation time in the server's first response.
 #[derive(Debug, Default)]
 pub(in crate::admin) struct Identity(Option<Time>);
 
 impl Identity {
-    /// Fails if a response is about something else than the first one. `subject` is such as `job 7`.
+    /// Remembers the creation time at the first call, and fails if a later call has a different one. `subject` names
+    /// the work in the error, such as `job 7`.
     pub(in crate::admin) fn confirm(&mut self, created_at: Time, subject: impl Display) -> Result<(), Error> {
         if *self.0.get_or_insert(created_at) == created_at {
             return Ok(());

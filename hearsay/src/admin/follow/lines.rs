@@ -1,20 +1,21 @@
-//! Turns the output of a command into lines that are safe on a terminal.
+//! Splits the output of a remote command into lines, and removes what would be unsafe on the user's terminal.
 
 use crate::output;
 
-/// Length at which a line is broken, in bytes.
+/// The length in bytes at which a line is broken even without a line end.
 const LINE_MAX: usize = 1 << 20;
 
 /// Splits output at LF, and at CR, with which programs redraw their progress.
 #[derive(Debug, Default)]
 pub(super) struct Lines {
+    /// The beginning of a line whose end has not arrived yet.
     pending: Vec<u8>,
-    /// True if a CR has ended the last line, so that an LF after it ends no other.
+    /// True if a CR ended the last line, so that an LF after it does not produce an empty line.
     is_after_return: bool,
 }
 
 impl Lines {
-    /// Appends each line that `bytes` complete to `out`, after the prefix.
+    /// Appends each line that `bytes` completes to `out`, with `prefix` before it.
     pub(super) fn push(&mut self, bytes: &[u8], prefix: &str, out: &mut String) {
         for piece in bytes.split_inclusive(|byte| matches!(byte, b'\n' | b'\r')) {
             let (text, end) = match piece {
@@ -22,8 +23,10 @@ impl Lines {
                 text => (text, None),
             };
             self.pending.extend_from_slice(text);
+
             let is_empty_line = end == Some(b'\n') && self.pending.is_empty() && !self.is_after_return;
             self.is_after_return = end == Some(b'\r') && (self.is_after_return || !self.pending.is_empty());
+
             if is_empty_line {
                 out.extend([prefix, "\n"]);
             } else if end.is_some() || self.pending.len() >= LINE_MAX {
@@ -32,7 +35,7 @@ impl Lines {
         }
     }
 
-    /// Appends the last line, if it has no end.
+    /// Appends the pending text to `out` as a complete line, if there is any.
     pub(super) fn finish(&mut self, prefix: &str, out: &mut String) {
         if !self.pending.is_empty() {
             out.push_str(prefix);
@@ -56,15 +59,21 @@ fn clean(mut line: &str, out: &mut String) {
     out.push_str(line);
 }
 
-/// Returns the text after an escape sequence of ECMA-48, whose ESC was just before `text`.
+/// Skips an ECMA-48 escape sequence whose ESC came just before `text`, and returns the rest. Returns `None` if `text`
+/// does not begin with a complete sequence.
 fn after_sequence(text: &str) -> Option<&str> {
+    // A control sequence (CSI), such as a colour: parameters, then one final character.
     if let Some(control) = text.strip_prefix('[') {
         return control.trim_start_matches(|it| matches!(it, ' '..='?')).strip_prefix(|it| matches!(it, '@'..='~'));
     }
+
+    // An operating system command (OSC), such as a window title. It ends with BEL or with `ESC \`.
     if let Some(command) = text.strip_prefix(']') {
         let end = &command[command.find(['\u{7}', '\u{1b}'])?..];
         return end.strip_prefix('\u{7}').or(end.strip_prefix("\u{1b}\\"));
     }
+
+    // Any other sequence: intermediate characters, then one final character.
     text.trim_start_matches(|it| matches!(it, ' '..='/')).strip_prefix(|it| matches!(it, '0'..='~'))
 }
 

@@ -1,4 +1,4 @@
-//! Prints the output of a job as it comes.
+//! Prints the output of a job as it arrives from the control server.
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
@@ -9,27 +9,31 @@ use crate::admin::view::{Job, Stage};
 use crate::error::Error;
 use crate::output;
 
-/// Longest command in the heading of a stage, in characters.
+/// The largest number of characters of a command in the heading of a stage.
 const HEADING_MAX: usize = 60;
 
+/// A printer for the frames of a job's stream.
 #[derive(Debug)]
 pub(in crate::admin) struct Live {
-    /// Width of the host names before the lines. Without it only the output is printed.
+    /// The width of the column of host names, or `None` if only the output is printed.
     width: Option<usize>,
-    /// True if the bytes are copied as they are.
+    /// True if the bytes are written unchanged, instead of being split into lines and cleaned.
     is_raw: bool,
+    /// The number of stages of the job.
     stages: usize,
+    /// The unfinished line of each host.
     lines: BTreeMap<String, Lines>,
 }
 
 impl Live {
-    /// Prints all hosts of a job, each line after the name of its host.
+    /// Returns a printer for all hosts of a job, which puts the host's name before each line.
     pub(in crate::admin) fn of_job(job: &Job) -> Self {
         let width = job.tasks().map(|(_, task)| task.host.len()).max();
         Self { width, is_raw: false, stages: job.stages.len(), lines: BTreeMap::new() }
     }
 
-    /// Prints only the output of one task: unchanged, unless a terminal gets it.
+    /// Returns a printer for the output of one task. It leaves the bytes unchanged, unless standard output is a
+    /// terminal.
     pub(in crate::admin) fn of_task() -> Self {
         Self { width: None, is_raw: !io::stdout().is_terminal(), stages: 1, lines: BTreeMap::new() }
     }
@@ -57,10 +61,11 @@ impl Live {
                 }
             }
         }
+
         output::write(out.as_bytes())
     }
 
-    /// Prints the lines that have no end yet.
+    /// Prints the unfinished lines of all hosts.
     pub(in crate::admin) fn finish(mut self) -> Result<(), Error> {
         output::write(self.finish_lines().as_bytes())
     }
@@ -84,11 +89,12 @@ impl Live {
     }
 }
 
-/// Returns the line before the output of a stage. The only stage of a job has none.
+/// Returns the heading before the output of a stage, or an empty string if the job has only one stage.
 pub(super) fn heading(stage: &Stage, stages: usize) -> String {
     if stages < 2 {
         return String::new();
     }
+
     let title = stage.name.clone().unwrap_or_else(|| {
         let command = stage.command().split_whitespace().collect::<Vec<_>>().join(" ");
         let cut = command.char_indices().nth(HEADING_MAX).map(|(end, _)| format!("{}…", &command[..end]));

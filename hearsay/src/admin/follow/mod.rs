@@ -1,4 +1,5 @@
-//! Follows a job to its end: prints its output, cancels it on a signal, and exits as it did.
+//! Follows a job of the control server until it ends, for the commands that start or watch jobs. It prints the job's
+//! output, cancels the job on a signal, and turns the job's result into the exit code.
 
 pub(super) mod collect;
 pub(super) mod group;
@@ -27,7 +28,7 @@ use live::Live;
 use progress::Progress;
 use stream::{Filter, RECONNECT_PAUSE, RECONNECT_TIMEOUT, Stream};
 
-/// Time for a command to end by itself after standard output was closed.
+/// How long a job may take to end by itself after standard output was closed, before it may be cancelled.
 const CLOSED_GRACE: Duration = Duration::from_secs(1);
 
 /// Flags for the form of a job's output.
@@ -45,7 +46,8 @@ pub(crate) struct Style {
 }
 
 impl Style {
-    /// Returns the style of a job that only serves to print its output.
+    /// Returns the style for a job that exists only for its output: the output is printed as it arrives, and the job is
+    /// cancelled when standard output is closed.
     pub(super) fn live() -> Self {
         Self { group: false, quiet: false, cancel_on_close: true }
     }
@@ -55,12 +57,13 @@ impl Style {
 pub(super) struct Interrupts([Signal; 2]);
 
 impl Interrupts {
-    /// From now on these signals do not terminate the process.
+    /// Installs the signal handlers. From then on, these signals no longer terminate the process.
     pub(super) fn catch() -> Result<Self, Error> {
         let catch = |kind| signal(kind).map_err(Error::failed);
         Ok(Self([catch(SignalKind::interrupt())?, catch(SignalKind::terminate())?]))
     }
 
+    /// Waits for the next of these signals.
     pub(super) async fn next(&mut self) {
         let [interrupt, terminate] = &mut self.0;
         tokio::select! {
@@ -70,7 +73,8 @@ impl Interrupts {
     }
 }
 
-/// Follows a job. Only with `interrupts` does this process ever cancel it.
+/// Follows a job until it ends, prints its output, and fails unless it succeeds. `interrupts` is given if this process
+/// has started the job, which a signal then cancels.
 pub(super) async fn run(
     client: &Client,
     job: &Job,
@@ -83,11 +87,13 @@ pub(super) async fn run(
     cancel_on_signal(client, job.id, &mut interrupts, work).await
 }
 
-/// Waits for the end of a job, whatever that is, and prints only what the job waits for.
+/// Waits until a job has ended, successfully or not. Prints no output, only notices about what the job waits for.
 pub(super) async fn wait(client: &Client, job: &Job, interrupts: &mut Interrupts) -> Result<(), Error> {
     cancel_on_signal(client, job.id, interrupts, async { watch(client, job, false, None).await.map(drop) }).await
 }
 
+/// Runs `work`, which follows the job `id`. The first signal cancels the job while `work` continues, and the second
+/// signal stops the waiting.
 pub(super) async fn cancel_on_signal(
     client: &Client,
     id: JobId,
@@ -99,6 +105,7 @@ pub(super) async fn cancel_on_signal(
         result = &mut work => return result,
         () = interrupts.next() => {}
     }
+
     output::complain(format_args!("cancelling job {id}. Ctrl-C again stops waiting for it"));
     let cancelled = async {
         cancel(client, id).await?;
@@ -110,7 +117,7 @@ pub(super) async fn cancel_on_signal(
     }
 }
 
-/// Sends a request, and waits for a server that restarts.
+/// Sends a request without a body, and retries it for a while if the server is unreachable, as during a restart.
 pub(super) async fn persist(client: &Client, method: &str, path: &str) -> Result<String, Error> {
     let until = Instant::now() + RECONNECT_TIMEOUT;
     loop {
@@ -121,16 +128,19 @@ pub(super) async fn persist(client: &Client, method: &str, path: &str) -> Result
     }
 }
 
-/// Cancels a job, unless it has just ended.
+/// Cancels a job. A refusal is no error if the job has ended meanwhile.
 async fn cancel(client: &Client, id: JobId) -> Result<(), Error> {
     let Err(error) = persist(client, "POST", &format!("/api/jobs/{id}/cancel")).await else { return Ok(()) };
     if Job::read(client, id).await.is_ok_and(|job| !job.state.is_open()) {
         return Ok(());
     }
+
     output::complain(format_args!("job {id} was not cancelled: hearsay job cancel {id}"));
     Err(error)
 }
 
+/// Follows a job, and prints its output and its summary in the chosen style. `is_own` is true if this process has
+/// started the job.
 async fn report(client: &Client, job: &Job, style: Style, json: bool, is_own: bool) -> Result<(), Error> {
     let is_live = !json && !style.group && !style.quiet;
     let watched = match watch(client, job, style.quiet, is_live.then(|| Live::of_job(job))).await {
@@ -146,9 +156,11 @@ async fn report(client: &Client, job: &Job, style: Style, json: bool, is_own: bo
         Err(error @ Error::Outdated(_)) => return Err(error),
         watched => watched,
     };
+
     let mut progress = watched.inspect_err(|_| {
         output::complain(format_args!("job {0} may still be running: hearsay job follow {0}", job.id));
     })?;
+
     let printed = if json {
         print_json(client, job.id).await
     } else if is_live || (style.quiet && !progress.has_failures()) {
@@ -156,7 +168,9 @@ async fn report(client: &Client, job: &Job, style: Style, json: bool, is_own: bo
     } else {
         print_groups(client, job, &Filter::default(), style.quiet, &mut progress).await
     };
-    // The failure of the job outranks one of its output.
+
+    // If both the job and the printing have failed, the job's failure is returned, and the printing error is only
+    // reported.
     let summary = progress.verdict().inspect_err(|_| match &printed {
         Ok(()) | Err(Error::Closed) => {}
         Err(error) => output::complain(error),
@@ -165,7 +179,8 @@ async fn report(client: &Client, job: &Job, style: Style, json: bool, is_own: bo
     if json || style.quiet { Ok(()) } else { output::print(summary) }
 }
 
-/// Prints a job with its output. If that is too much, the job is printed without it, as in release 0.1.1.
+/// Prints a job as JSON, with the output of its tasks. If the output is too large, the job is printed without it, which
+/// is the format of release 0.1.1.
 async fn print_json(client: &Client, id: JobId) -> Result<(), Error> {
     match collect::json(client, id, &Filter::default()).await {
         Err(Error::Failed(reason)) => {
@@ -176,11 +191,13 @@ async fn print_json(client: &Client, id: JobId) -> Result<(), Error> {
     }
 }
 
-/// Waits for the end of a job.
+/// Reads the job's stream until the job ends, and returns the final progress. The output is requested and printed only
+/// if `live` is given.
 async fn watch(client: &Client, job: &Job, is_quiet: bool, mut live: Option<Live>) -> Result<Progress, Error> {
     let filter = Filter { follow: true, without_output: live.is_none(), ..Filter::default() };
     let (mut stream, mut progress) = (Stream::new(client, job.id, &filter), Progress::new(job, is_quiet));
     stream.identity.confirm(job.created_at, format_args!("job {}", job.id))?;
+
     while let Some(frame) = stream.next().await? {
         progress.note(&frame);
         live.as_mut().map_or(Ok(()), |live| live.print(&frame))?;
@@ -190,13 +207,14 @@ async fn watch(client: &Client, job: &Job, is_quiet: bool, mut live: Option<Live
 
 /// Waits for a job whose output nobody reads any more, as after `| head`.
 ///
-/// A single command on all hosts at once is cancelled, as it would be under ssh, since it may be endless. Anything else
-/// is a rollout, which must not stop halfway.
+/// If this process has started the job, and the job is a single command on all hosts at once, it is cancelled as it
+/// would be under ssh, because it may be endless. Any other job counts as a rollout, which must not stop halfway.
 async fn finish_unseen(client: &Client, job: &Job, is_own: bool) -> Result<Progress, Error> {
     let mut end = pin!(watch(client, job, true, None));
     if let Ok(progress) = timeout(CLOSED_GRACE, &mut end).await {
         return progress;
     }
+
     let is_command = matches!(&job.stages[..], [it] if it.parallel == 0 && is_plain_command(&it.action));
     if is_own && is_command {
         output::complain(format_args!("standard output was closed: cancelling job {}", job.id));
@@ -207,11 +225,13 @@ async fn finish_unseen(client: &Client, job: &Job, is_own: bool) -> Result<Progr
     end.await
 }
 
+/// Returns whether an action runs a user's command, rather than writing a file, rebooting or performing a step of the
+/// agent.
 fn is_plain_command(action: &Action) -> bool {
     matches!(action.view(), ActionView::Command(_))
 }
 
-/// Prints the output that a job has, in groups.
+/// Prints the output that a job has so far, once for each group of hosts on which it is equal.
 pub(super) async fn print_groups(
     client: &Client,
     job: &Job,

@@ -1,4 +1,5 @@
-//! Keeps track of a job: what it waits for goes to standard error, and its end becomes the exit code.
+//! Tracks the state of a job that a command follows. It reports on standard error what the job waits for, and turns the
+//! job's result into the command's summary or error.
 
 use std::collections::BTreeSet;
 
@@ -9,27 +10,30 @@ use crate::admin::view::Job;
 use crate::error::Error;
 use crate::output;
 
-/// Most notices of one kind.
+/// The largest number of hosts that get a notice of the same kind.
 const NOTICES_MAX: usize = 5;
 
 #[derive(Debug)]
 pub(in crate::admin) struct Progress {
     id: JobId,
+    /// The word by which the summary counts tasks: `hosts` or `tasks`.
     unit: &'static str,
     is_quiet: bool,
     state: State,
     succeeded: usize,
     ended: usize,
-    /// The job that it waits for.
+    /// The reason last reported for why the job is pending, such as another job that it waits for.
     obstacle: Option<String>,
+    /// The hosts that have been reported as not connected.
     absent: BTreeSet<String>,
+    /// The hosts whose output has been reported as incomplete.
     truncated: BTreeSet<String>,
     /// True if the account may not see the output of a stage.
     pub(in crate::admin) has_hidden_output: bool,
 }
 
 impl Progress {
-    /// With `is_quiet` it does not tell what the job waits for.
+    /// Starts to track a job. With `is_quiet`, nothing is printed about what the job waits for.
     pub(in crate::admin) fn new(job: &Job, is_quiet: bool) -> Self {
         Self {
             id: job.id,
@@ -45,6 +49,7 @@ impl Progress {
         }
     }
 
+    /// Updates the state from a frame of the job's stream, and prints any new notice.
     pub(in crate::admin) fn note(&mut self, frame: &Frame) {
         let id = self.id;
         match frame {
@@ -72,6 +77,7 @@ impl Progress {
         }
     }
 
+    /// Warns that part of a host's output is missing.
     pub(in crate::admin) fn note_gap(&mut self, host: &str) {
         let notice = format!(
             "warning: part of the output of {host} is missing. A log keeps its first and last 8 MiB, and only while \
@@ -84,13 +90,14 @@ impl Progress {
         self.succeeded < self.ended
     }
 
-    /// Returns the summary of a job that has ended: as the error, unless it succeeded.
+    /// Returns the summary of a job that has ended: in `Ok` if the job succeeded, and otherwise as the error.
     pub(super) fn verdict(&self) -> Result<String, Error> {
         let Self { id, succeeded, ended, unit, .. } = self;
         let summary = format!("job {id} {}: {succeeded} of {ended} {unit} succeeded", self.state.name());
         if self.state != State::Successful {
             return Err(Error::Failed(summary));
         }
+
         if self.has_failures() && !self.is_quiet {
             let count = ended - succeeded;
             output::complain(format_args!(
@@ -102,7 +109,8 @@ impl Progress {
     }
 }
 
-/// Prints a notice about a host once, and not for more than a few hosts.
+/// Prints a notice about a host, unless `told` shows that the host already had one. After `NOTICES_MAX` hosts, one last
+/// line stands for all others.
 fn notify(told: &mut BTreeSet<String>, host: &str, notice: &str, id: JobId) {
     if told.len() <= NOTICES_MAX && told.insert(host.to_owned()) {
         if told.len() <= NOTICES_MAX {

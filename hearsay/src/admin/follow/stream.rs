@@ -1,4 +1,5 @@
-//! The stream of a job. It continues after a lost connection, and repeats nothing.
+//! Reads the stream in which the control server sends a job's states and output, as lines of JSON. After a lost
+//! connection it reconnects, and drops the output that it has already passed on.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;
@@ -16,22 +17,24 @@ use crate::client::{Answer, Client, encode, parse};
 use crate::error::Error;
 use crate::output;
 
-/// Longest time without a server. Its restart takes seconds, and the job goes on.
+/// How long a client tries to reconnect. A restart of the server takes seconds, and the job continues meanwhile.
 pub(crate) const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 
-/// Silence after which a connection counts as dead. The server sends a heartbeat every 10 s.
+/// The length of silence after which a connection counts as dead. The server sends a heartbeat every 10 s.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(35);
 
-/// The part of a job that a stream has.
+/// Selects the part of a job that a stream contains.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Filter {
     pub(crate) host: Option<String>,
     pub(crate) stage: Option<u32>,
+    /// True if the stream stays open until the job has ended.
     pub(crate) follow: bool,
     pub(crate) without_output: bool,
 }
 
+/// One piece of news from the stream: a state, the beginning of a stage, some output, or a gap of missing output.
 #[derive(Debug)]
 pub(in crate::admin) enum Frame {
     Job(Job),
@@ -41,7 +44,7 @@ pub(in crate::admin) enum Frame {
     Gap { host: String, bytes: u64 },
 }
 
-/// A line of the response. One of a later version has none of these keys.
+/// One line of the server's response. A kind of line that a later server adds has none of these keys, and is ignored.
 #[derive(Deserialize)]
 struct Line {
     job: Option<Job>,
@@ -52,6 +55,7 @@ struct Line {
     end: Option<serde::de::IgnoredAny>,
 }
 
+/// A range of a host's log: either its bytes as `text` or `base64`, or the length of a gap as `bytes`.
 #[derive(Deserialize)]
 struct Span {
     host: String,
@@ -67,16 +71,20 @@ pub(in crate::admin) struct Stream<'a> {
     filter: &'a Filter,
     response: Option<Answer>,
     position: Position,
+    /// Detects that the job's number has been reused after the server was restored from a backup.
     pub(super) identity: Identity,
-    /// Time of the first failure since the last progress.
+    /// The time of the first failure since the last progress.
     failing_since: Option<Instant>,
 }
 
-/// The part that was passed on already. A new connection begins with the present stage again.
+/// Records what the caller has already received, because a new connection starts again at the beginning of the current
+/// stage.
 #[derive(Default)]
 struct Position {
     stage: u32,
+    /// The number of bytes of each host's log that have been received in this stage.
     offsets: HashMap<String, u64>,
+    /// The hosts whose task in this stage has ended.
     ended: HashSet<String>,
 }
 
@@ -93,7 +101,7 @@ impl<'a> Stream<'a> {
         }
     }
 
-    /// Returns the next frame, or nothing after the last one.
+    /// Returns the next frame, or `None` after the last one.
     pub(in crate::admin) async fn next(&mut self) -> Result<Option<Frame>, Error> {
         loop {
             let line = match self.line().await {
@@ -104,10 +112,12 @@ impl<'a> Stream<'a> {
                 }
                 Err(error) => return Err(error),
             };
+
             if line.trim_ascii().is_empty() {
                 self.failing_since = None;
                 continue;
             }
+
             let line: Line = parse(&String::from_utf8_lossy(&line))?;
             if let Some(job) = &line.job {
                 self.identity.confirm(job.created_at, format_args!("job {}", self.id))?;
@@ -115,8 +125,10 @@ impl<'a> Stream<'a> {
             if line.end.is_some() {
                 return Ok(None);
             }
+
             if let Some(frame) = self.position.advance(line)? {
-                // Open states come again with each connection, so they are no progress.
+                // The states of the job and of unfinished tasks are sent again on each connection, so they do not count
+                // as progress.
                 if !matches!(&frame, Frame::Job(_)) && !matches!(&frame, Frame::Task(task) if task.state.is_open()) {
                     self.failing_since = None;
                 }
@@ -125,12 +137,14 @@ impl<'a> Stream<'a> {
         }
     }
 
-    /// Reads a whole line. It is empty if the connection was silent for too long.
+    /// Reads a whole line, connecting first if necessary. If the connection is silent for too long, it is dropped and
+    /// the line is empty.
     async fn line(&mut self) -> Result<Vec<u8>, Error> {
         let mut response = match self.response.take() {
             Some(response) => response,
             None => self.client.lines(&self.path()).await?,
         };
+
         let Ok(line) = timeout(READ_TIMEOUT, response.bytes()).await else { return Ok(Vec::new()) };
         let line = line.ok().filter(|line| line.ends_with(b"\n"));
         let line = line.ok_or_else(|| Error::Lost(format!("the connection to {} was lost", self.client)))?;
@@ -138,11 +152,13 @@ impl<'a> Stream<'a> {
         Ok(line)
     }
 
+    /// Waits before the next attempt to connect, or returns `error` if the attempts have failed for too long.
     async fn pause(&mut self, error: Error) -> Result<(), Error> {
         if self.failing_since.is_none() {
             let (id, seconds) = (self.id, RECONNECT_TIMEOUT.as_secs());
             output::complain(format_args!("lost the connection while reading job {id}: retrying for {seconds} s"));
         }
+
         if self.failing_since.get_or_insert_with(Instant::now).elapsed() > RECONNECT_TIMEOUT {
             return Err(error);
         }
@@ -153,6 +169,7 @@ impl<'a> Stream<'a> {
     fn path(&self) -> String {
         let Filter { host, stage, follow, without_output } = self.filter;
         let mut path = format!("/api/jobs/{}/stream?follow={follow}&from_stage={}", self.id, self.position.stage);
+
         let max_bytes = without_output.then(|| "0".to_owned());
         let values = [("host", host.clone()), ("stage", stage.map(|it| it.to_string())), ("max_bytes", max_bytes)];
         for (name, value) in values.iter().filter_map(|(name, value)| Some((name, value.as_ref()?))) {
@@ -163,7 +180,7 @@ impl<'a> Stream<'a> {
 }
 
 impl Position {
-    /// Returns what is new in a line.
+    /// Returns the part of a line that the caller has not received yet, or `None` if nothing in it is new.
     fn advance(&mut self, line: Line) -> Result<Option<Frame>, Error> {
         Ok(match line {
             Line { job: Some(job), .. } => Some(Frame::Job(job)),
@@ -192,7 +209,7 @@ impl Position {
         })
     }
 
-    /// Returns how many bytes at the end of a span of a log are new.
+    /// Records a range of a host's log as received, and returns how many bytes at its end are new.
     fn count_new(&mut self, host: &str, offset: u64, length: u64) -> u64 {
         if self.ended.contains(host) {
             return 0;

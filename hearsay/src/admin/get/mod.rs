@@ -1,4 +1,5 @@
-//! `hearsay get`
+//! `hearsay get`: copies files or folders from hosts to this machine. A job makes each host upload its file, or an
+//! archive, to the control server, from which this command then downloads it.
 
 mod save;
 mod unpack;
@@ -26,7 +27,7 @@ use crate::output::{self, escape};
 use save::{Destination, Saved};
 use unpack::Totals;
 
-/// Most files that are downloaded at once.
+/// The largest number of files that are downloaded at the same time.
 const DOWNLOADS_MAX: usize = 8;
 
 #[derive(Debug, clap::Args)]
@@ -62,19 +63,23 @@ impl Arguments {
         let (name, mut step) = (name.ok_or_else(is_folder)?, Get::new(path.to_owned()));
         (step.recursive, step.glob, step.exclude) = (recursive, glob, exclude);
         step.check().map_err(Error::Usage)?;
+
         let mut spec =
             target.job(&format!("get {remote}"), Step::Get(step.clone()).to_action(), HostOptions::default())?;
         // Reading harms nothing, so a host without the file does not stop the others.
         spec.options.keep_going = true;
         let tolerated = spec.job.stage[0].tolerate as usize;
+
         submit::check_can_follow(client).await?;
         if step.is_archive() {
             submit::check_knows_folders(client).await?;
         }
         submit::check(client, &spec).await?;
+
         let (what, archive) = if step.is_archive() { ("files", Some((step, outside_links))) } else { ("file", None) };
         let has_warnings = archive.is_some();
         let destination = Arc::new(Destination::open(&folder, name, archive)?);
+
         let mut interrupts = Interrupts::catch()?;
         let job: Job = parse(&submit::send_job(client, &spec, None).await?)?;
         follow::wait(client, &job, &mut interrupts).await?;
@@ -82,6 +87,7 @@ impl Arguments {
         if job.state == State::Canceled {
             return Err(Error::Failed(format!("job {} CANCELED: no file was saved", job.id)));
         }
+
         if has_warnings {
             warn_of_skipped(client, &job).await?;
         }
@@ -89,6 +95,7 @@ impl Arguments {
             failed = save_all(client, &job, &destination, json) => failed?,
             () = interrupts.next() => return Err(Error::Failed("interrupted: some files were not saved".to_owned())),
         };
+
         let hosts = job.tasks().count();
         let summary = format!("job {}: saved the {what} of {} of {hosts} hosts", job.id, hosts - failed);
         if (1..=tolerated).contains(&failed) {
@@ -104,7 +111,7 @@ impl Arguments {
     }
 }
 
-/// Repeats the warnings of hosts about the entries that they have left out.
+/// Prints the hosts' warnings about entries that they have left out of their archives.
 async fn warn_of_skipped(client: &Client, job: &Job) -> Result<(), Error> {
     for outcome in collect::read(client, job.id, &Filter::default()).await?.iter().flat_map(|(_, outcomes)| outcomes) {
         let log = String::from_utf8_lossy(&outcome.output);
@@ -119,6 +126,7 @@ async fn warn_of_skipped(client: &Client, job: &Job) -> Result<(), Error> {
 async fn save_all(client: &Client, job: &Job, destination: &Arc<Destination>, json: bool) -> Result<usize, Error> {
     let bar = bar::new("saving", None);
     let width = job.tasks().map(|(_, task)| task.host.len()).max().unwrap_or(0);
+
     let start = |task: &Task| {
         let (client, destination, bar) = (client.clone(), Arc::clone(destination), bar.clone());
         let (id, host, failure) = (job.id, task.host.clone(), task.failure());
@@ -130,12 +138,14 @@ async fn save_all(client: &Client, job: &Job, destination: &Arc<Destination>, js
             (host, saved)
         })
     };
+
     let (mut tasks, mut running, mut failed) = (job.tasks(), VecDeque::new(), 0);
     loop {
         running.extend(tasks.by_ref().take(DOWNLOADS_MAX - running.len()).map(|(_, task)| start(task)));
         let Some(next) = running.pop_front() else { return Ok(failed) };
         let (host, saved) = next.await.map_err(Error::failed)?;
         failed += usize::from(saved.is_err());
+
         let line = match saved {
             Ok(Saved::Archive { path, totals: Totals { files, bytes } }) => match json {
                 true => json!({ "host": host, "path": path, "size": bytes, "files": files }).to_string(),
@@ -151,7 +161,8 @@ async fn save_all(client: &Client, job: &Job, destination: &Arc<Destination>, js
             Ok(Saved::File { path, size, .. }) => escape(&format!("{host:width$}  {path}  {}", HumanBytes(size))),
             Err(error) => escape(&format!("{host:width$}  {error}")),
         };
-        // The files matter also if nobody reads these lines.
+
+        // A closed standard output is ignored, because the files must be saved even if nobody reads these lines.
         match bar.suspend(|| output::print(line)) {
             Ok(()) | Err(Error::Closed) => {}
             Err(error) => return Err(error),

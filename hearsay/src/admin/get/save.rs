@@ -1,4 +1,5 @@
-//! Saves the file of a host below `FOLDER/HOST/`. No link in the folder is followed.
+//! Downloads a host's file or archive from the control server for `hearsay get`, and saves it below `FOLDER/HOST/`. No
+//! symbolic link within `FOLDER` is followed.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -22,12 +23,14 @@ use crate::admin::artifact::Outage;
 use crate::client::{Answer, Client, encode};
 use crate::error::Error;
 
-/// The local folder, and the name of the file in the folder of each host.
+/// The local folder in which each host gets a subfolder.
 pub(super) struct Destination {
     path: PathBuf,
     folder: File,
+    /// The name of the file within each host's subfolder.
     name: String,
-    /// The step if the hosts send archives, and whether their links may lead anywhere.
+    /// Set if the hosts send archives: the request that they have carried out, and whether links may lead out of the
+    /// folder.
     archive: Option<(Get, bool)>,
 }
 
@@ -36,13 +39,14 @@ pub(super) enum Saved {
     Archive { path: String, totals: Totals },
 }
 
-/// A new name in a folder. What has that name goes with this value.
+/// A random name in a folder, for a file that is being written. Dropping this value deletes the file, unless `keep_as`
+/// has renamed it.
 pub(super) struct Temporary {
     pub(super) folder: OwnedFd,
     pub(super) name: String,
 }
 
-/// A file that is arriving.
+/// A file that is being downloaded.
 struct Partial {
     place: Temporary,
     file: File,
@@ -53,6 +57,7 @@ struct Partial {
 }
 
 impl Destination {
+    /// Opens the local folder, creating it if necessary. Fails if it is not writable.
     pub(super) fn open(path: &Path, name: &str, archive: Option<(Get, bool)>) -> Result<Self, Error> {
         let open = || {
             fs::create_dir_all(path)?;
@@ -64,7 +69,8 @@ impl Destination {
         Ok(Self { path: path.to_owned(), folder, name: name.to_owned(), archive })
     }
 
-    /// Downloads and verifies the file of a host, and has the server delete its copy.
+    /// Downloads and verifies the file of a host, and asks the server to delete its copy. An interrupted download is
+    /// resumed.
     pub(super) async fn save(
         &self,
         client: &Client,
@@ -77,6 +83,7 @@ impl Destination {
         let is_pattern = self.archive.as_ref().is_some_and(|(get, _)| get.glob);
         let path = self.path.join(host).join(if is_pattern { "" } else { &self.name }).display().to_string();
         let cannot_write = |error: io::Error| Error::Failed(format!("cannot write {path}: {error}"));
+
         let (mut partial, mut outage) = (None::<Partial>, Outage::default());
         let partial = loop {
             let attempt = async {
@@ -86,11 +93,13 @@ impl Destination {
                     Some(partial) => partial,
                     none => none.insert(self.create(host, &answer).map_err(cannot_write)?),
                 };
+
                 while let Some(chunk) = answer.chunk().await.map_err(|error| Error::Lost(error.to_string()))? {
                     partial.append(&chunk).map_err(cannot_write)?;
                     bar.inc(chunk.len() as u64);
                     outage.end();
                 }
+
                 let is_whole = partial.received >= partial.expected.1;
                 if is_whole { Ok(()) } else { Err(Error::Lost("the answer was cut off".to_owned())) }
             };
@@ -102,13 +111,15 @@ impl Destination {
                 Err(error) => return Err(error),
             }
         };
+
         let (sha256, size) = partial.expected.clone();
         if Digest::from(<[u8; 32]>::from(partial.hash.clone().finalize())) != sha256 {
             return Err(Error::Failed("the file has arrived with another SHA-256: get it again".to_owned()));
         }
+
         let saved = if let Some((get, outside_links)) = self.archive.clone() {
             let work = move || {
-                // Without a name nothing is left of the archive, even if this process is killed.
+                // The archive is unlinked first, so that nothing is left of it even if this process is killed.
                 unlinkat(&partial.place.folder, &partial.place.name, AtFlags::empty())?;
                 unpack(&partial.file, &partial.place.folder, &get.selection().map_err(io::Error::other)?, outside_links)
             };
@@ -118,18 +129,21 @@ impl Destination {
             partial.file.sync_all().and_then(|()| partial.place.keep_as(self.name.as_ref())).map_err(cannot_write)?;
             Saved::File { path, size, sha256 }
         };
-        // The server's clean-up does the same a day later.
+
+        // A failure is ignored, because the server's clean-up deletes the file a day later.
         let _ = client.send("DELETE", &route, "").await;
         Ok(saved)
     }
 
-    /// Begins a file. As with `scp`, it gets the mode that it has at the host, less the umask.
+    /// Creates the temporary file for a download. As with `scp`, it gets the mode that it has on the host, less the
+    /// umask. It is always readable by its owner, and never writable by others.
     fn create(&self, host: &str, answer: &Answer) -> io::Result<Partial> {
         let headers = || {
             let mode = u32::from_str_radix(answer.header("file-mode")?, 8).ok()?;
             Some((mode, (answer.header("file-sha256")?.parse().ok()?, answer.header("file-size")?.parse().ok()?)))
         };
         let (mode, expected) = headers().ok_or_else(|| io::Error::other("a proxy has removed the headers File-*"))?;
+
         let place = Temporary::new(enter(&self.folder, host.as_ref(), 0o777)?)?;
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let file = openat(&place.folder, &place.name, flags, Mode::from_raw_mode(mode & 0o755 | 0o400))?.into();
@@ -145,7 +159,7 @@ impl Partial {
     }
 }
 
-/// Opens a folder within another, and creates it if it is missing. A link is an error.
+/// Opens a folder within another, and creates it if it is missing. Fails if the name is a symbolic link.
 pub(super) fn enter(parent: impl AsFd, name: &OsStr, mode: u32) -> io::Result<OwnedFd> {
     match mkdirat(&parent, name, Mode::from_raw_mode(mode)) {
         Ok(()) | Err(Errno::EXIST) => {}
@@ -165,7 +179,7 @@ impl Temporary {
         Ok(Self { folder, name: format!(".hearsay-{:016x}", SysRng.try_next_u64().map_err(io::Error::other)?) })
     }
 
-    /// A link with this name is replaced, not followed.
+    /// Renames the file to `name`. An existing link with that name is replaced, not followed.
     pub(super) fn keep_as(&self, name: &OsStr) -> io::Result<()> {
         Ok(renameat(&self.folder, &self.name, &self.folder, name)?)
     }

@@ -1,7 +1,8 @@
-//! Unpacks the archive of a host, which may be hostile, into that host's local folder.
+//! Unpacks the tar archive that a host has sent for `hearsay get` into that host's local folder. The host may be
+//! hostile.
 //!
-//! Each name is opened within its folder without following a link, so nothing is written outside, whatever links the
-//! archive or an earlier one has brought.
+//! Each part of a path is opened within its parent folder without following links. Nothing is therefore written outside
+//! the folder, whatever links this archive or an earlier one has created.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -16,13 +17,13 @@ use tar::{Archive, Entry, EntryType};
 
 use super::save::{Temporary, enter};
 
-/// Longest path and longest target of a link, in bytes.
+/// The largest length of a path or of a link's target, in bytes.
 const PATH_MAX: u64 = 4096;
 
-/// The content of an archive.
+/// The number and the total size of the files in an archive.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Totals {
-    /// Files and links.
+    /// The number of files and links. Folders are not counted.
     pub(super) files: u64,
     pub(super) bytes: u64,
 }
@@ -30,6 +31,7 @@ pub(super) struct Totals {
 /// Merges an archive into a folder. Nothing is written unless all entries are acceptable.
 pub(super) fn unpack(file: &File, top: &OwnedFd, selection: &Selection<'_>, outside_links: bool) -> io::Result<Totals> {
     check_headers(file)?;
+
     let mut totals = Totals::default();
     for entry in open(file)?.entries_with_seek()? {
         let entry = entry?;
@@ -38,25 +40,30 @@ pub(super) fn unpack(file: &File, top: &OwnedFd, selection: &Selection<'_>, outs
         totals.files += u64::from(!entry.header().entry_type().is_dir());
         totals.bytes = totals.bytes.saturating_add(entry.size());
     }
+
     for entry in open(file)?.entries_with_seek()? {
         let mut entry = entry?;
         let path: PathBuf = entry.path()?.into_owned();
         write(&mut entry, &path, top).map_err(|error| at(&path, &error))?;
     }
+
     syncfs(top)?;
     Ok(totals)
 }
 
+/// Opens the archive from its beginning, for another pass over its entries.
 fn open(mut file: &File) -> io::Result<Archive<BufReader<&File>>> {
     file.rewind()?;
     Ok(Archive::new(BufReader::new(file)))
 }
 
+/// Puts the path of an entry before an error's message.
 fn at(path: &Path, error: &io::Error) -> io::Error {
     io::Error::other(format!("{}: {error}", path.display()))
 }
 
-/// Accepts only the kinds of entries that an agent writes. The reader would keep a long name in memory at any length.
+/// Checks that the archive has only the kinds of entries that an agent writes, and not too many. It reads the raw
+/// headers, because the tar reader would load a long name into memory whatever its length.
 fn check_headers(file: &File) -> io::Result<()> {
     let mut count = 0;
     for entry in open(file)?.entries_with_seek()?.raw(true) {
@@ -74,6 +81,7 @@ fn check_headers(file: &File) -> io::Result<()> {
     Ok(())
 }
 
+/// Refuses an entry that was not asked for, or a link that may lead out of the folder unless `outside_links` is true.
 fn check(entry: &Entry<'_, impl Read>, path: &Path, selection: &Selection<'_>, outside_links: bool) -> io::Result<()> {
     let depth = path.components().count();
     let is_asked = depth >= selection.levels.len()
@@ -82,8 +90,9 @@ fn check(entry: &Entry<'_, impl Read>, path: &Path, selection: &Selection<'_>, o
     if !is_asked {
         return Err(io::Error::other("the host has sent this, which was not asked for"));
     }
+
     let Some(target) = entry.link_name()?.filter(|_| entry.header().entry_type().is_symlink()) else { return Ok(()) };
-    // The number of folders between the link and the one that was asked for.
+    // The number of folders between the link and the requested folder, or `None` if the link itself was requested.
     let below = depth.checked_sub(selection.levels.len() + 1);
     if outside_links || below.is_some_and(|below| is_link_inside(&target, below)) {
         return Ok(());
@@ -94,13 +103,16 @@ fn check(entry: &Entry<'_, impl Read>, path: &Path, selection: &Selection<'_>, o
     )))
 }
 
+/// Creates one entry below `top`. A file or link gets a temporary name first, and then replaces any existing one.
 fn write(entry: &mut Entry<'_, impl Read>, path: &Path, top: &OwnedFd) -> io::Result<()> {
     let (names, mode): (Vec<&OsStr>, u32) = (path.iter().collect(), entry.header().mode()? & 0o755);
     let Some((name, folders)) = names.split_last() else { return Ok(()) };
+
     let folder = folders.iter().try_fold(top.try_clone()?, |folder, name| enter(&folder, name, 0o777))?;
     if entry.header().entry_type().is_dir() {
         return enter(&folder, name, mode | 0o700).map(drop);
     }
+
     let temporary = Temporary::new(folder)?;
     if entry.header().entry_type().is_symlink() {
         symlinkat(&*entry.link_name()?.unwrap_or_default(), &temporary.folder, &temporary.name)?;
@@ -124,14 +136,15 @@ mod tests {
 
     use super::*;
 
-    /// Unpacks entries, each with a path and the target of a link, as the answer to a `get` of `/etc/a`. Returns the
-    /// error, and makes sure that nothing is outside of `top/a`.
+    /// Unpacks an archive as the answer to a `get` of `/etc/a`, and returns the error. Each entry has a type, a path
+    /// and a link target. Also asserts that nothing was written outside `top/a`.
     fn refusal(entries: &[(EntryType, &str, &str)], outside_links: bool) -> String {
         let place = tempfile::tempdir().unwrap();
         fs::create_dir(place.path().join("top")).unwrap();
         let mut archive = Builder::new(tempfile::tempfile().unwrap());
         for &(kind, path, target) in entries {
             let (mut header, path) = (Header::new_gnu(), path.replace("PLACE", place.path().to_str().unwrap()));
+            // The raw header is filled in, because the `tar` crate would refuse to set such hostile paths.
             header.as_old_mut().name[..path.len()].copy_from_slice(path.as_bytes());
             header.as_old_mut().linkname[..target.len()].copy_from_slice(target.as_bytes());
             header.set_entry_type(kind);
@@ -140,8 +153,10 @@ mod tests {
             header.set_cksum();
             archive.append(&header, io::empty()).unwrap();
         }
+
         let (top, get) = (File::open(place.path().join("top")).unwrap().into(), Get::new("/etc/a".to_owned()));
         let error = unpack(&archive.into_inner().unwrap(), &top, &get.selection().unwrap(), outside_links).unwrap_err();
+
         assert_eq!(fs::read_dir(place.path()).unwrap().count(), 1);
         assert!(fs::read_dir(place.path().join("top")).unwrap().all(|entry| entry.unwrap().file_name() == "a"));
         error.to_string()

@@ -1,4 +1,5 @@
-//! `hearsay host import`: the groups of an Ansible inventory become labels.
+//! `hearsay host import`: reads Ansible inventories, and gives each enrolled host a label `GROUP=true` for each of its
+//! groups.
 
 pub(super) mod inventory;
 mod plan;
@@ -17,10 +18,10 @@ use crate::output::{self, escape};
 use inventory::{Inventory, Resolved};
 use plan::{Change, Enrolled, Plan, Rules, VALUE};
 
-/// Longest inventory, in bytes.
+/// The largest size of an inventory file, in bytes.
 const BYTES_MAX: usize = 16 << 20;
 
-/// Most names in a warning, and most warnings of a file.
+/// The largest number of names in one warning, and of warnings of one kind.
 const NAMED_MAX: usize = 100;
 
 const EXAMPLES: &str = "\
@@ -53,19 +54,24 @@ impl Arguments {
             Some(on) => Some(label::choose(client, &on).await?.into_iter().map(|host| host.name).collect()),
             None => None,
         };
+
         let is_chosen = |name: &str| chosen.as_ref().is_none_or(|chosen| chosen.contains(name));
         let plan = Plan::new(&inventory, &enrolled, is_chosen, &rules);
         let mut plan = plan.map_err(|detail| Error::Failed(format!("{detail}. Nothing was changed")))?;
-        // Pruning would otherwise strip all hosts because of a wrong file, or of names in another form.
+
+        // If no host of the inventory matches, nothing is changed. With a wrong file, or with names in another form,
+        // `--prune` would otherwise strip the labels of all hosts.
         let is_foreign = plan.hosts.iter().all(|change| change.alias.is_none());
         if is_foreign {
             plan.hosts.clear();
         }
+
         for change in plan.hosts.iter_mut().filter(|change| !dry_run && !change.is_empty()) {
             let removed = change.removed.iter().map(|label| (label.as_str(), None));
             let merge: BTreeMap<_, _> = removed.chain(change.added.iter().map(|it| (&**it, Some(VALUE)))).collect();
             change.error = label::merge(client, &change.host, &merge).await.err().map(|error| error.to_string());
         }
+
         warn(&plan);
         let printed = if json { output::print(json!(plan)) } else { print(&plan, dry_run) };
         match plan.hosts.iter().filter(|change| change.error.is_some()).count() {
@@ -80,17 +86,20 @@ impl Arguments {
     }
 }
 
+/// Reads the files as one inventory, and prints warnings about their content.
 fn read(files: &[PathBuf]) -> Result<Resolved, Error> {
     let mut inventory = Inventory::default();
     for path in files {
         if path.is_dir() {
             return Err(Error::Usage(format!("{} is a folder: name the inventories in it", path.display())));
         }
+
         let name = if path == "-" { Path::new("standard input") } else { path };
         let bytes = match path == "-" {
             true => input::read(Ok(io::stdin()), name, BYTES_MAX, "split it")?,
             false => input::read(File::open(path), name, BYTES_MAX, "split it")?,
         };
+
         let is_yaml = path.extension().is_some_and(|end| ["yml", "yaml", "json"].iter().any(|it| end == *it));
         let locate = |(line, detail): (usize, String)| escape(&format!("{}:{line}: {detail}", name.display()));
         let warnings = inventory.read(&input::decode(&bytes, name)?, is_yaml).map_err(|it| Error::Usage(locate(it)))?;
@@ -98,15 +107,18 @@ fn read(files: &[PathBuf]) -> Result<Resolved, Error> {
             output::complain(format_args!("warning: {}", locate(warning)));
         }
     }
+
     let resolved = inventory.resolve().map_err(|detail| Error::Usage(escape(&detail)))?;
     for (empty, other) in resolved.lookalikes().take(NAMED_MAX) {
         output::complain(escape(&format!(
             "warning: the group `{empty}` has no host, and is not the same as `{other}`"
         )));
     }
+
     Ok(resolved)
 }
 
+/// Warns about skipped groups, hosts that are not enrolled, and labels that only `--prune` would remove.
 fn warn(plan: &Plan) {
     for (group, reason) in plan.skipped_groups.iter().take(NAMED_MAX) {
         output::complain(escape(&format!("warning: the group `{group}` is skipped: {reason}")));
@@ -120,6 +132,7 @@ fn warn(plan: &Plan) {
     }
 }
 
+/// Joins up to `NAMED_MAX` names for a warning, or returns `None` if there are none.
 fn list(mut names: Vec<String>) -> Option<String> {
     let more = names.len().saturating_sub(NAMED_MAX);
     names.truncate(NAMED_MAX);
@@ -127,6 +140,7 @@ fn list(mut names: Vec<String>) -> Option<String> {
     (!names.is_empty()).then(|| escape(&names.join(", ")) + &more)
 }
 
+/// Prints a line for each host whose labels change, and a summary.
 fn print(plan: &Plan, is_dry_run: bool) -> Result<(), Error> {
     let row = |change: &Change| {
         let alias = change.alias.as_ref().filter(|alias| **alias != change.host).map(|it| format!(" ({})", escape(it)));
@@ -135,10 +149,12 @@ fn print(plan: &Plan, is_dry_run: bool) -> Result<(), Error> {
         let result = change.error.as_ref().map_or(labels, |error| format!("FAILED  {}", escape(error)));
         [change.host.clone() + &alias.unwrap_or_default(), result]
     };
+
     let rows: Vec<_> = plan.hosts.iter().filter(|change| !change.is_empty()).map(row).collect();
     if !rows.is_empty() {
         output::print(output::table(&rows))?;
     }
+
     let changed = plan.hosts.iter().filter(|change| !change.is_empty() && change.error.is_none()).count();
     let unchanged = plan.hosts.iter().filter(|change| change.is_empty() && change.alias.is_some()).count();
     let verb = if is_dry_run { "would change" } else { "changed" };

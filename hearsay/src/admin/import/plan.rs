@@ -1,4 +1,5 @@
-//! The changes of labels that an inventory asks for.
+//! Works out which labels `hearsay host import` adds and removes. It matches the hosts of an Ansible inventory with the
+//! hosts that are enrolled at the control server, and gives each a label `GROUP=true` for each of its groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -12,7 +13,7 @@ use super::inventory::{Host, Resolved};
 /// The value of a group's label.
 pub(super) const VALUE: &str = "true";
 
-/// Labels that have a meaning to the server.
+/// The labels that have a special meaning to the server, and that no group may therefore set.
 const RESERVED: [&str; 3] = ["address", "cluster", "slots"];
 
 /// A host as the server lists it.
@@ -36,24 +37,26 @@ pub(super) struct Rules {
     short_names: bool,
 }
 
+/// The changes that an import makes, and the parts of the inventory that it cannot use.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Plan {
-    /// The chosen hosts that the inventory has, or that have a label of a group.
+    /// The chosen hosts that are in the inventory, or that have a label which could come from a group.
     pub(super) hosts: Vec<Change>,
-    /// The hosts of the inventory that match no enrolled one, with their groups.
+    /// The inventory's hosts that match no enrolled host, each with its groups.
     pub(super) not_enrolled: BTreeMap<String, BTreeSet<String>>,
-    /// The groups that become no label, with the reason.
+    /// The groups that cannot become labels, each with the reason.
     pub(super) skipped_groups: BTreeMap<String, String>,
 }
 
+/// The changes to the labels of one enrolled host.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Change {
     pub(super) host: String,
-    /// Its name in the inventory.
+    /// The host's name in the inventory, or `None` if it is not there.
     pub(super) alias: Option<String>,
     pub(super) added: Vec<String>,
     pub(super) removed: Vec<String>,
-    /// The labels that only `--prune` removes.
+    /// The labels that the inventory does not ask for, but that stay because `--prune` was not given.
     pub(super) kept: Vec<String>,
     /// The reason why the server did not make the change.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -61,15 +64,17 @@ pub(super) struct Change {
 }
 
 impl Plan {
-    /// Only the hosts that are `chosen` change.
+    /// Plans the import. Only the hosts whose names `chosen` accepts are changed.
     pub(super) fn new(
         inventory: &Resolved,
         enrolled: &[Enrolled],
         chosen: impl Fn(&str) -> bool,
         rules: &Rules,
     ) -> Result<Self, String> {
+        // A letter is appended, because the prefix is only the beginning of a name, and may be empty.
         text::check_name("--prefix", &format!("{}a", rules.prefix))
             .map_err(|_| "--prefix may have letters, digits, `-`, `_` and `.`, with a letter or digit first")?;
+
         let (mut plan, mut labels) = (Self::default(), BTreeMap::new());
         for group in &inventory.groups {
             match rules.label(group) {
@@ -77,28 +82,34 @@ impl Plan {
                 Err(reason) => plan.skipped_groups.insert(group.clone(), reason),
             };
         }
+
         let known: BTreeSet<&String> = labels.values().collect();
         let aliases = pair(&inventory.hosts, enrolled, rules.short_names);
         for host in enrolled.iter().filter(|host| chosen(&host.name)) {
             let alias = aliases.get(host.name.as_str()).copied();
             let groups = alias.into_iter().flat_map(|alias| &inventory.hosts[alias].groups);
             let wanted: BTreeSet<&String> = groups.filter_map(|group| labels.get(group)).collect();
+
             let others = host.labels.iter().filter(|&(label, value)| {
                 value == VALUE && label.starts_with(&rules.prefix) && !wanted.contains(label)
             });
+            // Without `--prune`, a label is removed only if the inventory has both the host and that group.
             let (removed, kept) = others
                 .map(|(label, _)| label.clone())
                 .partition(|label| rules.prune || alias.is_some() && known.contains(label));
+
             let (added, alias) = (host.lacking(&wanted)?, alias.map(str::to_owned));
             let change = Change { host: host.name.clone(), alias, added, removed, kept, error: None };
             let count = host.labels.len() + change.added.len() - change.removed.len();
             if count > LABELS_MAX {
                 return Err(format!("{} would have {count} labels, and may have {LABELS_MAX}: drop groups", host.name));
             }
+
             if change.alias.is_some() || !change.is_empty() || !change.kept.is_empty() {
                 plan.hosts.push(change);
             }
         }
+
         let paired: BTreeSet<&str> = aliases.into_values().collect();
         let missing = inventory.hosts.iter().filter(|(name, _)| !paired.contains(name.as_str()));
         plan.not_enrolled = missing.map(|(name, host)| (name.clone(), host.groups.clone())).collect();
@@ -113,6 +124,7 @@ impl Change {
 }
 
 impl Rules {
+    /// Returns the label for a group, or the reason why the group cannot become one.
     fn label(&self, group: &str) -> Result<String, String> {
         let label = format!("{}{group}", self.prefix);
         if RESERVED.contains(&label.as_str()) {
@@ -123,7 +135,7 @@ impl Rules {
 }
 
 impl Enrolled {
-    /// Returns the labels that it does not have yet. One with another value is an error.
+    /// Returns the wanted labels that the host does not have yet. Fails if it has one of them with another value.
     fn lacking(&self, wanted: &BTreeSet<&String>) -> Result<Vec<String>, String> {
         let mut own = wanted.iter().filter_map(|&label| self.labels.get_key_value(label));
         if let Some((label, value)) = own.find(|(_, value)| *value != VALUE) {
@@ -136,14 +148,18 @@ impl Enrolled {
         Ok(wanted.iter().copied().filter(|&label| !self.labels.contains_key(label)).cloned().collect())
     }
 
+    /// Returns the IP address at which the host gossips, if that can identify the machine.
     fn ip(&self) -> Option<String> {
         self.gossip_address.parse().ok().and_then(|address: SocketAddr| remote(address.ip()))
     }
 }
 
-/// Returns the name in the inventory for each enrolled host that has one.
+/// Matches enrolled hosts with hosts of the inventory, and returns a map from the enrolled name to the inventory's
+/// name.
 ///
-/// The ways to compare are tried in order. One counts where exactly one host on each side has the same text.
+/// These comparisons are tried in order: the exact names, the names in lower case, `ansible_host` with the enrolled
+/// name, the IP addresses, and with `short_names` the names without their domains. A match counts only if exactly one
+/// host on each side has that value.
 fn pair<'a>(
     hosts: &'a BTreeMap<String, Host>,
     enrolled: &'a [Enrolled],
@@ -157,6 +173,7 @@ fn pair<'a>(
         (|name, host| remote(host.address.as_deref().unwrap_or(name).parse().ok()?), Enrolled::ip),
         (|name, _| short(name), |host| short(&host.name)),
     ];
+
     let (mut pairs, mut taken) = (BTreeMap::new(), BTreeSet::new());
     for (listed_key, enrolled_key) in &ways[..ways.len() - usize::from(!short_names)] {
         let mut sides = BTreeMap::<String, (Vec<&str>, Vec<&str>)>::new();
@@ -166,6 +183,7 @@ fn pair<'a>(
         for (name, key) in enrolled.iter().filter_map(|host| Some((&host.name, enrolled_key(host)?))) {
             sides.entry(key).or_default().1.push(name);
         }
+
         for (listed, enrolled) in sides.into_values() {
             if let ([alias], [name]) = (&listed[..], &enrolled[..])
                 && !pairs.contains_key(name)
@@ -178,11 +196,12 @@ fn pair<'a>(
     pairs
 }
 
-/// Returns an address, unless every machine has it.
+/// Returns an IP address as text, or `None` for a loopback or unspecified address, which every machine has.
 fn remote(address: IpAddr) -> Option<String> {
     (!address.is_loopback() && !address.is_unspecified()).then(|| address.to_string())
 }
 
+/// Returns a host name in lower case without its domain, or `None` for an IP address.
 fn short(name: &str) -> Option<String> {
     name.split('.').next().filter(|_| name.parse::<IpAddr>().is_err()).map(str::to_lowercase)
 }
@@ -192,16 +211,18 @@ mod tests {
     use super::super::inventory::Inventory;
     use super::*;
 
-    /// Each host is `NAME ADDRESS LABEL...`.
+    /// Plans the import of an inventory's text. Each enrolled host is given as `NAME ADDRESS LABEL...`.
     fn plan(text: &str, hosts: &[&str], rules: &Rules) -> Result<Plan, String> {
         let mut inventory = Inventory::default();
         inventory.read(text, false).unwrap();
+
         let host = |line: &&str| {
             let words: Vec<&str> = line.split(' ').collect();
             let labels = words[2..].iter().map(|label| label.split_once('=').unwrap());
             let labels = labels.map(|(label, value)| (label.to_owned(), value.to_owned())).collect();
             Enrolled { name: words[0].to_owned(), labels, gossip_address: format!("{}:7946", words[1]) }
         };
+
         Plan::new(&inventory.resolve().unwrap(), &hosts.iter().map(host).collect::<Vec<_>>(), |_| true, rules)
     }
 
@@ -213,6 +234,7 @@ mod tests {
             let plan = plan(text, &hosts, &Rules { short_names, ..Rules::default() }).unwrap();
             plan.hosts.into_iter().map(|it| format!("{}={}", it.host, it.alias.unwrap())).collect::<Vec<_>>().join(" ")
         };
+
         assert_eq!(pairs(false), "a=A h2=b h3=10.0.0.3 f=f");
         assert_eq!(pairs(true), "a=A h2=b h3=10.0.0.3 d=d.eu f=f");
     }

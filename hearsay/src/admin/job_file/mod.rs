@@ -1,4 +1,5 @@
-//! Job files: the JSON of a job as TOML, with parameters and with references to local files.
+//! Reads job files, such as those of `hearsay job submit`. A job file is the API's JSON form of a job written as TOML,
+//! and may also have parameters and refer to local files.
 
 mod parameters;
 
@@ -16,7 +17,7 @@ use super::content::Contents;
 use super::{input, target};
 use crate::error::Error;
 
-/// A mistake, with the bytes of the file where it is.
+/// An error in a job file: the range of bytes where it is, if that is known, and a message.
 struct Mistake(Option<Range<usize>>, String);
 
 impl From<toml::de::Error> for Mistake {
@@ -26,26 +27,31 @@ impl From<toml::de::Error> for Mistake {
 }
 
 impl Mistake {
+    /// Converts the mistake into an error with the file's path and the line number. `text` is the file's content.
     fn explain(self, path: &Path, text: &str) -> Error {
         let (Self(span, message), path) = (self, path.display());
         let Some(before) = span.and_then(|span| text.get(..span.start)) else {
             return Error::Usage(format!("{path}: {message}"));
         };
+
         let index = before.matches('\n').count();
-        // Web pages and word processors put these in place of spaces and quotes.
+        // Web pages and word processors put these characters in place of plain spaces and quotes.
         let lookalike =
             text.lines().nth(index).and_then(|line| line.chars().find(|&it| "\u{a0}\u{200b}“”‘’".contains(it)));
         let hint =
             lookalike.map(|it| format!(". The line has U+{:04X}, which is no plain space or quote", u32::from(it)));
+
         Error::Usage(format!("{path}:{}: {message}{}", index + 1, hint.unwrap_or_default()))
     }
 }
 
-/// Reads a job file, and the files that it names. `values` are `NAME=VALUE` for its parameters.
+/// Reads a job file, and returns the job and the local files that it copies to hosts. `values` sets its parameters,
+/// each as `NAME=VALUE`.
 pub(super) fn read(path: &Path, values: &[String]) -> Result<(JobSpec, Contents), Error> {
     let text = input::text(path, input::FILE_MAX)?;
     let folder = path.parent().unwrap_or(Path::new(""));
     let (mut spec, folders) = parse(&text, folder, values).map_err(|mistake| mistake.explain(path, &text))?;
+
     let mut contents = Contents::default();
     let folders = folders.into_iter().chain(std::iter::repeat_with(FolderOptions::default));
     for ((stage, number), options) in spec.job.stage.iter_mut().zip(1..).zip(folders) {
@@ -56,16 +62,19 @@ pub(super) fn read(path: &Path, values: &[String]) -> Result<(JobSpec, Contents)
         }
         contents.add(number, &from, file, false, options, |mode| format!("set mode = \"{mode:o}\""))?;
     }
+
     Ok((spec, contents))
 }
 
-/// Returns the job, and for each stage the options of its local folder.
+/// Parses a job file, and returns the job and each stage's options for copying a local folder. Paths in the file are
+/// relative to `folder`.
 fn parse(text: &str, folder: &Path, values: &[String]) -> Result<(JobSpec, Vec<FolderOptions>), Mistake> {
     let mut folders = Vec::new();
     let mut document = DeTable::parse(text)?;
     let job = document.get_mut();
     parameters::substitute(job, values)?;
-    // A short command has `on` at the top.
+
+    // The short form of a job, a single command without stages, has `on` at the top level.
     read_host_lists(job, folder)?;
     if let Some(DeValue::Array(stages)) = job.get_mut("stage").map(Spanned::get_mut) {
         for stage in stages.iter_mut() {
@@ -77,10 +86,12 @@ fn parse(text: &str, folder: &Path, values: &[String]) -> Result<(JobSpec, Vec<F
             }
         }
     }
+
     Ok((JobSpec::deserialize(Deserializer::from(document))?, folders))
 }
 
-/// Takes the keys beside `from` that the job gets only with the folder's archive.
+/// Removes the keys for copying a folder from a stage's `file` table, and returns them. They are added to the job again
+/// once the folder's archive has been uploaded.
 fn take_folder_options(stage: &mut DeTable<'_>) -> Result<FolderOptions, Mistake> {
     let mut options = DeTable::new();
     if let Some(DeValue::Table(file)) = stage.get_mut("file").map(Spanned::get_mut)
@@ -94,7 +105,7 @@ fn take_folder_options(stage: &mut DeTable<'_>) -> Result<FolderOptions, Mistake
     Ok(FolderOptions::deserialize(Deserializer::from(Spanned::new(0..0, options)))?)
 }
 
-/// Replaces each `@FILE` in `on`.
+/// Replaces each `@FILE` in a table's `on` by the hosts that the file lists.
 fn read_host_lists(table: &mut DeTable<'_>, folder: &Path) -> Result<(), Mistake> {
     let Some(on) = table.get_mut("on") else { return Ok(()) };
     let terms: Option<Vec<&str>> = match on.get_ref() {
@@ -108,13 +119,14 @@ fn read_host_lists(table: &mut DeTable<'_>, folder: &Path) -> Result<(), Mistake
     Ok(())
 }
 
-/// Replaces `script_file` by `script` and `script_name`.
+/// Replaces the key `script_file` by `script`, with the content of that local file, and `script_name`.
 fn read_script(exec: &mut DeTable<'_>, folder: &Path) -> Result<(), Mistake> {
     let Some(value) = exec.remove("script_file") else { return Ok(()) };
     let mistake = |message: String| Mistake(Some(value.span()), message);
     let name = value.get_ref().as_str().filter(|_| !exec.contains_key("script"));
     let name = name.ok_or_else(|| mistake("`script_file` is the path of a local file, in place of `script`".into()))?;
     let script = input::script(&folder.join(name)).map_err(|error| mistake(error.to_string()))?;
+
     let name = Path::new(name).file_name().unwrap_or_default().to_string_lossy().into_owned();
     for (key, text) in [("script", script), ("script_name", name)] {
         exec.entry(Spanned::new(value.span(), key.into()))
@@ -129,6 +141,7 @@ mod tests {
 
     use super::*;
 
+    /// Reads a job file from a folder that also has a list of hosts and a script. Returns its first stage as JSON.
     fn load(text: &str, values: &[&str]) -> Result<Value, String> {
         let folder = tempfile::tempdir().unwrap();
         for (name, text) in
@@ -136,6 +149,7 @@ mod tests {
         {
             std::fs::write(folder.path().join(name), text).unwrap();
         }
+
         let values: Vec<String> = values.iter().map(|&value| value.to_owned()).collect();
         let spec = read(&folder.path().join("job.toml"), &values).map_err(|error| error.to_string());
         spec.map(|(spec, _)| json!(spec)["stage"][0].clone())

@@ -1,6 +1,7 @@
-//! Parameters of job files: `{{name}}` in any string of a file that has the table `parameters`.
+//! Substitutes the parameters of a job file. If the file has the table `parameters`, `{{name}}` in any of its strings
+//! is replaced by that parameter's value.
 //!
-//! Values go into the parsed strings, so they cannot change the structure of the file.
+//! Values are inserted after the file has been parsed, so they cannot change its structure.
 
 use std::collections::BTreeMap;
 
@@ -11,15 +12,17 @@ use super::Mistake;
 use crate::admin::input::FILE_MAX;
 use crate::admin::view::is_plain_word;
 
+/// The value of each parameter, by name.
 type Values = BTreeMap<String, String>;
 
-/// Keys whose text a shell or an interpreter reads.
+/// The keys whose text a shell or an interpreter runs as code.
 const CODE_KEYS: [&str; 3] = ["shell", "script", "check"];
 
 /// Programs that take code after `-c`.
 const INTERPRETERS: [&str; 10] = ["sh", "bash", "dash", "ash", "ksh", "zsh", "su", "runuser", "python", "python3"];
 
-/// Removes the declarations from a job, and replaces its placeholders. `given` are `NAME=VALUE`.
+/// Removes the table `parameters` from a job, and replaces the placeholders in its strings. `given` has the values from
+/// the command line, each as `NAME=VALUE`.
 pub(super) fn substitute(job: &mut DeTable<'_>, given: &[String]) -> Result<(), Mistake> {
     let declarations = job.remove("parameters");
     let values = values(declarations.as_ref(), given)?;
@@ -29,11 +32,14 @@ pub(super) fn substitute(job: &mut DeTable<'_>, given: &[String]) -> Result<(), 
     job.iter_mut().try_for_each(|(_, value)| replace_in(value, &values, false))
 }
 
+/// Returns the value of each declared parameter: the given value, or otherwise its default.
 fn values(declarations: Option<&Spanned<DeValue<'_>>>, given: &[String]) -> Result<Values, Mistake> {
     const FORM: &str = "`parameters` is a table of NAME = \"default\", or NAME = {} for one without a default";
+
     let empty = DeTable::new();
     let table = declarations.map(|it| it.get_ref().as_table().ok_or_else(|| Mistake(Some(it.span()), FORM.to_owned())));
     let table = table.transpose()?.unwrap_or(&empty);
+
     let mut values = Values::new();
     for pair in given {
         let (name, value) = pair.split_once('=').ok_or_else(|| Mistake(None, format!("write --param {pair}=VALUE")))?;
@@ -42,11 +48,13 @@ fn values(declarations: Option<&Spanned<DeValue<'_>>>, given: &[String]) -> Resu
         }
         values.insert(name.to_owned(), value.to_owned());
     }
+
     for (name, declaration) in table {
         let (name, mistake) = (name.get_ref(), |message| Mistake(Some(declaration.span()), message));
         if !is_name(name) {
             return Err(mistake(format!("`{name}` is not a name: use letters, digits, `_` and `-`")));
         }
+
         let default = match declaration.get_ref() {
             DeValue::String(text) => Some(text.to_string()),
             DeValue::Integer(number) => Some(number.to_string()),
@@ -54,12 +62,14 @@ fn values(declarations: Option<&Spanned<DeValue<'_>>>, given: &[String]) -> Resu
             DeValue::Table(table) if table.is_empty() => None,
             _ => return Err(mistake(FORM.to_owned())),
         };
-        // An unset shell variable gives an empty value.
+
+        // A required parameter must not be empty, because an empty value may come from an unset shell variable.
         let value = values.remove(name.as_ref()).filter(|value| default.is_some() || !value.is_empty()).or(default);
         let value = value
             .ok_or_else(|| mistake(format!("`{name}` is required and cannot be empty: add --param {name}=VALUE")))?;
         values.insert(name.to_string(), value);
     }
+
     Ok(values)
 }
 
@@ -68,6 +78,7 @@ fn is_name(text: &str) -> bool {
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
 }
 
+/// Replaces the placeholders in all strings within a value. `is_code` is true if the value is run as code.
 fn replace_in(value: &mut Spanned<DeValue<'_>>, values: &Values, is_code: bool) -> Result<(), Mistake> {
     let span = value.span();
     match value.get_mut() {
@@ -82,7 +93,9 @@ fn replace_in(value: &mut Spanned<DeValue<'_>>, values: &Values, is_code: bool) 
             for word in words.iter_mut() {
                 replace_in(word, values, is_code)?;
                 let word = word.get_ref().as_str().unwrap_or_default();
-                // The code is the first word after `-c` that is no option. `-o` takes a word of its own.
+
+                // Find out whether the next word is code. After an interpreter, the code is the first word after `-c`
+                // that is not an option. `-o` takes a word of its own, as in `-o pipefail`.
                 let is_flags = word.starts_with('-') && !word.starts_with("--");
                 let precedes_code = is_code && (word.starts_with(['-', '+']) || is_option_name);
                 is_option_name = word.starts_with(['-', '+']) && word.ends_with(['o', 'O']);
@@ -95,7 +108,11 @@ fn replace_in(value: &mut Spanned<DeValue<'_>>, values: &Values, is_code: bool) 
     Ok(())
 }
 
-/// Replaces the placeholders of a text. `{{{{` stands for `{{`, and braces around anything but a name stay.
+/// Replaces the placeholders in a text. `{{{{` stands for a literal `{{`, and braces around anything but a name are
+/// kept.
+///
+/// If the text is code (`is_code`), a value with spaces or special characters is refused, because it could inject
+/// commands.
 fn replace(mut text: &str, values: &Values, is_code: bool) -> Result<String, String> {
     let mut out = String::new();
     while let Some((before, after)) = text.split_once("{{") {
@@ -106,6 +123,7 @@ fn replace(mut text: &str, values: &Values, is_code: bool) -> Result<String, Str
             text = after.strip_prefix("{{").unwrap_or(after);
             continue;
         };
+
         let undeclared =
             || format!("`{{{{{name}}}}}` is not declared: add it to [parameters], or write {{{{{{{{ for {{{{");
         let value = values.get(name).ok_or_else(undeclared)?;
@@ -115,6 +133,7 @@ fn replace(mut text: &str, values: &Values, is_code: bool) -> Result<String, Str
                  env = {{ VALUE = \"{{{{{name}}}}}\" }}, and write \"$VALUE\""
             ));
         }
+
         out.push_str(value);
         if out.len() > FILE_MAX {
             return Err(format!("with its parameters this text has more than {FILE_MAX} bytes: shorten them"));

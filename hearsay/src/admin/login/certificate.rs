@@ -1,4 +1,5 @@
-//! Decides whether a new login trusts the certificate of its server.
+//! Decides whether `hearsay login` trusts the TLS certificate of the control server, and how later commands will check
+//! it: against certificate authorities, or by pinning that one certificate.
 
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
@@ -22,7 +23,8 @@ pub(super) struct Proof {
 }
 
 impl Proof {
-    /// Returns the trust for a login. `old` is that of the last login to the same server.
+    /// Checks the server's certificate, and returns the rule of trust to save in the login. `old` is the rule of the
+    /// previous login to the same server, if there is one.
     pub(super) async fn establish(self, url: &Url, old: Option<Trust>) -> Result<Trust, Error> {
         if !url.is_https {
             if self.ca.is_some() || self.fingerprint.is_some() {
@@ -30,10 +32,12 @@ impl Proof {
             }
             return Ok(Trust::System);
         }
+
         let authorities = self.ca.as_deref().map(read_authorities).transpose()?;
         let chain = certificates(url).await?;
         let refused = |reason: Distrust| Error::Failed(format!("cannot use {url}: {reason}"));
         chain.check_period().map_err(refused)?;
+
         let (found, pinned) = (chain.fingerprint(), Trust::Pinned(chain.own.clone()));
         let passes = |trust: Trust| trust.check(&chain, url.name()).map(|()| trust);
         match (self.fingerprint, authorities, old) {
@@ -42,7 +46,8 @@ impl Proof {
                 "the certificate of {url} has the fingerprint {found}, not {given}. The password was not sent: compare \
                  both with the server's log"
             ))),
-            // A self-signed certificate is its own proof, whatever its names are.
+            // If the `--ca` file contains the server's own certificate, as with a self-signed one, that certificate is
+            // pinned, whatever names it has.
             (None, Some(authorities), _) if authorities.contains(&chain.own) => Ok(pinned),
             (None, Some(authorities), _) => passes(Trust::Authorities(authorities)).map_err(|reason| match reason {
                 Distrust::Authority(_) => Error::Failed(format!(
@@ -52,10 +57,13 @@ impl Proof {
                 )),
                 reason => refused(reason),
             }),
+            // The pinned certificate must still match. If the system's authorities also confirm it, they replace the
+            // pin.
             (None, None, Some(old @ Trust::Pinned(_))) => {
                 passes(old).map(|_| passes(Trust::System).unwrap_or(pinned)).map_err(refused)
             }
             (None, None, Some(old)) => passes(old).map_err(refused),
+            // At a first login, a certificate that no authority confirms is pinned after a warning.
             (None, None, None) => Ok(passes(Trust::System).unwrap_or_else(|reason| {
                 warn(url, &chain, &reason);
                 pinned
@@ -64,13 +72,15 @@ impl Proof {
     }
 }
 
-/// Tells the user that nothing confirms the certificate. Scripts of earlier releases rely on the login to go on.
+/// Warns that nothing confirms the certificate. This is not an error, because scripts written for earlier releases rely
+/// on the login continuing.
 fn warn(url: &Url, chain: &Chain, reason: &Distrust) {
     let (address, fingerprint) = (url.address(), chain.fingerprint());
     output::complain(format_args!("the fingerprint of {address} is {fingerprint}: compare it with the one in its log"));
     if let Distrust::Name { .. } = reason {
         output::complain(format_args!("warning: {reason}"));
     }
+
     output::complain(if io::stdin().is_terminal() {
         "warning: no authority confirms this certificate. Enter the password only if the fingerprints are equal"
     } else {
@@ -84,7 +94,8 @@ fn read_authorities(file: &Path) -> Result<Vec<CertificateDer<'static>>, Error> 
     })
 }
 
-/// Reads a fingerprint in either case, with or without colons, also as `openssl x509 -fingerprint` prints it.
+/// Parses a fingerprint in either letter case, with or without colons, or as `openssl x509 -fingerprint` prints it.
+/// Returns it in upper case with colons.
 fn parse_fingerprint(text: &str) -> Result<String, String> {
     let digits = text.rsplit('=').next().unwrap_or(text).trim().replace(':', "").to_ascii_uppercase();
     if digits.len() != 64 || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {

@@ -1,4 +1,5 @@
-//! The file of a login.
+//! Reads and writes the TOML file in which `hearsay login` saves the access to a control server. The format has two
+//! versions:
 //!
 //! | key | version 1, without the key `version` | version 2 |
 //! |---|---|---|
@@ -6,7 +7,8 @@
 //! | `certificate` | the pinned one, as base64 | the same |
 //! | `authorities` | | those of `--ca`, as base64. With neither key, the system's authorities apply. |
 //!
-//! Version 1 is written where it suffices, so that such token files work on machines with an older release.
+//! Version 1 is written where it suffices, so that token files for programs also work on machines with an older
+//! release.
 
 use std::fs::DirBuilder;
 use std::io;
@@ -23,9 +25,10 @@ use crate::client::Url;
 use crate::error::Error;
 use crate::tls::Trust;
 
+/// The newest version of the format.
 const VERSION: i64 = 2;
 
-/// Access to a server.
+/// The access to a server: its address, how its certificate is checked, and an account with its token.
 #[derive(Debug, PartialEq)]
 pub(super) struct Login {
     pub(super) url: Url,
@@ -34,6 +37,7 @@ pub(super) struct Login {
     pub(super) token: String,
 }
 
+/// A login as its file stores it.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Stored {
@@ -60,9 +64,11 @@ impl Login {
     fn parse(text: &str) -> Result<Self, String> {
         let wrong = |error: toml::de::Error| error.message().to_owned();
         let table: toml::Table = text.parse().map_err(wrong)?;
+        // The version is checked first, because a newer file may have keys that `Stored` would refuse.
         if let Some(version) = table.get("version").and_then(toml::Value::as_integer).filter(|&it| it > VERSION) {
             return Err(format!("it has version {version}, which needs a newer release of this program"));
         }
+
         let Stored { server, certificate, authorities, account, token, .. } = table.try_into().map_err(wrong)?;
         let decode = |text: &String| {
             let bytes = STANDARD.decode(text).map_err(|error| format!("the certificate of the login: {error}"));
@@ -74,21 +80,26 @@ impl Login {
             (None, Some(authorities)) => Trust::Authorities(authorities.iter().map(decode).collect::<Result<_, _>>()?),
             (Some(_), Some(_)) => return Err("it has both a certificate and authorities".to_owned()),
         };
+
         let mut url: Url =
             server.parse().map_err(|reason| format!("{server:?} is no address of a server: {reason}"))?;
+        // Version 1 has no scheme in `server`, so a certificate implies HTTPS.
         url.is_https |= trust != Trust::System;
+
         if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err("its token is damaged".to_owned());
         }
         Ok(Self { url, trust, account, token })
     }
 
+    /// Returns the content of the login's file, in the oldest version that can express it.
     pub(super) fn text(&self) -> Result<String, Error> {
         let (certificate, authorities) = match &self.trust {
             Trust::System => (None, None),
             Trust::Pinned(pinned) => (Some(STANDARD.encode(pinned)), None),
             Trust::Authorities(all) => (None, Some(all.iter().map(|it| STANDARD.encode(it)).collect())),
         };
+
         let fits_version_1 = self.url.path.is_empty() && self.url.is_https == certificate.is_some();
         let (version, server) =
             if fits_version_1 { (None, self.url.address()) } else { (Some(VERSION), self.url.to_string()) };
@@ -126,7 +137,9 @@ mod tests {
             let login = Login { url: url.parse().unwrap(), trust, account: "a".to_owned(), token: "t".to_owned() };
             let text = login.text().unwrap();
             assert_eq!(!text.starts_with("version = 2\n"), is_version_1, "{text}");
+
             assert_eq!(Login::parse(&text).as_ref(), Ok(&login));
+
             let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
             for bytes in [windows.encode_utf16().flat_map(u16::to_le_bytes).collect(), windows.into_bytes()] {
                 std::fs::write(&file, bytes).unwrap();

@@ -1,4 +1,5 @@
-//! `hearsay login`, and the login that the other commands use.
+//! `hearsay login`, and access to the saved login for the other commands. A login is a file with the control server's
+//! address, the certificates to trust, and a token.
 
 mod certificate;
 mod file;
@@ -17,7 +18,7 @@ use certificate::Proof;
 use file::Login;
 pub(crate) use password::read_new_password;
 
-/// Environment variable that names the file of the login.
+/// The environment variable that names the login file.
 const VARIABLE: &str = "HEARSAY_LOGIN";
 
 #[derive(Debug, clap::Args)]
@@ -46,9 +47,11 @@ impl Arguments {
                 "{server} is no address of a server: {reason}. Write http://HOST:PORT or https://HOST[:PORT][/PATH]"
             ))
         })?;
+
         let path = file()?;
         let old = Login::find(&path)?.filter(|old| old.url.is_https && old.url.address() == url.address());
         let trust = proof.establish(&url, old.map(|old| old.trust)).await?;
+
         if !url.is_https && !url.is_loopback() {
             output::complain(format_args!("warning: {url} is not encrypted, so the network can read the password"));
         }
@@ -57,12 +60,12 @@ impl Arguments {
     }
 }
 
-/// Logs in to a server on this machine.
+/// Logs in to a server on this machine, and saves the login at `path`.
 pub(crate) async fn log_in_here(path: &Path, url: Url, name: &str, password: &str) -> Result<(), Error> {
     log_in(path, Login { url, trust: Trust::System, account: name.to_owned(), token: String::new() }, password).await
 }
 
-/// Logs in, and writes the file of the login.
+/// Exchanges the password for a token, and saves the login with that token at `path`.
 async fn log_in(path: &Path, login: Login, password: &str) -> Result<(), Error> {
     let body = json!({ "name": login.account, "password": password }).to_string();
     let client = Client::server(login.url.clone(), login.trust.clone(), String::new());
@@ -70,19 +73,22 @@ async fn log_in(path: &Path, login: Login, password: &str) -> Result<(), Error> 
     Login { token, ..login }.save(path)
 }
 
-/// Logs in again if this account has a new password, since that has ended its logins.
+/// Logs in again with a new password if `name` is the account of the saved login, because changing a password ends the
+/// account's logins.
 pub(crate) async fn renew(name: &str, password: &str) -> Result<(), Error> {
     let login = read()?;
     if login.account == name { log_in(&file()?, login, password).await } else { Ok(()) }
 }
 
-/// Returns the file of a login for a program, which has a token of its own.
+/// Returns the text of a login file for a program. It is a copy of the current login with the token from `answer`, the
+/// server's JSON response, and with another account if one is given.
 pub(crate) fn for_program(account: Option<String>, answer: &str) -> Result<String, Error> {
     let (login, Token { token }) = (read()?, parse(answer)?);
     Login { account: account.unwrap_or(login.account), token, ..login }.text()
 }
 
-/// Returns the place of the login.
+/// Returns the path of the login file: `HEARSAY_LOGIN` if it is set, and otherwise `hearsay/login.toml` in the user's
+/// configuration folder.
 pub(crate) fn file() -> Result<PathBuf, Error> {
     let usual = || {
         let folder = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")))?;
@@ -92,11 +98,12 @@ pub(crate) fn file() -> Result<PathBuf, Error> {
     file.ok_or_else(|| Error::Usage(format!("there is no HOME for the login: name a file with {VARIABLE}")))
 }
 
+/// Returns the path in an environment variable, or `None` if the variable is unset or empty.
 fn variable(name: &str) -> Option<PathBuf> {
     std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
 }
 
-/// Returns access to the server of the login.
+/// Returns a client for the server of the saved login.
 pub(crate) fn client() -> Result<Client, Error> {
     let Login { url, trust, token, .. } = read()?;
     Ok(Client::server(url, trust, token))
@@ -112,6 +119,7 @@ pub(crate) fn is_at_port(path: &Path, port: u16) -> Result<bool, Error> {
     Ok(Login::find(path)?.is_some_and(|login| login.url.is_loopback() && login.url.port == port))
 }
 
+/// Reads the saved login, and fails with advice if there is none.
 fn read() -> Result<Login, Error> {
     let path = file()?;
     Login::find(&path)?.ok_or_else(|| {

@@ -1,4 +1,4 @@
-//! Passwords from standard input.
+//! Reads passwords from standard input, without echo if that is a terminal.
 
 use std::io::{self, IsTerminal as _};
 
@@ -7,7 +7,8 @@ use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use crate::error::Error;
 use crate::output;
 
-/// Reads a new password: twice from a terminal, where nobody sees it.
+/// Reads a new password for an account. A terminal does not show what is typed, so there it asks twice to catch typing
+/// errors.
 pub(crate) fn read_new_password(name: &str) -> Result<String, Error> {
     let password = read_password(&format!("new password of {name}: "))?;
     if io::stdin().is_terminal() && read_password("the same again: ")? != password {
@@ -20,7 +21,7 @@ pub(super) fn read_password(question: &str) -> Result<String, Error> {
     read_secret(question).map_err(|error| Error::Failed(format!("cannot read a password: {error}")))
 }
 
-/// Reads a line, which a terminal does not show.
+/// Reads one line. On a terminal, it prints the question first and turns off the echo.
 fn read_secret(question: &str) -> io::Result<String> {
     let input = io::stdin();
     let mut line = String::new();
@@ -28,11 +29,14 @@ fn read_secret(question: &str) -> io::Result<String> {
         input.read_line(&mut line)?;
         return Ok(line.trim_end_matches(['\r', '\n']).to_owned());
     }
+
     output::ask(question);
     let old = tcgetattr(&input)?;
     let mut hidden = old.clone();
     hidden.local_modes.remove(LocalModes::ECHO);
     tcsetattr(&input, OptionalActions::Flush, &hidden)?;
+
+    // An error is returned only after the echo has been restored.
     let read = input.read_line(&mut line);
     tcsetattr(&input, OptionalActions::Flush, &old)?;
     output::ask("\n");

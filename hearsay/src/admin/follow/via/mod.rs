@@ -1,4 +1,5 @@
-//! `--via`: submits and follows jobs through Kafka, without a login.
+//! Implements `--via`, which submits and follows jobs through Kafka instead of the control server's HTTP API, without a
+//! login. The server takes jobs from Kafka topics, and publishes their status and their output in two other topics.
 
 mod screen;
 mod track;
@@ -19,10 +20,10 @@ use crate::output;
 use screen::Screen;
 use track::Track;
 
-/// Time for the server's answer to a job, and for the next output of a job that has ended.
+/// The timeout for the server's answer to a submitted job, and for the remaining output of a job that has ended.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 
-/// Longest message, in bytes. By default a broker takes batches of 1 MiB, with their headers.
+/// The largest size of a message, in bytes. By default a broker accepts batches of 1 MiB, including their headers.
 const MESSAGE_MAX: usize = 1_000_000;
 
 #[derive(Debug, Clone, clap::Args)]
@@ -32,22 +33,24 @@ pub(crate) struct Via {
     via: Option<String>,
 }
 
-/// The reader of one job.
+/// Reads the messages about one job from Kafka, and prints them.
 struct Follower {
     client: Client,
     id: JobId,
+    /// Picks the job's messages, and records its state.
     track: Track,
     screen: Screen,
-    /// The failure of standard output. The job is followed to its end nevertheless.
+    /// The error with which writing to standard output has failed. A job that this process has started is followed to
+    /// its end nevertheless.
     unprinted: Option<Error>,
-    /// The message that has asked for the job.
+    /// The message with which this process has submitted the job, if it has.
     sent: Option<Sent>,
 }
 
 /// The reasons to cancel a job that this process has started.
 struct Own {
     is_interrupted: watch::Receiver<bool>,
-    /// True if it is cancelled when nobody reads its output.
+    /// True if the job is cancelled when nobody reads its output any more.
     needs_reader: bool,
 }
 
@@ -65,7 +68,7 @@ impl Via {
         }
     }
 
-    /// Submits a job, and follows it to its end unless it is detached.
+    /// Submits a job with the idempotency key `key`, and follows it to its end unless `detach` is true.
     pub(in crate::admin) async fn submit(
         &self,
         spec: &JobSpec,
@@ -78,6 +81,7 @@ impl Via {
         if message.to_string().len() > MESSAGE_MAX {
             return Err(Error::Usage(format!("the job has more than {MESSAGE_MAX} bytes: submit it without --via")));
         }
+
         let client = self.connect(Start::Now).await?;
         let (cancel, is_interrupted) = watch::channel(false);
         let needs_reader = matches!(&spec.job.stage[..], [it] if it.parallel == 0 && is_plain_command(&it.action))
@@ -86,6 +90,7 @@ impl Via {
         if detach {
             return work.await;
         }
+
         let mut interrupts = Interrupts::catch()?;
         let interrupted = async {
             interrupts.next().await;
@@ -106,16 +111,19 @@ impl Via {
         while !follower.client.has_caught_up() && follower.unprinted.is_none() {
             follower.step().await?;
         }
+
         if follower.track.is_empty() {
             return Err(Error::Failed(format!(
                 "{} has nothing about job {id}. It does not exist, is too old, or the server's account does not see it",
                 follower.client
             )));
         }
+
         if follow || follower.track.end.is_some() {
             follower.run(None).await?;
         }
         follower.finish()?;
+
         match host.filter(|host| follower.track.hosts().all(|it| it != host)) {
             Some(host) => Err(Error::Failed(format!("job {id} has started no task on {host}"))),
             None => Ok(()),
@@ -123,6 +131,7 @@ impl Via {
     }
 }
 
+/// Sends the job's message, and waits for the server's answer. If `own` is given, it then follows the job to its end.
 async fn submit(mut client: Client, message: &Value, key: &str, own: Option<Own>, json: bool) -> Result<(), Error> {
     let mut trouble = None;
     let answered = timeout(ANSWER_MAX, request(&mut client, message, key, &mut trouble)).await;
@@ -134,14 +143,17 @@ async fn submit(mut client: Client, message: &Value, key: &str, own: Option<Own>
             ANSWER_MAX.as_secs()
         )));
     };
+
     let id = answer.job.ok_or_else(|| Error::Failed(output::escape(&answer.detail)))?;
     let is_repeated = answer.what == "repeated";
     if is_repeated {
         output::complain(format_args!("the key belongs to job {id}: nothing new starts"));
     }
+
     let Some(own) = own else {
         return if json { output::print(json!(answer)) } else { output::print(format_args!("job {id}")) };
     };
+
     let mut follower = Follower::new(client, id, Filter::default(), json);
     follower.sent = Some(sent);
     if is_repeated {
@@ -150,20 +162,24 @@ async fn submit(mut client: Client, message: &Value, key: &str, own: Option<Own>
         follower.show(received)?;
     }
     follower.run(Some(own)).await?;
+
     let printed = follower.finish();
     let summary = follower.verdict()?;
     printed?;
     if json { Ok(()) } else { output::print(summary) }
 }
 
-/// Sends a job, and returns its answer with the messages that may be about it.
+/// Sends a job, and waits for the server's answer. Returns the sent message, the answer, and all messages received
+/// meanwhile, which may be about the job.
+///
+/// Failures are retried without limit, and the latest one is stored in `trouble`.
 async fn request(
     client: &mut Client,
     message: &Value,
     key: &str,
     trouble: &mut Option<server::Error>,
 ) -> (Sent, Status, Vec<Received>) {
-    // Thanks to its key it can be sent twice.
+    // Sending again is safe, because the idempotency key prevents a second job.
     let sent = loop {
         match client.send(message).await {
             Ok(sent) => break sent,
@@ -171,7 +187,8 @@ async fn request(
         }
         sleep(RECONNECT_PAUSE).await;
     };
-    // Output may overtake the status.
+
+    // All messages are kept, because the job's output may arrive before the answer.
     let mut received = Vec::new();
     loop {
         let known = received.len();
@@ -182,6 +199,7 @@ async fn request(
                 sleep(RECONNECT_PAUSE).await;
             }
         }
+
         let is_its_job = |it: &&Status| it.what == "job.submitted" && it.key.as_deref() == Some(key);
         let new = || statuses(&received[known..]);
         let answer = new().find(|it| sent.is_answered_by(it)).or_else(|| new().find(is_its_job)).cloned();
@@ -200,20 +218,23 @@ impl Follower {
         Self { client, id, track: Track::new(id), screen: Screen::new(filter, json), unprinted: None, sent: None }
     }
 
-    /// Reads what the topics have about an earlier job. They may have dropped it, so `repeated` tells how it ended.
+    /// Reads the topics from their beginning, for a job that an earlier message with the same key has started. If they
+    /// no longer have that job, the server's answer `repeated` supplies its final state.
     async fn rewind(&mut self, repeated: Status) -> Result<(), Error> {
         let started = self.client.start(Start::Oldest).await;
         started.map_err(|error| self.lost(&error))?;
         while !self.client.has_caught_up() {
             self.step().await?;
         }
+
         if !self.track.has_beginning && self.track.end.is_none() && repeated.state.is_some_and(|it| !it.is_open()) {
             self.track.end = Some(repeated);
         }
         Ok(())
     }
 
-    /// Reads until the job has ended and its output is complete. Only a job of this process can be cancelled.
+    /// Reads until the job has ended and its output is complete. `own` is given if this process has started the job,
+    /// and only then may it be cancelled.
     async fn run(&mut self, own: Option<Own>) -> Result<(), Error> {
         let (mut heard_at, mut closed_at, mut has_cancelled) = (Instant::now(), None, false);
         while self.track.end.is_none() || !self.track.has_all_output() {
@@ -223,12 +244,14 @@ impl Follower {
                 output::complain(format_args!("standard output was closed: {doing} job {}", self.id));
                 closed_at = Some(Instant::now());
             }
+
             let is_unread = closed_at.is_some_and(|at| at.elapsed() > CLOSED_GRACE);
             let must_cancel =
                 own.as_ref().is_some_and(|it| *it.is_interrupted.borrow() || (it.needs_reader && is_unread));
             if must_cancel && !has_cancelled && self.track.end.is_none() {
                 has_cancelled = self.client.send(&json!({ "cancel": self.id })).await.is_ok();
             }
+
             if self.step().await? || !self.client.has_caught_up() {
                 heard_at = Instant::now();
             } else if self.track.end.is_some() && heard_at.elapsed() > ANSWER_MAX {
@@ -239,7 +262,8 @@ impl Follower {
         Ok(())
     }
 
-    /// Reads once, and returns whether there was news. It waits for brokers that restart.
+    /// Receives and prints one round of messages, and returns whether any had news about the job. It retries for a
+    /// while if the brokers are unreachable, as during a restart.
     async fn step(&mut self) -> Result<bool, Error> {
         let mut failing_since = None;
         loop {
@@ -247,6 +271,7 @@ impl Follower {
                 Ok(received) => return self.show(received),
                 Err(error) => error,
             };
+
             if failing_since.is_none() {
                 let seconds = RECONNECT_TIMEOUT.as_secs();
                 output::complain(format_args!(
@@ -261,13 +286,16 @@ impl Follower {
         }
     }
 
+    /// Prints the news about the job in these messages, and returns whether there was any.
     fn show(&mut self, received: Vec<Received>) -> Result<bool, Error> {
-        // The job may be that of an earlier message with the same key.
+        // The server may still refuse this process's message, because the followed job may come from an earlier message
+        // with the same key.
         let is_refusal =
             |it: &&Status| it.job.is_none() && self.sent.as_ref().is_some_and(|sent| sent.is_answered_by(it));
         if let Some(refusal) = statuses(&received).find(is_refusal) {
             return Err(Error::Failed(output::escape(&refusal.detail)));
         }
+
         let news: Vec<_> = received.into_iter().flat_map(|message| self.track.take(message)).collect();
         self.screen.width = self.track.hosts().map(String::len).max().unwrap_or(0);
         if self.unprinted.is_none() {
@@ -276,18 +304,21 @@ impl Follower {
         Ok(!news.is_empty())
     }
 
+    /// Prints the unfinished lines and the failures that were held back, or returns the earlier error of standard
+    /// output.
     fn finish(&mut self) -> Result<(), Error> {
         self.unprinted.take().map_or(Ok(()), Err)?;
         self.screen.finish()?;
         self.track.rest().iter().try_for_each(|news| self.screen.print(news))
     }
 
-    /// Returns the summary of a job that has ended: as the error, unless it succeeded.
+    /// Returns the summary of a job that has ended: in `Ok` if the job succeeded, and otherwise as the error.
     fn verdict(&self) -> Result<String, Error> {
         let Track { succeeded, ended, has_beginning, end, .. } = &self.track;
         let state = end.as_ref().and_then(|end| end.state).unwrap_or(State::Failed);
         let head = format!("job {} {}", self.id, state.name());
-        // Tasks that never had their turn have no events, so only a successful job can be counted.
+
+        // Tasks that never had their turn have no events, so the counts are complete only for a successful job.
         match (state, end.as_ref().filter(|end| end.what == "job.ended" && !end.detail.is_empty())) {
             (State::Successful, _) if !has_beginning => Ok(head),
             (State::Successful, _) => {

@@ -1,4 +1,4 @@
-//! Prints what the topics tell about a job.
+//! Prints the output and the failures of a job that is followed through Kafka (`--via`).
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
@@ -13,13 +13,15 @@ use crate::admin::follow::stream::Filter;
 use crate::error::Error;
 use crate::output;
 
+/// A printer for the news about one job, as text or as JSON.
 pub(super) struct Screen {
     filter: Filter,
     json: bool,
-    /// Width of the host names before the lines. The topics do not name the hosts in advance, so it may grow.
+    /// The width of the column of host names. It may grow, because Kafka's topics do not name the hosts in advance.
     pub(super) width: usize,
-    /// The stage of the last heading. Without one it is the first.
+    /// The stage whose heading was printed last. It starts at 1, because the first stage gets no heading.
     stage: u32,
+    /// The unfinished line of each host.
     lines: BTreeMap<String, Lines>,
 }
 
@@ -45,6 +47,8 @@ impl Screen {
         }
     }
 
+    /// Prints a piece of output, after a note if `missing` bytes before it are lost. The output of a single chosen host
+    /// is written unchanged, unless standard output is a terminal.
     fn print_output(&mut self, log: &Log, missing: u64) -> Result<(), Error> {
         let (prefix, mut out) = (self.prefix(&log.host), String::new());
         if self.filter.host.is_some() && !io::stdout().is_terminal() {
@@ -53,9 +57,11 @@ impl Screen {
             }
             return output::write(&log.data);
         }
+
         if self.filter.stage.is_none() && std::mem::replace(&mut self.stage, log.stage) != log.stage {
             out = format!("--- stage {}\n", log.stage);
         }
+
         let lines = self.lines.entry(log.host.clone()).or_default();
         if missing > 0 {
             lines.finish(&prefix, &mut out);
@@ -65,10 +71,11 @@ impl Screen {
         if log.last {
             lines.finish(&prefix, &mut out);
         }
+
         output::write(out.as_bytes())
     }
 
-    /// Prints the lines that have no end yet.
+    /// Prints the unfinished lines of all hosts.
     pub(super) fn finish(&mut self) -> Result<(), Error> {
         let mut out = String::new();
         for (host, mut lines) in std::mem::take(&mut self.lines) {

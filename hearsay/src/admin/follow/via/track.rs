@@ -1,4 +1,5 @@
-//! Picks the messages of one job from the topics, and drops duplicates. It has no IO.
+//! Picks the messages about one job from Kafka's topics of status and output, drops duplicates, and tracks the job's
+//! state. It serves `--via`, and does no IO.
 
 use std::collections::BTreeMap;
 
@@ -9,19 +10,22 @@ use server::kafka::{Log, Received, Status};
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum News {
     Status(Status),
-    /// With the number of bytes that are missing before it.
+    /// A piece of output, and the number of bytes that are missing before it.
     Output(Log, u64),
-    /// The end of a task that did not succeed. It follows the task's output.
+    /// The end of a task that did not succeed. It is held back until all of the task's output has been passed on.
     Failure(Status),
 }
 
+/// The state of one job, as far as the messages so far show it.
 #[derive(Debug, Default)]
 pub(super) struct Track {
     job: JobId,
+    /// The number of the latest status event. Events with this or a lower number are duplicates.
     last_event: u64,
     hosts: BTreeMap<String, Host>,
-    /// True if the topic has the job's submission, and so all of its status.
+    /// True if the topic still has the job's submission, and therefore all of its status events.
     pub(super) has_beginning: bool,
+    /// The status with which the job has ended.
     pub(super) end: Option<Status>,
     pub(super) succeeded: usize,
     pub(super) ended: usize,
@@ -29,10 +33,11 @@ pub(super) struct Track {
 
 #[derive(Debug, Default)]
 struct Host {
-    /// Number of its tasks that have started.
+    /// The number of the host's tasks that have started.
     started: usize,
-    /// For each stage: the next offset, or nothing after the last piece.
+    /// The offset of the next expected output for each stage, or `None` after the stage's last piece.
     offsets: BTreeMap<u32, Option<u64>>,
+    /// A failure that is held back until the host's output is complete.
     failure: Option<Status>,
 }
 
@@ -47,6 +52,7 @@ impl Track {
         Self { job, ..Self::default() }
     }
 
+    /// Processes a message, and returns the news in it. Duplicates and messages about other jobs have none.
     pub(super) fn take(&mut self, message: Received) -> Vec<News> {
         let (news, host) = match message {
             Received::Status(status) if status.job == Some(self.job) && status.event > self.last_event => {
@@ -59,6 +65,7 @@ impl Track {
             }
             _ => return Vec::new(),
         };
+
         let host = host.and_then(|host| self.hosts.get_mut(&host)).filter(|host| host.has_all_output());
         news.into_iter().chain(host.and_then(|host| host.failure.take()).map(News::Failure)).collect()
     }
@@ -82,12 +89,14 @@ impl Track {
         }
     }
 
+    /// Returns the part of a piece of output that has not been seen yet, or `None` for a duplicate.
     fn output(&mut self, mut log: Log) -> Option<News> {
         let place = self.hosts.entry(log.host.clone()).or_default().offsets.entry(log.stage).or_insert(Some(0));
         let (next, end) = ((*place)?, log.offset.saturating_add(log.data.len() as u64));
         if !log.last && end <= next {
             return None;
         }
+
         *place = (!log.last).then_some(end);
         let missing = log.offset.saturating_sub(next);
         log.data.drain(..next.saturating_sub(log.offset).min(log.data.len() as u64) as usize);
@@ -95,6 +104,7 @@ impl Track {
         Some(News::Output(log, missing))
     }
 
+    /// Returns true if no message about the job has arrived.
     pub(super) fn is_empty(&self) -> bool {
         self.last_event == 0 && self.hosts.is_empty()
     }
@@ -103,12 +113,12 @@ impl Track {
         self.hosts.values().all(Host::has_all_output)
     }
 
-    /// Returns the names of the hosts so far.
+    /// Returns the names of the hosts that have appeared so far.
     pub(super) fn hosts(&self) -> impl Iterator<Item = &String> {
         self.hosts.keys()
     }
 
-    /// Takes the failures whose output has not arrived.
+    /// Takes the failures that are still held back because their output has not arrived.
     pub(super) fn rest(&mut self) -> Vec<News> {
         self.hosts.values_mut().filter_map(|host| host.failure.take()).map(News::Failure).collect()
     }

@@ -1,7 +1,9 @@
-//! Inventories in Ansible's INI format. It is no real INI: a line of a host is split as a shell would.
+//! Parses inventories in Ansible's INI format. It is not true INI: the line of a host is split into words as a shell
+//! would split it.
 
 use super::{Inventory, Note};
 
+/// The kind of a section: `[GROUP]`, `[GROUP:children]` or `[GROUP:vars]`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Section {
     Hosts,
@@ -9,15 +11,18 @@ enum Section {
     Variables,
 }
 
+/// Adds the hosts and groups of an INI file to an inventory. An error has the number of its line.
 pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<(), Note> {
     let (mut group, mut section) = ("ungrouped", Section::Hosts);
-    // Groups may be named before their own section.
+    // A group may be mentioned before its own section, so such references are collected and checked at the end.
     let (mut children, mut named) = (Vec::new(), Vec::new());
+
     for (line, number) in text.lines().map(str::trim).zip(1..) {
         let at = |detail| (number, detail);
         if line.is_empty() || line.starts_with(['#', ';']) {
             continue;
         }
+
         if let Some(heading) = heading(line).map_err(at)? {
             (group, section) = heading;
             match section {
@@ -26,6 +31,7 @@ pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<(), Note> {
             }
             continue;
         }
+
         match section {
             Section::Hosts => read_host(line, group, inventory).map_err(at)?,
             Section::Variables if line.contains('=') => {}
@@ -40,20 +46,25 @@ pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<(), Note> {
             }
         }
     }
+
     if let Some((number, name)) = named.into_iter().find(|(_, name)| !inventory.groups.contains_key(*name)) {
         return Err((number, format!("there is no group `{name}`: correct the name, or add the section [{name}]")));
     }
+
     children.into_iter().for_each(|(parent, child)| inventory.add_child(parent, child));
     Ok(())
 }
 
+/// The hint in errors whose likely cause is a comment in the wrong syntax.
 const COMMENT: &str = "A comment within a line begins with `#`";
 
+/// Returns whether the rest of a line is blank or a comment.
 fn is_end(rest: &str) -> bool {
     rest.trim_start().chars().next().is_none_or(|first| first == '#')
 }
 
-/// Reads `[GROUP]` or `[GROUP:KIND]`. The line of a host may begin with `[` too.
+/// Parses a heading `[GROUP]` or `[GROUP:KIND]`. Returns `None` for any other line, including a host's line that begins
+/// with `[`.
 fn heading(line: &str) -> Result<Option<(&str, Section)>, String> {
     let Some((inside, rest)) = line.strip_prefix('[').and_then(|line| line.split_once(']')) else { return Ok(None) };
     if rest.trim_start().starts_with(';') {
@@ -62,6 +73,7 @@ fn heading(line: &str) -> Result<Option<(&str, Section)>, String> {
     if !is_end(rest) {
         return Ok(None);
     }
+
     let (group, section) = match inside.split_once(':') {
         None => (inside, Section::Hosts),
         Some((group, "hosts")) => (group, Section::Hosts),
@@ -71,6 +83,7 @@ fn heading(line: &str) -> Result<Option<(&str, Section)>, String> {
             return Err(format!("[{inside}] is no section: after `:` write `children` or `vars`, in lower case"));
         }
     };
+
     if group.is_empty() || group.contains(char::is_whitespace) {
         return Err(format!("[{inside}] is no section: write the name of a group, without spaces"));
     }
@@ -83,6 +96,7 @@ fn read_host(line: &str, group: &str, inventory: &mut Inventory) -> Result<(), S
     if pattern == "---" {
         return Err("`---` belongs to YAML, but the lines before it do not".to_owned());
     }
+
     let mut address = None;
     for variable in variables {
         match variable.split_once('=') {
@@ -91,10 +105,12 @@ fn read_host(line: &str, group: &str, inventory: &mut Inventory) -> Result<(), S
             None => return Err(format!("only NAME=VALUE may follow the host `{pattern}`. {COMMENT}")),
         }
     }
+
     inventory.add_hosts(group, pattern, address)
 }
 
-/// Splits a line at spaces, up to a `#`. Quotes and backslashes protect both. Returns nothing if the line is cut off.
+/// Splits a line into words at spaces and tabs, up to a `#`. Quotes and backslashes make these characters literal.
+/// Returns `None` if a quote is not closed or a backslash ends the line.
 fn words(line: &str) -> Option<Vec<String>> {
     let (mut words, mut word, mut quote, mut characters) = (Vec::new(), None::<String>, None, line.chars());
     while let Some(character) = characters.next() {
@@ -107,6 +123,7 @@ fn words(line: &str) -> Option<Vec<String>> {
             _ => word.get_or_insert_default().push(character),
         }
     }
+
     words.extend(word);
     quote.is_none().then_some(words)
 }

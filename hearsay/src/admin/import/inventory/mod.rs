@@ -1,6 +1,6 @@
-//! Ansible's static inventories, as far as they say which host is in which group.
+//! Reads Ansible's static inventories for `hearsay host import`, as far as they say which host is in which group.
 //!
-//! Variables may be passwords, so only `ansible_host` is kept, and no error quotes a value.
+//! Variables may hold passwords, so only `ansible_host` is kept, and no error message quotes a value.
 
 mod ini;
 mod pattern;
@@ -12,36 +12,38 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use control::model::text;
 
-/// The groups that every inventory has. They become no labels.
+/// The groups that every inventory has. They do not become labels.
 const IMPLICIT: [&str; 2] = ["all", "ungrouped"];
 
-/// Most hosts.
+/// The largest number of hosts in an inventory.
 const HOSTS_MAX: usize = 100_000;
 
-/// Most entries and memberships. Ranges, aliases and children let a short file stand for very many.
+/// The limit on the work for one inventory, counted in entries and group memberships. Ranges, YAML aliases and child
+/// groups let a short file stand for a huge number of them.
 const STEPS_MAX: usize = 2_000_000;
 
-/// Longest name of a host or group, in bytes.
+/// The largest length of the name of a host or group, in bytes.
 const NAME_MAX: usize = 255;
 
-/// The remedy for what only Ansible can read.
+/// The advice in errors about inventories that only Ansible itself can read.
 const CONVERT: &str = "pipe `ansible-inventory -i FILE --list --yaml` into `hearsay host import -`";
 
-/// A problem, and its line from 1.
+/// An error or warning: its line number, counted from 1, and its message.
 pub(super) type Note = (usize, String);
 
-/// The content of one or more files.
+/// The hosts and groups of the files that have been read so far.
 #[derive(Debug, Default)]
 pub(super) struct Inventory {
     hosts: BTreeMap<String, Host>,
-    /// Each group, with its children.
+    /// The child groups of each group.
     groups: BTreeMap<String, BTreeSet<String>>,
+    /// The work done so far, which `STEPS_MAX` limits.
     steps: usize,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Host {
-    /// Its variable `ansible_host`.
+    /// The value of the host's variable `ansible_host`.
     pub(super) address: Option<String>,
     pub(super) groups: BTreeSet<String>,
 }
@@ -54,21 +56,26 @@ pub(super) struct Resolved {
 }
 
 impl Inventory {
-    /// Adds a file, whose lines end with LF. Returns the warnings.
+    /// Adds the text of a file, whose lines end with LF, and returns the warnings. The text is read as YAML if it looks
+    /// like YAML or the file's extension says so (`is_named_yaml`), and otherwise as INI.
     pub(super) fn read(&mut self, text: &str, is_named_yaml: bool) -> Result<Vec<Note>, Note> {
         for (start, what) in [("#!", "a program"), ("$ANSIBLE_VAULT", "encrypted")] {
             if text.starts_with(start) {
                 return Err((1, format!("this inventory is {what}: {CONVERT}")));
             }
         }
+
         IMPLICIT.iter().try_for_each(|name| self.add_group(name)).map_err(|detail| (1, detail))?;
         if is_named_yaml || is_yaml(text) { yaml::read(text, self) } else { ini::read(text, self).map(|()| Vec::new()) }
     }
 
+    /// Adds each host to the ancestors of its groups, and drops the implicit groups. Fails if there is no host, or if
+    /// the groups form a cycle.
     pub(super) fn resolve(mut self) -> Result<Resolved, String> {
         if self.hosts.is_empty() {
             return Err("the inventory has no host".to_owned());
         }
+
         let ancestors = self.ancestors()?;
         let mut hosts = std::mem::take(&mut self.hosts);
         for host in hosts.values_mut() {
@@ -77,10 +84,13 @@ impl Inventory {
             host.groups.extend(inherited);
             host.groups.retain(|group| !IMPLICIT.contains(&group.as_str()));
         }
+
         Ok(Resolved { hosts, groups: self.groups.into_keys().filter(|it| !IMPLICIT.contains(&it.as_str())).collect() })
     }
 
-    /// Returns the ancestors of each group. A group is visited after all its parents, so one in a cycle never is.
+    /// Returns the ancestors of each group, or an error if the groups form a cycle.
+    ///
+    /// This is a topological sort: a group is visited after all its parents, so a group in a cycle is never visited.
     fn ancestors(&mut self) -> Result<BTreeMap<String, BTreeSet<String>>, String> {
         let groups = self.groups.clone();
         let mut parents: BTreeMap<&str, BTreeSet<&str>> = groups.keys().map(|it| (&**it, BTreeSet::new())).collect();
@@ -89,9 +99,11 @@ impl Inventory {
                 parents.entry(child).or_default().insert(parent);
             }
         }
+
         if let Some(parent) = parents["all"].first() {
             return Err(format!("`all` has every group, so it cannot be a child of `{parent}`: remove it there"));
         }
+
         let mut ready: Vec<&str> = parents.extract_if(.., |_, left| left.is_empty()).map(|(name, _)| name).collect();
         let mut ancestors = BTreeMap::<String, BTreeSet<String>>::new();
         while let Some(group) = ready.pop() {
@@ -105,8 +117,9 @@ impl Inventory {
                 }
             }
         }
+
         let Some(mut group) = parents.keys().next().copied() else { return Ok(ancestors) };
-        // Each group that is left has a parent that is left, so the way up ends in a cycle.
+        // Each unvisited group has an unvisited parent, so following the parents must lead into a cycle.
         let mut seen = BTreeSet::new();
         while seen.insert(group) {
             group = parents[group].first().copied().unwrap_or(group);
@@ -121,15 +134,16 @@ impl Inventory {
         self.spend(1)
     }
 
-    /// The child must be added as a group too, before or afterwards.
+    /// Makes one group a child of another. The caller must also add the child with `add_group`, before or afterwards.
     fn add_child(&mut self, parent: &str, child: &str) {
         self.groups.entry(parent.to_owned()).or_default().insert(child.to_owned());
     }
 
-    /// Adds the hosts of a pattern to a group that was added.
+    /// Adds the hosts that a pattern such as `web[1:9]` stands for to a group, which must have been added before.
     fn add_hosts(&mut self, group: &str, pattern: &str, address: Option<&str>) -> Result<(), String> {
         text::check("the name of the host", pattern, NAME_MAX)?;
         address.iter().try_for_each(|address| text::check("`ansible_host`", address, NAME_MAX))?;
+
         let names = pattern::expand(pattern)?;
         self.spend(names.len())?;
         for name in names {
@@ -137,12 +151,14 @@ impl Inventory {
             host.groups.insert(group.to_owned());
             host.address = address.map(str::to_owned).or(host.address.take());
         }
+
         if self.hosts.len() > HOSTS_MAX {
             return Err(format!("the inventory has more than {HOSTS_MAX} hosts: split it"));
         }
         Ok(())
     }
 
+    /// Counts work against `STEPS_MAX`, and fails once the limit is exceeded.
     fn spend(&mut self, steps: usize) -> Result<(), String> {
         self.steps += steps;
         if self.steps > STEPS_MAX {
@@ -153,8 +169,8 @@ impl Inventory {
 }
 
 impl Resolved {
-    /// Returns each empty group whose name differs from that of one with hosts only in letter case and punctuation. In
-    /// YAML, a mistyped child is such a group.
+    /// Returns pairs of an empty group and a group with hosts whose names differ only in letter case and punctuation.
+    /// In YAML, a mistyped child group creates such an empty group.
     pub(super) fn lookalikes(&self) -> impl Iterator<Item = (&String, &String)> {
         let plain = |name: &str| name.to_lowercase().replace(|it: char| !it.is_alphanumeric(), "");
         let used: BTreeSet<&String> = self.hosts.values().flat_map(|host| &host.groups).collect();
@@ -164,7 +180,7 @@ impl Resolved {
     }
 }
 
-/// Returns whether the first line with content is one that an INI inventory cannot have.
+/// Returns whether a text looks like YAML, because its first line with content could not occur in an INI inventory.
 pub(in crate::admin) fn is_yaml(text: &str) -> bool {
     let mut lines = text.lines().filter_map(|line| line.split_whitespace().next());
     lines.find(|word| !word.starts_with('#')).is_some_and(|word| {

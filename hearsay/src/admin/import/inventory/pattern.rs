@@ -1,6 +1,7 @@
-//! Ansible's names for several hosts: `web[01:10]`, `db-[a:f]`, `h[0:8:2].example.org:2222`.
+//! Expands the patterns with which an Ansible inventory names several hosts, such as `web[01:10]`, `db-[a:f]` and
+//! `h[0:8:2].example.org:2222`.
 //!
-//! The ranges of `--on` differ: they have lists and `-`, but no step.
+//! The ranges of Hearsay's own `--on` have a different syntax: they use lists and `-`, and have no step.
 
 use std::net::Ipv6Addr;
 
@@ -9,11 +10,12 @@ use super::HOSTS_MAX;
 /// The letters in the order in which a range takes them.
 const LETTERS: &str = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
 
-/// Returns the names of a pattern, without its port.
+/// Returns the host names that a pattern stands for, without its port.
 pub(super) fn expand(pattern: &str) -> Result<Vec<String>, String> {
     if pattern.is_empty() || pattern.ends_with(':') {
         return Err(format!("`{pattern}` is no host: write a name, and after a `:` its port"));
     }
+
     let invalid = || format!("`{pattern}` has an invalid range: write web[1:9], web[01:20], web[0:8:2] or db-[a:f]");
     let (mut names, mut rest) = (vec![String::new()], without_port(pattern));
     while let Some((before, after)) = rest.split_once('[') {
@@ -25,32 +27,40 @@ pub(super) fn expand(pattern: &str) -> Result<Vec<String>, String> {
         names = names.iter().flat_map(|name| values.iter().map(move |value| [name, before, value].concat())).collect();
         rest = after;
     }
+
     Ok(names.into_iter().map(|name| name + rest).collect())
 }
 
+/// Removes a trailing `:PORT` from a pattern, and the brackets of `[ADDRESS]:PORT`.
 fn without_port(pattern: &str) -> &str {
     let has_port = |(_, port): &(&str, &str)| port.bytes().all(|byte| byte.is_ascii_digit());
     let Some((host, _)) = pattern.rsplit_once(':').filter(has_port) else { return pattern };
+
     let is_address = |inside: &&str| !inside.contains(':') || inside.parse::<Ipv6Addr>().is_ok();
     if let Some(inside) = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).filter(is_address) {
         return inside;
     }
-    // Another colon outside of the ranges makes it an IPv6 address.
+
+    // With another colon outside the ranges, the pattern is an IPv6 address, and its last part is not a port.
     let is_ipv6 = host.split(']').any(|part| part.split('[').next().is_some_and(|outside| outside.contains(':')));
     if is_ipv6 { pattern } else { host }
 }
 
-/// Returns the values of `FIRST:LAST` or `FIRST:LAST:STEP`, but not many more than an inventory may have.
+/// Returns the values of `FIRST:LAST` or `FIRST:LAST:STEP`, or `None` if the range is invalid. It stops after
+/// `HOSTS_MAX + 1` values, which is enough for the caller to refuse the range.
 fn values(range: &str) -> Option<Vec<String>> {
     let (first, last, step) = match range.split(':').collect::<Vec<_>>()[..] {
         [first, last] => (first, last, 1),
         [first, last, step] => (first, last, step.parse().ok().filter(|&step| step > 0)?),
         _ => return None,
     };
+
     let letter = |text: &str| LETTERS.find(text).filter(|_| text.len() == 1);
     if let Some((first, last)) = letter(first).zip(letter(last)) {
         return Some((first..=last).step_by(step).map(|index| LETTERS[index..=index].to_owned()).collect());
     }
+
+    // A leading zero asks for padding, and both ends must then have the same number of digits.
     let width = if first.len() > 1 && first.starts_with('0') { first.len() } else { 0 };
     let first: u64 = if first.is_empty() { 0 } else { first.parse().ok()? };
     let last: u64 = last.parse().ok().filter(|_| width == 0 || last.len() == width)?;

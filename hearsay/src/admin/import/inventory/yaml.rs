@@ -1,4 +1,4 @@
-//! Inventories in YAML, of which JSON is a part.
+//! Parses Ansible inventories in YAML, which includes JSON, for `hearsay host import`.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -8,13 +8,14 @@ use yaml_rust2::scanner::TScalarStyle;
 
 use super::{CONVERT, Inventory, Note};
 
-/// Most mappings and lists within each other, also through aliases.
+/// The deepest allowed nesting of mappings and lists, including the nesting that aliases add.
 const DEPTH_MAX: usize = 100;
 
-/// A value with its line. An alias shares the content of its anchor.
+/// A YAML value with its line number. An alias shares the content of its anchor.
 #[derive(Clone)]
 struct Node {
     line: usize,
+    /// The number of levels of mappings and lists in the value. It is 0 for a scalar.
     depth: usize,
     value: Value,
 }
@@ -27,10 +28,11 @@ enum Value {
     Map(Rc<Entries>),
 }
 
-/// The values of a mapping, each with the line of its key.
+/// The entries of a mapping. Each value has the line number of its key.
 type Entries = BTreeMap<Rc<str>, Node>;
 
-/// Builds nodes from the parser's events. The library's own tree has no lines, and copies what an alias stands for.
+/// Builds nodes from the parser's events, and adds their groups to the inventory. The library's own tree is not used,
+/// because it has no line numbers and copies the content of each alias.
 struct Loader<'a> {
     parser: Parser<std::str::Chars<'a>>,
     anchors: BTreeMap<usize, Node>,
@@ -38,6 +40,7 @@ struct Loader<'a> {
     warnings: Vec<Note>,
 }
 
+/// Adds the hosts and groups of a YAML file to an inventory, and returns the warnings.
 pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<Vec<Note>, Note> {
     let mut loader =
         Loader { parser: Parser::new_from_str(text), anchors: BTreeMap::new(), inventory, warnings: Vec::new() };
@@ -45,6 +48,7 @@ pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<Vec<Note>, N
     if let Some(second) = loader.node(0)? {
         return Err((second.line, "this is a second YAML document: an inventory has one".to_owned()));
     }
+
     let groups = match root.value {
         Value::Null => return Ok(Vec::new()),
         Value::Map(groups) => groups,
@@ -52,18 +56,21 @@ pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<Vec<Note>, N
             return Err((root.line, "an inventory in YAML begins with a group, such as `all:`".to_owned()));
         }
     };
+
     if let Some(Node { line, value: Value::Text(_), .. }) = groups.get("plugin") {
         return Err((*line, format!("this configures a plugin: {CONVERT}")));
     }
     if let Some(meta) = groups.get("_meta") {
         return Err((meta.line, "this is the JSON of `ansible-inventory --list`: add --yaml to that".to_owned()));
     }
+
     groups.iter().try_for_each(|(name, group)| loader.group(name, group))?;
     Ok(loader.warnings)
 }
 
 impl Loader<'_> {
-    /// Returns the next value, or nothing at the end of a mapping, of a list or of the file.
+    /// Returns the next value, or `None` at the end of a mapping, a list or the file. `level` is the number of mappings
+    /// and lists around the value.
     fn node(&mut self, level: usize) -> Result<Option<Node>, Note> {
         let (event, line) = loop {
             let invalid =
@@ -73,6 +80,7 @@ impl Loader<'_> {
                 (event, marker) => break (event, marker.line()),
             }
         };
+
         let too_deep = || (line, format!("the YAML is nested more than {DEPTH_MAX} levels deep: flatten it"));
         let (anchor, depth, value) = match event {
             Event::Scalar(text, TScalarStyle::Plain, anchor, _)
@@ -101,21 +109,26 @@ impl Loader<'_> {
             }
             _ => return Ok(None),
         };
+
         if depth > DEPTH_MAX {
             return Err(too_deep());
         }
+
         let node = Node { line, depth, value };
+        // The parser numbers anchors from 1, and gives 0 for a value without one.
         if anchor > 0 {
             self.anchors.insert(anchor, node.clone());
         }
         Ok(Some(node))
     }
 
-    /// Pairs keys and values. As in Ansible, the last of equal keys counts, and `<<` merges other mappings.
+    /// Builds a mapping from alternating keys and values. As in Ansible, the last of several equal keys wins, and `<<`
+    /// merges other mappings into this one.
     fn entries(&mut self, nodes: &[Node]) -> Result<Entries, Note> {
         let (mut entries, mut merged) = (Entries::new(), Entries::new());
         for [key, node] in nodes.as_chunks().0 {
-            // Variables may have any keys. The caller refuses an empty name.
+            // A key that is not a text becomes the empty name, because variables may have any keys. As the name of a
+            // host or group, it is refused later.
             let name = if let Value::Text(name) = &key.value { Rc::clone(name) } else { "".into() };
             if &*name == "<<" {
                 let sources = if let Value::List(sources) = &node.value { sources } else { std::slice::from_ref(node) };
@@ -130,10 +143,12 @@ impl Loader<'_> {
                 self.warnings.push((first.line, format!("this key is ignored, since line {} repeats it", key.line)));
             }
         }
+
         merged.extend(entries);
         Ok(merged)
     }
 
+    /// Adds a group to the inventory, with its hosts and, recursively, its child groups.
     fn group(&mut self, name: &str, group: &Node) -> Result<(), Note> {
         self.inventory.add_group(name).map_err(|detail| (group.line, detail))?;
         let sections = match &group.value {
@@ -143,6 +158,7 @@ impl Loader<'_> {
                 return Err((group.line, format!("`{name}` is no group: below it write `hosts:` or `children:`")));
             }
         };
+
         for (key, section) in sections.iter() {
             self.inventory.spend(1).map_err(|detail| (section.line, detail))?;
             match &**key {
@@ -169,7 +185,7 @@ impl Loader<'_> {
     }
 }
 
-/// Returns the hosts or children of a group. A text stands for a single one.
+/// Returns the entries of a group's section `hosts` or `children`. A plain text stands for a single entry.
 fn members(key: &str, section: &Node) -> Result<Rc<Entries>, Note> {
     match &section.value {
         Value::Null => Ok(Rc::default()),
@@ -179,12 +195,12 @@ fn members(key: &str, section: &Node) -> Result<Rc<Entries>, Note> {
     }
 }
 
-/// Returns the variable `ansible_host`.
+/// Returns the value of a host's variable `ansible_host`, if it has a usable one.
 fn address<'a>(pattern: &str, host: &'a Node) -> Result<Option<&'a str>, Note> {
     match &host.value {
         Value::Null => Ok(None),
         Value::Map(variables) => Ok(match variables.get("ansible_host") {
-            // A longer text is encrypted, or a template.
+            // A text with whitespace is not an address, but an encrypted value or a template.
             Some(Node { value: Value::Text(address), .. }) if !address.contains(char::is_whitespace) => Some(address),
             _ => None,
         }),
