@@ -1,4 +1,5 @@
-//! The secrets in the module's data folder.
+//! Reads and creates the secrets in the data folder of a module, the process that runs one home. A provider uses some
+//! of these file names and helpers for its own folder.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -12,16 +13,19 @@ use crate::Error;
 
 pub(crate) const OWNER_KEY: &str = "owner-key";
 pub(crate) const MQTT_PASSWORD: &str = "mqtt-password";
+/// The file with the module's TLS identity, which is its private key and its certificate.
 const IDENTITY: &str = "identity.pem";
+/// The file with the public certificate, for clients to trust.
 pub(crate) const CERTIFICATE: &str = "certificate.pem";
 
-/// The file in a provider's folder that has its REST address on this machine.
+/// The file in a provider's folder that holds the provider's REST address on this machine.
 pub(crate) const URL: &str = "url";
 
 /// The files that a backup includes.
 pub(crate) const SECRETS: [&str; 3] = [OWNER_KEY, MQTT_PASSWORD, IDENTITY];
 
-/// Shortest key that an owner may choose. Its hash has no salt, and guesses are not throttled.
+/// The minimum length of a key that an owner may choose. Keys must be long because their hashes have no salt, and
+/// guesses are not throttled.
 pub(crate) const MIN_KEY_LENGTH: usize = 16;
 
 /// The secrets of a module.
@@ -39,17 +43,20 @@ impl Secrets {
         if fs::read_to_string(&path).ok().as_ref() != Some(&public) {
             write_secret(&path, &public)?;
         }
+
         let owner_key = read_or_create(&data.join(OWNER_KEY), MIN_KEY_LENGTH)?;
         Ok(Self { owner_key, mqtt_password: read_or_create(&data.join(MQTT_PASSWORD), 1)?, identity })
     }
 }
 
-/// Returns whether no module has completed a start in a folder. The identity is written after the database.
+/// Returns whether no module has ever completed a start in the folder. The identity file shows this, because it is
+/// written after the database.
 pub(crate) fn is_new(data: &Path) -> bool {
     is_missing(&data.join(IDENTITY))
 }
 
-/// Fails if a folder has the database of the other kind of server.
+/// Fails if the folder contains the file `database`, which shows that it belongs to the other `kind` of server (module
+/// or provider).
 pub(crate) fn refuse_other(data: &Path, database: &str, kind: &str) -> Result<(), Error> {
     if is_missing(&data.join(database)) {
         return Ok(());
@@ -57,7 +64,8 @@ pub(crate) fn refuse_other(data: &Path, database: &str, kind: &str) -> Result<()
     Err(Error(format!("{} is the folder of a {kind}: name another with --data", data.display())))
 }
 
-/// Keeps a text that is about to be replaced as `NAME.replaced-N`, unless such a file has it. Returns the file.
+/// Saves a text that is about to be replaced in a new file `NAME.replaced-N`, unless one of those files already holds
+/// the same text. Returns the path of the file that holds it.
 pub(crate) fn keep_replaced(data: &Path, name: &str, text: &str) -> Result<PathBuf, Error> {
     let mut number = 0;
     loop {
@@ -83,10 +91,12 @@ pub(crate) fn read_text(path: &Path) -> io::Result<String> {
     Ok(base::text::decode(&fs::read(path)?)?)
 }
 
+/// Returns the secret in a file, after creating the file with a random secret if it is missing.
 pub(crate) fn read_or_create(path: &Path, min_length: usize) -> Result<String, Error> {
     if is_missing(path) {
         write_secret(path, &format!("{}\n", random_text()?))?;
     }
+
     let invalid = |problem: String| Error(format!("{}: {problem}. Delete it to get a new secret", path.display()));
     let text = read_text(path).map_err(|error| invalid(error.to_string()))?;
     let secret = text.trim();

@@ -1,4 +1,4 @@
-//! An HTTP client with a pool of connections.
+//! Provides an HTTP client with a connection pool, which the command line client, the provider and notifications use.
 
 use std::io;
 use std::pin::Pin;
@@ -21,15 +21,18 @@ use tonic::codegen::Service;
 
 use crate::trust::Connector;
 
-/// Time after which a server that acknowledges nothing counts as lost.
+/// The default timeout for connecting. It also sets the TCP timeouts after which a server that acknowledges nothing
+/// counts as lost.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Shorter than the time after which Hearsay's servers close an idle connection.
+/// The time for which an idle connection stays in the pool. It is shorter than the time after which Hearsay's servers
+/// close an idle connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The maximum size of a response body that `fetch` reads, in bytes.
 const RESPONSE_MAX: usize = 64 << 20;
 
-/// Reason why a request has no response.
+/// The reason why a request has no response.
 pub(crate) struct Failure {
     /// False if the request certainly did not reach the server.
     pub(crate) was_sent: bool,
@@ -40,18 +43,18 @@ pub(crate) struct Failure {
 pub(crate) struct Http(Client<Dialer, Body>);
 
 impl Http {
-    /// With a connector, all connections are encrypted.
+    /// Creates a client. If a TLS connector is given, all connections are encrypted.
     pub(crate) fn new(tls: Option<Connector>) -> Self {
         Self::with_timeout(tls, CONNECT_TIMEOUT)
     }
 
-    /// The same, with another time for DNS, TCP and TLS together.
+    /// Works like `new`, with `limit` as the timeout for the DNS lookup and the TCP and TLS handshakes together.
     pub(crate) fn with_timeout(tls: Option<Connector>, limit: Duration) -> Self {
         let mut builder = Client::builder(TokioExecutor::new());
         Self(builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT).build(Dialer(tls, limit)))
     }
 
-    /// Returns a response whose body is still to come.
+    /// Sends a request, and returns the response as soon as its headers have arrived, which must be within `limit`.
     pub(crate) async fn open(&self, request: Request<Body>, limit: Duration) -> Result<Response<Body>, Failure> {
         let response = timeout(limit, self.0.request(request)).await.map_err(|_| late(limit))?;
         response
@@ -59,7 +62,7 @@ impl Http {
             .map_err(|error| Failure { was_sent: !error.is_connect(), reason: cause(&error) })
     }
 
-    /// Returns a whole response.
+    /// Sends a request, and returns the response with its whole body, which must arrive within `limit`.
     pub(crate) async fn fetch(&self, request: Request<Body>, limit: Duration) -> Result<Response<Bytes>, Failure> {
         let fetch = async {
             let (parts, body) = self.open(request, limit).await?.into_parts();
@@ -70,6 +73,7 @@ impl Http {
     }
 }
 
+/// Returns the failure for a request that has timed out.
 fn late(limit: Duration) -> Failure {
     Failure { was_sent: true, reason: format!("no response within {} s", limit.as_secs()) }
 }
@@ -79,6 +83,7 @@ fn cause(error: &(dyn std::error::Error + 'static)) -> String {
     std::iter::successors(Some(error), |&error| error.source()).last().unwrap_or(error).to_string()
 }
 
+/// Opens the connections of the pool. It holds the TLS connector, if any, and the timeout for connecting.
 #[derive(Clone)]
 struct Dialer(Option<Connector>, Duration);
 
@@ -97,11 +102,13 @@ impl Service<Uri> for Dialer {
             let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
             let stream =
                 TcpStream::connect((host, url.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 }))).await?;
+
             stream.set_nodelay(true)?;
             let keepalive = TcpKeepalive::new().with_time(limit).with_interval(limit);
             SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
             #[cfg(target_os = "linux")]
             SockRef::from(&stream).set_tcp_user_timeout(Some(2 * limit))?;
+
             Ok(Socket(TokioIo::new(match tls {
                 Some(tls) => tls.encrypt(host, stream).await?,
                 None => Box::new(stream),
@@ -111,6 +118,7 @@ impl Service<Uri> for Dialer {
     }
 }
 
+/// A plain or encrypted connection, adapted to hyper's traits.
 struct Socket(TokioIo<Box<dyn Stream>>);
 
 impl Connection for Socket {

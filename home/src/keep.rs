@@ -1,4 +1,4 @@
-//! The flags that say how long a module or a provider keeps history.
+//! Defines the flags that set how long a module or a provider keeps the history of a home.
 
 use tracing::warn;
 
@@ -21,11 +21,13 @@ impl Keep {
         self.keep.unwrap_or(90 * DAY)
     }
 
+    /// Returns the age at which an hourly summary is deleted, in milliseconds. The default is ten years.
     pub(crate) fn summaries(self) -> i64 {
         self.keep_summaries.or(self.keep).unwrap_or(3653 * DAY)
     }
 
-    /// Exits if the flags contradict each other.
+    /// Exits if the flags contradict each other. Warns about a period of minutes, since `6m` may have been meant as
+    /// months.
     pub(crate) fn check(self) {
         if (60_000..3_600_000).contains(&self.readings()) {
             warn!("--keep deletes readings after {} minutes. For months, write 6months", self.readings() / 60_000);

@@ -1,4 +1,5 @@
-//! Counts how often each limit is exceeded, and logs it at most once a minute.
+//! Counts how often each named limit is exceeded, for the metrics, and logs a warning for each limit at most once a
+//! minute.
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
@@ -15,22 +16,22 @@ struct Counter {
     logged: Option<Instant>,
 }
 
-/// The counters. Clones share them.
+/// The counters of all limits, by name. Clones share the same counters.
 #[derive(Clone)]
 pub(crate) struct Limits(Arc<Mutex<BTreeMap<&'static str, Counter>>>);
 
 impl Limits {
-    /// Returns counters of which some exist from the start.
+    /// Creates the counters. Those in `names` exist from the start, and others are created on first use.
     pub(crate) fn new(names: &[&'static str]) -> Self {
         Self(Arc::new(Mutex::new(names.iter().map(|&name| (name, Counter::default())).collect())))
     }
 
-    /// Counts one excess.
+    /// Counts that a limit was exceeded once more. `detail` is the message for the log.
     pub(crate) fn exceed(&self, limit: &'static str, detail: impl Display) {
         self.update(limit, |count| count + 1, detail);
     }
 
-    /// Takes over a count that is kept elsewhere.
+    /// Sets a limit's counter to a total that is counted elsewhere, and logs `detail` if the total has grown.
     pub(crate) fn set(&self, limit: &'static str, count: u64, detail: impl Display) {
         self.update(limit, |_| count, detail);
     }
@@ -40,6 +41,7 @@ impl Limits {
         let counter = counters.entry(limit).or_default();
         let (old, count) = (counter.count, new(counter.count));
         counter.count = count;
+
         if count > old && counter.logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
             counter.logged = Some(Instant::now());
             drop(counters);
@@ -47,12 +49,14 @@ impl Limits {
         }
     }
 
-    /// Appends other totals and the counters, in the text format of Prometheus.
+    /// Appends `totals` and the counters to `text`, in the text format of Prometheus. Each total is a name, a help text
+    /// and a count.
     pub(crate) fn write_metrics(&self, text: &mut String, totals: &[(&str, &str, u64)]) {
         let counters = self.lock();
         let limits = counters.iter().map(|(limit, counter)| (format!("{{limit=\"{limit}\"}}"), counter.count));
         let limits = ("limit_exceeded", "Times that a limit was exceeded.", limits.collect());
         let totals = totals.iter().map(|&(name, about, count)| (name, about, vec![(String::new(), count)]));
+
         for (name, about, values) in totals.chain([limits]) {
             let name = format!("hearsay_home_{name}_total");
             let _ = writeln!(text, "# HELP {name} {about}\n# TYPE {name} counter");

@@ -1,4 +1,7 @@
-//! `hearsay-home`: a smart home for a household or a provider. `docs/home/` has its guides.
+//! The entry point of `hearsay-home`, a smart home for a household or a provider.
+//!
+//! This file parses the command line and runs a subcommand. A module is the process that runs one household, and a
+//! provider serves many modules. The guides are in `docs/home/`.
 
 mod api;
 mod client;
@@ -42,11 +45,13 @@ use client::Client;
 
 const DEFAULT_DATA: &str = "./hearsay-home";
 
-/// `restore` reads it only on request, since a provider's environment has it.
+/// The environment variable with the URL of a provider's database. `restore` reads it only if `--database` is given
+/// without a URL, because the variable is also set in a provider's ordinary environment.
 const DATABASE_VARIABLE: &str = "HEARSAY_HOME_DATABASE";
+/// The placeholder that `--database` gets if it is given without a URL.
 const FROM_VARIABLE: &str = "-";
 
-/// Reason why a command failed, with the remedy.
+/// The reason why a subcommand failed, with the remedy.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct Error(String);
@@ -123,20 +128,23 @@ struct Backup {
 
 fn main() -> ExitCode {
     let command = Command::parse();
+
     let log = tracing_subscriber::fmt().with_writer(io::stderr).with_target(false).log_internal_errors(false);
-    // The bus reports the failures of its client, which would log each attempt.
+    // The NATS client would log each failed attempt. The provider's message bus reports those failures itself.
     log.finish()
         .with(Targets::new().with_default(LevelFilter::INFO).with_target("async_nats", LevelFilter::OFF))
         .init();
+
     let is_large = matches!(command, Command::Provider(_));
     let runtime =
         if is_large { Builder::new_multi_thread() } else { Builder::new_current_thread() }.enable_all().build();
     let result = runtime.map_err(|error| Error(format!("cannot start: {error}"))).and_then(|runtime| {
         let result = runtime.block_on(run(command));
-        // A query or a lookup of a name may still be running.
+        // Waiting for background tasks could block, because a query or a DNS lookup may still be running.
         runtime.shutdown_background();
         result
     });
+
     result.map_or_else(
         |error| {
             let _ = writeln!(io::stderr(), "error: {}", client::printable(&error.0));
@@ -172,16 +180,18 @@ fn period(text: &str) -> Result<i64, String> {
     milliseconds.ok_or_else(|| "it must be between 1ms and a million years".to_owned())
 }
 
-/// Lets the variable of a flag be `1`, `yes` or `on` as well as `true`.
+/// Returns the parser for a boolean flag, whose environment variable may be `1`, `yes` or `on` as well as `true`.
 fn switch() -> BoolishValueParser {
     BoolishValueParser::new()
 }
 
-/// Reads the value of a flag that may have a secret. An error of clap would show it.
+/// Parses the value of a flag that may contain a secret, and exits if it is invalid. The value is not left to clap,
+/// because clap's error message would show it.
 fn secret_flag<T: FromStr<Err: Display>>(flag: &str, value: &str) -> T {
     value.parse().unwrap_or_else(|reason| usage_error(&format!("invalid {flag}: {reason}")))
 }
 
+/// Locks a mutex, even if it is poisoned.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,4 +1,6 @@
-//! Knows for each topic who listens to it, and what its last message was.
+//! Records which points listen to each MQTT topic, and remembers the last message of each topic.
+//!
+//! A point is one value of a device. The file also matches and validates topic filters.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -6,38 +8,44 @@ use super::Handle;
 use super::limits::{self, Limit, Meter};
 use super::spec::cut;
 
-/// A point, and the slot of one of its inputs.
+/// A point, and the index (slot) of the input with which it listens to a topic.
 pub(super) type Listener = (Handle, usize);
 
 #[derive(Default)]
 struct Topic {
-    /// Sorted.
+    /// The listeners that name this topic exactly, in sorted order.
     listeners: Vec<Listener>,
-    /// The last message, or nothing.
+    /// The payload of the last message. It is empty if no message is remembered.
     payload: Vec<u8>,
-    /// Position of that message among all that were remembered.
+    /// The position of the last message in the order in which messages were remembered.
     arrival: u64,
 }
 
-/// Room that the remembered messages take.
+/// The number and the total size of the remembered messages.
 #[derive(Default)]
 struct Usage {
     topics: usize,
     bytes: usize,
+    /// The number of messages that have ever been remembered.
     arrivals: u64,
 }
 
 impl Usage {
-    /// Replaces the last message of a topic. One that does not fit still displaces its outdated predecessor.
+    /// Replaces the last message of a topic. If the new message exceeds the limits, the outdated one is still dropped.
+    ///
+    /// `listened` is true if any point listens to the topic, which lets the message use the reserved memory.
     fn store(&mut self, name: &str, topic: &mut Topic, payload: &[u8], listened: bool, meter: &mut Meter) {
         if !topic.payload.is_empty() {
             self.topics -= 1;
             self.bytes -= name.len() + topic.payload.len();
         }
+
         let bytes = self.bytes + name.len() + payload.len();
-        // Wildcards match any number of topics, so only those that are named exactly are exempt from the count.
+        // A wildcard matches any number of topics, so only topics that a listener names exactly are exempt from the
+        // limit on their number.
         let fits = (self.topics < limits::REMEMBERED_TOPICS || !topic.listeners.is_empty())
             && bytes <= limits::REMEMBERED_BYTES + if listened { limits::RESERVED_BYTES } else { 0 };
+
         topic.payload.clear();
         if fits && !payload.is_empty() {
             topic.payload.reserve_exact(payload.len());
@@ -47,16 +55,18 @@ impl Usage {
         } else if !payload.is_empty() {
             meter.exceed(Limit::Remembered);
         }
+
         if topic.payload.capacity() > topic.payload.len() + 32 {
             topic.payload.shrink_to_fit();
         }
     }
 }
 
+/// The listeners and the last messages of all topics.
 #[derive(Default)]
 pub(super) struct Topics {
     exact: HashMap<Box<str>, Topic>,
-    /// Sorted listeners by filter.
+    /// The sorted listeners of each filter that has a wildcard.
     wildcards: BTreeMap<Box<str>, Vec<Listener>>,
     usage: Usage,
 }
@@ -83,6 +93,7 @@ impl Topics {
             }
             listeners.is_empty()
         };
+
         if self.wildcards.get_mut(filter).is_some_and(remove) {
             self.wildcards.remove(filter);
         } else if let Some(topic) = self.exact.get_mut(filter)
@@ -94,6 +105,7 @@ impl Topics {
         }
     }
 
+    /// Returns the number of different filters with wildcards.
     pub(super) fn wildcards(&self) -> usize {
         self.wildcards.len()
     }
@@ -115,6 +127,7 @@ impl Topics {
             listened = true;
             listeners.iter().for_each(|&listener| visit(listener, meter));
         }
+
         if let Some(topic) = self.exact.get_mut(name) {
             topic.listeners.iter().for_each(|&listener| visit(listener, meter));
             self.usage.store(name, topic, payload, listened || !topic.listeners.is_empty(), meter);
@@ -140,6 +153,7 @@ impl Topics {
             meter.spend(self.exact.len() * (1 + filter.len() / 8));
             self.exact.iter().filter(|(name, _)| matches(filter, name)).map(|(_, topic)| topic).collect()
         };
+
         let kept = topics.into_iter().filter(|topic| !topic.payload.is_empty());
         kept.map(|topic| (topic.arrival, &topic.payload[..])).collect()
     }
@@ -154,6 +168,7 @@ fn matches(filter: &str, name: &str) -> bool {
     if name.starts_with('$') && filter.starts_with(['+', '#']) {
         return false;
     }
+
     let mut rest = name.as_bytes();
     for (index, &byte) in filter.as_bytes().iter().enumerate() {
         match (byte, rest.split_first()) {
@@ -167,9 +182,9 @@ fn matches(filter: &str, name: &str) -> bool {
     rest.is_empty()
 }
 
-/// Checks a topic to listen to.
+/// Checks that a topic filter is valid to listen to. The error is a sentence for the user.
 pub(super) fn check_filter(filter: &str) -> Result<(), String> {
-    // Brokers may end a connection that uses a control character or a noncharacter in a topic.
+    // Brokers may close a connection that uses a control character or a Unicode noncharacter in a topic.
     let forbidden = |c: char| c.is_control() || matches!(c, '\u{fdd0}'..='\u{fdef}') || c as u32 & 0xfffe == 0xfffe;
     let fault = if filter.is_empty() {
         "is empty"
@@ -182,10 +197,11 @@ pub(super) fn check_filter(filter: &str) -> Result<(), String> {
     } else {
         return Ok(());
     };
+
     Err(format!("The topic {:?} {fault}.", cut(filter, 80)))
 }
 
-/// Checks a topic to publish on.
+/// Checks that a topic is valid to publish commands on.
 pub(super) fn check_name(name: &str) -> Result<(), String> {
     if has_wildcard(name) || name.starts_with('$') {
         return Err(format!("The topic {:?} for commands has a wildcard or starts with $.", cut(name, 80)));
@@ -201,6 +217,7 @@ mod tests {
         {
             assert!(super::matches(filter, name), "{filter} {name}");
         }
+
         for (filter, name) in [("a/+", "a"), ("a/+", "a/b/c"), ("a/#", "ab"), ("+/b", "a/bc"), ("#", "$SYS/a")] {
             assert!(!super::matches(filter, name), "{filter} {name}");
         }

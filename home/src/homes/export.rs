@@ -1,4 +1,5 @@
-//! Downloads an export, and checks that it is complete.
+//! Implements `hearsay-home homes export`, which downloads a home's data from the provider as JSON Lines, and checks
+//! that the download is complete.
 
 use std::fmt::Display;
 use std::io::{self, Write};
@@ -15,18 +16,21 @@ use crate::client::rest::TIMEOUT;
 use crate::store::backup::Draft;
 use crate::{Error, server};
 
-/// More bytes than the last line has.
+/// The number of bytes that are kept from the end of the download. The last line is shorter than this.
 const TAIL: usize = 1024;
 
+/// Writes the export of the home `name` to a new file, or to standard output if `file` is missing or `-`.
 pub(super) async fn save(operator: &Operator, name: &str, partial: bool, file: Option<&Path>) -> Result<(), Error> {
     let path = format!("/api/homes/{name}/export?partial={partial}");
     let Some(file) = file.filter(|file| file.as_os_str() != "-") else {
         return download(operator, &path, io::stdout()).await.map(drop);
     };
+
     let failed = |error: &dyn Display| Error(format!("cannot write {}: {error}", file.display()));
     if !is_missing(file) {
         return Err(failed(&"the file exists. Name another, or delete it"));
     }
+
     let signalled = server::prepare()?;
     let (draft, output) = Draft::create(file).map_err(|error| failed(&error))?;
     let end = tokio::select! {
@@ -34,15 +38,18 @@ pub(super) async fn save(operator: &Operator, name: &str, partial: bool, file: O
         () = signalled => return Err(Error("interrupted".to_owned())),
     };
     draft.publish(file).map_err(|error| failed(&error))?;
+
     let [readings, hours, commands] = ["readings", "hours", "commands"].map(|field| &end[field]);
     let result = format!("exported {readings} readings, {hours} hourly summaries and {commands} commands");
     operator.done(&Value::Null, name, &result)
 }
 
-/// Returns the last line.
+/// Copies the export to `output`, and returns its last line, which counts the exported items. Fails if that closing
+/// line is missing.
 async fn download(operator: &Operator, path: &str, mut output: impl Write) -> Result<Value, Error> {
     let response = operator.rest.open(&operator.key, Method::GET, path, &Value::Null).await?;
     let incomplete = || Error("the export is incomplete: see the provider's log, and repeat it".to_owned());
+
     let (mut chunks, mut tail) = (response.into_body().into_data_stream(), Vec::new());
     while let Some(chunk) = timeout(TIMEOUT, chunks.next()).await.map_err(|_| incomplete())? {
         let chunk = chunk.map_err(|_| incomplete())?;
@@ -51,6 +58,7 @@ async fn download(operator: &Operator, path: &str, mut output: impl Write) -> Re
         tail.extend_from_slice(&chunk);
         tail.drain(..tail.len().saturating_sub(TAIL));
     }
+
     let last = String::from_utf8_lossy(&tail).lines().next_back().and_then(|line| line.parse::<Value>().ok());
     last.filter(|line| line["type"] == "end").ok_or_else(incomplete)
 }

@@ -1,4 +1,6 @@
-//! The table of homes. A provider of the release 0.1.2 lacks most fields.
+//! Prints the list of a provider's homes for `hearsay-home homes`.
+//!
+//! Any field may be missing, because a provider of release 0.1.2 sends only a few of them.
 
 use serde_json::Value;
 
@@ -19,7 +21,7 @@ pub(super) enum Order {
 }
 
 impl Order {
-    /// Homes with a higher rank come first.
+    /// Returns the sort key of a home. Homes with a higher rank come first, and equal ranks keep the provider's order.
     fn rank(self, home: &Value) -> f64 {
         let rank = match self {
             Self::Name => None,
@@ -32,11 +34,13 @@ impl Order {
     }
 }
 
+/// Sorts the provider's list of homes, and prints it as a table or as JSON.
 pub(super) fn show(homes: Value, order: Option<Order>, json: bool) -> Result<(), Error> {
     let (Value::Array(mut homes), order) = (homes, order.unwrap_or(Order::Name)) else {
         return Err(super::unexpected());
     };
     homes.sort_by(|one, other| order.rank(other).total_cmp(&order.rank(one)));
+
     if json {
         return print_json(&homes.into());
     }
@@ -44,6 +48,7 @@ pub(super) fn show(homes: Value, order: Option<Order>, json: bool) -> Result<(),
         super::say("No homes. Create one with: hearsay-home homes add NAME");
         return Ok(());
     }
+
     let (mut rows, now) = (vec![COLUMNS.map(str::to_owned)], clock::now().wall);
     rows.extend(homes.iter().map(|home| row(home, now)));
     print(&table(&rows)).map(drop)
@@ -58,7 +63,9 @@ fn row(home: &Value, now: i64) -> [String; 10] {
         Some(false) => "offline",
         None => "unknown",
     };
+    // `held` is the reason why the provider slows or refuses the home's readings.
     let note = text("moving_to").map(|region| format!("moving to {region}")).or_else(|| text("held"));
+
     let cells = [
         text("name"),
         text("region"),
@@ -74,6 +81,7 @@ fn row(home: &Value, now: i64) -> [String; 10] {
     cells.map(|cell| printable(cell.as_deref().unwrap_or("-")))
 }
 
+/// Formats a number of bytes with a decimal unit.
 fn bytes(count: f64) -> String {
     let unit = [(1e9, "GB"), (1e6, "MB"), (1e3, "kB")].into_iter().find(|&(size, _)| count >= size);
     unit.map_or_else(|| format!("{count} B"), |(size, unit)| format!("{:.1} {unit}", count / size))

@@ -1,4 +1,6 @@
-//! `hearsay-home homes`: the operator's commands. `docs/home/homes.md` is their guide.
+//! Implements `hearsay-home homes`, the commands with which the operator of a provider manages its homes.
+//!
+//! The commands call the provider's REST API. `docs/home/homes.md` is their guide.
 
 mod export;
 mod list;
@@ -18,7 +20,7 @@ use crate::{Error, usage_error};
 pub(crate) use options::Options;
 use options::{Action, Deletion};
 
-/// The words of the API in its errors, and the flags for them.
+/// Phrases in the API's error messages that name a parameter, each with a replacement that names the matching flag.
 const FLAGS: [(&str, &str); 4] = [
     ("with partial", "with --partial"),
     ("add ?retire=", "add --retire "),
@@ -26,6 +28,7 @@ const FLAGS: [(&str, &str); 4] = [
     ("with overwrite", "with --overwrite"),
 ];
 
+/// A client of the provider's API that authenticates with the operator's key.
 struct Operator {
     rest: Rest,
     key: String,
@@ -39,19 +42,22 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     result.map_err(|Error(text)| Error(FLAGS.iter().fold(text, |text, (word, flag)| text.replace(word, flag))))
 }
 
-/// Prints a line that is no part of the result.
+/// Prints a line to standard error, so that it does not mix with the result.
 fn say(text: &str) {
     let _ = writeln!(io::stderr(), "{}", printable(text));
 }
 
 impl Operator {
+    /// Sends a request to `path` below `/api/homes`, and returns the JSON response.
     async fn call(&self, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
         self.rest.call(&self.key, method, &format!("/api/homes{path}"), body).await
     }
 
+    /// Carries out a subcommand. `order` is the `--sort` that was given outside the subcommand.
     async fn act(&self, action: Action, order: Option<list::Order>) -> Result<(), Error> {
         let post =
             async |name: &str, verb: &str| self.call(Method::POST, &format!("/{name}/{verb}"), &Value::Null).await;
+
         match action {
             Action::List { sort } => {
                 list::show(self.call(Method::GET, "", &Value::Null).await?, sort.or(order), self.json)
@@ -70,6 +76,8 @@ impl Operator {
                 let body = json!({
                     "region": region, "without_history": without_history, "overwrite": overwrite, "partial": partial,
                 });
+
+                // While the move is unfinished, the response has a count of readings, and the request is repeated.
                 loop {
                     let response = self.call(Method::POST, &format!("/{}/move", home.name), &body).await?;
                     let Some(readings) = response["readings"].as_i64() else {
@@ -83,25 +91,30 @@ impl Operator {
         }
     }
 
-    /// Pauses, and fails if a move has been cancelled: a repeat would start it again.
+    /// Pauses briefly, and then fails if the move has been cancelled, because repeating the request would start it
+    /// again.
     async fn follow(&self, name: &str, region: &str) -> Result<(), Error> {
         tokio::time::sleep(Duration::from_millis(200)).await;
+
         let homes = self.call(Method::GET, "", &Value::Null).await?;
         let is_bound = |home: &Value| home["name"] == name && (home["moving_to"] == region || home["region"] == region);
         let goes_on = homes.as_array().is_some_and(|homes| homes.iter().any(is_bound));
         if goes_on { Ok(()) } else { Err(Error("another request has cancelled the move".to_owned())) }
     }
 
+    /// Prints a home's new token. Fails if standard output is closed, because the token cannot be shown again.
     fn token(&self, credentials: &Value) -> Result<(), Error> {
         let token = credentials["token"].as_str().ok_or_else(unexpected)?;
         if !self.json {
             say("Start the module with --provider and this token. It is shown only once, and replaces any other.");
         }
+
         let text = if self.json { escape_controls(credentials) } else { printable(token) };
         let lost = "the output is closed, so the new token is lost: get another with `homes token NAME`";
         if print(&(text + "\n"))? { Ok(()) } else { Err(Error(lost.to_owned())) }
     }
 
+    /// Prints `result` for the home `name`, after checking that the provider's response is empty as expected.
     fn done(&self, response: &Value, name: &str, result: &str) -> Result<(), Error> {
         match response {
             Value::Null if self.json => print_json(&json!({ "name": name, "result": result })),
@@ -115,12 +128,14 @@ impl Operator {
         if !yes {
             confirm(&home.name, history.as_deref().unwrap_or("the token, the settings and the history"))?;
         }
+
         let route = if device.is_some() { "/history" } else { "" };
         let query = [("device", device), ("retire", retire), ("rewrite", rewrite.then(|| "true".to_owned()))];
         let pair = |(name, value): (_, Option<String>)| {
             Some(format!("{name}={}", utf8_percent_encode(&value?, NON_ALPHANUMERIC)))
         };
         let path = format!("/{}{route}?{}", home.name, Vec::from_iter(query.into_iter().filter_map(pair)).join("&"));
+
         let result = history.map_or_else(|| "deleted".to_owned(), |history| format!("deleted {history}"));
         self.done(&self.call(Method::DELETE, &path, &Value::Null).await?, &home.name, &result)
     }
@@ -130,11 +145,13 @@ fn unexpected() -> Error {
     Error("the response is not that of a provider: check --url".to_owned())
 }
 
+/// Asks the user to confirm the deletion of `data` by typing the home's name. Exits if there is no terminal.
 fn confirm(name: &str, data: &str) -> Result<(), Error> {
     let warning = format!("This deletes {data} of the home {name} for good");
     if !io::stdin().is_terminal() {
         usage_error(&format!("{warning}: confirm it with --yes"));
     }
+
     let _ = write!(io::stderr(), "{warning}.\nType the home's name to confirm: ");
     let answer = io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
     if answer.trim() == name { Ok(()) } else { Err(Error("the name differs, so nothing was deleted".to_owned())) }

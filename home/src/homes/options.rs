@@ -1,4 +1,4 @@
-//! The command line of `hearsay-home homes`.
+//! Defines the command line of `hearsay-home homes`, and finds the provider's address and the operator's key.
 
 use std::path::PathBuf;
 
@@ -117,13 +117,14 @@ pub(super) struct Deletion {
     pub(super) rewrite: bool,
 }
 
-/// Also takes the id of a history without a home, which has a dot.
+/// Validates the name of a home. It also accepts the id of a history that has no home, which contains a dot.
 fn name(text: &str) -> Result<String, String> {
     text.splitn(2, '.').try_for_each(|part| check_id("", part)).map(|()| text.to_owned()).map_err(|it| it.detail)
 }
 
 impl Options {
-    /// Returns the provider and the key.
+    /// Returns a client for the provider, and the operator's key. Whatever the flags do not give is read from the
+    /// provider's data folder.
     pub(super) fn connect(&self) -> Result<(Rest, String), Error> {
         let read = |name: &str, flag: &str| {
             let file = self.data.join(name);
@@ -134,8 +135,10 @@ impl Options {
                 ))
             })
         };
+
         let key = self.key.clone().map_or_else(|| read(OPERATOR_KEY, "--url and --key"), Ok)?;
         let url = self.url.clone().map_or_else(|| parse_url(&read(URL, "--url")?).map_err(Error), Ok)?;
+
         let own = Some(self.data.join(CERTIFICATE)).filter(|file| self.trust.is_empty() && read_text(file).is_ok());
         Ok((Rest::new(&url, &own.map_or_else(|| self.trust.clone(), |file| vec![file]))?, key))
     }

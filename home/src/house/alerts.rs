@@ -1,4 +1,6 @@
-//! Notifies about alarms, low batteries and dead devices, once for as long as each lasts.
+//! Sends notifications about the alarms, low batteries and dead devices of a home.
+//!
+//! Each notification channel gets an alert once, and not again until its cause has ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,25 +12,27 @@ use crate::model::alert::is_dead;
 use crate::model::channel::{Alert, Cause, Notification};
 use crate::model::point::Value;
 
-/// Milliseconds between two searches through all devices. A changed value does not wait for one.
+/// The interval between two scans of all devices, in milliseconds. A changed value is checked at once.
 const SCAN_INTERVAL: i64 = 5000;
 
-/// Milliseconds for which a device or the broker may be away, as during a restart.
+/// The time for which a device or the broker may be away without an alert, as during a restart, in milliseconds.
 const DEAD_GRACE: i64 = 120_000;
 
-/// Percentage above which a battery counts as replaced. The level of an old one wavers.
+/// The percentage above which a battery counts as replaced. It is well above the level for an alert, because the level
+/// of an old battery fluctuates.
 const BATTERY_GOOD: f64 = 30.0;
 
-/// Most devices that one notification names.
+/// The maximum number of devices that one notification names.
 const NAMES_MAX: usize = 10;
 
-/// Stands for the broker among the ids of devices.
+/// The pseudo device id that stands for the MQTT broker.
 const BROKER: &str = "";
 
 #[derive(Default)]
 pub(super) struct Alerts {
+    /// The time of the next scan of all devices, on the monotonic clock (`Now::ticks`).
     pub(super) scan_due: i64,
-    /// Ticks since which each device has been dead.
+    /// The time since which each dead device has been dead, on the monotonic clock.
     dead: BTreeMap<String, i64>,
 }
 
@@ -41,7 +45,8 @@ impl House {
         is_dead(self.points_of(device).map(|it| (&it.description, it.series.at, it.is_available(now))), now.wall)
     }
 
-    /// Follows a new value of a point.
+    /// Checks a point's current value: sends its alarm or battery alert if that is new, or forgets the alert if it has
+    /// ended.
     pub(super) fn check_alert(&mut self, handle: Handle, now: Now) {
         let Some(Point { description, series, .. }) = self.point(handle).filter(|it| it.can_alert) else { return };
         let (device, point, value) = (description.device.clone(), description.point.clone(), series.value.clone());
@@ -53,26 +58,31 @@ impl House {
                 ((Alert::Battery, device.clone(), String::new()), format!("Low battery{level}"))
             }
         };
+
         if description.alert(value.as_ref()).is_none() {
             if self.is_over(&concern, now) {
                 self.channels.forget(|told| *told == concern);
             }
             return;
         }
+
         let channels = self.channels.tell(&concern);
         if !channels.is_empty() {
             let title = self.device_title(&device);
             let alike = self.points_of(&self.devices[&device]).filter(|it| it.description.alarm() == Some(&words));
             let needs_point = alike.count() > 1 || words == "Problem";
             let text = format!("{words}: {}", if needs_point { self.title(&device, &point) } else { title.clone() });
+
             let notification = Notification::new(Cause::Alert(concern.0), title, text, now.wall);
             let notification = Notification { device: Some(device), point: Some(point), value, ..notification };
             self.channels.post(&notification, |name, _| channels.iter().any(|it| it == name));
         }
     }
 
+    /// Returns whether the cause of an alert has ended, so that the alert may be sent again.
     fn is_over(&self, (alert, device, point): &Concern, now: Now) -> bool {
         let Some(found) = self.devices.get(device) else { return device != BROKER || self.connected };
+
         match alert {
             Alert::Battery => {
                 let batteries = self.points_of(found).filter(|it| it.description.is_battery());
@@ -87,20 +97,24 @@ impl House {
         }
     }
 
+    /// Checks all devices for alerts that have begun or ended, if the next scan is due.
     pub(super) fn scan_alerts(&mut self, now: Now) {
         if now.ticks < self.alerts.scan_due {
             return;
         }
         self.alerts.scan_due = now.ticks + SCAN_INTERVAL;
+
         self.find_dead(now);
         if self.settings.extended.channels.is_empty() {
             return;
         }
+
         let mut channels = std::mem::take(&mut self.channels);
         channels.forget(|concern| self.is_over(concern, now));
         self.channels = channels;
         (0..self.points.len()).for_each(|handle| self.check_alert(Handle(handle), now));
-        // The devices behind a bridge die together, and get one notification.
+
+        // The devices behind a bridge die together, so each channel gets one notification for all newly dead devices.
         let mut news = BTreeMap::<String, Vec<String>>::new();
         for (device, since) in &self.alerts.dead {
             if now.ticks - since >= DEAD_GRACE {
@@ -109,29 +123,36 @@ impl House {
                 }
             }
         }
+
         for (channel, devices) in news {
             self.channels.post(&self.about_dead(&devices, now), |name, _| name == channel);
         }
     }
 
+    /// Updates the set of dead devices. While the broker is disconnected, only the broker counts as dead.
     fn find_dead(&mut self, now: Now) {
         let dead = self.devices.iter().filter(|(_, it)| self.connected && self.is_dead(it, now));
         let dead = dead.map(|(id, _)| id.as_str()).chain((!self.connected).then_some(BROKER));
         let since = |id: &str| (id.to_owned(), self.alerts.dead.get(id).copied().unwrap_or(now.ticks));
         self.alerts.dead = dead.map(since).collect();
-        // Silence changes no point, so streams must be told.
+
+        // A device that falls silent changes none of its points, so it is marked as changed for the API's event
+        // streams.
         for (id, _) in self.alerts.dead.iter().filter(|(_, since)| **since == now.ticks) {
             self.revision += 1;
             self.devices.get_mut(id).into_iter().for_each(|device| device.changed = self.revision);
         }
     }
 
+    /// Builds one notification that lists the given dead devices.
     fn about_dead(&self, devices: &[String], now: Now) -> Notification {
         let title = |id: &String| if id == BROKER { "The MQTT broker".to_owned() } else { self.device_title(id) };
         let names = Vec::from_iter(devices.iter().map(title).collect::<BTreeSet<_>>());
+
         let title = if let [name] = &names[..] { name.clone() } else { format!("{} devices", names.len()) };
         let listed = Vec::from_iter(names.iter().take(NAMES_MAX).map(|name| format!("{name:.80}"))).join(", ");
         let text = format!("Not responding: {listed}{}", if names.len() > NAMES_MAX { ", and others" } else { "" });
+
         let device = devices.first().filter(|id| names.len() == 1 && *id != BROKER).cloned();
         Notification { device, ..Notification::new(Cause::Alert(Alert::Dead), title, text, now.wall) }
     }

@@ -1,4 +1,7 @@
-//! Commands: each is committed first, and then published at most once, before its deadline.
+//! Issues the commands of a home, and follows each one until its device confirms it or it fails.
+//!
+//! A command sets one point (one value of a device). It is first committed to the database, and then published at most
+//! once, before its deadline.
 
 use std::mem;
 
@@ -23,24 +26,26 @@ pub(super) const NEVER_REPORTS: &str = "it was published, but this point never r
 /// A command in the state `sent`.
 pub(super) struct Open {
     command: Command,
+    /// The run of a rule that issued the command, if any.
     origin: Option<Origin>,
-    /// The end of the time to publish it, and then of the time to confirm it.
+    /// The deadline for publishing the command or, once it is published, for its confirmation.
     pub(super) deadline: Now,
     encoded: Encoded,
     /// True if the point reports its value.
     reports: bool,
-    /// Ticks at which it went to the outbox.
+    /// The monotonic time (`Now::ticks`) at which the command was moved to the outbox.
     published: Option<i64>,
-    /// True if the point's last report since then had the wanted value.
+    /// True if the point's last report since the command was published had the wanted value.
     is_reached: bool,
-    /// True while the lamp that it also turns on is known to be off.
+    /// True while a lamp that the command also turns on is known to be off. The command cannot be confirmed meanwhile.
     is_dark: bool,
 }
 
 impl House {
-    /// Handles a request for a command. `stored` is the command with this id in the database.
+    /// Handles a request (`order`) for a command. `stored` is the command with this id in the database, if there is
+    /// one.
     ///
-    /// Returns whether the command is new.
+    /// Returns true if the command is new, and false if the request repeats an earlier one.
     pub(crate) fn order(
         &mut self,
         id: &str,
@@ -53,27 +58,33 @@ impl House {
         if !key.sees(&order.device) {
             return Err(no_device(&order.device));
         }
+
         if let Some(known) = self.unsaved_command(id).or(stored) {
             return order.check_repeat(known).map(|()| false);
         }
+
         order.check_expiry(now.wall)?;
         self.issue(order.into_command(id.to_owned(), State::Sent, key.name.clone(), now.wall), None, now)?;
         self.run_rules(now);
         Ok(true)
     }
 
-    /// Handles a command from the provider. Returns the command that has its id already, if there is one.
+    /// Handles a command from the provider. If a command with its id already exists, returns that command and does
+    /// nothing else.
     pub(crate) fn order_remote(&mut self, remote: Remote, stored: Option<&Command>, now: Now) -> Option<Command> {
         let Remote { id, device, point, value, by, boot, deadline, issued, at } = remote;
         if let Some(known) = self.unsaved_command(&id).or(stored) {
             return Some(known.clone());
         }
+
+        // The deadline is on this module's monotonic clock, so it is void if the module has restarted since.
         let lifetime = if boot == self.boot() { deadline.saturating_sub(now.ticks).clamp(0, MAX_LIFETIME) } else { 0 };
         let order = Order { device, point, value, expires_at: Some(now.wall + lifetime) };
         let command = order.into_command(id, State::Sent, by, now.wall);
 
-        // A provider before 0.1.4 does not say when it took a command.
+        // A provider older than release 0.1.4 does not say when it accepted a command.
         let time = IssueTime { ticks: issued.map_or(now.ticks, |ticks| ticks.min(now.ticks)), provider_time: at };
+
         if lifetime == 0 {
             self.finish(command, None, State::Expired, if boot == self.boot() { TOO_LATE } else { RESTARTED });
         } else if let Err(problem) = self.issue_from(time, command.clone(), None, now) {
@@ -95,7 +106,7 @@ impl House {
         self.translator.encode(handle, value).map_err(|reason| invalid("value", reason))
     }
 
-    /// Explains why a point cannot be reached.
+    /// Returns the reason why a point cannot be reached, or `None` if it can.
     pub(super) fn absence(&self, device: &str, point: &str, now: Now) -> Option<&'static str> {
         match self.find(device, point) {
             Err(_) => Some("it does not exist"),
@@ -104,18 +115,18 @@ impl House {
         }
     }
 
-    /// Returns the value of a point once its open commands have had their effect.
+    /// Returns the value that a point will have once its open commands have had their effect.
     pub(super) fn intended(&self, device: &str, point: &str) -> Option<&Value> {
         let open = self.open.iter().map(|open| &open.command).rfind(|it| it.device == device && it.point == point);
         open.map(|command| &command.value).or(self.find(device, point).ok()?.1.series.value.as_ref())
     }
 
-    /// Decides about a new command. An error leaves no trace.
+    /// Accepts a new command, or ends it at once as expired or refused. After an error, nothing about it is recorded.
     pub(super) fn issue(&mut self, command: Command, origin: Option<Origin>, now: Now) -> Result<(), Problem> {
         self.issue_from(IssueTime::local(now.ticks), command, origin, now)
     }
 
-    /// The same for a command that somebody may have asked for some time ago.
+    /// Works like `issue`, for a command that was requested at `time`, which may be some time ago.
     fn issue_from(
         &mut self,
         time: IssueTime,
@@ -126,6 +137,7 @@ impl House {
         self.translator.set_time(now.wall);
         let encoded = self.encode(&command.device, &command.point, &command.value)?;
         let reports = self.find(&command.device, &command.point)?.1.description.reports;
+
         let deadline = now.after(command.expires_at.saturating_sub(now.wall));
         if now.until(deadline) <= 0 {
             self.finish(command, origin, State::Expired, TOO_LATE);
@@ -137,12 +149,13 @@ impl House {
             self.finish(command, origin, State::Refused, &reason);
             return Ok(());
         }
+
         let absence = self.absence(&command.device, &command.point, now);
         if absence.is_none() && self.open.len() >= OPEN_MAX {
             return Err(too_many());
         }
 
-        // It is the latest wish even if its device cannot be reached now.
+        // The command counts as the latest for its point even if its device cannot be reached now.
         self.precedence.note(&command, encoded.turns_on.as_deref(), time);
 
         if let Some(absence) = absence {
@@ -159,7 +172,7 @@ impl House {
         Ok(())
     }
 
-    /// Ends a command, and tells its rule.
+    /// Gives a command its final state, and notifies the rule that issued it, if any.
     pub(super) fn finish(&mut self, command: Command, origin: Option<Origin>, state: State, reason: &str) {
         let reason = (state != State::Confirmed).then(|| reason.to_owned());
         let command = Command { state, reason, confirm_by: None, ..command };
@@ -180,28 +193,34 @@ impl House {
         }
     }
 
-    /// Publishes the commands that have just been committed, if they are still in time.
+    /// Moves the commands that have just been committed to the outbox, unless they have expired or the broker is
+    /// disconnected.
     pub(super) fn release_commands(&mut self, now: Now) {
         self.expire_commands(now);
         let connected = self.connected;
         self.finish_where(|open| (open.published.is_none() && !connected).then_some((State::Refused, NO_BROKER)));
+
         for open in self.open.iter_mut().filter(|open| open.published.is_none()) {
             open.published = Some(now.ticks);
             let deadline = Some(open.deadline);
+            // A slow device has until `confirm_by` to confirm, but the messages keep the earlier deadline.
             open.deadline = open.deadline.after(open.command.confirm_by.map_or(0, |end| end - open.command.expires_at));
             let messages = open.encoded.messages.drain(..);
             self.outbox.extend(messages.map(|message| Outgoing { message, retain: false, deadline }));
         }
+
         let silent = (State::Unconfirmed, NEVER_REPORTS);
         self.finish_where(|open| (!open.reports).then_some(silent));
     }
 
-    /// Notes that the transaction failed. Its changes stay for the next one, but its commands are never published.
+    /// Records that the transaction failed. Its changes stay for the next transaction, but its commands are never
+    /// published.
     pub(crate) fn not_saved(&mut self) {
         self.finish_where(|open| open.published.is_none().then_some((State::Refused, "the database cannot write")));
     }
 
-    /// Ends the command that its device has answered with an error.
+    /// Ends a command as refused because its device has answered with an error. `call` is the number by which the
+    /// answer names the command.
     pub(super) fn refuse_call(&mut self, device: &str, call: u32, reason: &str) {
         self.finish_where(|open| {
             let is_meant = open.published.is_some() && open.encoded.call == Some(call) && open.command.device == device;
@@ -219,7 +238,9 @@ impl House {
         });
     }
 
-    /// Takes the extra time from the commands of rules for a slow device that has been away, and may have lost them.
+    /// Withdraws a slow device's extra time for confirmation from the published commands of rules for one point.
+    ///
+    /// This is called when the device returns from an absence, during which it may have lost those commands.
     pub(super) fn cut_short(&mut self, handle: Handle) {
         let Some(Some(Point { description, .. })) = self.points.get(handle.0) else { return };
         for Open { command, deadline, .. } in
@@ -232,7 +253,7 @@ impl House {
         }
     }
 
-    /// Compares a fresh report with the open commands.
+    /// Compares a fresh report with the open commands, and records which of them it satisfies.
     pub(super) fn compare(&mut self, handle: Handle, value: &Value, now: Now) {
         let Some(Some(Point { description, .. })) = self.points.get(handle.0) else { return };
         for open in self.open.iter_mut().filter(|open| open.command.device == description.device) {
@@ -245,7 +266,7 @@ impl House {
         }
     }
 
-    /// Confirms the commands that have had their effect in time. All reports of a message must be compared first.
+    /// Confirms the commands that have had their effect in time. Call `compare` for all reports of a message first.
     pub(super) fn confirm(&mut self, now: Now) {
         self.finish_where(|open| {
             (open.is_reached && !open.is_dark && now.until(open.deadline) > 0).then_some((State::Confirmed, ""))

@@ -1,7 +1,9 @@
-//! The state machine of a home: points, commands, rules and notifications. It has no IO and reads no clock.
+//! The house is the state machine of one home: its points (the values of its devices), commands, rules and
+//! notifications. It does no IO and reads no clock. Callers pass the time as a `Now`, whose `ticks` are monotonic
+//! milliseconds.
 //!
-//! A driver feeds it messages and requests, commits what [`House::unsaved`] returns, reports the result with
-//! [`House::saved`] or [`House::not_saved`], and publishes what [`House::take_outbox`] returns.
+//! The module's driver feeds the house with MQTT messages and requests, commits what [`House::unsaved`] returns,
+//! reports the result with [`House::saved`] or [`House::not_saved`], and publishes what [`House::take_outbox`] returns.
 
 mod alerts;
 mod causes;
@@ -35,60 +37,66 @@ use points::Point;
 pub(crate) use unsaved::{Saved, SavedPoint, Series, Unsaved};
 pub(crate) use views::Cursor;
 
-/// A message for the broker. It has QoS 0.
+/// A message to publish on the MQTT broker, with QoS 0.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Outgoing {
     pub(crate) message: Publish,
     pub(crate) retain: bool,
-    /// The message must be dropped from this moment on.
+    /// The moment from which the message must be dropped instead of published.
     pub(crate) deadline: Option<Now>,
 }
 
-/// The described points of a device.
+/// A device, with the points that it has described.
 #[derive(Default)]
 struct Device {
     points: BTreeMap<String, Handle>,
-    /// The name in the latest description that has one.
+    /// The name in the latest description that gave the device a name.
     name: Option<String>,
-    /// Revision of the last change of its name, room or set of points.
+    /// The house's `revision` at the last change of the device's name, room or set of points.
     changed: u64,
 }
 
-/// A home.
+/// The complete state of one home.
 #[derive(Default)]
 pub(crate) struct House {
+    /// Translates between MQTT messages and points.
     translator: Devices,
     devices: BTreeMap<String, Device>,
-    /// Described points, by handle.
+    /// The described points, indexed by handle.
     points: Vec<Option<Point>>,
     /// Points that have a row in the database but no description, by device and point.
     dormant: HashMap<(String, String), Series>,
+    /// The highest id that has been given to a series, which is a point's row in the database.
     last_series: i64,
     settings: Arc<Settings>,
     /// Commands in the state `sent`, oldest first.
     open: Vec<Open>,
+    /// The latest command for each point, which a delayed command from the provider must not undo.
     precedence: precedence::Precedence,
     rules: rules::Rules,
     /// News about commands that the rules have not handled yet.
     events: Vec<rules::Event>,
-    /// The number of the latest run of any rule.
+    /// The serial number of the latest run of any rule.
     last_run: u64,
+    /// Converts times of day to Unix time. It is `None` while the home has no time zone.
     calendar: Option<Calendar>,
     alerts: alerts::Alerts,
     pub(crate) channels: Channels,
     /// Lines for the driver to log.
     pub(crate) warnings: Vec<String>,
-    /// Ticks of the start.
+    /// The time at which the house was created, in ticks.
     started: i64,
-    /// Differs at each start, and makes the ids of the rules' commands unique.
+    /// A number that differs at each start of the module. It makes the ids of the rules' commands unique.
     boot: u64,
+    /// The number of commands that rules have issued since the start.
     rule_commands: u64,
-    /// Number of triggers that came too soon, and the rule of the last one.
+    /// The number of triggers that came too soon after a run of their rule, and the name of the last such rule.
     suppressed: (u64, String),
+    /// True while the module is connected to the broker.
     connected: bool,
-    /// Counts changes that streams show.
+    /// A counter of the changes that the API's event streams show.
     revision: u64,
-    /// Revision of the last removal of a device.
+    /// The `revision` at which a device was last removed.
     last_removal: u64,
     /// Points whose series changed since the last call of `unsaved`.
     dirty: BTreeSet<Handle>,
@@ -97,7 +105,7 @@ pub(crate) struct House {
 }
 
 impl House {
-    /// Restores a home. It is not connected to a broker.
+    /// Restores a home from its saved state. The new house is not connected to a broker.
     pub(crate) fn new(saved: Saved, boot: u64, now: Now) -> Self {
         let Saved { settings, prefixes, points, descriptions, retained, states } = saved;
         let mut house = Self {
@@ -108,9 +116,13 @@ impl House {
             started: now.ticks,
             ..Self::default()
         };
+
         house.channels = Channels::load(&states, boot);
         house.channels.update(&house.settings.extended.channels, &mut house.unsaved);
         house.load_rules(&states, now);
+
+        // Replaying the saved descriptions would queue them for saving again, so the changes from that replay are
+        // discarded.
         let unsaved = mem::take(&mut house.unsaved);
         house.translator.set_prefixes(prefixes);
         house.configure_translator(now);
@@ -121,18 +133,21 @@ impl House {
         }
         house.unsaved = unsaved;
         house.translator.end_restore().into_iter().for_each(|change| house.apply(change, now));
+
         for (topic, payload) in &retained {
             house.restore(topic, payload, false, now);
         }
         house
     }
 
-    /// Replays a stored message. A saved value is at least as new as the message, so it stays.
+    /// Replays a stored message at the start. A point's saved value is at least as new as the message, so it is kept.
     fn restore(&mut self, topic: &str, payload: &[u8], is_description: bool, now: Now) {
         let mut changes = Vec::new();
         self.translator.receive(topic, payload, false, &mut changes);
+
         for change in changes {
-            // The sample in a description may still await the fresh report that runs its rules.
+            // A description may include a sample value that no fresh report has followed yet. The rules that the sample
+            // would have triggered are armed again, so that they run on that report.
             if let (true, Change::Report { point, value: Some(sample), .. }) = (is_description, &change)
                 && let Some(Series { value: Some(value), stored_value: Some(read), .. }) =
                     self.point(*point).map(|it| it.series.clone())
@@ -140,6 +155,7 @@ impl House {
             {
                 self.arm(*point, Some(&read), sample);
             }
+
             match change {
                 Change::Report { point, .. } if self.point(point).is_some_and(Point::is_restored) => {}
                 change => self.apply(change, now),
@@ -147,13 +163,16 @@ impl House {
         }
     }
 
-    /// Handles a message that arrived at `now`. A replay is not `fresh`.
+    /// Handles an MQTT message that arrived at `now`. `fresh` is false for a replay, such as a retained message that
+    /// the broker delivers again.
     pub(crate) fn receive(&mut self, topic: &str, payload: &[u8], fresh: bool, now: Now) {
         let mut changes = Vec::new();
         self.translator.set_time(now.wall);
         self.translator.receive(topic, payload, fresh, &mut changes);
+
         for change in changes {
-            // The replays after a start show what happened while the module was down, which runs no rule.
+            // A replayed value arms the rules that it would trigger, so that the next fresh report runs them. The
+            // replays after a start do not, because they show what happened while the module was down.
             if let Change::Report { point, value: Some(value), fresh: false } = &change
                 && let Some(previous) =
                     self.point(*point).filter(|it| fresh || it.heard).map(|it| it.series.value.clone())
@@ -162,11 +181,12 @@ impl House {
             }
             self.apply(change, now);
         }
+
         self.confirm(now);
         self.run_rules(now);
     }
 
-    /// Does what is due by [`Self::next_deadline`].
+    /// Expires the commands and runs the rules that are due. [`Self::next_deadline`] says when to call it.
     pub(crate) fn advance(&mut self, now: Now) {
         self.expire_commands(now);
         self.run_timers(now);
@@ -177,6 +197,7 @@ impl House {
         self.open.iter().map(|open| now.until(open.deadline)).fold(self.next_timer(now), i64::min)
     }
 
+    /// Applies a change that the translator has derived from a message.
     fn apply(&mut self, change: Change, now: Now) {
         match change {
             Change::Described(handle, description) => self.describe(handle, *description),
@@ -190,24 +211,28 @@ impl House {
         }
     }
 
+    /// Queues a request for a device's state. The request is dropped if the broker is not connected.
     fn ask(&mut self, message: Publish) {
         if self.connected {
             self.outbox.push(Outgoing { message, retain: false, deadline: None });
         }
     }
 
-    /// Notes a new connection to the broker, or its loss.
+    /// Records that a connection to the broker has been established or lost.
     pub(crate) fn set_connected(&mut self, connected: bool) {
         self.connected = connected;
         self.outbox.clear();
+
         self.translator.doubt();
         self.rules.wake_all();
         self.points.iter_mut().flatten().for_each(|point| point.causes.is_current = false);
         self.translator.requests().into_iter().for_each(|message| self.ask(message));
     }
 
-    /// Notes that an existing broker has sent all its retained messages. If it has restarted, it has lost the wills of
-    /// the devices that vanished meanwhile, so those without a sign of life become unavailable.
+    /// Records that an external broker has sent all its retained messages.
+    ///
+    /// If that broker has restarted, it has lost the last wills of the devices that vanished meanwhile. Devices that
+    /// have shown no sign of life since the connection therefore become unavailable.
     pub(crate) fn replayed(&mut self, now: Now) {
         let mut changes = Vec::new();
         self.translator.give_up(&mut changes);
@@ -215,7 +240,7 @@ impl House {
         self.run_rules(now);
     }
 
-    /// Returns a text that differs at each start.
+    /// Returns the id of this start of the module, in hexadecimal.
     pub(crate) fn boot(&self) -> String {
         format!("{:016x}", self.boot)
     }
@@ -224,7 +249,7 @@ impl House {
         self.connected
     }
 
-    /// Removes a device and the retained messages that describe it. Its history stays.
+    /// Removes a device, and deletes the retained messages that describe it. The device's history is kept.
     pub(crate) fn forget(&mut self, device: &str, now: Now) -> Result<(), Problem> {
         if !self.devices.contains_key(device) {
             return Err(no_device(device));
@@ -233,6 +258,7 @@ impl House {
             let detail = "the broker is not connected, and would bring the device back: try again later";
             return Err(Problem::new(503, "no broker", detail));
         }
+
         let mut changes = Vec::new();
         for topic in self.translator.forget(device, &mut changes) {
             self.unsaved.retain(topic.clone(), bytes::Bytes::new());
@@ -250,6 +276,7 @@ impl House {
     /// Installs settings that have been saved.
     pub(crate) fn set_settings(&mut self, settings: Settings, now: Now) {
         self.run_rules(now);
+
         self.revision += 1;
         for (id, device) in &mut self.devices {
             if settings.labels.get(id) != self.settings.labels.get(id)
@@ -258,14 +285,17 @@ impl House {
                 device.changed = self.revision;
             }
         }
+
         self.settings = Arc::new(settings);
         self.channels.update(&self.settings.extended.channels, &mut self.unsaved);
         self.alerts.scan_due = now.ticks;
+
         self.configure_translator(now);
         self.update_rules(now);
         self.run_rules(now);
     }
 
+    /// Passes the home's time zone and the owner's overrides of point types to the translator.
     fn configure_translator(&mut self, now: Now) {
         let (extended, mut changes) = (&self.settings.extended, Vec::new());
         self.translator.set_zone(extended.place.zone());
@@ -278,7 +308,8 @@ impl House {
         !self.dirty.is_empty() || !self.unsaved.is_empty() || self.rules.has_unsaved() || self.channels.has_unsaved()
     }
 
-    /// Returns the changes without the latest values of points, for the broker to add its own.
+    /// Returns the unsaved changes so far, so that the broker's retained messages and wills can be added. The latest
+    /// values of points are not included yet.
     pub(crate) fn pending(&mut self) -> &mut Unsaved {
         &mut self.unsaved
     }
@@ -293,7 +324,8 @@ impl House {
         &self.unsaved
     }
 
-    /// Notes that the transaction was committed, and releases its commands. Returns what it held.
+    /// Records that the transaction was committed, and moves its commands to the outbox. Returns the changes that it
+    /// saved.
     pub(crate) fn saved(&mut self, now: Now) -> Unsaved {
         let saved = mem::take(&mut self.unsaved);
         self.release_commands(now);
@@ -310,7 +342,7 @@ impl House {
         self.translator.exceeded()
     }
 
-    /// Returns how many triggers of rules came too soon after a run, and the rule of the last one.
+    /// Returns how many triggers came too soon after a run of their rule, and the name of the last such rule.
     pub(crate) fn suppressed(&self) -> (u64, &str) {
         (self.suppressed.0, &self.suppressed.1)
     }

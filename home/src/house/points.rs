@@ -1,4 +1,7 @@
-//! Values of points, and which of them become readings.
+//! Keeps the current value of each point of a home, and decides which values are stored as readings.
+//!
+//! A point is one value of a device, and its series is the state that is saved for it. A value comes either from a
+//! fresh report of the device or from a replay, such as a retained MQTT message that is delivered again.
 
 use gossip_node::http::Problem;
 
@@ -9,25 +12,25 @@ use crate::model::alert::SILENCE_MAX;
 use crate::model::point::{Description, Kind, Value};
 use crate::model::{Now, check_text, no_device, no_point};
 
-/// Milliseconds after which an unchanged value is stored again.
+/// The time after which an unchanged value is stored again, in milliseconds.
 const HEARTBEAT: i64 = 15 * 60_000;
 
-/// A described point.
+/// A point that a device has described, with its current state.
 pub(super) struct Point {
     pub(super) description: Description,
     pub(super) series: Series,
-    /// True if the series had a row when the point was described.
+    /// True if the series already had a row in the database when the point was described.
     restored: bool,
-    /// True if it has had a fresh report since the start.
+    /// True if the point has had a fresh report since the module started.
     pub(super) heard: bool,
-    /// The state in the device's availability messages.
+    /// True if the device's availability messages say that the point is online.
     online: bool,
-    /// True if streams were last told that it is silent for too long.
+    /// True if the API's event streams were last notified that the point has been silent for too long.
     silent: bool,
-    /// Revision of the last change.
+    /// The house's `revision` at the last change of this point.
     pub(super) changed: u64,
     pub(super) causes: Causes,
-    /// True if it is an alarm or a battery.
+    /// True if the point is an alarm or a battery.
     pub(super) can_alert: bool,
 }
 
@@ -40,12 +43,14 @@ impl Point {
         self.online && !self.is_silent(now)
     }
 
+    /// Returns whether the point has gone without a fresh report for longer than its description allows.
     fn is_silent(&self, now: Now) -> bool {
         let limit = self.description.expire_after;
         limit.is_some_and(|limit| self.series.at.is_none_or(|at| now.wall.saturating_sub(at) >= limit))
     }
 
-    /// Notes a fresh report. Returns the time of its reading, if it needs one.
+    /// Records a fresh report at the Unix time `wall`. Returns the time of the reading to store, or `None` if the
+    /// report needs no reading.
     fn record(&mut self, value: Option<&Value>, wall: i64) -> Option<i64> {
         let series = &mut self.series;
         let stepped_back = series.at.replace(wall).is_some_and(|previous| wall < previous);
@@ -54,7 +59,9 @@ impl Point {
         if !(is_new || is_due || stepped_back) {
             return None;
         }
+
         series.stored_value = value.cloned();
+        // Each reading is at least a millisecond later than the previous one, unless the clock has stepped back.
         let earliest = series.stored_at.filter(|_| !stepped_back).map_or(wall, |stored| stored + 1);
         if value.is_some() || stepped_back {
             series.stored_at = Some(wall.max(earliest));
@@ -68,7 +75,7 @@ impl House {
         self.points.get(handle.0)?.as_ref()
     }
 
-    /// Returns a point to change, and tells streams about it.
+    /// Returns a point for modification, and marks it as changed for the API's event streams.
     fn change(&mut self, handle: Handle) -> Option<&mut Point> {
         let point = self.points.get_mut(handle.0)?.as_mut()?;
         self.revision += 1;
@@ -76,7 +83,7 @@ impl House {
         Some(point)
     }
 
-    /// Returns a point whose series changes, and gives the series a row if it has none.
+    /// Works like `change`, and also marks the point's series as unsaved. A series without a row id gets one.
     fn change_series(&mut self, handle: Handle) -> Option<&mut Point> {
         let is_new = self.point(handle)?.series.id.is_none();
         self.last_series += i64::from(is_new);
@@ -101,7 +108,7 @@ impl House {
             .is_ok_and(|(_, it)| it.description.reports && it.series.value == Some(Value::Bool(false)))
     }
 
-    /// Returns the row of a present or former point, or `None` if it has never reported.
+    /// Returns the database row id of a present or former point, or `None` if the point has never reported.
     pub(crate) fn series(&self, device: &str, point: &str) -> Result<Option<i64>, Problem> {
         match self.dormant.get(&(device.to_owned(), point.to_owned())) {
             Some(series) => Ok(series.id),
@@ -109,10 +116,12 @@ impl House {
         }
     }
 
+    /// Adds a point, or replaces its description. A point that existed before gets its series back.
     pub(super) fn describe(&mut self, handle: Handle, description: Description) {
         if self.points.len() <= handle.0 {
             self.points.resize_with(handle.0 + 1, || None);
         }
+
         self.revision += 1;
         self.rules.on_described(&description.device);
         let device = self.devices.entry(description.device.clone()).or_default();
@@ -130,25 +139,29 @@ impl House {
                 (series.unwrap_or_default(), restored, false, false)
             }
         };
+
         series.value = series.value.and_then(|value| description.kind.convert(value));
         let (changed, causes) = (self.revision, Causes::default());
         let can_alert = description.alarm().is_some() || description.is_battery();
         self.points[handle.0] =
             Some(Point { description, series, restored, heard, online, silent: false, changed, causes, can_alert });
 
-        // The last value is in the former unit.
+        // The last value is in the former unit, so it becomes unknown.
         if has_other_unit {
             self.replay(handle, None);
         }
     }
 
+    /// Removes a point, and its device if that has no other point. The series is kept in case the point returns.
     pub(super) fn remove(&mut self, handle: Handle) {
         if self.dirty.remove(&handle) {
             self.save_series(handle);
         }
+
         let Some(Point { description, series, .. }) = self.points.get_mut(handle.0).and_then(Option::take) else {
             return;
         };
+
         self.revision += 1;
         self.rules.on_described(&description.device);
         if let Some(device) = self.devices.get_mut(&description.device) {
@@ -159,11 +172,13 @@ impl House {
                 self.last_removal = self.revision;
             }
         }
+
         if series.id.is_some() {
             self.dormant.insert((description.device, description.point), series);
         }
     }
 
+    /// Adds the current state of a point's series to the next transaction.
     pub(super) fn save_series(&mut self, handle: Handle) {
         let Some(Point { description, series, .. }) = self.point(handle) else { return };
         let Some(id) = series.id else { return };
@@ -183,7 +198,7 @@ impl House {
         }
     }
 
-    /// Sets a value from a replay, which makes no reading, triggers no rule and confirms no command.
+    /// Sets a value from a replay, which creates no reading, triggers no rule and confirms no command.
     pub(super) fn replay(&mut self, handle: Handle, value: Option<Value>) {
         if self.point(handle).is_some_and(|point| point.series.value != value)
             && let Some(point) = self.change_series(handle)
@@ -193,16 +208,20 @@ impl House {
         }
     }
 
-    /// Handles a fresh report.
+    /// Handles a fresh report: updates the point, informs alerts, rules and open commands, and stores a reading if
+    /// needed.
     pub(super) fn report(&mut self, handle: Handle, value: Option<Value>, now: Now) {
         let Some(point) = self.change_series(handle) else { return };
+
         let was_silent = point.is_silent(now);
         let was_stale = !point.heard || point.series.at.is_some_and(|at| now.wall - at >= SILENCE_MAX);
         point.causes.is_current &= !was_silent;
         (point.silent, point.heard) = (false, true);
+
         let reading = point.series.id.zip(point.record(value.as_ref(), now.wall));
         let previous = std::mem::replace(&mut point.series.value, value.clone());
         let source = value.as_ref().and_then(|value| point.causes.on_report(previous.as_ref(), value, now));
+
         if point.can_alert && previous != value {
             self.check_alert(handle, now);
         }
@@ -210,6 +229,7 @@ impl House {
         if was_silent || was_stale {
             self.rules.wake(handle);
         }
+
         let Some(value) = value else { return };
         self.compare(handle, &value, now);
         if let Some((series, at)) = reading {
@@ -217,7 +237,8 @@ impl House {
         }
     }
 
-    /// Turns off the points whose delay has passed. That makes a reading, but it is no sign of life.
+    /// Sets each point whose `off_delay` has passed to `false`. This creates a reading, but does not count as a sign of
+    /// life from the device.
     fn turn_off(&mut self, now: Now) {
         for handle in (0..self.points.len()).map(Handle) {
             let Some(Point { description, series, .. }) = self.point(handle) else { continue };
@@ -229,14 +250,18 @@ impl House {
                 } else {
                     self.replay(handle, Some(Value::Bool(false)));
                 }
+
+                // The device has not reported, so the time of its last report is restored.
                 self.points[handle.0].iter_mut().for_each(|point| point.series.at = at);
             }
         }
     }
 
-    /// Applies the delays of points, and tells streams about those that have been silent for too long.
+    /// Does the periodic work on points: applies their `off_delay`, marks those that have become or ceased to be silent
+    /// as changed, and then runs rules and scans for alerts.
     pub(crate) fn expire_points(&mut self, now: Now) {
         self.turn_off(now);
+
         for (handle, point) in self.points.iter_mut().enumerate() {
             if let Some(point) = point.as_mut().filter(|point| point.silent != point.is_silent(now)) {
                 point.silent = !point.silent;
@@ -245,6 +270,7 @@ impl House {
                 self.rules.wake(Handle(handle));
             }
         }
+
         self.run_rules(now);
         self.scan_alerts(now);
     }

@@ -1,19 +1,21 @@
-//! Keeps a command that was delayed on its way from the provider from undoing a later one.
+//! Prevents a command that was delayed on its way from the provider to the module from undoing a later command.
 
 use std::collections::BTreeMap;
 
 use crate::model::command::{Command, MAX_LIFETIME};
 use crate::model::point::Value;
 
-/// Milliseconds after which no earlier command can arrive in time, with a margin for the provider's estimate.
+/// The time for which the latest command of a point is remembered, in milliseconds. After it, no earlier command can
+/// still arrive before its deadline. It includes a margin for the error in the provider's estimate of the time.
 const MEMORY: i64 = 2 * MAX_LIFETIME;
 
 /// The moment at which somebody asked for a command.
 #[derive(Clone, Copy)]
 pub(super) struct IssueTime {
-    /// For a command from the provider these are its estimate, which the delay of the uplink makes too early.
+    /// The time on the module's monotonic clock. For a command from the provider this is the provider's estimate, which
+    /// the delay of the connection makes too early.
     pub(super) ticks: i64,
-    /// The provider's clock, if the command came from there.
+    /// The time on the provider's clock, if the command came from the provider.
     pub(super) provider_time: Option<i64>,
 }
 
@@ -22,8 +24,10 @@ impl IssueTime {
         Self { ticks, provider_time: None }
     }
 
-    /// The estimates for two quick commands from the provider may be in the wrong order, and its clock may step back.
-    /// So between those, both must agree.
+    /// Returns whether this command was requested before the other.
+    ///
+    /// The estimates for two quick commands from the provider may be in the wrong order, and the provider's clock may
+    /// step back. So for two such commands, both the estimates and the provider's times must say so.
     fn is_before(self, other: Self) -> bool {
         self.ticks < other.ticks && self.provider_time.zip(other.provider_time).is_none_or(|(own, other)| own < other)
     }
@@ -40,8 +44,8 @@ struct LatestCommand {
 pub(super) struct Precedence(BTreeMap<(String, String), LatestCommand>);
 
 impl Precedence {
-    /// Returns who has asked for something contrary since a command was issued. `turns_on` is the lamp that it also
-    /// turns on.
+    /// Returns the sender of a contrary command that was requested after `time`, if there is one. `turns_on` is the id
+    /// of a lamp's point that `command` also turns on.
     pub(super) fn overruled_by(&self, command: &Command, turns_on: Option<&str>, time: IssueTime) -> Option<&str> {
         effects(command, turns_on).find_map(|(point, value)| {
             let latest = self.0.get(&point)?;
@@ -49,6 +53,7 @@ impl Precedence {
         })
     }
 
+    /// Remembers a command as the latest for the points that it sets, unless a later command is already known.
     pub(super) fn note(&mut self, command: &Command, turns_on: Option<&str>, time: IssueTime) {
         self.0.retain(|_, latest| time.ticks.saturating_sub(latest.time.ticks) < MEMORY);
 

@@ -1,6 +1,6 @@
-//! Keeps a part of an ntfy server's daily quota for alarms.
+//! Reserves a part of the daily quota of an ntfy notification server for alarms.
 //!
-//! ntfy counts the messages of a sender in all its topics, and begins anew at midnight in UTC.
+//! ntfy counts a sender's messages across all topics, and resets the count at midnight in UTC.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,16 +9,17 @@ use crate::model::channel::Channel;
 
 const PUBLIC_SERVER: &str = "ntfy.sh";
 
-/// Messages that the public server takes from a sender without an account.
+/// The number of messages that the public server accepts each day from a sender without an account.
 const PUBLIC_DAILY_LIMIT: u32 = 250;
 
-/// One part in so many is the reserve.
+/// The quota is divided by this number to get the reserve for alarms.
 const RESERVE_DIVISOR: u32 = 5;
 
+/// The status message of a channel whose notifications wait because only the reserve is left.
 pub(super) const RESERVED: &str =
     "the rest of today's quota at this server is kept for alarms, so other notifications wait until midnight in UTC";
 
-/// The messages that a channel has sent on its latest day.
+/// The number of messages that a channel has sent on the last day on which it sent any.
 #[derive(Default, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct DailyCount {
     /// Days since 1970.
@@ -27,6 +28,7 @@ pub(super) struct DailyCount {
 }
 
 impl DailyCount {
+    /// Returns the number of messages sent on the day of the Unix time `wall`.
     pub(super) fn today(self, wall: i64) -> u32 {
         if self.day == wall.div_euclid(DAY) { self.sent } else { 0 }
     }
@@ -45,7 +47,8 @@ pub(super) struct Allowance {
 }
 
 impl Allowance {
-    /// Returns that of a channel whose server has a quota. `daily_limit` is the owner's word on it, and 0 means none.
+    /// Returns the allowance of a channel, or `None` if its server has no quota. `daily_limit` is the quota that the
+    /// owner has configured, where 0 means that there is none.
     pub(super) fn of(channel: &Channel, daily_limit: Option<u32>) -> Option<Self> {
         channel.ntfy.as_ref()?;
         let url = channel.url().ok()?;

@@ -1,4 +1,5 @@
-//! The data that a house exchanges with its database.
+//! Defines the data that the house, the state machine of a home, exchanges with its database: the state that it is
+//! restored from, and the changes that wait for a commit.
 
 use std::collections::BTreeMap;
 
@@ -8,18 +9,20 @@ use crate::model::command::Command;
 use crate::model::point::Value;
 use crate::model::settings::Settings;
 
-/// Estimated memory of a change without its texts, in bytes.
+/// The estimated memory of one change without its texts, in bytes.
 const CHANGE_SIZE: usize = 64;
 
-/// The state of a point that outlives its description and the process.
+/// The saved state of a point, which survives a restart and the removal of the point's description.
+///
+/// A reading is a reported value that was stored in the history. Not every report creates one.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Series {
-    /// Its row in the database. A point gets one with its first report.
+    /// The id of the point's row in the database. A point gets a row with its first report.
     pub(crate) id: Option<i64>,
     pub(crate) value: Option<Value>,
     /// Time of the last fresh report.
     pub(crate) at: Option<i64>,
-    /// Value of the last reading, unless the value has been unknown since.
+    /// The value of the last reading, or `None` if the point's value has been unknown since.
     pub(crate) stored_value: Option<Value>,
     /// Time of the last reading.
     pub(crate) stored_at: Option<i64>,
@@ -37,7 +40,7 @@ pub(crate) struct SavedPoint {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Saved {
     pub(crate) settings: Settings,
-    /// Further prefixes of discovery topics.
+    /// Additional prefixes of the MQTT topics on which devices describe themselves.
     pub(crate) prefixes: Vec<String>,
     pub(crate) points: Vec<SavedPoint>,
     /// Topics and payloads that describe points, oldest first.
@@ -51,15 +54,17 @@ pub(crate) struct Saved {
 /// The changes for one transaction. An empty payload deletes a message.
 #[derive(Debug, Default)]
 pub(crate) struct Unsaved {
-    /// Series, time and value.
+    /// The new readings, each as series id, time and value.
     pub(crate) readings: Vec<(i64, i64, Value)>,
+    /// The changed points, by series id.
     pub(crate) points: BTreeMap<i64, SavedPoint>,
     pub(crate) descriptions: Vec<(String, Vec<u8>)>,
     pub(crate) retained: BTreeMap<String, Bytes>,
-    /// Topic and payload of the retained will of each connected client.
+    /// The topic and payload of the retained will of each connected MQTT client, by client id. `None` deletes a will.
     pub(crate) wills: BTreeMap<String, Option<(String, Bytes)>>,
     /// Each new state of a command, in order.
     pub(crate) commands: Vec<Command>,
+    /// The progress of rules and channels as JSON, by name. `None` deletes an entry.
     pub(crate) states: BTreeMap<String, Option<String>>,
     size: usize,
 }
@@ -74,16 +79,19 @@ impl Unsaved {
         self.size
     }
 
+    /// Adds a reading.
     pub(super) fn read(&mut self, series: i64, at: i64, value: Value) {
         self.size += CHANGE_SIZE + if let Value::Text(text) = &value { text.len() } else { 0 };
         self.readings.push((series, at, value));
     }
 
+    /// Adds a message that describes points.
     pub(super) fn describe(&mut self, topic: String, payload: Vec<u8>) {
         self.size += CHANGE_SIZE + topic.len() + payload.len();
         self.descriptions.push((topic, payload));
     }
 
+    /// Adds a new state of a command.
     pub(super) fn command(&mut self, command: Command) {
         self.size += size_of::<Command>() + CHANGE_SIZE;
         self.commands.push(command);
@@ -97,6 +105,7 @@ impl Unsaved {
         self.states.insert(name, None);
     }
 
+    /// Adds a retained message of the embedded broker.
     pub(crate) fn retain(&mut self, topic: String, payload: Bytes) {
         self.size += CHANGE_SIZE + topic.len() + payload.len();
         self.retained.insert(topic, payload);

@@ -1,4 +1,5 @@
-//! The home as a key's holder sees it.
+//! Builds the views of a home that the API returns, limited to the devices that the caller's key may see. It also names
+//! devices and points in messages for people.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,7 @@ use crate::model::status::Inquiry;
 use crate::model::view::{self, DeviceList, Skipped};
 use crate::model::{Now, no_device};
 
-/// The position of a stream.
+/// The position of one of the API's event streams: the last revision and the devices that it has shown.
 #[derive(Debug, Default)]
 pub(crate) struct Cursor {
     revision: u64,
@@ -21,7 +22,7 @@ pub(crate) struct Cursor {
 }
 
 impl House {
-    /// Returns a number that grows with each change that streams show.
+    /// Returns a number that grows with each change that the event streams show.
     pub(crate) fn revision(&self) -> u64 {
         self.revision
     }
@@ -45,14 +46,17 @@ impl House {
         device.map(|device| self.view(id, device, now)).ok_or_else(|| no_device(id))
     }
 
-    /// Returns the devices that changed or were removed since a cursor, and advances it.
+    /// Returns the devices that have changed or been removed since the cursor's position, and advances the cursor. A
+    /// removed device is returned without points.
     pub(crate) fn changes(&self, cursor: &mut Cursor, key: &Key, now: Now) -> Vec<view::Device> {
         let since = std::mem::replace(&mut cursor.revision, self.revision);
         let mut changes = Vec::new();
+
         if self.last_removal > since {
             let removed = cursor.devices.extract_if(.., |id| !self.devices.contains_key(id));
             changes.extend(removed.map(|id| self.view(&id, &Device::default(), now)));
         }
+
         for (id, device) in self.devices.iter().filter(|(id, _)| key.sees(id)) {
             let mut points = device.points.values().filter_map(|&handle| self.point(handle));
             if device.changed > since || points.any(|point| point.changed > since) {
@@ -71,12 +75,16 @@ impl House {
         view.with_points(&Vec::from_iter(states), &self.settings, now.wall)
     }
 
+    /// Returns the topics whose messages were ignored, each with the reason.
     fn skipped(&self) -> Vec<Skipped> {
         self.translator.skipped().into_iter().map(|(topic, reason)| Skipped { topic, reason }).collect()
     }
 
+    /// Answers a request about the status of rules, channels or skipped messages. Two kinds of request also act: one
+    /// resumes a rule, and the other queues a test notification.
     pub(crate) fn inquire(&mut self, inquiry: &Inquiry, now: Now) -> Result<serde_json::Value, Problem> {
         self.advance(now);
+
         Ok(match inquiry {
             Inquiry::Skipped => json!(self.skipped()),
             Inquiry::Rules => json!(self.rule_statuses(now)),
@@ -87,6 +95,7 @@ impl House {
                 let text = format!("This is a test of the channel {name}.");
                 let test = Notification::new(Cause::Test, "Hearsay Home".to_owned(), text, now.wall);
                 let is_queued = self.channels.post(&test, |other, _| other == name);
+
                 let status = self.channels.statuses().remove(name.as_str()).ok_or_else(no_channel)?;
                 if !is_queued {
                     return Err(Problem::new(409, "queue full", "alarms fill the channel's queue: check its address"));
@@ -97,7 +106,7 @@ impl House {
         })
     }
 
-    /// Names a device for people, with its room.
+    /// Returns the name of a device for messages to people, with its room if it has one.
     pub(super) fn device_title(&self, id: &str) -> String {
         let own = self.devices.get(id).and_then(|device| {
             let group = self.points_of(device).find_map(|point| point.description.group.as_ref());
@@ -107,7 +116,7 @@ impl House {
         room.map(|room| format!("{name} ({room})")).unwrap_or(name)
     }
 
-    /// Names a point for people, unless its device has no other.
+    /// Returns "POINT of DEVICE" for messages to people, or only the device's title if the device has no other point.
     pub(super) fn title(&self, device: &str, point: &str) -> String {
         let title = self.device_title(device);
         let Ok((_, found)) = self.find(device, point) else { return format!("{point} of {title}") };

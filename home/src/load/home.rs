@@ -1,4 +1,6 @@
-//! A simulated home behind a real uplink: one switch, and sensors that report in turn.
+//! Simulates one home for the load test, with one switch and with sensors that report in turn.
+//!
+//! The home connects to the provider over a real uplink, the MQTT connection that a module uses.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -17,30 +19,36 @@ use crate::uplink::token::Token;
 use crate::uplink::{Down, Remote};
 use crate::{clock, lock};
 
-/// Device and point of the switch.
+/// The device id and point id of the switch.
 pub(super) const SWITCH: (&str, &str) = ("lamp", "switch.power");
 
-/// The readings have the numbers 1, 2 and so on. Each has its number as its value.
+/// The state of a simulated home. Its readings are numbered from 1, and the value of each reading is its number.
 #[derive(Default)]
 pub(super) struct Home {
+    /// The owner's key.
     pub(super) key: String,
     pub(super) sensors: i64,
-    /// Start of the run, and readings per second. Without a rate, each batch is full.
+    /// The start of the run and the readings per second, while the test runs. Without a rate, every batch of readings
+    /// is filled completely.
     pub(super) running: Option<(Instant, Option<f64>)>,
+    /// The number of readings produced so far.
     pub(super) produced: i64,
+    /// The number of readings that the provider has acknowledged.
     pub(super) stored: i64,
     /// True once the provider has the home's key.
     pub(super) is_joined: bool,
-    /// The time at which each command arrived in time.
+    /// The arrival time of each command that arrived before its deadline, by command id.
     pub(super) arrivals: HashMap<String, Instant>,
     pub(super) errors: Vec<String>,
-    /// Unix time of the reading 0. Each further one is a millisecond later.
+    /// The Unix time from which readings are dated: reading `n` is `n` milliseconds later.
     epoch: i64,
+    /// The number of the last reading that has been sent as a sensor's latest value.
     shown: i64,
+    /// The results of commands that have not been sent to the provider yet.
     reports: Vec<Command>,
 }
 
-/// Returns device and point of a sensor.
+/// Returns the device id and point id of a sensor. Each device has five sensors.
 pub(super) fn sensor(index: i64) -> (String, String) {
     (format!("0x00158d00{:08x}", index / 5), format!("sensor.value_{}", index % 5))
 }
@@ -71,15 +79,18 @@ impl Home {
         Self { key, sensors, epoch: clock::now().wall, ..Self::default() }
     }
 
+    /// Advances `produced` to the number of readings that are due at the configured rate.
     pub(super) fn produce(&mut self) {
         if let Some((start, Some(rate))) = self.running {
             self.produced = (start.elapsed().as_secs_f64() * rate) as i64;
         }
     }
 
+    /// Handles a message from the provider. A command is confirmed at once if it has arrived in time.
     fn take(&mut self, Down { seen, command, error, .. }: Down) {
         self.is_joined |= seen.is_some_and(|seen| seen.version > 0);
         self.errors.extend(error);
+
         let Some(Remote { id, device, point, value, by, deadline, .. }) = command else { return };
         let now = clock::now();
         if deadline > now.ticks {
@@ -113,11 +124,13 @@ impl Source for Home {
             items.extend((0..self.sensors).map(|index| description(sensor(index), Kind::Number)));
             self.shown = 0;
         }
+
         let first = std::mem::replace(&mut self.shown, self.produced).max(self.produced - self.sensors) + 1;
         items.extend((first..=self.produced).map(|n| {
             let (device, point) = sensor(n % self.sensors);
             Item::Value((device, point, Some(Value::Number(n as f64)), Some(self.epoch + n), true))
         }));
+
         items.extend(self.reports.drain(..).map(|command| Item::Command(Box::new(command))));
         items
     }
@@ -137,7 +150,7 @@ impl Source for Home {
     }
 }
 
-/// Plays the module of a home.
+/// Acts as the module of a home: keeps its uplink connected, and exchanges messages with the provider.
 pub(super) async fn run(home: Arc<Mutex<Home>>, token: Token) {
     let (sender, mut events) = mpsc::channel(64);
     let drive = async {
@@ -152,6 +165,7 @@ pub(super) async fn run(home: Arc<Mutex<Home>>, token: Token) {
                     .for_each(|up| drop(mpsc::UnboundedSender::send(link, up)));
                 wait = (uplink.due(now) - now).max(0) as u64;
             }
+
             match timeout(Duration::from_millis(wait), events.recv()).await.ok().flatten() {
                 Some(Event::Connected(_, new)) => {
                     link = Some(new);
@@ -171,5 +185,6 @@ pub(super) async fn run(home: Arc<Mutex<Home>>, token: Token) {
             }
         }
     };
+
     tokio::join!(dial::run(token, sender), drive);
 }

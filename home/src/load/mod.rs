@@ -1,4 +1,7 @@
-//! `hearsay-home load`: measures a provider with simulated homes.
+//! Implements `hearsay-home load`, a load test that measures a provider with simulated homes.
+//!
+//! The test creates the homes, lets them send readings and receive commands, checks the stored history, and deletes
+//! them.
 
 mod home;
 mod report;
@@ -21,12 +24,12 @@ use crate::{Error, client, lock, server};
 use home::{Home, SWITCH, sensor};
 use report::Report;
 
-/// Time for the homes to join, and for the provider to catch up after the run.
+/// The timeout for the homes to join, and also for the provider to catch up after the run.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Most requests at a time, apart from commands.
+/// The maximum number of concurrent requests that create or delete homes.
 const PARALLEL: usize = 4;
 
 /// Options of `hearsay-home load`.
@@ -70,7 +73,7 @@ pub(crate) struct Options {
 struct Test {
     options: Options,
     rest: Rest,
-    /// The names of this run's homes start with it.
+    /// The prefix of the names of this run's homes.
     prefix: String,
 }
 
@@ -81,18 +84,21 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let signalled = server::prepare()?;
     let rest = Rest::new(&options.url, &options.trust)?;
     let test = Test { options, rest, prefix: format!("load-{:.8}-", random_text()?) };
+
     let refused = |error| Error(format!("cannot list the homes with this URL and --key: {error}"));
     test.operate(Method::GET, "/api/homes", &Value::Null).await.map_err(refused)?;
+
     let result = tokio::select! {
         report = test.measure() => report.and_then(|report| report.print(test.options.json)),
         () = signalled => Err(Error("interrupted".to_owned())),
     };
+
     info!("deleting the homes");
     let left = |error| Error(format!("cannot delete the homes {}*: {error}", test.prefix));
     test.clean().await.map_err(left).and(result)
 }
 
-/// Waits until all homes are in a state. Returns whether they are.
+/// Waits until `is_done` holds for all homes. Returns false after a timeout.
 async fn settle(homes: &Homes, is_done: impl Fn(&Home) -> bool) -> bool {
     let end = Instant::now() + SETTLE_TIMEOUT;
     while !homes.iter().all(|home| is_done(&lock(home))) {
@@ -105,30 +111,36 @@ async fn settle(homes: &Homes, is_done: impl Fn(&Home) -> bool) -> bool {
 }
 
 impl Test {
+    /// Sends a request with the operator's key.
     async fn operate(&self, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
         self.rest.call(&self.options.key, method, path, body).await
     }
 
+    /// Creates the homes, runs the test, and returns its results.
     async fn measure(&self) -> Result<Report, Error> {
         let Options { homes: count, points, rate, seconds, ref region, .. } = self.options;
+
         let create = async |index| {
             let home = json!({ "name": format!("{}{index}", self.prefix), "region": region });
             let created = self.operate(Method::POST, "/api/homes", &home).await?;
             created["token"].as_str().unwrap_or_default().parse().map_err(|error: &str| Error(error.to_owned()))
         };
         let tokens: Vec<_> = stream::iter(0..count).map(create).buffered(PARALLEL).try_collect().await?;
+
         let (mut homes, mut modules) = (Vec::new(), JoinSet::new());
         for token in tokens {
             let home = Arc::new(Mutex::new(Home::new(random_text()?, points - 1)));
             modules.spawn(home::run(Arc::clone(&home), token));
             homes.push(home);
-            // The homes then do not report in step.
+            // The pause staggers the homes, so that they do not all report at the same moment.
             sleep(Duration::from_secs(1) / count.max(50)).await;
         }
+
         if !settle(&homes, |home| home.is_joined).await {
             let reason = homes.iter().find_map(|home| lock(home).errors.pop()).unwrap_or_default();
             return Err(Error(format!("the homes cannot join: {reason}. Check the provider's --uplink")));
         }
+
         info!("{count} homes have joined: running for {seconds} s");
         let (start, rate) = (Instant::now(), (rate > 0).then(|| f64::from(rate) / f64::from(count)));
         homes.iter().for_each(|home| lock(home).running = Some((start, rate)));
@@ -136,6 +148,7 @@ impl Test {
         let end = start + Duration::from_secs(seconds);
         let (stored, ()) = tokio::join!(stop_at(&homes, end), self.command(&homes, end, &mut report));
         report.stored_per_second = stored as f64 / report.seconds;
+
         info!("waiting for the last readings");
         settle(&homes, |home| home.stored == home.produced).await;
         for mut home in homes.iter().map(|home| lock(home)) {
@@ -143,14 +156,17 @@ impl Test {
                 (report.readings + home.produced, report.unstored + home.produced - home.stored);
             home.errors.drain(..).for_each(|error| report.count_error(error));
         }
+
         self.verify(&homes, &mut report).await.map(|()| report)
     }
 
-    /// Sends commands to the homes in turn, on a schedule that slow responses do not delay.
+    /// Sends commands to the homes in turn, on a schedule that slow responses do not delay, and records their
+    /// latencies.
     async fn command(&self, homes: &Homes, end: Instant, report: &mut Report) {
         let (start, order) = (Instant::now(), json!({ "device": SWITCH.0, "point": SWITCH.1, "value": true }));
         let interval = Duration::from_secs(1).checked_div(self.options.commands);
         let times = (0..).map_while(|index| Some(start + interval? * index)).take_while(|time| *time < end);
+
         let send = async |(index, (time, home)): (usize, (Instant, &Arc<Mutex<Home>>))| {
             sleep_until(time).await;
             let (id, key) = (format!("c{index}"), lock(home).key.clone());
@@ -161,6 +177,7 @@ impl Test {
         };
         let sent: Vec<_> =
             stream::iter(times.zip(homes.iter().cycle()).enumerate()).map(send).buffer_unordered(500).collect().await;
+
         let mut latencies = Vec::new();
         for result in sent {
             let Ok((id, time, home)) = result.map_err(|error| report.count_error(error.0)) else { continue };
@@ -181,6 +198,7 @@ impl Test {
         for (home, index) in all.take(self.options.verify) {
             let key = lock(home).key.clone();
             let stored = lock(home).stored;
+
             let ((device, point), mut from, mut found) = (sensor(index), json!(0), HashSet::new());
             while !from.is_null() {
                 let path = format!("/api/history?device={device}&point={point}&from={from}");
@@ -188,6 +206,8 @@ impl Test {
                 found.extend(page["readings"].as_array().into_iter().flatten().filter_map(|it| it[1].as_i64()));
                 from = page["next"].clone();
             }
+
+            // The reading with the number `n` belongs to the sensor `n % sensors`, and has the value `n`.
             for n in (index..=stored).step_by(sensors as usize).filter(|&n| n > 0) {
                 report.verified += 1;
                 report.missing += usize::from(!found.contains(&n));
@@ -196,6 +216,7 @@ impl Test {
         Ok(())
     }
 
+    /// Deletes the homes of this run.
     async fn clean(&self) -> Result<(), Error> {
         let homes = self.operate(Method::GET, "/api/homes", &Value::Null).await?;
         let names = homes.as_array().into_iter().flatten().filter_map(|home| home["name"].as_str());
@@ -206,9 +227,10 @@ impl Test {
     }
 }
 
-/// Ends the production of readings at a time. Returns the number of those that were acknowledged until then.
+/// Stops the production of readings at the time `end`. Returns how many readings the provider had acknowledged by then.
 async fn stop_at(homes: &Homes, end: Instant) -> i64 {
     sleep_until(end).await;
+
     let stop = |home: &Arc<Mutex<Home>>| {
         let mut home = lock(home);
         home.produce();

@@ -1,4 +1,4 @@
-//! The result of a load test.
+//! Holds the result of `hearsay-home load`, and prints it as a table or as JSON.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
@@ -17,16 +17,19 @@ pub(super) struct Report {
     pub(super) readings: i64,
     /// Readings that the provider acknowledged during the run, per second.
     pub(super) stored_per_second: f64,
-    /// Readings that it had not acknowledged when the wait for them ended.
+    /// Readings that the provider had not acknowledged when the wait for them ended.
     pub(super) unstored: i64,
-    /// Acknowledged readings that were looked up in the history, and those that were missing or wrong.
+    /// Acknowledged readings that were looked up in the history.
     pub(super) verified: usize,
+    /// Readings among the `verified` ones that were missing or wrong.
     pub(super) missing: usize,
-    /// Commands that were accepted, and those of them that did not reach their home in time.
+    /// Commands that the provider accepted.
     pub(super) commands: usize,
+    /// Accepted commands that did not reach their home in time.
     pub(super) commands_lost: usize,
-    /// From the request until the arrival at the home.
+    /// The median time from a command's request until its arrival at the home.
     pub(super) command_p50_ms: Option<f64>,
+    /// The 99th percentile of the time from a command's request until its arrival.
     pub(super) command_p99_ms: Option<f64>,
     /// The count of each error.
     pub(super) errors: BTreeMap<String, usize>,
@@ -37,6 +40,8 @@ impl Report {
         *self.errors.entry(error).or_default() += 1;
     }
 
+    /// Computes the percentiles from the latencies of the commands that arrived. All other accepted commands count as
+    /// lost.
     pub(super) fn set_latencies(&mut self, mut milliseconds: Vec<f64>) {
         milliseconds.sort_by(f64::total_cmp);
         let percentile = |rank: usize| milliseconds.get((milliseconds.len() * rank).div_ceil(100).max(1) - 1).copied();
@@ -44,10 +49,11 @@ impl Report {
         self.commands_lost = self.commands - milliseconds.len();
     }
 
-    /// Prints the report. Fails if anything went wrong.
+    /// Prints the report. Fails if the test lost readings or commands, or met an error.
     pub(super) fn print(&self, as_json: bool) -> Result<(), Error> {
         let text = if as_json { format!("{}\n", serde_json::json!(self)) } else { self.table() };
         io::stdout().write_all(text.as_bytes()).map_err(|error| Error(format!("cannot print the report: {error}")))?;
+
         if self.unstored > 0 || self.missing + self.commands_lost + self.errors.len() > 0 {
             return Err(Error("the provider lost readings or commands, or reported errors: see the report".to_owned()));
         }
@@ -64,6 +70,7 @@ impl Report {
             ("commands", format!("{} accepted, {} lost", self.commands, self.commands_lost)),
             ("latency", format!("p50 {}, p99 {}", time(self.command_p50_ms), time(self.command_p99_ms))),
         ];
+
         let errors = self.errors.iter().map(|(error, count)| ("error", format!("{count} times: {}", printable(error))));
         rows.into_iter().chain(errors).map(|(name, text)| format!("{name:<10}{text}\n")).collect::<Vec<_>>().concat()
     }

@@ -1,16 +1,17 @@
-//! Recognises alarms, low batteries and dead devices.
+//! Recognises alarms, low batteries and dead devices from the descriptions and values of their points.
 
 use super::channel::Alert;
 use super::point::{Description, Kind, Value};
 
-/// Percentage at which a battery is low.
+/// The percentage at or below which a battery is low.
 const BATTERY_LOW: f64 = 15.0;
 
-/// Milliseconds without a report after which a sensor on a battery is dead. Some report only once a day.
+/// The time without a report after which a battery-powered sensor counts as dead, in milliseconds. Some sensors report
+/// only once a day.
 pub(crate) const SILENCE_MAX: i64 = 25 * 3_600_000;
 
 impl Description {
-    /// Returns what the point's value `true` means, if that is an alarm.
+    /// Returns the name of the alarm that the value `true` signals, or `None` if the point is not an alarm.
     pub(crate) fn alarm(&self) -> Option<&'static str> {
         let class = self.traits.class.as_deref().filter(|_| self.kind == Kind::Bool && !self.writable)?;
         Some(match (class, self.traits.category) {
@@ -32,6 +33,7 @@ impl Description {
             && self.unit.as_deref().is_none_or(|unit| unit == "%")
     }
 
+    /// Returns the alert that the point raises when it has the given value, if any.
     pub(crate) fn alert(&self, value: Option<&Value>) -> Option<Alert> {
         match value? {
             Value::Bool(true) if self.alarm().is_some() => Some(Alert::Alarm),
@@ -42,18 +44,24 @@ impl Description {
     }
 }
 
-/// Judges a device by its points, each with the time of its last report and its availability.
+/// Returns whether a device is dead: all its main points are unavailable, or it is a measuring sensor with a battery
+/// that has been silent for too long.
+///
+/// Each item of `points` is a description, the time of the point's last report, and whether the point is available.
 pub(crate) fn is_dead<'a>(
     points: impl Iterator<Item = (&'a Description, Option<i64>, bool)> + Clone,
     now: i64,
 ) -> bool {
-    // Triggers and diagnostics often have no availability, so they count only where there is nothing else.
+    // Triggers and diagnostic points often have no availability messages, so they count only if the device has no other
+    // points.
     let rank = |it: &Description| (matches!(it.kind, Kind::Event | Kind::Action), it.traits.category.is_some());
     let Some(best) = points.clone().map(|(it, ..)| rank(it)).min() else { return false };
+
     let measures = |it: &Description| it.kind == Kind::Number && it.traits.category.is_none() && !it.is_battery();
     let last = points.clone().filter_map(|(_, at, _)| at).max();
     let is_silent = last.is_some_and(|at| now.saturating_sub(at) >= SILENCE_MAX)
         && points.clone().any(|(it, ..)| it.is_battery())
         && points.clone().any(|(it, ..)| measures(it));
+
     is_silent || !points.into_iter().any(|(it, _, available)| available && rank(it) == best)
 }

@@ -1,4 +1,5 @@
-//! Notifications, and the channels that take them.
+//! Defines the notifications of a home, and the channels to which they are sent: webhooks and topics of the ntfy
+//! service.
 
 use std::collections::BTreeSet;
 
@@ -9,23 +10,25 @@ use serde::{Deserialize, Serialize};
 use super::point::Value;
 use super::{check_name, invalid};
 
+/// The maximum length of a channel's URL, and also of its token, in bytes.
 const URL_MAX: usize = 1024;
 
 /// An address for notifications. It has exactly one of `webhook` and `ntfy`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Channel {
+    /// The channel's name, which a request may repeat from its path. It is not stored.
     #[serde(default, skip_serializing)]
     pub(crate) name: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) webhook: Option<String>,
-    /// The URL of a topic.
+    /// The URL of an ntfy topic.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ntfy: Option<String>,
     /// A bearer token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) token: Option<String>,
-    /// The alerts that it gets, or all.
+    /// The kinds of alert that the channel gets. `None` means all kinds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) alerts: Option<BTreeSet<Alert>>,
 }
@@ -45,7 +48,7 @@ pub(crate) enum Alert {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Cause {
-    /// The action of a rule.
+    /// A rule's `notify` action.
     Message,
     Test,
     #[serde(untagged)]
@@ -55,13 +58,14 @@ pub(crate) enum Cause {
 /// A notification, as a webhook gets it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Notification {
-    /// A repeat has the same id.
+    /// The id, which stays the same if the notification is delivered again.
     pub(crate) id: String,
     pub(crate) at: i64,
     pub(crate) kind: Cause,
     pub(crate) title: String,
     pub(crate) text: String,
-    /// Counts the notifications about the same subject that came while this one waited.
+    /// The number of notifications about the same subject that were merged into this one while it waited, including
+    /// itself.
     pub(crate) times: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) rule: Option<String>,
@@ -74,7 +78,7 @@ pub(crate) struct Notification {
 }
 
 impl Notification {
-    /// Returns one without an id, which it gets in a queue.
+    /// Creates a notification with an empty id. It gets its id when it is queued.
     pub(crate) fn new(kind: Cause, title: String, text: String, at: i64) -> Self {
         let (rule, device, point, value) = Default::default();
         Self { id: String::new(), at, kind, title, text, times: 1, rule, device, point, value }
@@ -86,13 +90,14 @@ impl Channel {
         self.alerts.as_ref().is_none_or(|alerts| alerts.contains(&alert))
     }
 
-    /// Returns the address. No error repeats it, since it is a secret.
+    /// Validates and returns the channel's URL. Errors never include the URL, because it is a secret.
     pub(crate) fn url(&self) -> Result<Uri, Problem> {
         let (field, text) = match (&self.webhook, &self.ntfy) {
             (Some(url), None) => ("webhook", url),
             (None, Some(url)) => ("ntfy", url),
             _ => return Err(Problem::new(400, "not valid", "use exactly one of `webhook` and `ntfy`")),
         };
+
         let url = text.trim().parse::<Uri>().ok().filter(|url| {
             let authority = url.authority().map_or("", |it| it.as_str().rsplit('@').next().unwrap_or_default());
             let has_valid_port = url.port_u16().is_some_and(|port| port > 0) || Some(authority) == url.host();
@@ -100,6 +105,7 @@ impl Channel {
         });
         let remedy = format!("use a URL of up to {URL_MAX} bytes that starts with https:// or http://, without spaces");
         let url = url.filter(|_| text.len() <= URL_MAX).ok_or_else(|| invalid(field, remedy))?;
+
         if field == "ntfy" && !is_topic(url.path().trim_end_matches('/').rsplit('/').next().unwrap_or_default()) {
             let remedy = "end it with a topic of up to 64 letters, digits, _ and -, as in https://ntfy.sh/TOPIC";
             return Err(invalid(field, remedy));
@@ -120,6 +126,7 @@ impl Channel {
     }
 }
 
+/// Returns whether a text is a valid name for an ntfy topic.
 fn is_topic(text: &str) -> bool {
     (1..=64).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
 }

@@ -1,4 +1,5 @@
-//! A command sets one point.
+//! Defines commands and their states. A command is a request to set one point (one value of a device) before a
+//! deadline.
 
 use gossip_node::http::Problem;
 use serde::{Deserialize, Serialize};
@@ -13,16 +14,16 @@ pub(crate) const DEFAULT_LIFETIME: i64 = 10_000;
 /// Longest lifetime of a command, in milliseconds.
 pub(crate) const MAX_LIFETIME: i64 = 60_000;
 
-/// Most commands of a home that await their result.
+/// The maximum number of commands of one home that may await their result.
 pub(crate) const OPEN_MAX: usize = 100;
 
 /// Length of the list of recent commands.
 pub(crate) const RECENT: usize = 100;
 
-/// Age at which a command's id is free again.
+/// The age at which a command's id may be used again, in milliseconds.
 pub(crate) const ID_LIFETIME: i64 = 30 * DAY;
 
-/// A command as the caller states it.
+/// A request for a command, as the caller sends it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Order {
@@ -33,7 +34,7 @@ pub(crate) struct Order {
 }
 
 impl Order {
-    /// Checks a repeated request against the command that has its id.
+    /// Checks that a repeated request asks for the same as `known`, the existing command with the same id.
     pub(crate) fn check_repeat(&self, known: &Command) -> Result<(), Problem> {
         if (&known.device, &known.point, &known.value) == (&self.device, &self.point, &self.value) {
             return Ok(());
@@ -64,22 +65,24 @@ impl Order {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum State {
-    /// The provider has forwarded it to the module.
+    /// The provider has forwarded the command to the module.
     Accepted,
-    /// It has expired, and the provider has no result yet.
+    /// The command has expired, and the provider has no result yet.
     Unknown,
+    /// The module has issued the command, and awaits the device's report.
     Sent,
     /// The device reported the wanted value.
     Confirmed,
-    /// It may have been published, and the device may have acted.
+    /// The command may have been published, and the device may have acted.
     Unconfirmed,
-    /// It was never published, because its deadline had passed.
+    /// The command was never published, because its deadline had passed.
     Expired,
-    /// It was never published, for another reason, or its device responded with an error.
+    /// The command was never published for a reason other than its deadline, or its device responded with an error.
     Refused,
 }
 
 impl State {
+    /// Parses a state's name from the database. `Unknown` is never stored, so it is not recognised.
     pub(crate) fn parse(name: &str) -> Option<Self> {
         let stored = [Self::Accepted, Self::Sent, Self::Confirmed, Self::Unconfirmed, Self::Expired, Self::Refused];
         stored.into_iter().find(|state| state.name() == name)
@@ -111,14 +114,14 @@ pub(crate) struct Command {
     pub(crate) device: String,
     pub(crate) point: String,
     pub(crate) value: Value,
-    /// Time of its creation.
+    /// The time at which the command was created.
     pub(crate) at: i64,
     pub(crate) expires_at: i64,
-    /// Time until which a slow device may confirm it, while it is open.
+    /// The time until which a slow device may confirm the command. It is only set while the command is open.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) confirm_by: Option<i64>,
     pub(crate) state: State,
-    /// Name of the key, or `rule:NAME`.
+    /// The sender of the command: the name of a key, or `rule:NAME`.
     pub(crate) by: String,
     /// Explains a state that is neither open nor `Confirmed`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -126,6 +129,7 @@ pub(crate) struct Command {
 }
 
 impl Command {
+    /// Returns the point and the value that the command sets.
     pub(crate) fn target(&self) -> Target {
         Target { device: self.device.clone(), point: self.point.clone(), value: self.value.clone() }
     }

@@ -1,4 +1,7 @@
-//! The settings of the level 2. They are one field of the settings, which a side of the level 1 drops.
+//! Defines the extended settings of a home: scenes, channels, the place, overrides for devices, and advanced rules.
+//!
+//! Module and provider each announce a level, which says which settings they understand. The extended settings need
+//! level 2. They are a single field of the settings, which a module or provider of level 1 drops.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +15,7 @@ use super::rule::{Action, Points, Rule, Scene};
 use super::settings::null_as_empty;
 use super::{check_text, invalid};
 
-/// The level of this release. That of 0.1.2 is 1, and it announces none.
+/// The level of this release. Release 0.1.2 announces no level, and has level 1.
 pub(crate) const LEVEL: u32 = 2;
 
 /// Longest time that a device may take to confirm a command, in milliseconds.
@@ -23,10 +26,11 @@ const CHANNELS_MAX: usize = 10;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Extended {
-    /// Version of the settings at the first edit of these. Copies in which it differs do not know of each other.
+    /// The version of the settings when the extended settings were first edited. Two copies with different origins were
+    /// begun independently of each other.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) origin: Option<i64>,
-    /// The rules that are not basic.
+    /// The rules that level 1 cannot express (see `Rule::is_basic`).
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) rules: BTreeMap<String, Rule>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -42,7 +46,7 @@ pub(crate) struct Extended {
 /// The owner's overrides for a device.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Tuning {
-    /// Milliseconds that it has to confirm a command.
+    /// The time that the device has to confirm a command, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) confirm_within: Option<i64>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -60,7 +64,7 @@ pub(crate) struct Custom {
     pub(crate) unit: Option<String>,
 }
 
-/// A change of a [`Custom`]. A missing field stays, and an empty one is cleared.
+/// A change of a [`Custom`]. A missing field keeps its value, and an empty field is cleared.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Customize {
@@ -72,7 +76,7 @@ pub(crate) struct Customize {
     pub(crate) unit: Option<String>,
 }
 
-/// A field of a change: absent, or a value that may be null.
+/// A field of a change request, which distinguishes a missing field (`Stay`) from one that is null (`Set(None)`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Patch<T> {
     #[default]
@@ -94,7 +98,7 @@ impl<T> Patch<T> {
     }
 }
 
-/// Applies the change of a text.
+/// Applies a change to an optional text. `None` keeps the old text, and a blank text clears it.
 pub(super) fn retext(old: &mut Option<String>, new: Option<String>) {
     if let Some(new) = new {
         *old = Some(new.trim().to_owned()).filter(|text| !text.is_empty());
@@ -106,6 +110,7 @@ impl Tuning {
         if self.confirm_within.is_some_and(|time| !(1000..=CONFIRM_MAX).contains(&time)) {
             return Err(invalid("confirm_within", format!("use milliseconds, from 1000 to {CONFIRM_MAX}")));
         }
+
         for (point, Custom { name, kind, unit }) in &self.points {
             check_text("points", point)?;
             name.iter().try_for_each(|name| check_text(&format!("points.{point}.name"), name))?;
@@ -123,6 +128,7 @@ impl Extended {
         *self == Self::default()
     }
 
+    /// Returns the number of entries. The place counts as one.
     pub(crate) fn len(&self) -> usize {
         let entries = self.rules.len() + self.scenes.len() + self.channels.len() + self.devices.len();
         entries + usize::from(!self.place.is_empty())
@@ -136,12 +142,13 @@ impl Extended {
         self.devices.get(device)?.points.get(point)
     }
 
-    /// Returns the owner's types, by device and point.
+    /// Returns the types that the owner has chosen for points, by device id and point id.
     pub(crate) fn types(&self) -> BTreeMap<(String, String), Kind> {
         let points = self.devices.iter().flat_map(|(device, it)| it.points.iter().map(move |point| (device, point)));
         points.filter_map(|(device, (point, custom))| Some(((device.clone(), point.clone()), custom.kind?))).collect()
     }
 
+    /// Applies a change to the owner's overrides for a device. `known` gives the points that exist.
     pub(super) fn tune(
         &mut self,
         device: &str,
@@ -151,6 +158,7 @@ impl Extended {
     ) -> Result<(), Problem> {
         let mut tuning = self.devices.remove(device).unwrap_or_default();
         confirm_within.apply(&mut tuning.confirm_within);
+
         for (point, Customize { name, kind, unit }) in points {
             let description = known.description(device, &point);
             let can_change =
@@ -162,11 +170,13 @@ impl Extended {
                 let detail = "only a read-only number or text can change its type: omit it";
                 return Err(invalid(&format!("points.{point}.type"), detail));
             }
+
             let custom = tuning.points.entry(point).or_default();
             retext(&mut custom.name, name);
             retext(&mut custom.unit, unit);
             kind.apply(&mut custom.kind);
         }
+
         tuning.points.retain(|_, custom| *custom != Custom::default());
         tuning.check()?;
         self.devices.extend((tuning != Tuning::default()).then(|| (device.to_owned(), tuning)));
@@ -178,10 +188,11 @@ impl Extended {
         self.check_users(|rule| rule.check_references(self)).map(|()| self.place.clone())
     }
 
-    /// Returns whether the name is new.
+    /// Adds or replaces a scene, and checks the rules that use it. Returns whether the name is new.
     pub(crate) fn put_scene(&mut self, name: &str, scene: Scene, points: &dyn Points) -> Result<bool, Problem> {
         scene.check(name, points)?;
         let is_new = self.scenes.insert(name.to_owned(), Scene { name: None, ..scene }).is_none();
+
         let uses = |rule: &Rule| rule.then.contains(&Action::Scene(name.to_owned()));
         let check = |rule: &Rule| rule.check_references(self).and_then(|()| rule.check_keep(self, points));
         self.check_users(|rule| if uses(rule) { check(rule) } else { Ok(()) }).map(|()| is_new)
@@ -197,7 +208,7 @@ impl Extended {
         self.check_users(|rule| rule.check_references(self))
     }
 
-    /// Returns whether the name is new.
+    /// Adds or replaces a channel. Returns whether the name is new.
     pub(crate) fn put_channel(&mut self, name: &str, channel: Channel) -> Result<bool, Problem> {
         channel.check(name)?;
         let is_new = self.channels.insert(name.to_owned(), Channel { name: None, ..channel }).is_none();
@@ -217,7 +228,7 @@ impl Extended {
         self.check_users(|rule| rule.check_references(self))
     }
 
-    /// Fails if a change has taken away what a rule needs.
+    /// Applies `check` to every rule, and fails with a conflict if a change has taken away something that a rule needs.
     fn check_users(&self, check: impl Fn(&Rule) -> Result<(), Problem>) -> Result<(), Problem> {
         for (name, rule) in &self.rules {
             if let Err(Problem { detail, .. }) = check(rule) {
@@ -229,7 +240,7 @@ impl Extended {
         Ok(())
     }
 
-    /// Returns the entries that others lack or have changed.
+    /// Returns the entries of these settings that `next` lacks or has changed.
     pub(super) fn lost_to(&self, next: &Self) -> Self {
         let mut lost = Self { origin: None, ..self.clone() };
         lost.rules.retain(|name, it| next.rules.get(name) != Some(it));
@@ -242,7 +253,7 @@ impl Extended {
         lost
     }
 
-    /// Adds the entries of others, which take precedence.
+    /// Adds the entries of other settings, which replace existing entries with the same names.
     pub(super) fn add(&mut self, Self { rules, scenes, channels, devices, place, .. }: Self) {
         self.rules.extend(rules);
         self.scenes.extend(scenes);
@@ -253,7 +264,7 @@ impl Extended {
         }
     }
 
-    /// Checks entries that did not come through their own routes, apart from rules.
+    /// Validates all entries except the rules. This is for entries that were not added through their own API routes.
     pub(super) fn check_form(&self) -> Result<(), Problem> {
         self.scenes.iter().try_for_each(|(name, scene)| scene.check_form(name))?;
         self.channels.iter().try_for_each(|(name, channel)| channel.check(name))?;
@@ -266,7 +277,7 @@ pub(crate) fn no_channel() -> Problem {
     Problem::new(404, "no such channel", "no channel has this name")
 }
 
-/// Returns the error for what the `module` or the `provider` is too old for.
+/// Returns the error for a feature that `side`, which is `module` or `provider`, is too old to support.
 pub(crate) fn too_old(side: &str) -> Problem {
     let detail = format!(
         "the {side} runs an older release, which has only names, rooms, keys, and rules with one condition and one \

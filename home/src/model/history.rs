@@ -1,4 +1,4 @@
-//! Queries for the readings of a point.
+//! Defines the API's queries for the history of a point, and their results. Times are Unix milliseconds.
 
 use gossip_node::http::Problem;
 use serde::{Deserialize, Serialize};
@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 use super::point::Value;
 use super::{DAY, invalid};
 
-/// Most readings or buckets in a response.
+/// The maximum number of readings or buckets in one response.
 pub(crate) const PAGE_MAX: usize = 5000;
 
 /// End of the year 9999.
 const TIME_MAX: i64 = 253_402_300_800_000;
 
-/// A query as the caller states it.
+/// A query as the caller sends it.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Query {
@@ -20,6 +20,7 @@ pub(crate) struct Query {
     pub(crate) point: String,
     pub(crate) from: Option<i64>,
     pub(crate) to: Option<i64>,
+    /// The length of a bucket in milliseconds. Without it, the query returns single readings.
     pub(crate) step: Option<i64>,
 }
 
@@ -37,7 +38,7 @@ pub(crate) struct Period {
 pub(crate) enum History {
     Readings {
         readings: Vec<(i64, Value)>,
-        /// `from` of the next page.
+        /// The value of `from` that requests the next page, if there is one.
         next: Option<i64>,
     },
     /// Start, minimum, mean and maximum of each bucket that has numbers.
@@ -52,7 +53,7 @@ impl History {
         }
     }
 
-    /// Returns a page from up to one reading more than fit into it.
+    /// Builds a page of readings. The caller passes up to `PAGE_MAX + 1` readings, and the extra one gives `next`.
     pub(crate) fn page(mut readings: Vec<(i64, Value)>) -> Self {
         let next = readings.get(PAGE_MAX).map(|(at, _)| *at);
         readings.truncate(PAGE_MAX);
@@ -68,15 +69,18 @@ impl Query {
                 return Err(invalid(field, "use Unix milliseconds between the years 1970 and 9999"));
             }
         }
+
         let end = self.to.unwrap_or(now);
         let from = self.from.unwrap_or((end - DAY).max(0));
         if self.to.is_some_and(|to| to < from) {
             return Err(invalid("to", "it is before `from`: use a later time"));
         }
+
         let Some(step) = self.step else {
-            // A burst moves the times of its readings past the present.
+            // A burst of readings can be dated slightly in the future, so the period has no end by default.
             return Ok(Period { from, to: self.to.unwrap_or(TIME_MAX), step: None });
         };
+
         let shortest = ((end - from + PAGE_MAX as i64 - 1) / PAGE_MAX as i64).max(1);
         if step < shortest {
             return Err(invalid("step", format!("at most {PAGE_MAX} buckets fit: use at least {shortest} ms")));

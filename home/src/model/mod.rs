@@ -1,4 +1,7 @@
-//! The nouns of a home, and who may do what.
+//! Defines the data model of the smart home, which the module and the provider share: points, commands, rules, settings
+//! and the rights of keys.
+//!
+//! This file has the type for the current time, and the errors and checks that the submodules have in common.
 
 pub(crate) mod alert;
 pub(crate) mod channel;
@@ -25,7 +28,7 @@ use point::TEXT_MAX;
 /// One day in milliseconds.
 pub(crate) const DAY: i64 = 86_400_000;
 
-/// A moment on both clocks, in milliseconds.
+/// A moment on both the wall clock and the monotonic clock, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Now {
     /// Unix time. It can step in both directions.
@@ -40,7 +43,7 @@ impl Now {
         Self { wall: self.wall.saturating_add(milliseconds), ticks: self.ticks.saturating_add(milliseconds) }
     }
 
-    /// Returns the milliseconds left until a deadline on the clock that reaches it first.
+    /// Returns the milliseconds left until a deadline, measured on whichever clock reaches it first.
     pub(crate) fn until(self, deadline: Self) -> i64 {
         deadline.wall.saturating_sub(self.wall).min(deadline.ticks.saturating_sub(self.ticks))
     }
@@ -84,7 +87,7 @@ pub(crate) fn check_id(field: &str, id: &str) -> Result<(), Problem> {
     Err(invalid(field, "use 1 to 64 of the characters a-z, 0-9, _ and -"))
 }
 
-/// Checks the name in a path, which the body may repeat.
+/// Checks the name in a request's path. If the body repeats the name, the two must be equal.
 fn check_name(name: &str, repeated: Option<&String>) -> Result<(), Problem> {
     check_id("name", name)?;
     if repeated.is_some_and(|other| other != name) {
@@ -93,7 +96,7 @@ fn check_name(name: &str, repeated: Option<&String>) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Checks the length of a text.
+/// Checks that a text is at most `TEXT_MAX` bytes long.
 pub(crate) fn check_text(field: &str, text: &str) -> Result<(), Problem> {
     if text.len() <= TEXT_MAX {
         return Ok(());

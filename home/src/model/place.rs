@@ -1,4 +1,5 @@
-//! The time zone and the coordinates of a home, and the times that follow from them.
+//! Defines the place of a home (its time zone and coordinates), and computes the times of day, sunrises and sunsets
+//! that rules use.
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Display, Formatter};
@@ -12,7 +13,8 @@ use sunrise::{Coordinates, SolarDay, SolarEvent};
 
 use super::{DAY, invalid};
 
-/// Days that the search for the next time covers. At the poles, the sun rises once a year.
+/// The number of days that a search for the next time covers. It exceeds a year, because at the poles the sun rises
+/// only once a year.
 const SEARCH_DAYS: usize = 380;
 
 /// The location of a home.
@@ -36,17 +38,19 @@ impl Place {
         *self == Self::default()
     }
 
-    /// Returns the place with the usual spelling of its zone.
+    /// Validates the place, and returns it with the canonical spelling of its time zone.
     pub(crate) fn checked(mut self) -> Result<Self, Problem> {
         if let Some(name) = &mut self.zone {
             let usual = TimeZone::get(name.trim()).ok().and_then(|zone| zone.iana_name().map(str::to_owned));
             *name = usual.ok_or_else(|| invalid("zone", "it is unknown: use an IANA name, such as Europe/Berlin"))?;
         }
+
         for (field, degrees, most) in [("latitude", self.latitude, 90.0), ("longitude", self.longitude, 180.0)] {
             if degrees.is_some_and(|degrees| !(-most..=most).contains(&degrees)) {
                 return Err(invalid(field, format!("use degrees from -{most} to {most}")));
             }
         }
+
         match (self.latitude, self.longitude) {
             (Some(_), None) => Err(invalid("longitude", "give it together with the latitude")),
             (None, Some(_)) => Err(invalid("latitude", "give it together with the longitude")),
@@ -54,6 +58,7 @@ impl Place {
         }
     }
 
+    /// Returns the calendar for this place, or `None` if it has no known time zone.
     pub(crate) fn calendar(&self) -> Option<Calendar> {
         let position = self.latitude.zip(self.longitude).and_then(|(north, east)| Coordinates::new(north, east));
         Some(Calendar { zone: self.zone()?, position })
@@ -119,18 +124,18 @@ pub(crate) enum Day {
     Sun,
 }
 
-/// Some days of the week, or all.
+/// A set of weekdays. `None` means every day.
 pub(crate) type Days = Option<BTreeSet<Day>>;
 
 fn is_among(date: Date, days: &Days) -> bool {
     days.as_ref().is_none_or(|days| days.iter().any(|&day| day as i8 == date.weekday().to_monday_zero_offset()))
 }
 
-/// A time that recurs.
+/// A time of day that recurs on certain weekdays.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Moment {
     pub(crate) at: Time,
-    /// Milliseconds to add.
+    /// The milliseconds that are added to `at`.
     pub(crate) offset: i64,
     pub(crate) days: Days,
 }
@@ -144,7 +149,9 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    /// The season does not decide this: "from sunset to 22:00" is empty in a northern summer, not 23 hours long.
+    /// Returns whether the window ends on the day after it begins.
+    ///
+    /// This does not depend on the season: "from sunset to 22:00" is empty in a northern summer, not 23 hours long.
     fn ends_next_day(&self) -> bool {
         match (self.after, self.before) {
             (_, None) | (Some(Time::Sunset), Some(Time::Sunrise)) => true,
@@ -167,29 +174,32 @@ pub(crate) struct Calendar {
 impl Calendar {
     pub(crate) const UTC: Self = Self { zone: TimeZone::UTC, position: None };
 
+    /// Returns whether the calendar has the coordinates that sunrise and sunset need.
     pub(crate) fn has_sun(&self) -> bool {
         self.position.is_some()
     }
 
-    /// Returns a time as people read it.
+    /// Formats a Unix time as a local date and time.
     pub(crate) fn show(&self, time: i64) -> String {
         let local = Timestamp::from_millisecond(time).map(|time| self.zone.to_datetime(time));
         local.map_or_else(|_| time.to_string(), |local| local.strftime("%Y-%m-%d %H:%M").to_string())
     }
 
-    /// Returns the first occurrence after a time.
+    /// Returns the first occurrence of a moment after the time `after`.
     pub(crate) fn next_moment(&self, Moment { at, offset, days }: &Moment, after: i64) -> Option<i64> {
         let dates = self.dates_from(after - 2 * DAY).filter(|&date| is_among(date, days));
         dates.filter_map(|date| Some(self.on(date, *at)? + offset)).find(|&time| time > after)
     }
 
-    /// Returns the first beginning after a time.
+    /// Returns the first time after `after` at which the window begins.
     pub(crate) fn next_window(&self, window: &Window, after: i64) -> Option<i64> {
         let periods = self.dates_from(after - DAY).filter_map(|date| self.period(window, date));
         periods.map(|(start, _)| start).find(|&start| start > after)
     }
 
-    /// Returns the beginning of the period that has a time. Whole days in a row are one period.
+    /// Returns the start of the window's period that contains `time`, or `None` if the window is closed then.
+    ///
+    /// Consecutive whole days form one period. A window that is always open has the start 0.
     pub(crate) fn window_at(&self, window: &Window, time: i64) -> Option<i64> {
         let mut periods = self.dates_from(time - 2 * DAY).take(4).filter_map(|date| self.period(window, date));
         let (start, _) = periods.find(|&(start, end)| (start..end).contains(&time))?;
@@ -200,15 +210,18 @@ impl Calendar {
         }
     }
 
+    /// Returns `SEARCH_DAYS` consecutive local dates, beginning with the date of `time`.
     fn dates_from(&self, time: i64) -> impl Iterator<Item = Date> + use<> {
         let first = Timestamp::from_millisecond(time).map(|time| self.zone.to_datetime(time).date());
         first.into_iter().flat_map(|first| first.series(1.day())).take(SEARCH_DAYS)
     }
 
+    /// Returns the start and the end of the window's period that begins on `date`, unless there is none or it is empty.
     fn period(&self, window: &Window, date: Date) -> Option<(i64, i64)> {
         if !is_among(date, &window.days) {
             return None;
         }
+
         let bound = |date, time: Option<Time>| {
             let time = time.unwrap_or(Time::Clock(civil::Time::midnight()));
             self.on(date, time).or_else(|| self.polar(date, time))
@@ -217,7 +230,10 @@ impl Calendar {
         Some((bound(date, window.after)?, bound(last, window.before)?)).filter(|(start, end)| start < end)
     }
 
-    /// A time that daylight saving skips comes with the change, and one that it repeats only the first time.
+    /// Returns the Unix time of a time of day on `date`, or `None` if the sun does not rise or set then.
+    ///
+    /// A time that daylight saving skips becomes the moment of the clock change. For a time that it repeats, the first
+    /// occurrence is returned.
     fn on(&self, date: Date, time: Time) -> Option<i64> {
         let event = match time {
             Time::Clock(time) => {
@@ -230,15 +246,18 @@ impl Calendar {
             Time::Sunrise => SolarEvent::Sunrise,
             Time::Sunset => SolarEvent::Sunset,
         };
-        // Near the date line, the date by the sun differs from the legal one.
+
+        // Near the date line, the solar date can differ from the legal date.
         let position = self.position?;
         let solar = self.noon(date)? + (position.lon() / 360.0 * DAY as f64) as i64;
         let date = chrono::DateTime::from_timestamp_millis(solar)?.date_naive();
         Some(SolarDay::new(position, date).event_time(event)?.timestamp_millis())
     }
 
-    /// Bounds a window on a day without sunrise and sunset: daylight lasts the whole day, or has no length.
+    /// Returns a substitute for sunrise or sunset on a polar day or night. In summer, daylight lasts from midnight to
+    /// midnight. In winter it has no length, and both times are noon.
     fn polar(&self, date: Date, time: Time) -> Option<i64> {
+        // Days 80 and 266 of the year are about the equinoxes.
         let is_summer = (80..266).contains(&date.day_of_year()) == (self.position?.lat() > 0.0);
         match (is_summer, time) {
             (false, _) => self.noon(date),
@@ -278,6 +297,7 @@ mod tests {
         let (berlin, moment) =
             (calendar("europe/berlin", 52.5, 13.4), Moment { at: time("2:30"), offset: 0, days: None });
         let next = |after| berlin.next_moment(&moment, at(after)).unwrap();
+
         assert_eq!(next("2027-03-27T12:00Z"), at("2027-03-28T03:00+02"));
         assert_eq!(next("2027-10-30T12:00Z"), at("2027-10-31T02:30+02"));
         assert_eq!(next("2027-10-31T02:30+02"), at("2027-11-01T02:30+01"));
@@ -287,6 +307,7 @@ mod tests {
     fn a_window_belongs_to_the_day_on_which_it_begins() {
         let berlin = calendar("Europe/Berlin", 52.5, 13.4);
         let night = Window { days: Some([Day::Fri].into()), ..window("22:00", "06:00") };
+
         assert_eq!(berlin.window_at(&night, at("2027-01-02T05:59+01")), Some(at("2027-01-01T22:00+01")));
         for outside in ["2027-01-01T05:00+01", "2027-01-02T06:00+01", "2027-01-02T23:00+01"] {
             assert_eq!(berlin.window_at(&night, at(outside)), None, "{outside}");
@@ -296,6 +317,7 @@ mod tests {
     #[test]
     fn a_window_is_empty_when_the_sun_passes_its_other_end() {
         let oslo = calendar("Europe/Oslo", 59.9, 10.75);
+
         for (window, winter) in [(window("sunset", "22:00"), "20:00"), (window("06:30", "sunrise"), "07:00")] {
             assert!(oslo.window_at(&window, at(&format!("2027-01-10T{winter}+01"))).is_some());
             assert!((0..24).all(|hour| oslo.window_at(&window, at(&format!("2027-06-21T{hour:02}:00Z"))).is_none()));
@@ -305,10 +327,12 @@ mod tests {
     #[test]
     fn the_polar_night_is_dark_and_has_no_sunset() {
         let (north, dark) = (calendar("Arctic/Longyearbyen", 78.2, 15.6), window("sunset", "sunrise"));
+
         for hour in 0..24 {
             assert!(north.window_at(&dark, at(&format!("2027-12-21T{hour:02}:00Z"))).is_some());
             assert!(north.window_at(&dark, at(&format!("2027-06-21T{hour:02}:00Z"))).is_none());
         }
+
         let next = north.next_moment(&Moment { at: Time::Sunset, offset: 0, days: None }, at("2027-12-01T00:00Z"));
         assert!(north.show(next.unwrap()).starts_with("2028-02-1"));
     }
@@ -318,6 +342,7 @@ mod tests {
         let apia = calendar("Pacific/Apia", -13.8, -171.8);
         let monday = Moment { at: Time::Sunset, offset: 0, days: Some([Day::Mon].into()) };
         let sunset = apia.next_moment(&monday, at("2027-01-01T00:00Z")).unwrap();
+
         assert!((sunset - at("2027-01-04T19:00+13")).abs() < 120_000, "{}", apia.show(sunset));
     }
 }

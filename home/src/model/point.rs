@@ -1,11 +1,12 @@
-//! Points and their values.
+//! Defines points and their values. A point is one thing that a device reports or that can be set, such as a
+//! temperature or a relay.
 
 use gossip_node::http::Problem;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::invalid;
 
-/// Longest name, room, unit, option or text value, in bytes.
+/// The maximum length of a name, room, unit, option or text value, in bytes.
 pub(crate) const TEXT_MAX: usize = 255;
 
 /// Value of a point. Numbers are finite.
@@ -44,7 +45,7 @@ pub(crate) enum Kind {
     Text,
     /// Each report is an occurrence, such as the press of a button.
     Event,
-    /// Takes one of its options, and has no value.
+    /// A point that can be set to one of its options but has no value, such as a button.
     Action,
 }
 
@@ -73,7 +74,7 @@ pub(crate) struct Description {
     /// Increment that a control should offer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) step: Option<f64>,
-    /// Values that a text or an action takes. A text without options takes any.
+    /// The values that a text or an action accepts. A text without options accepts any value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) options: Vec<String>,
     #[serde(flatten)]
@@ -83,7 +84,8 @@ pub(crate) struct Description {
     /// Milliseconds without a fresh report after which the point is unavailable.
     #[serde(skip)]
     pub(crate) expire_after: Option<i64>,
-    /// Milliseconds after a report of true at which the value becomes false, for sensors that only report true.
+    /// The milliseconds after a report of `true` at which the value becomes `false`, for sensors that only report
+    /// `true`.
     #[serde(skip)]
     pub(crate) off_delay: Option<i64>,
 }
@@ -91,13 +93,13 @@ pub(crate) struct Description {
 /// The purpose of a point, in the terms of Home Assistant.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Traits {
-    /// The kind of entity that it belongs to, such as `light` or `binary_sensor`.
+    /// The kind of entity that the point belongs to, such as `light` or `binary_sensor`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) component: Option<String>,
-    /// Its device class or function, such as `door` or `brightness`.
+    /// The point's device class or function, such as `door` or `brightness`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) class: Option<String>,
-    /// The main functions of a device have none.
+    /// The category of a secondary point. The main functions of a device have no category.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) category: Option<Category>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -111,13 +113,13 @@ pub(crate) enum Category {
     Diagnostic,
 }
 
-/// The kind of a number that adds up consumption.
+/// The kind of a meter, which is a number that adds up consumption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Counter {
-    /// It falls only when it is reset.
+    /// The number falls only when the meter is reset.
     Increasing,
-    /// It also counts backwards.
+    /// The number can also count backwards.
     Net,
 }
 
@@ -149,7 +151,8 @@ impl Kind {
         }
     }
 
-    /// Returns the last value of a point whose type may have changed.
+    /// Converts a point's last value to this type, since the point's type may have changed. Returns `None` if that is
+    /// impossible.
     pub(crate) fn convert(self, value: Value) -> Option<Value> {
         let converted = match (self, value) {
             (Self::Number, Value::Text(text)) => Value::Number(text.trim().parse().ok()?),
@@ -159,7 +162,7 @@ impl Kind {
         self.admits(&converted).then_some(converted)
     }
 
-    /// Describes the values of this type.
+    /// Describes the values that this type accepts, for error messages.
     pub(crate) fn wants(self) -> &'static str {
         match self {
             Self::Bool => "true or false",
@@ -181,7 +184,7 @@ impl Value {
 }
 
 impl Description {
-    /// Checks a command for the point.
+    /// Checks that the point is writable, and that it accepts the value.
     pub(crate) fn check_command(&self, value: &Value) -> Result<(), Problem> {
         if !self.writable {
             return Err(invalid("point", format!("{} is read-only: use a writable point", self.point)));
@@ -189,11 +192,12 @@ impl Description {
         self.check(value).map_err(|reason| invalid("value", reason))
     }
 
-    /// Checks that the point can be set to a value. An error says why not.
+    /// Checks a value against the point's type, range and options. The error says why the value does not fit.
     pub(crate) fn check(&self, value: &Value) -> Result<(), String> {
         if !self.kind.admits(value) {
             return Err(format!("this point takes {}", self.kind.wants()));
         }
+
         match (value, self.min, self.max) {
             (Value::Number(number), Some(min), _) if *number < min => Err(format!("the minimum is {min}")),
             (Value::Number(number), _, Some(max)) if *number > max => Err(format!("the maximum is {max}")),

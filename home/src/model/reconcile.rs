@@ -1,4 +1,7 @@
-//! Decides between the settings of a module and those of its provider, and recovers what that replaces.
+//! Decides between a module's and its provider's copy of the settings of a home, and recovers the entries that the
+//! losing copy had.
+//!
+//! Each side has a level, which says which settings it understands. A side of level 1 drops the extended settings.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
@@ -11,7 +14,7 @@ use super::rule::Rule;
 use super::settings::{Key, Label, OWNER, Settings};
 use super::{check_text, invalid};
 
-/// Most replaced settings that a provider keeps of a home, and that a module lists.
+/// The maximum number of replaced settings that a provider keeps for one home, and that a module lists.
 pub(crate) const REPLACED_MAX: usize = 20;
 
 /// The entries of replaced settings that their successor lacks or has changed.
@@ -27,17 +30,21 @@ pub(crate) struct Replaced {
     extended: Extended,
 }
 
-/// Returns the settings that both sides should have: those with the later edit, and the module's key `owner`.
-/// `level` is that of the other side.
+/// Returns the settings that both sides should have: the copy with the later edit, with the module's key named `owner`.
+/// `level` is the level of the other side.
 pub(crate) fn reconcile(module: &Settings, provider: &Settings, level: u32) -> Settings {
     let module_wins = provider.yields_to(module) || (module.version > provider.version && !module.yields_to(provider));
     let (winner, loser) = if module_wins { (module, provider) } else { (provider, module) };
+
     let mut settings = winner.clone();
     if let Some(owner) = module.owner().filter(|&owner| Some(owner) != winner.owner()) {
         settings.set_owner(owner.clone());
     }
     settings.keep_revoked(loser);
     settings.keep_extended(loser);
+
+    // The result needs a new version if it differs from the winning copy, or if that copy won without being the later
+    // one.
     let has_news = (&settings.keys, &settings.rules) != (&winner.keys, &winner.rules)
         || (level >= LEVEL && settings.extended != winner.extended);
     if has_news || (loser.yields_to(winner) && winner.version <= loser.version) {
@@ -47,23 +54,27 @@ pub(crate) fn reconcile(module: &Settings, provider: &Settings, level: u32) -> S
 }
 
 impl Settings {
-    /// Returns whether these lose whatever their version, because nobody has edited them.
+    /// Returns whether these settings lose to `other` whatever their version, because nobody has edited them.
     ///
-    /// The release 0.1.2 dates a new module's settings, and leaves no trace when the owner deletes the last entry.
-    /// The key `owner` tells the two apart.
+    /// Release 0.1.2 gives a new module's settings a current version, and leaves no trace when the owner deletes the
+    /// last entry. The key named `owner` distinguishes the two cases, because a new module has a different key.
     pub(crate) fn yields_to(&self, other: &Self) -> bool {
         self.is_blank() && !other.is_blank() && self.owner() != other.owner()
     }
 
-    /// Takes over the extended settings that these cannot have known, because their side is or was of the level 1.
+    /// Takes over the extended settings of `replaced` that this copy cannot have known, because its side has or had
+    /// level 1.
     fn keep_extended(&mut self, replaced: &Self) {
         let (own, other) = (self.extended.origin, replaced.extended.origin);
         if other.is_none() || own == other || (own.is_some() && self.owner() != replaced.owner()) {
             return;
         }
+
         let known = std::mem::replace(&mut self.extended, replaced.extended.clone());
         self.extended.add(known);
         self.extended.origin = own.or(other);
+
+        // A basic rule that has the name of an extended rule is renamed, because names must be unique across both.
         let taken: Vec<_> = self.rules.extract_if(.., |name, _| self.extended.rules.contains_key(name)).collect();
         for (name, rule) in taken {
             let mut names = (2..u32::MAX).map(|number| format!("{name:.56}-{number}"));
@@ -72,46 +83,54 @@ impl Settings {
         }
     }
 
-    /// Returns what would be lost if others replaced these.
+    /// Returns the entries that would be lost if `next` replaced these settings, or `None` if there are none.
     pub(crate) fn lost_to(&self, next: &Self) -> Option<Replaced> {
         let Self { version, mut labels, mut rules, mut keys, .. } = self.clone();
         labels.retain(|device, label| next.labels.get(device) != Some(label));
         rules.retain(|name, rule| next.rules.get(name) != Some(rule));
         keys.retain(|hash, key| key.name != OWNER && !next.keys.contains_key(hash) && !next.revoked.contains(hash));
         let extended = self.extended.lost_to(&next.extended);
+
         let count = labels.len() + rules.len() + keys.len() + extended.len();
         (count > 0).then_some(Replaced { version, labels, rules, keys, extended })
     }
 
-    /// Puts replaced entries back, except for keys that have expired or been revoked. Their devices may be absent.
+    /// Puts replaced entries back, except for keys that have expired or been revoked. The devices that the entries name
+    /// need not exist.
     pub(crate) fn recover(&mut self, replaced: Replaced, now: i64) -> Result<(), Problem> {
         let Replaced { labels, mut rules, keys, mut extended, .. } = replaced;
         rules.append(&mut extended.rules);
+
         extended.check_form().map_err(|problem| problem.at("extended"))?;
         self.extended.add(extended);
         self.extended.check_channels()?;
+
         for (device, Label { name, room }) in labels {
             name.iter().chain(&room).chain([&device]).try_for_each(|text| check_text("labels", text))?;
             let present = self.labels.remove(&device).unwrap_or_default();
             let label = Label { name: name.or(present.name), room: room.or(present.room) };
             self.labels.extend((label != Label::default()).then_some((device, label)));
         }
+
         for (name, rule) in rules {
             let rule = Rule { name: None, ..rule };
             let checked = rule.check_form(&name).and_then(|()| rule.check_references(&self.extended));
             checked.map_err(|problem| invalid("rules", format!("{name:.64}: {}", problem.detail)))?;
             self.insert_rule(&name, rule);
         }
+
         for (hash, key) in keys {
             if hash.len() != 64 || !hash.bytes().all(|byte| byte.is_ascii_hexdigit()) {
                 return Err(invalid("keys", "list each key under its SHA-256, in hexadecimal"));
             }
+
             let is_void = self.revoked.contains(&hash) || key.expires_at.is_some_and(|end| end <= now);
             if !is_void && !self.keys.contains_key(&hash) {
                 let place = format!("keys.{hash}");
                 self.add_key(hash, key, now).map_err(|problem| problem.at(&place))?;
             }
         }
+
         Ok(())
     }
 }
@@ -144,6 +163,7 @@ mod tests {
             let (edited, blank) = (settings("old", 50, Some("d")), settings("new", version, None));
             for (module, provider) in [(&edited, &blank), (&blank, &edited)] {
                 let both = reconcile(module, provider, LEVEL);
+
                 assert_eq!((&both.labels, both.owner()), (&edited.labels, module.owner()));
                 assert!(both.version > provider.version);
                 assert_eq!([&reconcile(&both, provider, LEVEL), &reconcile(&both, &both, LEVEL)], [&both; 2]);
@@ -154,9 +174,11 @@ mod tests {
     #[test]
     fn deleting_the_last_entry_is_an_edit_and_deleting_nothing_is_none() {
         let (provider, mut module) = (settings("old", 50, Some("d")), settings("new", 50, Some("d")));
+
         for now in [60, 70] {
             module.edit(now, |it| Ok(it.labels.remove("d"))).unwrap();
         }
+
         assert_eq!(module.version, 60);
         for emptied in [module, settings("old", 60, None)] {
             assert_eq!(reconcile(&emptied, &provider, LEVEL), emptied);

@@ -1,4 +1,7 @@
-//! The units and classes of sensors, which Tasmota tells only by their keys.
+//! Derives the units and classes of the sensors of a device that runs the Tasmota firmware.
+//!
+//! Tasmota reports sensor values as nested JSON, and only the keys say what a value measures. A `path` here leads to
+//! one value in that JSON, and the `sample` is the example report that the device includes in its description.
 
 use serde_json::Value as Json;
 
@@ -6,7 +9,7 @@ use crate::devices::reading::{Object, Step};
 use crate::devices::spec::{Spec, cut};
 use crate::model::point::{Category, TEXT_MAX};
 
-/// Adds unit and traits to the point of a sensor.
+/// Adds the unit and the traits (class, counter and category) to the point that represents a sensor value.
 pub(super) fn classify(point: Spec, path: &[Step], sample: &Object) -> Spec {
     let has = |wanted: &[&str]| keys(path).any(|key| wanted.contains(&key));
     let unit = unit(path, sample);
@@ -31,9 +34,11 @@ pub(super) fn classify(point: Spec, path: &[Step], sample: &Object) -> Spec {
         _ if has(&["RSSI"]) => "signal_strength",
         _ => "",
     };
-    // Scripts for utility meters commonly use the last two keys.
+
+    // Tasmota scripts that read utility meters commonly use the keys `Total_in` and `Total_out`.
     let is_counter =
         class == "energy" && !has(&["Today", "Yesterday", "Period"]) || has(&["COUNTER", "Total_in", "Total_out"]);
+
     let mut point = point.with_unit(unit.as_deref()).measuring(class, is_counter);
     if has(&["ESP32", "Yesterday", "Period"]) || keys(path).any(|key| key.starts_with("Shutter")) {
         point.description.traits.category = Some(Category::Diagnostic);
@@ -41,6 +46,7 @@ pub(super) fn classify(point: Spec, path: &[Step], sample: &Object) -> Spec {
     point
 }
 
+/// Returns the object keys in a path, without its array indices.
 fn keys(path: &[Step]) -> impl DoubleEndedIterator<Item = &str> {
     path.iter().filter_map(|step| if let Step::Key(key) = step { Some(&**key) } else { None })
 }
@@ -49,13 +55,15 @@ fn keys(path: &[Step]) -> impl DoubleEndedIterator<Item = &str> {
 pub(super) fn unit(path: &[Step], sample: &Object) -> Option<String> {
     let setting = |key, default| cut(sample.get(key).and_then(Json::as_str).unwrap_or(default), TEXT_MAX).to_owned();
     let sensor = keys(path).next()?;
+
+    // The outermost key names the sensor, and is only considered if it is the only key.
     keys(path).rev().take(keys(path).count().saturating_sub(1).max(1)).find_map(|key| {
         // Several inputs of one kind are numbered, as in Temperature1.
         match key.trim_end_matches(|c: char| c.is_ascii_digit()) {
             "Temperature" | "DewPoint" | "HeatIndex" => Some(format!("°{}", setting("TempUnit", "C"))),
             "Pressure" | "SeaPressure" => Some(setting("PressureUnit", "hPa")),
             "Speed" => Some(setting("SpeedUnit", "km/h")),
-            // These measure the strength of a signal.
+            // At these sensors, `Energy` is the strength of a signal.
             "Energy" if matches!(sensor, "AS3935" | "LD2410") => None,
             "Distance" if sensor == "AS3935" => Some("km".to_owned()),
             stem => fixed_unit(key).or_else(|| fixed_unit(stem)).map(str::to_owned),
@@ -63,6 +71,7 @@ pub(super) fn unit(path: &[Step], sample: &Object) -> Option<String> {
     })
 }
 
+/// Returns the unit for a key whose unit does not depend on the device's settings.
 fn fixed_unit(key: &str) -> Option<&'static str> {
     Some(match key {
         "Power" | "ActivePower" | "PowerTotal" => "W",

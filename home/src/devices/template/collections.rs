@@ -1,4 +1,6 @@
-//! Namespaces and pairs, with which templates build collections in loops.
+//! Supports the namespaces and key-value pairs with which device templates build collections in loops.
+//!
+//! Names that start with an underscore are internal: the `guard` module inserts them when it rewrites a template.
 
 use std::collections::BTreeMap;
 
@@ -7,6 +9,7 @@ use minijinja::{Environment, Error, Value};
 
 use super::filters::Outcome;
 
+/// The functions for collections that a template may call.
 pub(super) const FUNCTIONS: &[&str] = &["namespace", "zip"];
 
 pub(super) fn register(environment: &mut Environment<'static>) {
@@ -20,11 +23,14 @@ pub(super) fn register(environment: &mut Environment<'static>) {
     });
 }
 
+/// Collects key-value pairs into a map.
 fn map(pairs: impl Iterator<Item = Result<(Value, Value), Error>>) -> Outcome {
     pairs.collect::<Result<BTreeMap<_, _>, _>>().map(Value::from)
 }
 
-/// Copies a value that has been paid for. A namespace that held itself would never be freed.
+/// Makes a deep copy of a value whose size has already been charged as fuel.
+///
+/// Values are copied before they are stored in a namespace, because a namespace that held itself would never be freed.
 fn copied(value: &Value) -> Outcome {
     match value.kind() {
         ValueKind::Map => map(value.try_iter()?.map(|key| Ok((copied(&key)?, copied(&value.get_item(&key)?)?)))),

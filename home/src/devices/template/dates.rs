@@ -1,4 +1,5 @@
-//! Home Assistant's functions for dates, and the parts of Python's `datetime` and `timedelta` that templates use.
+//! Provides device templates with Home Assistant's functions for dates, and with the parts of Python's `datetime` and
+//! `timedelta` that such templates use.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -13,17 +14,21 @@ use minijinja::{Environment, Error, ErrorKind, State, Value, context};
 
 use super::filters::{Arguments, Outcome, argument, defined, invalid, or_default, to_float};
 
+/// The filters for dates that a template may use.
 pub(super) const FILTERS: &[&str] =
     &["as_datetime", "as_local", "as_timestamp", "timestamp_custom", "timestamp_local", "timestamp_utc"];
+/// The functions for dates that a template may call.
 pub(super) const FUNCTIONS: &[&str] =
     &["as_datetime", "as_local", "as_timestamp", "now", "strptime", "timedelta", "utcnow"];
+/// The methods of dates and time spans that a template may call.
 pub(super) const METHODS: &[&str] =
     &["astimezone", "date", "isoformat", "isoweekday", "strftime", "time", "timestamp", "total_seconds", "weekday"];
 
-/// Longest date or format, in bytes.
+/// The maximum length of a date text or a format string, in bytes.
 const TEXT_BYTES: usize = 100;
-/// Microseconds.
+/// One second, in microseconds.
 const SECOND: i64 = 1_000_000;
+/// One day, in microseconds.
 const DAY: i64 = 86_400 * SECOND;
 
 /// The time that templates see.
@@ -31,12 +36,14 @@ const DAY: i64 = 86_400 * SECOND;
 pub(in crate::devices) struct Clock {
     /// Unix time in milliseconds.
     pub(in crate::devices) wall: i64,
-    /// The home's zone. Without one, local time is UTC.
+    /// The home's time zone. Without a zone, local time is UTC.
     pub(in crate::devices) zone: Option<TimeZone>,
 }
 
 impl Clock {
-    /// Gives a template the time in whole seconds, so that a start that is computed from an uptime rarely changes.
+    /// Adds the current time to a template's variables, as `_now`.
+    ///
+    /// The time is in whole seconds, so that a start time that a template computes from an uptime rarely changes.
     pub(super) fn add_to(&self, variables: Value) -> Value {
         let now = Timestamp::from_second(self.wall / 1000).unwrap_or_default();
         let now = Date::from(now.to_zoned_datetime(self.zone.clone().unwrap_or(TimeZone::UTC)));
@@ -44,10 +51,12 @@ impl Clock {
     }
 }
 
+/// The equivalent of Python's `datetime`.
 #[derive(Debug, Clone)]
 struct Date {
     time: ZonedDateTime,
-    /// True if it was given without an offset. It is then in the home's zone, and is printed without one.
+    /// True if the date was given without a UTC offset. It is then in the home's zone, and is printed without an
+    /// offset.
     is_naive: bool,
 }
 
@@ -65,7 +74,7 @@ impl Object for Zone {
     }
 }
 
-/// A length of time, in microseconds.
+/// The equivalent of Python's `timedelta`: a time span in microseconds.
 #[derive(Debug)]
 struct Delta(i64);
 
@@ -75,16 +84,20 @@ pub(super) fn register(environment: &mut Environment<'static>) {
         .add_function("utcnow", |state: &State<'_, '_>| now(state).map(|now| Value::from(now.within(TimeZone::UTC))));
     environment.add_function("strptime", strptime);
     environment.add_function("timedelta", timedelta);
+
+    // The `guard` module rewrites `a + b - c` to `_sum(a, '+', b, '-', c)`, because the engine cannot add dates.
     environment.add_function("_sum", |first: Value, Rest(rest): Rest<Value>| {
         rest.chunks_exact(2)
             .try_fold(first, |sum, next| add(&sum, if next[0].as_str() == Some("-") { -1 } else { 1 }, &next[1]))
     });
+
     environment.add_function("as_datetime", as_datetime);
     environment.add_filter("as_datetime", as_datetime);
     environment.add_function("as_timestamp", as_timestamp);
     environment.add_filter("as_timestamp", as_timestamp);
     environment.add_function("as_local", as_local);
     environment.add_filter("as_local", as_local);
+
     environment.add_filter("timestamp_custom", timestamp_custom);
     for (name, is_local) in [("timestamp_local", true), ("timestamp_utc", false)] {
         environment.add_filter(name, move |state: &State<'_, '_>, value: &Value, default: Arguments| {
@@ -93,26 +106,32 @@ pub(super) fn register(environment: &mut Environment<'static>) {
     }
 }
 
+/// Replaces any error with the template error for an invalid date.
 fn no_date<E>(_: E) -> Error {
     invalid("not a valid date")
 }
 
+/// Returns the text, or fails if it is missing or longer than `TEXT_BYTES`.
 fn short(text: Option<&str>) -> Result<&str, Error> {
     text.filter(|text| text.len() <= TEXT_BYTES).ok_or_else(|| invalid("not a date or a format of at most 100 bytes"))
 }
 
+/// Converts seconds to microseconds. Fails for numbers that are too large or not finite.
 fn microseconds(seconds: f64) -> Result<i64, Error> {
     if seconds.abs() < 1e12 { Ok((seconds * 1e6).round() as i64) } else { Err(no_date(())) }
 }
 
+/// Returns the current time, which `Clock::add_to` has put among the template's variables.
 fn now(state: &State<'_, '_>) -> Result<Date, Error> {
     state.lookup("_now").and_then(|now| now.downcast_object_ref().cloned()).ok_or_else(|| no_date(()))
 }
 
+/// Returns the home's time zone.
 fn zone(state: &State<'_, '_>) -> Result<TimeZone, Error> {
     Ok(now(state)?.time.time_zone().clone())
 }
 
+/// Converts a Unix time or an ISO 8601 text to a date. Without a default, a text that is not a date gives `None`.
 fn as_datetime(state: &State<'_, '_>, value: &Value, Rest(default): Arguments) -> Outcome {
     let date = Date::from_seconds(state, value, false).or_else(|_| Date::read(state, value));
     or_default(value, date.map(Value::from), &default)
@@ -139,10 +158,11 @@ fn timestamp_custom(state: &State<'_, '_>, value: &Value, Rest(arguments): Argum
 fn strptime(state: &State<'_, '_>, value: &Value, format: &str, Rest(default): Arguments) -> Outcome {
     let parse = || {
         let (text, format) = (short(value.as_str())?, short(Some(format))?);
-        // Python takes an offset with or without a colon, or as Z.
+        // Python's `%z` accepts an offset with or without a colon, or the letter Z.
         let parts = strtime::parse(format, text)
             .or_else(|_| strtime::parse(format.replace("%z", "%:z"), text.replace('Z', "+00:00")))
             .map_err(no_date)?;
+
         let filled =
             || civil::Date::new(parts.year().unwrap_or(1900), parts.month().unwrap_or(1), parts.day().unwrap_or(1));
         let date = parts.to_date().or_else(|_| filled()).map_err(no_date)?;
@@ -151,28 +171,35 @@ fn strptime(state: &State<'_, '_>, value: &Value, format: &str, Rest(default): A
             parts.to_time().or_else(|_| civil::Time::new(hour, minute, second, parts.subsec_nanosecond().unwrap_or(0)));
         Date::new(state, date.to_datetime(time.map_err(no_date)?), parts.offset())
     };
+
     or_default(value, parse().map(Value::from), &default)
 }
 
 fn timedelta(Rest(arguments): Arguments) -> Outcome {
     let names = ["days", "seconds", "microseconds", "milliseconds", "minutes", "hours", "weeks"];
+
     let mut seconds = 0.0;
     for (position, (name, unit)) in
         names.into_iter().zip([86_400.0, 1.0, 1e-6, 1e-3, 60.0, 3600.0, 604_800.0]).enumerate()
     {
         seconds += unit * argument(&arguments, position, name).map_or(Ok(0.0), |count| to_float(&count))?;
     }
-    // A missing field must not count as zero.
+
+    // An argument that is undefined, such as a missing field of the message, must fail rather than count as zero.
     for named in arguments.iter().filter(|argument| argument.is_kwargs()) {
         named.try_iter()?.try_for_each(|name| defined(&named.get_item(&name)?).map(drop))?;
     }
+
     Ok(Value::from_object(Delta(microseconds(seconds)?)))
 }
 
-/// Adds or subtracts, in a template that has dates.
+/// Adds (`sign` is 1) or subtracts (`sign` is -1) two dates, time spans, numbers or texts.
+///
+/// This replaces the operators `+` and `-` in every template that uses dates.
 fn add(left: &Value, sign: i8, right: &Value) -> Outcome {
     let delta = |value: &Value| value.downcast_object_ref::<Delta>().map(|delta| delta.0);
     let lengths = (delta(left), delta(right).map(|length| length * i64::from(sign)));
+
     match ((left.downcast_object_ref::<Date>(), right.downcast_object_ref::<Date>()), lengths, sign) {
         ((Some(date), _), (_, Some(length)), _) | ((_, Some(date)), (Some(length), _), 1) => {
             date.at(date.time.datetime().checked_add(SignedDuration::from_micros(length)))
@@ -211,7 +238,7 @@ impl Date {
         Ok(Self { time, is_naive: offset.is_none() })
     }
 
-    /// Takes a date, or a text in ISO 8601.
+    /// Converts a value that is either a date already or a text in ISO 8601.
     fn read(state: &State<'_, '_>, value: &Value) -> Result<Self, Error> {
         if let Some(date) = value.downcast_object_ref::<Self>() {
             return Ok(date.clone());
@@ -220,25 +247,29 @@ impl Date {
         Self::new(state, pieces.date().to_datetime(pieces.time().unwrap_or_default()), pieces.to_numeric_offset())
     }
 
+    /// Converts a Unix time in seconds to a date in the home's zone if `is_local`, or else in UTC.
     fn from_seconds(state: &State<'_, '_>, seconds: &Value, is_local: bool) -> Result<Self, Error> {
         let time = Timestamp::from_microsecond(microseconds(to_float(seconds)?)?).map_err(no_date)?;
         Ok(time.to_zoned_datetime(if is_local { zone(state)? } else { TimeZone::UTC }).into())
     }
 
+    /// Returns the same instant in another time zone.
     fn within(&self, zone: TimeZone) -> Self {
         self.time.with_time_zone(zone).into()
     }
 
-    /// Returns another time on the clock of the same zone.
+    /// Returns the date that has the wall-clock time `time` in the zone of this date.
     fn at(&self, time: Result<civil::DateTime, jiff::Error>) -> Outcome {
         let time = time.and_then(|time| time.to_zoned_datetime(self.time.time_zone().clone())).map_err(no_date)?;
         Ok(Self { time, is_naive: self.is_naive }.into())
     }
 
+    /// Returns the Unix time in microseconds.
     fn microseconds(&self) -> i64 {
         self.time.timestamp().as_microsecond()
     }
 
+    /// Returns the Unix time in seconds.
     fn seconds(&self) -> Value {
         Value::from(self.microseconds() as f64 / 1e6)
     }
@@ -247,6 +278,7 @@ impl Date {
         self.time.strftime(if self.time.subsec_nanosecond() < 1000 { "%T" } else { "%T%.6f" }).to_string()
     }
 
+    /// Formats the date in ISO 8601, with `separator` between the day and the time.
     fn iso(&self, separator: &str) -> String {
         let offset = self.time.strftime(if self.is_naive { "" } else { "%:z" });
         format!("{}{separator}{}{offset}", self.time.date(), self.time_of_day())
@@ -259,6 +291,7 @@ impl Date {
         text.map(Value::from).map_err(|_| invalid("the format is not supported"))
     }
 
+    /// Implements Python's `datetime.replace`.
     fn replace(&self, fields: &Kwargs) -> Outcome {
         let field = |name, present: i8| fields.get::<Option<i8>>(name).map(|given| given.unwrap_or(present));
         let time = &self.time;
@@ -271,8 +304,10 @@ impl Date {
             field("second", time.second())?,
             fields.get::<Option<i32>>("microsecond")?.map_or(time.subsec_nanosecond(), |it| it.saturating_mul(1000)),
         );
+
         let zone = fields.get::<Option<&Zone>>("tzinfo")?;
         fields.assert_all_used()?;
+
         zone.map_or_else(|| self.clone(), |zone| self.within(zone.0.clone())).at(replaced)
     }
 }
@@ -353,9 +388,11 @@ impl Object for Delta {
     fn render(self: &Arc<Self>, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (days, seconds, fraction) =
             (self.0.div_euclid(DAY), self.0.rem_euclid(DAY) / SECOND, self.0.rem_euclid(SECOND));
+
         if days != 0 {
             write!(formatter, "{days} day{}, ", if days.abs() == 1 { "" } else { "s" })?;
         }
+
         write!(formatter, "{}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60)?;
         if fraction == 0 { Ok(()) } else { write!(formatter, ".{fraction:06}") }
     }

@@ -1,4 +1,6 @@
-//! The filters, functions and tests that Home Assistant adds to Jinja or changes.
+//! Provides device templates with the filters, functions and tests that Home Assistant adds to Jinja or changes.
+//!
+//! Operations that can be slow consume fuel, which is the budget of work for one run of a template.
 
 use minijinja::value::{Rest, Serde, ValueKind, ValueOrKwargs};
 use minijinja::{Environment, Error, ErrorKind, State, Value};
@@ -28,12 +30,14 @@ pub(super) const TESTS: &[&str] = &[
     "sequence", "string", "true", "undefined",
 ];
 
-/// Fuel for a field of a format, since printing all digits of a large number is slow.
+/// The fuel that each placeholder in a format string costs, because printing all digits of a large number is slow.
 pub(super) const FIELD_FUEL: u64 = 200;
 
-/// Filters of the engine that are not offered, and that `map` could still name.
+/// The engine's built-in filters that templates may not use. They are removed because `map` could still call them by
+/// name.
 const REMOVED: [&str; 8] = ["batch", "chain", "dictsort", "groupby", "indent", "pprint", "slice", "zip"];
 
+/// The remaining arguments of a filter or function. Keyword arguments come last, as one item.
 pub(super) type Arguments = Rest<ValueOrKwargs>;
 pub(super) type Outcome = Result<Value, Error>;
 
@@ -43,14 +47,17 @@ pub(super) fn register(environment: &mut Environment<'static>) {
             $(environment.add_filter($name, $function); environment.add_function($name, $function);)*
         };
     }
+
     filter_and_function!(
         "float" => float, "int" => int, "bool" => boolean, "iif" => iif, "is_number" => is_number, "log" => log,
         "sqrt" => |value: &Value| to_float(value).map(f64::sqrt)
     );
     environment.add_function("min", |state: &mut State<'_, '_>, items: Rest<Value>| extreme(state, "min", items));
     environment.add_function("max", |state: &mut State<'_, '_>, items: Rest<Value>| extreme(state, "max", items));
+
     REMOVED.into_iter().for_each(|name| environment.remove_filter(name));
     environment.remove_global("debug");
+
     environment.add_filter("is_defined", |value: &Value| defined(value).cloned());
     environment.add_filter("round", round);
     environment.add_filter("multiply", |value: &Value, by: f64, default: Arguments| {
@@ -62,6 +69,7 @@ pub(super) fn register(environment: &mut Environment<'static>) {
     environment.add_filter("bitwise_and", |left: i64, right: i64| left & right);
     environment.add_filter("bitwise_or", |left: i64, right: i64| left | right);
     environment.add_filter("bitwise_xor", |left: i64, right: i64| left ^ right);
+
     environment.add_filter("trim", |state: &mut State<'_, '_>, text: String, rest: Rest<Value>| {
         super::methods::call(state, &Value::from(text), "strip", &rest)
     });
@@ -69,10 +77,12 @@ pub(super) fn register(environment: &mut Environment<'static>) {
         state.consume_fuel(FIELD_FUEL * pattern.as_str().map_or(0, |pattern| pattern.matches('%').count()) as u64)?;
         minijinja::filters::format(state, pattern, arguments)
     });
+
     environment.add_filter("truncate", truncate_text);
     environment.add_filter("to_json", to_json);
     environment.add_filter("tojson", to_json);
     environment.add_filter("from_json", from_json);
+
     environment.add_test("is_number", is_number);
 }
 
@@ -80,6 +90,7 @@ pub(super) fn invalid(detail: &'static str) -> Error {
     Error::new(ErrorKind::InvalidOperation, detail)
 }
 
+/// Returns the value, or fails if it is undefined.
 pub(super) fn defined(value: &Value) -> Result<&Value, Error> {
     if value.is_undefined() { Err(ErrorKind::UndefinedError.into()) } else { Ok(value) }
 }
@@ -100,7 +111,9 @@ pub(super) fn argument(arguments: &[ValueOrKwargs], position: usize, name: &str)
     positional.map(|value| Value::clone(value)).or_else(|| named?.get_attr(name).ok().filter(|v| !v.is_undefined()))
 }
 
-/// Replaces a failed conversion by the default, which is the first argument. A missing value fails in any case.
+/// Returns the result of a conversion or, if it failed, the default that is the first of `arguments`.
+///
+/// An undefined `value` is an error even if there is a default.
 pub(super) fn or_default(value: &Value, converted: Outcome, arguments: &[ValueOrKwargs]) -> Outcome {
     defined(value)?;
     converted.or_else(|error| argument(arguments, 0, "default").ok_or(error))
@@ -110,6 +123,7 @@ fn float(value: &Value, Rest(arguments): Arguments) -> Outcome {
     or_default(value, to_float(value).map(Value::from), &arguments)
 }
 
+/// Converts a number to an integer by dropping its fraction.
 fn truncate(number: f64) -> Outcome {
     if number.abs() < 1e38 { Ok(Value::from(number as i128)) } else { Err(invalid("not a finite number")) }
 }
@@ -121,6 +135,7 @@ fn int(value: &Value, Rest(arguments): Arguments) -> Outcome {
         let prefix = [(2, "0b"), (8, "0o"), (16, "0x")].into_iter().find(|&(known, _)| known == base);
         i128::from_str_radix(prefix.and_then(|(_, prefix)| text.strip_prefix(prefix)).unwrap_or(&text), base).ok()
     });
+
     let converted = match exact {
         Some(number) => Ok(Value::from(number)),
         None if value.is_integer() => Ok(value.clone()),
@@ -138,6 +153,7 @@ fn boolean(value: &Value, Rest(arguments): Arguments) -> Outcome {
         _ if among(["0", "false", "no", "off", "disable"]) => Ok(false),
         _ => Err(invalid("not a truth value")),
     };
+
     converted.map(Value::from).or_else(|error| argument(&arguments, 0, "default").ok_or(error))
 }
 
@@ -145,6 +161,7 @@ fn round(value: &Value, Rest(arguments): Arguments) -> Outcome {
     let precision = argument(&arguments, 0, "precision").map_or(Ok(0), i32::try_from)?.clamp(-20, 20);
     let method = argument(&arguments, 1, "method");
     let factor = 10_f64.powi(precision);
+
     let rounded = to_float(value).and_then(|number| {
         let rounded = match method.as_ref().and_then(Value::as_str) {
             _ if number.abs() > 1e16 => number,
@@ -157,6 +174,7 @@ fn round(value: &Value, Rest(arguments): Arguments) -> Outcome {
         };
         if precision == 0 && rounded.is_finite() { truncate(rounded) } else { Ok(Value::from(rounded)) }
     });
+
     defined(value)?;
     rounded.or_else(|error| argument(&arguments, 2, "default").ok_or(error))
 }
@@ -166,6 +184,7 @@ fn log(value: &Value, base: Option<f64>) -> Result<f64, Error> {
     Ok(base.map_or(number.ln(), |base| number.log(base)))
 }
 
+/// Implements Home Assistant's "immediate if", which chooses among the arguments `if_true`, `if_false` and `if_none`.
 fn iif(value: &Value, Rest(arguments): Arguments) -> Value {
     let if_none = argument(&arguments, 2, "if_none").filter(|_| value.is_none());
     let (position, name) = if value.is_true() { (0, "if_true") } else { (1, "if_false") };
@@ -182,18 +201,20 @@ fn extreme(state: &mut State<'_, '_>, filter: &str, Rest(mut items): Rest<Value>
     state.apply_filter(filter, &[list])
 }
 
-/// Shortens a text. Unlike in Jinja, it is always cut within a word, and without leeway.
+/// Implements the filter `truncate`. Unlike Jinja, it ignores word boundaries and allows no leeway in the length.
 fn truncate_text(text: &str, Rest(arguments): Arguments) -> Result<String, Error> {
     let length = argument(&arguments, 0, "length").map_or(Ok(255), usize::try_from)?;
     let end = argument(&arguments, 2, "end").unwrap_or(Value::from("..."));
     let end = end.as_str().unwrap_or_default();
+
     if text.chars().count() <= length {
         return Ok(text.to_owned());
     }
     Ok(text.chars().take(length.saturating_sub(end.chars().count())).chain(end.chars()).collect())
 }
 
-/// Writes compact JSON. An indent is paid for but not applied, and other options are ignored.
+/// Serialises a value as compact JSON. The option `indent` costs fuel but is not applied, and other options are
+/// ignored.
 fn to_json(state: &State<'_, '_>, value: &Value, Rest(arguments): Arguments) -> Result<String, Error> {
     state.consume_fuel(argument(&arguments, 0, "indent").and_then(|indent| indent.try_into().ok()).unwrap_or(0))?;
     serde_json::to_string(defined(value)?).map_err(|_| invalid("not representable as JSON"))

@@ -1,8 +1,9 @@
-//! Rewrites a template so that its fuel bounds all that it does.
+//! Rewrites a device's Jinja template so that its fuel, the budget of work for one run, bounds everything that it does.
 //!
-//! The engine charges for instructions and for the data that they create. It does not charge for printing, comparing
-//! or indexing a value, and a list that holds another many times costs little to create. So each operand is passed
-//! through a filter that charges for its full size. Constructs that are not known here are refused.
+//! The template engine charges fuel for instructions and for the data that they create. It does not charge for
+//! printing, comparing or indexing a value, and a list that holds another list many times costs little to create. So
+//! each operand is passed through the filter `_paid`, which charges for its full size. Constructs that this module does
+//! not know are refused.
 
 use minijinja::value::ValueKind;
 use minijinja::{Environment, Error, State, Value};
@@ -14,14 +15,16 @@ use super::{collections, dates};
 use crate::devices::limits;
 use crate::devices::spec::cut;
 
-/// Most operators, brackets and branches in a template, which bounds the depth of its syntax tree.
+/// The maximum number of operators, brackets and branches in a template, which bounds the depth of its syntax tree.
 const OPERATORS: usize = 256;
-/// Deepest nesting of a value.
+/// The maximum nesting depth of a value. A deeper value uses up all fuel.
 const VALUE_DEPTH: usize = 32;
+/// The operators and keywords that stand between two operands.
 const BINARY: [&str; 19] =
     ["+", "-", "*", "/", "//", "%", "**", "~", "==", "!=", "<", "<=", ">", ">=", "and", "or", "in", "if", "else"];
 const ARITHMETIC: [&str; 8] = ["+", "-", "*", "/", "//", "%", "**", "~"];
 
+/// Rewritten template text, or the reason why the template is refused.
 type Text = Result<String, String>;
 
 /// The optional parts of the language that a template uses.
@@ -35,14 +38,19 @@ pub(super) struct Uses {
 pub(super) fn register(environment: &mut Environment<'static>) {
     environment
         .add_filter("_paid", |state: &State<'_, '_>, value: &Value| pay(state, value, 0).map(|()| value.clone()));
+
+    // This filter is applied to both operands of `*`.
     environment.add_filter("_factor", |value: &Value| match value.as_object() {
         Some(_) => Err(invalid("lists cannot be multiplied")),
         None => Ok(value.clone()),
     });
-    // Python refuses to order a missing value, where the engine would take it as the smallest.
+
+    // Python refuses to compare a missing value with `<` or `>`, whereas the engine would treat it as the smallest.
     environment.add_filter("_ordered", |value: &Value| {
         if value.is_none() { Err(invalid("None has no order")) } else { defined(value).cloned() }
     });
+
+    // This filter implements Python's `"pattern" % values`.
     environment.add_filter("_percent", |state: &mut State<'_, '_>, pattern: Value, values: Value| {
         let values = if values.kind() == ValueKind::Seq { values.try_iter()?.collect() } else { vec![values] };
         values.iter().try_for_each(|value| defined(value).map(drop))?;
@@ -50,15 +58,17 @@ pub(super) fn register(environment: &mut Environment<'static>) {
     });
 }
 
-/// Charges for a value with all that it contains.
+/// Charges fuel for a value and for everything that it contains.
 pub(super) fn pay(state: &State<'_, '_>, value: &Value, depth: usize) -> Result<(), Error> {
     if depth > VALUE_DEPTH {
         return state.consume_fuel(limits::TEMPLATE_FUEL);
     }
+
     state.consume_fuel(u64::from(depth > 0) + value.as_str().map_or(0, str::len) as u64 / 64)?;
     if !matches!(value.kind(), ValueKind::Seq | ValueKind::Iterable | ValueKind::Map) {
         return Ok(());
     }
+
     for item in value.try_iter()? {
         pay(state, &item, depth + 1)?;
         if value.kind() == ValueKind::Map {
@@ -68,7 +78,7 @@ pub(super) fn pay(state: &State<'_, '_>, value: &Value, depth: usize) -> Result<
     Ok(())
 }
 
-/// Returns the template with each of its tags rewritten.
+/// Returns the template with each of its tags rewritten, and the optional features that it uses.
 pub(super) fn rewrite(source: &str, tags: &[Tag<'_>]) -> Result<(String, Uses), String> {
     let operator = |token: &&Token<'_>| match token {
         Token::Sign(sign) => !",:)]}".contains(sign),
@@ -78,9 +88,10 @@ pub(super) fn rewrite(source: &str, tags: &[Tag<'_>]) -> Result<(String, Uses), 
     if tags.iter().flat_map(|tag| &tag.tokens).filter(operator).count() > OPERATORS {
         return Err("the template has more than 256 operators".to_owned());
     }
+
     let mut uses = Uses::default();
     let mut output = rewrite_tags(source, tags, &mut uses)?;
-    // Sums before the first date must be rewritten too.
+    // A second pass is needed, because the first did not rewrite the sums that precede the first use of a date.
     if uses.dates {
         output = rewrite_tags(source, tags, &mut uses)?;
     }
@@ -89,6 +100,7 @@ pub(super) fn rewrite(source: &str, tags: &[Tag<'_>]) -> Result<(String, Uses), 
 
 fn rewrite_tags(source: &str, tags: &[Tag<'_>], uses: &mut Uses) -> Text {
     let (mut output, mut copied, mut blocks) = (String::new(), 0, 0);
+
     for tag in tags {
         let mut parser = Parser { rest: &tag.tokens, uses };
         let content = if tag.statement { parser.statement(&mut blocks)? } else { parser.expression()? };
@@ -99,16 +111,19 @@ fn rewrite_tags(source: &str, tags: &[Tag<'_>], uses: &mut Uses) -> Text {
         copied = tag.content.end;
     }
     output.push_str(&source[copied..]);
-    // Rewriting adds brackets, which count towards their depth too.
+
+    // Rewriting adds brackets, so the output is scanned again to check the limit on their depth.
     scan::tags(&output)?;
     Ok(output)
 }
 
+/// Returns `name` if it is among `names`, or else an error that calls it an unsupported `kind`.
 fn known<'a>(kind: &str, name: &'a str, names: &[&str]) -> Result<&'a str, String> {
     if names.contains(&name) { Ok(name) } else { Err(format!("the {kind} {} is not supported", cut(name, 40))) }
 }
 
-/// Reads tokens and returns their rewritten text. Operators keep their order, so precedence is left to the engine.
+/// Parses the tokens of one tag and returns their rewritten text. Operators keep their order, so precedence is left to
+/// the engine.
 struct Parser<'a> {
     rest: &'a [Token<'a>],
     uses: &'a mut Uses,
@@ -125,6 +140,7 @@ impl<'a> Parser<'a> {
         text
     }
 
+    /// Consumes the next token if it is `text`. Returns whether it was consumed.
     fn skip(&mut self, text: &str) -> bool {
         self.peek() == text && !self.advance().is_empty()
     }
@@ -140,28 +156,33 @@ impl<'a> Parser<'a> {
         if matches!(self.rest, [Token::Word(_), ..]) { Ok(self.advance()) } else { Err(self.unexpected()) }
     }
 
-    /// Checks the name of a filter, function or method, which may be one of those for dates.
+    /// Checks that the name of a filter, function or method is in `common` or in `dated`. A name in `dated` marks the
+    /// template as using dates.
     fn callable(&mut self, kind: &str, name: &'a str, common: &[&str], dated: &[&str]) -> Result<&'a str, String> {
         self.uses.dates |= dated.contains(&name);
         known(kind, name, common).or_else(|_| known(kind, name, dated))
     }
 
+    /// Reads the content of a `{% %}` tag. `blocks` counts the `if` and `for` blocks that are open.
     fn statement(&mut self, blocks: &mut usize) -> Text {
         let keywords = ["if", "elif", "else", "endif", "for", "break", "continue", "endfor", "set"];
         let keyword = known("statement", self.word()?, &keywords)?;
         self.uses.collections |= matches!(keyword, "break" | "continue");
+
         if let ("set", [Token::Word(space), Token::Sign("."), Token::Word(name), Token::Sign("="), rest @ ..]) =
             (keyword, self.rest)
         {
             self.rest = rest;
             return Ok(format!("set {space}.{name} = ({})|_paid|_copied", self.expression()?));
         }
+
         match keyword {
             "if" | "for" if *blocks == DEPTH => return Err("blocks are nested too deeply".to_owned()),
             "if" | "for" => *blocks += 1,
             "endif" | "endfor" => *blocks = blocks.saturating_sub(1),
             _ => {}
         }
+
         match keyword {
             "if" | "elif" => Ok(format!("{keyword} {}", self.expression()?)),
             "for" | "set" => {
@@ -179,10 +200,13 @@ impl<'a> Parser<'a> {
         }
     }
 
+    /// Reads operands and the binary operators between them.
     fn expression(&mut self) -> Text {
         let (mut output, mut before) = (String::new(), "");
-        // The engine cannot add dates, so each sum becomes a call. These are its offset and whether it has begun.
+        // The engine cannot add dates, so in a template with dates each sum becomes a call of `_sum`. `sum` is the
+        // offset in `output` at which that call would start, and `is_summing` is true while its arguments are written.
         let (mut sum, mut is_summing) = (0, false);
+
         loop {
             while self.skip("not") {
                 output.push_str("not ");
@@ -190,9 +214,11 @@ impl<'a> Parser<'a> {
             if !ARITHMETIC.contains(&before) {
                 sum = output.len();
             }
+
             let operand = self.operand()?;
             let after = self.peek();
             output.push_str(&operand);
+
             if before == "*" || after == "*" {
                 if operand.starts_with('[') && operand.ends_with("]|_paid") {
                     return Err("lists cannot be multiplied".to_owned());
@@ -202,6 +228,7 @@ impl<'a> Parser<'a> {
             if before.starts_with(['<', '>']) || after.starts_with(['<', '>']) {
                 output.push_str("|_ordered");
             }
+
             if self.uses.dates && matches!(after, "+" | "-") {
                 (before, is_summing) = (self.advance(), true);
                 output.extend([", '", before, "', "]);
@@ -211,6 +238,7 @@ impl<'a> Parser<'a> {
                 output.insert_str(sum, "_sum(");
                 output.push_str(")|_paid");
             }
+
             if matches!(self.rest, [Token::Word("not"), Token::Word("in"), ..]) {
                 output.extend([" ", self.advance()]);
             } else if !BINARY.contains(&after) {
@@ -227,16 +255,19 @@ impl<'a> Parser<'a> {
             self.rest = rest;
             return Ok(format!("{pattern}|_percent({})", self.operand()?));
         }
+
         let mut output = String::new();
         while matches!(self.peek(), "-" | "+") {
             output.push_str(self.advance());
         }
+
         let tokens = self.rest;
         output += &self.primary()?;
         let literal = matches!(tokens[..tokens.len() - self.rest.len()], [Token::Number(_) | Token::Quoted(_)]);
         if !literal {
             output.push_str("|_paid");
         }
+
         loop {
             if self.skip("|") {
                 let filter = self.word()?;
@@ -251,6 +282,7 @@ impl<'a> Parser<'a> {
         }
     }
 
+    /// Reads the Jinja test that follows `is`, with its arguments.
     fn test(&mut self) -> Text {
         let not = if self.skip("not") { "not " } else { "" };
         let test = known("test", self.word()?, TESTS)?;
@@ -262,6 +294,7 @@ impl<'a> Parser<'a> {
             }
             _ => "()".to_owned(),
         };
+
         Ok(format!(" is {not}{test}{arguments}"))
     }
 
@@ -269,7 +302,7 @@ impl<'a> Parser<'a> {
     fn primary(&mut self) -> Text {
         let mut output = match self.rest {
             [Token::Word(word), ..] if BINARY.contains(word) || *word == "not" => return Err(self.unexpected()),
-            // Zigbee2MQTT writes this for `dict(pairs)`, which is what it happens to mean in Python.
+            // Zigbee2MQTT writes `dict.from_keys(pairs)` for `dict(pairs)`, which is what it happens to mean in Python.
             [Token::Word("dict"), Token::Sign("."), Token::Word("from_keys"), Token::Sign("("), ..] => {
                 (self.rest, self.uses.collections) = (&self.rest[3..], true);
                 "_pairs".to_owned() + &self.brackets()?
@@ -286,6 +319,7 @@ impl<'a> Parser<'a> {
             [Token::Sign("(" | "[" | "{"), ..] => self.brackets()?,
             _ => return Err(self.unexpected()),
         };
+
         loop {
             match self.rest {
                 [Token::Sign("."), Token::Word(name), rest @ ..] => {
@@ -297,7 +331,7 @@ impl<'a> Parser<'a> {
                     }
                 }
                 [Token::Sign("["), Token::Quoted(_), Token::Sign("]"), ..] => output += &self.brackets()?,
-                // Finding an index in a text takes as long as reading it.
+                // Indexing a text takes as long as reading it, so the indexed value is charged for.
                 [Token::Sign("["), ..] => output = format!("({output}|_paid){}", self.brackets()?),
                 [Token::Sign("."), Token::Number(index), rest @ ..] => {
                     self.rest = rest;

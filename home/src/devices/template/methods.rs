@@ -1,4 +1,6 @@
-//! The methods of Python's strings, dictionaries and lists that templates call.
+//! Provides device templates with the methods of Python's strings, dictionaries and lists.
+//!
+//! Methods that can be slow consume fuel, which is the budget of work for one run of a template.
 
 use minijinja::formatting::{self, FormatStyle};
 use minijinja::value::{ValueKind, from_args};
@@ -13,6 +15,7 @@ pub(super) const METHODS: &[&str] = &[
     "join", "keys", "lower", "lstrip", "replace", "rstrip", "split", "startswith", "strip", "title", "upper", "values",
 ];
 
+/// Calls the method `name` on a value. The template engine uses this for every method that it does not know itself.
 pub(super) fn call(state: &mut State<'_, '_>, value: &Value, name: &str, arguments: &[Value]) -> Result<Value, Error> {
     match (value.kind(), name) {
         (ValueKind::String, _) => text(state, value, name, arguments),
@@ -40,9 +43,11 @@ pub(super) fn call(state: &mut State<'_, '_>, value: &Value, name: &str, argumen
     }
 }
 
+/// Calls the method `name` on a string.
 fn text(state: &mut State<'_, '_>, value: &Value, name: &str, arguments: &[Value]) -> Result<Value, Error> {
     let text = value.as_str().unwrap_or_default();
     state.consume_fuel(text.len() as u64 / 64)?;
+
     let all = |test: fn(char) -> bool| Ok(Value::from(!text.is_empty() && text.chars().all(test)));
     match name {
         "lower" | "upper" | "title" | "capitalize" | "replace" | "split" => {
@@ -78,19 +83,22 @@ fn text(state: &mut State<'_, '_>, value: &Value, name: &str, arguments: &[Value
     }
 }
 
-/// Formats as `str.format` does, after paying for the largest possible result.
+/// Formats as Python's `str.format` does, after charging fuel for the largest possible result.
 fn format(state: &State<'_, '_>, pattern: &str, arguments: &[Value]) -> Result<Value, Error> {
     if arguments.iter().any(|argument| argument.as_object().is_some() || argument.is_undefined()) {
         return Err(invalid("only texts and numbers can be formatted, by position"));
     }
+
     let longest = arguments.iter().filter_map(Value::as_str).map(str::len).max().unwrap_or(0) as u64;
     let mut fuel = 0_u64;
     for field in pattern.split('{').skip(1) {
-        // Width and precision are among the numbers in a field. Its fill character may be a brace.
+        // All numbers up to the next `{` are counted, because the width and the precision are among them. The first `}`
+        // need not end the field, since the fill character may be a brace.
         let numbers = field.split(|c: char| !c.is_ascii_digit()).filter(|digits| !digits.is_empty());
         let widths = numbers.map(|digits| digits.parse::<u32>().map_or(u64::from(u32::MAX), u64::from)).sum::<u64>();
         fuel = fuel.saturating_add(FIELD_FUEL + (4 * widths + longest) / 64);
     }
     state.consume_fuel(fuel)?;
+
     formatting::format(FormatStyle::StrFormat, pattern, arguments).map(Value::from)
 }

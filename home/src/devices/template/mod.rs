@@ -1,4 +1,8 @@
-//! The Jinja templates of descriptions: compiled once, shared, and run within limits.
+//! Compiles and runs the Jinja templates in device descriptions, which extract values from MQTT messages and build
+//! commands.
+//!
+//! Each template text is compiled once, and shared by all its uses. Because templates come from devices, every run has
+//! a budget of work, called fuel.
 
 mod collections;
 mod dates;
@@ -23,7 +27,7 @@ use super::reading::{Miss, Step};
 use super::spec::cut;
 use crate::model::point::whole;
 
-/// The filters, tests and functions. Each template has a clone, which shares them.
+/// The environment with all filters, tests and functions. Each template has a clone of it, which shares them.
 static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     let mut environment = Environment::new();
     environment.set_fuel(Some(limits::TEMPLATE_FUEL));
@@ -36,12 +40,14 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     environment
 });
 
+/// The name under which a template is stored in its own environment.
 const NAME: &str = "template";
 
 /// A compiled template, which all uses of its text share.
 enum Compiled {
-    /// The template does nothing but print this part of `value_json`, which needs no engine.
+    /// A template that only prints this part of `value_json`, and so does not need the template engine.
     Path(Box<[Step]>),
+    /// Any other template: an environment that contains it, and the optional features that it uses.
     Program(Box<Environment<'static>>, guard::Uses),
 }
 
@@ -51,13 +57,14 @@ impl Compiled {
         if let Some(path) = scan::path(source, &tags) {
             return Ok(Self::Path(path));
         }
+
         let mut environment = ENVIRONMENT.clone();
         let (rewritten, uses) = guard::rewrite(source, &tags)?;
         environment.add_template_owned(NAME, rewritten).map_err(|error| explain(&error))?;
         Ok(Self::Program(Box::new(environment), uses))
     }
 
-    /// Estimates the memory in bytes.
+    /// Estimates the memory that the compiled template takes, in bytes.
     fn weight(&self, source: &str) -> usize {
         match self {
             Self::Path(_) => 256 + 24 * source.len(),
@@ -66,10 +73,11 @@ impl Compiled {
     }
 }
 
-/// One use of a template. Each is stopped by itself, so that the payloads of one device cannot disable others.
+/// One use of a compiled template. Each use is stopped separately, so that the payloads of one device cannot disable
+/// the same template for other devices.
 pub(super) struct Template {
     compiled: Arc<Compiled>,
-    /// Set when it runs out of fuel.
+    /// True once a run has exhausted its fuel. This use of the template is then never run again.
     stopped: AtomicBool,
 }
 
@@ -89,7 +97,7 @@ impl Template {
         if let Compiled::Path(path) = &*self.compiled { Some(path) } else { None }
     }
 
-    /// Returns whether the first release refused it.
+    /// Returns whether the template uses dates or collections, which the first release of the module did not support.
     pub(super) fn is_recent(&self) -> bool {
         matches!(&*self.compiled, Compiled::Program(_, uses) if uses.dates || uses.collections)
     }
@@ -98,7 +106,9 @@ impl Template {
         self.stopped.load(Ordering::Relaxed)
     }
 
-    /// Runs the template, and returns its output without surrounding white space.
+    /// Runs the template, charges its fuel to `meter`, and returns its output without surrounding white space.
+    ///
+    /// A template that only has a `path` cannot be run: the caller must look that path up itself.
     pub(super) fn render(&self, variables: Value, meter: &mut Meter) -> Result<String, Miss> {
         if self.is_stopped() {
             return Err(Miss::Failed("it ran out of fuel before".into()));
@@ -106,19 +116,22 @@ impl Template {
         let Compiled::Program(environment, uses) = &*self.compiled else {
             return Err(Miss::Undefined);
         };
+
         let variables = if uses.dates { meter.clock.add_to(variables) } else { variables };
         match environment.get_template(NAME).and_then(|template| template.render_captured(variables)) {
             Ok(captured) => {
                 meter.spend(32 + captured.state().fuel_levels().map_or(0, |(used, _)| used as usize));
                 Ok(captured.output().trim().to_owned())
             }
+
             Err(error) => {
-                // A failure does not tell how much fuel it took.
+                // The engine does not report how much fuel a failed run used, so the maximum is charged.
                 meter.spend(limits::TEMPLATE_FUEL as usize);
                 if error.kind() == ErrorKind::OutOfFuel {
                     self.stopped.store(true, Ordering::Relaxed);
                     meter.exceed(Limit::TemplateFuel);
                 }
+
                 Err(if error.kind() == ErrorKind::UndefinedError {
                     Miss::Undefined
                 } else {
@@ -129,6 +142,7 @@ impl Template {
     }
 }
 
+/// Describes an error of the template engine, with at most 120 bytes of detail.
 fn explain(error: &minijinja::Error) -> String {
     match error.detail() {
         Some(detail) => format!("{}, {}", error.kind(), cut(detail, 120)),
@@ -136,46 +150,53 @@ fn explain(error: &minijinja::Error) -> String {
     }
 }
 
-/// The compiled templates, by their text.
+/// A cache of compiled templates, keyed by their text.
 #[derive(Default)]
 pub(super) struct Templates {
     compiled: HashMap<Box<str>, Arc<Compiled>>,
     /// Estimated memory of `compiled`, in bytes.
     weight: usize,
-    /// The weight after the last removal of unused templates.
+    /// The value of `weight` just after unused templates were last removed.
     swept: usize,
 }
 
 impl Templates {
+    /// Returns a new use of the template with the text `source`, and compiles the text unless it is in the cache.
     pub(super) fn compile(&mut self, source: &str, meter: &mut Meter) -> Result<Arc<Template>, String> {
         if source.len() > limits::TEMPLATE_BYTES {
             meter.exceed(Limit::TemplateSize);
             return Err("the template is longer than 8 KiB".to_owned());
         }
+
         meter.spend(source.len() / 16);
         if let Some(compiled) = self.compiled.get(source) {
             return Ok(Template::new(compiled.clone()));
         }
+
         meter.spend(100 + 4 * source.len());
         let compiled = Arc::new(Compiled::new(source)?);
         let weight = compiled.weight(source);
+
+        // Unused templates are removed when the cache has about doubled since the last removal, or is full.
         if self.weight + weight > (2 * self.swept + (256 << 10)).min(limits::TEMPLATES_BYTES) {
             meter.spend(self.compiled.len());
             self.compiled.retain(|_, compiled| Arc::strong_count(compiled) > 1);
             self.weight = self.compiled.iter().map(|(source, compiled)| compiled.weight(source)).sum();
             self.swept = self.weight;
         }
+
         if self.weight + weight > limits::TEMPLATES_BYTES {
             meter.exceed(Limit::DescriptionMemory);
             return Err("all templates together would take more than 32 MiB".to_owned());
         }
+
         self.weight += weight;
         self.compiled.insert(source.into(), compiled.clone());
         Ok(Template::new(compiled))
     }
 }
 
-/// Prints JSON as a template does.
+/// Formats a JSON value as a template would print it.
 pub(super) fn print(json: &Json) -> String {
     Value::from(Serde(json)).to_string()
 }
@@ -185,17 +206,17 @@ pub(super) fn variables(text: &str, json: Option<&Json>) -> Value {
     context! { value => text, value_json => json.map_or(Value::UNDEFINED, |json| Value::from(Serde(json))) }
 }
 
-/// Returns the further variables of a cover's templates.
+/// Returns the additional variables for the templates of a cover, such as a blind: the two ends of its travel.
 pub(super) fn travel(closed: f64, open: f64) -> Value {
     numbers([("position_closed", closed), ("position_open", open), ("tilt_min", closed), ("tilt_max", open)])
 }
 
-/// Returns variables with numbers. Of two with one name, the later counts.
+/// Returns template variables with numeric values. If a name occurs twice, the later value is used.
 pub(super) fn numbers(named: impl IntoIterator<Item = (&'static str, f64)>) -> Value {
     Value::from(named.into_iter().map(|(name, value)| (Value::from(name), number(value))).collect::<BTreeMap<_, _>>())
 }
 
-/// Returns a number that is printed without a fraction if it is whole.
+/// Converts a number to a template value that is printed without a fraction if the number is whole.
 pub(super) fn number(number: f64) -> Value {
     whole(number).map_or(Value::from(number), Value::from)
 }

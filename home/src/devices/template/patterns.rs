@@ -1,6 +1,7 @@
-//! Home Assistant's filters and tests with regular expressions.
+//! Provides device templates with Home Assistant's filters and tests that use regular expressions.
 //!
-//! They match bytes, with classes and case limited to ASCII: compiling Unicode's classes can take seconds.
+//! Patterns match bytes, and their classes and case folding are limited to ASCII, because compiling Unicode classes can
+//! take seconds. Each search consumes fuel, which is the budget of work for one run of a template.
 
 use minijinja::value::{Rest, ValueOrKwargs};
 use minijinja::{Environment, Error, State, Value};
@@ -8,8 +9,9 @@ use regex::bytes::{Captures, Match, Regex, RegexBuilder};
 
 use super::filters::{Arguments, argument, defined, invalid};
 
+/// The maximum length of a pattern's text, in bytes.
 const PATTERN_BYTES: usize = 256;
-/// Largest compiled pattern, in bytes.
+/// The maximum size of a compiled pattern, in bytes.
 const COMPILED_BYTES: usize = 16 << 10;
 
 pub(super) fn register(environment: &mut Environment<'static>) {
@@ -21,6 +23,7 @@ pub(super) fn register(environment: &mut Environment<'static>) {
         let found = Search::new(state, text, &arguments, 2)?.find_all(state)?;
         defined(&found.get_item(&argument(&arguments, 1, "index").unwrap_or(Value::from(0)))?).cloned()
     });
+
     for (filter, test, anchored) in [("regex_match", "match", true), ("regex_search", "search", false)] {
         let search = move |state: &State<'_, '_>, text: &Value, arguments: Arguments| {
             let Search { regex, text } = Search::new(state, text, &arguments, 1)?;
@@ -31,39 +34,45 @@ pub(super) fn register(environment: &mut Environment<'static>) {
     }
 }
 
-/// Compiles a pattern, unless that would take long.
+/// Compiles a pattern. Returns `None` if it is invalid, or if it could be slow to compile because it is too large or
+/// turns on Unicode.
 pub(in crate::devices) fn compile(pattern: &str, ignore_case: bool) -> Option<Regex> {
     let unicode = |group: &str| group.chars().take_while(char::is_ascii_alphabetic).any(|flag| flag == 'u');
     if pattern.len() > PATTERN_BYTES || pattern.split("(?").skip(1).any(unicode) {
         return None;
     }
+
     let mut builder = RegexBuilder::new(pattern);
     builder.unicode(false).case_insensitive(ignore_case).size_limit(COMPILED_BYTES).nest_limit(16).build().ok()
 }
 
+/// A compiled pattern and the text to search with it.
 struct Search {
     regex: Regex,
     text: Vec<u8>,
 }
 
 impl Search {
-    /// Compiles the first argument, and pays for one search. `flag` is the position of `ignorecase`.
+    /// Compiles the pattern in the first argument, and charges fuel for one search. `flag` is the position of the
+    /// argument `ignorecase`.
     fn new(state: &State<'_, '_>, text: &Value, arguments: &[ValueOrKwargs], flag: usize) -> Result<Self, Error> {
         let pattern = argument(arguments, 0, "find").unwrap_or_default();
         let text = text.to_string().into_bytes();
         state.consume_fuel(1000 + 8 * text.len() as u64)?;
+
         let ignore_case = argument(arguments, flag, "ignorecase").is_some_and(|flag| flag.is_true());
         let regex = pattern.as_str().and_then(|pattern| compile(pattern, ignore_case));
         Ok(Self { regex: regex.ok_or_else(|| invalid("the pattern is not supported"))?, text })
     }
 
-    /// Returns the matches, and pays for each, since each search may read the rest of the text.
+    /// Returns the matches, and charges fuel for each one, because each search may read the rest of the text.
     fn matches<'a>(&'a self, state: &'a State<'_, '_>) -> impl Iterator<Item = Result<Captures<'a>, Error>> {
         let fuel = (self.regex.captures_len() * (1 + self.text.len())) as u64;
         self.regex.captures_iter(&self.text).map(move |captures| state.consume_fuel(fuel).map(|()| captures))
     }
 
-    /// Returns for each match its groups, or its only group, or else the whole of it.
+    /// Returns a list with one item for each match: the list of its groups, its only group, or the whole match if the
+    /// pattern has no groups.
     fn find_all(&self, state: &State<'_, '_>) -> Result<Value, Error> {
         let each = |captures: Captures<'_>| {
             let text = |group| Value::from(&*String::from_utf8_lossy(bytes(group)));
@@ -74,19 +83,23 @@ impl Search {
     }
 }
 
+/// Returns the bytes of a group, which are empty if the group did not match.
 fn bytes(group: Option<Match<'_>>) -> &[u8] {
     group.map_or(&[], |group| group.as_bytes())
 }
 
+/// Implements `regex_replace`. In the replacement, `\1` to `\9` stand for the groups of the match.
 fn replace(state: &State<'_, '_>, text: &Value, Rest(arguments): Arguments) -> Result<String, Error> {
     let search = Search::new(state, text, &arguments, 2)?;
     let replacement = argument(&arguments, 1, "replace").unwrap_or_default();
     let replacement = replacement.as_str().unwrap_or_default().as_bytes();
+
     let (mut output, mut copied) = (Vec::new(), 0);
     for captures in search.matches(state) {
         let captures = captures?;
         output.extend(&search.text[copied..captures.get_match().start()]);
         copied = captures.get_match().end();
+
         let mut rest = replacement;
         loop {
             let (part, others) = match rest {
@@ -99,6 +112,7 @@ fn replace(state: &State<'_, '_>, text: &Value, Rest(arguments): Arguments) -> R
             rest = others;
         }
     }
+
     output.extend(&search.text[copied..]);
     Ok(String::from_utf8_lossy(&output).into_owned())
 }

@@ -1,9 +1,11 @@
-//! Splits a template into tags and tokens, and recognizes templates that only print a field.
+//! Splits a device's Jinja template into tags and tokens, and recognises templates that only print a field of the
+//! message.
 
 use crate::devices::reading::Step;
 
-/// Deepest nesting of brackets, and of blocks.
+/// The maximum nesting depth of brackets, and also of `if` and `for` blocks.
 pub(super) const DEPTH: usize = 12;
+/// The operators that consist of two characters.
 const PAIRS: [&str; 6] = ["**", "//", "==", "!=", "<=", ">="];
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -13,6 +15,7 @@ pub(super) enum Token<'a> {
     Number(&'a str),
     /// A string literal, with its quotes.
     Quoted(&'a str),
+    /// An operator, a bracket or another punctuation mark.
     Sign(&'a str),
 }
 
@@ -25,14 +28,17 @@ impl<'a> Token<'a> {
 
 /// The content between `{{` and `}}`, or `{%` and `%}`.
 pub(super) struct Tag<'a> {
+    /// True for `{% %}`, and false for `{{ }}`.
     pub(super) statement: bool,
     pub(super) tokens: Vec<Token<'a>>,
-    /// Offsets of the tokens in the template: inside the delimiters and their signs for white space.
+    /// The byte range of the tokens in the template, without the delimiters and their `-` or `+` for white space
+    /// control.
     pub(super) content: std::ops::Range<usize>,
     /// Offset of the first character after the tag.
     end: usize,
 }
 
+/// Returns the tags of a template. Comments and plain text are skipped.
 pub(super) fn tags(source: &str) -> Result<Vec<Tag<'_>>, String> {
     let mut tags = Vec::new();
     let mut at = 0;
@@ -51,10 +57,11 @@ pub(super) fn tags(source: &str) -> Result<Vec<Tag<'_>>, String> {
     Ok(tags)
 }
 
-/// Reads the tag whose opening delimiter ends at an offset.
+/// Reads the tag whose opening delimiter ends at the offset `opened`.
 fn tag(source: &str, opened: usize, statement: bool) -> Result<Tag<'_>, String> {
     let closing = if statement { "%}" } else { "}}" };
     let start = opened + usize::from(source[opened..].starts_with(['-', '+']));
+
     let (mut tokens, mut depth) = (Vec::new(), 0);
     let mut rest = &source[start..];
     loop {
@@ -65,6 +72,7 @@ fn tag(source: &str, opened: usize, statement: bool) -> Result<Tag<'_>, String> 
             let content = start..source.len() - rest.len();
             return Ok(Tag { statement, tokens, content, end: source.len() - after.len() });
         }
+
         let token = token(rest, tokens.last() == Some(&Token::Sign(".")))?;
         match token {
             Token::Sign("(" | "[" | "{") if depth == DEPTH => return Err("brackets are nested too deeply".to_owned()),
@@ -72,6 +80,7 @@ fn tag(source: &str, opened: usize, statement: bool) -> Result<Tag<'_>, String> 
             Token::Sign(")" | "]" | "}") => depth = depth.checked_sub(1).ok_or("a bracket is not opened")?,
             _ => {}
         }
+
         tokens.push(token);
         rest = &rest[token.text().len()..];
     }
@@ -89,6 +98,7 @@ fn token(text: &str, after_dot: bool) -> Result<Token<'_>, &'static str> {
     })
 }
 
+/// Returns the length of the number at the start of a text. If `index` is true, only its leading digits count.
 fn number_length(text: &[u8], index: bool) -> usize {
     let run = |from: usize, test: fn(&u8) -> bool| from + text[from..].iter().take_while(|byte| test(byte)).count();
     let mut end = run(0, u8::is_ascii_digit);
@@ -97,6 +107,7 @@ fn number_length(text: &[u8], index: bool) -> usize {
         [b'0', b'x' | b'o' | b'b', ..] => return run(2, u8::is_ascii_hexdigit),
         _ => {}
     }
+
     if let [b'.', b'0'..=b'9', ..] = text[end..] {
         end = run(end + 1, u8::is_ascii_digit);
     }
@@ -128,6 +139,7 @@ pub(super) fn path(source: &str, tags: &[Tag<'_>]) -> Option<Box<[Step]>> {
 fn field(tokens: &[Token<'_>]) -> Option<Box<[Step]>> {
     let mut rest = tokens.strip_prefix(&[Token::Word("value_json")])?;
     let mut steps = Vec::new();
+
     loop {
         let (step, length) = match *rest {
             [] | [Token::Sign("|"), Token::Word("is_defined")] => return Some(steps.into()),

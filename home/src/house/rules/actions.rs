@@ -1,4 +1,6 @@
-//! Carries out the actions of a rule, and records their outcomes.
+//! Carries out the actions of an automation rule, and records their outcomes.
+//!
+//! Each run of a rule is identified by a `serial` number.
 
 use super::Origin;
 use super::entry::Entry;
@@ -11,10 +13,12 @@ use crate::model::point::Value;
 use crate::model::rule::{Action, Condition, Target};
 use crate::model::status::Outcome;
 
+/// The detail of a run whose command stayed unconfirmed because the point already had the value.
 pub(super) const HAD_VALUE: &str = "it had this value already, and did not report it again";
 
 impl Entry {
-    /// A command's lifetime counts from the time at which it was `due`.
+    /// Carries out one action of a run. The lifetime of a command counts from `due`, the Unix time at which the run was
+    /// due.
     pub(super) fn act(&mut self, house: &mut House, action: Action, serial: u64, due: i64, now: Now) {
         let Target { device, point, value } = match action {
             Action::Set(target) => target,
@@ -22,15 +26,18 @@ impl Entry {
                 let is_on = house.intended(&device, &point) == Some(&Value::Bool(true));
                 Target { device, point, value: Value::Bool(!is_on) }
             }
+            // Existing scenes have been replaced by their values, so this scene does not exist.
             Action::Scene(name) => return self.fail(house, serial, &format!("there is no scene {name}"), now),
             Action::Notify { text, channel } => return self.notify(house, text, channel.as_deref(), serial, now),
         };
+
         house.rule_commands += 1;
         let id = format!("rule-{}-{}", house.boot(), house.rule_commands);
         let order = Order { device, point, value, expires_at: Some(due + DEFAULT_LIFETIME) };
         let command = order.into_command(id, State::Sent, format!("rule:{}", self.name), now.wall);
         let chain = self.chain.iter().chain([&self.name]).cloned().collect();
         let origin = Origin { rule: self.name.clone(), serial, chain };
+
         if let Err(problem) = house.issue(command.clone(), Some(origin.clone()), now) {
             house.finish(command, Some(origin), State::Refused, &problem.detail);
         }
@@ -44,6 +51,7 @@ impl Entry {
             notification.value = house.find(&test.device, &test.point).ok().and_then(|it| it.1.series.value.clone());
             (notification.device, notification.point) = (Some(test.device.clone()), Some(test.point.clone()));
         }
+
         if house.channels.post(&notification, |name, _| channel.is_none_or(|channel| channel == name)) {
             self.progress.conclude(serial, Outcome::Done, Some("the notification was queued".to_owned()));
         } else {
@@ -51,12 +59,13 @@ impl Entry {
         }
     }
 
-    /// Takes the result of one of its commands.
+    /// Records the result of one of the rule's commands.
     pub(super) fn on_ended(&mut self, house: &mut House, command: &Command, serial: u64, now: Now) {
         self.is_dirty = true;
         if self.on_try_ended(house, command, serial, now) {
             return;
         }
+
         let (title, target) = (house.title(&command.device, &command.point), command.target());
         let detail = match command.reason.as_deref() {
             None => None,
@@ -67,17 +76,20 @@ impl Entry {
         self.progress.conclude(serial, Outcome::Done, detail);
     }
 
+    /// Records that an action of a run has failed, and reports the failure.
     pub(super) fn fail(&mut self, house: &mut House, serial: u64, detail: &str, now: Now) {
         self.progress.conclude(serial, Outcome::Failed, Some(detail.to_owned()));
         self.report_failure(house, detail, now);
     }
 
-    /// Logs and notifies, once until a run succeeds.
+    /// Logs a failure of the rule and sends a notification. Further failures are not reported until a run has
+    /// succeeded.
     pub(super) fn report_failure(&mut self, house: &mut House, detail: &str, now: Now) {
         self.is_dirty = true;
         if std::mem::replace(&mut self.progress.is_failing, true) {
             return;
         }
+
         house.warnings.push(format!("the rule {} fails: {detail}", self.name));
         let (cause, title) = (Cause::Alert(Alert::Rule), format!("The rule {} fails", self.name));
         let notification = Notification::new(cause, title, detail.to_owned(), now.wall);

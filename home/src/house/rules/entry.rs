@@ -1,4 +1,4 @@
-//! A rule with its state, and the evaluation of its conditions.
+//! Defines `Entry`, an automation rule together with its runtime state, and evaluates the conditions of rules.
 
 use server_base::secret::hash;
 
@@ -11,10 +11,12 @@ use crate::model::alert::SILENCE_MAX;
 use crate::model::point::{Kind, Value};
 use crate::model::rule::{Action, Condition, Rule};
 
-/// Start of the year 2024. A machine without a battery starts earlier, until NTP sets its clock.
+/// The start of the year 2024 in Unix milliseconds. An earlier time means that the clock is not set: a machine without
+/// a clock battery starts earlier, until NTP corrects it.
 pub(super) const CLOCK_MIN: i64 = 1_704_067_200_000;
 
-/// Conditions together have the least of their truths.
+/// The result of a condition. The variants are ordered so that the minimum is the result of several conditions
+/// together.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Truth {
     False,
@@ -23,42 +25,49 @@ pub(super) enum Truth {
     True,
 }
 
-/// Times are ticks here, and Unix time in the progress.
+/// A rule with its runtime state.
+///
+/// Its times are ticks, which are milliseconds on the monotonic clock. The times in `progress` are Unix time instead.
 pub(super) struct Entry {
     pub(super) name: String,
     pub(super) rule: Rule,
-    /// Its actions, with scenes replaced by their values.
+    /// The rule's actions, with each scene replaced by the values that it sets.
     pub(super) steps: Vec<Action>,
+    /// The part of the state that is saved in the database.
     pub(super) progress: Progress,
+    /// True if `progress` has changed and must be saved.
     pub(super) is_dirty: bool,
-    /// Time at which it must be woken.
+    /// The time at which the rule must next be evaluated.
     pub(super) due: i64,
-    /// The timer of the progress.
+    /// The time at which `when` will have held for its duration. It is `progress.timer` in ticks.
     pub(super) timer: Option<i64>,
-    /// True if the timer began in this process. An older one follows the clock, which NTP may still correct.
+    /// True if the timer was started in this process. An older timer follows the wall clock, which NTP may still
+    /// correct.
     pub(super) is_timer_exact: bool,
     /// True if the next time of day was computed with the present clock and place.
     pub(super) is_planned: bool,
-    /// True if a replay has made `when` true. The next fresh report decides whether it runs.
+    /// True if a replayed value has made `when` true. The next fresh report decides whether the rule runs.
     pub(super) is_armed: bool,
+    /// True if a report has triggered the rule, and the rule has not been evaluated since.
     pub(super) is_triggered: bool,
     /// True if all conditions of a rule with `keep` are known to hold.
     pub(super) holds: bool,
     /// The point that has just made a condition true.
     pub(super) cause: Option<Handle>,
-    /// The rules that have led to its present run.
+    /// The names of the rules that have led to this rule's present run.
     pub(super) chain: Chain,
+    /// The time at which the rule last acted.
     pub(super) last_run: Option<i64>,
     /// The error if a condition no longer fits its point.
     pub(super) defect: Option<String>,
-    /// The explanation if a point has another unit than one of its numbers.
+    /// An explanation, if a point's unit is no longer the unit of the rule's number for that point.
     pub(super) changed_unit: Option<String>,
-    /// Time since which it has had a defect or a goal out of reach.
+    /// The time since which the rule has had a defect, or a goal that it cannot reach.
     pub(super) troubled_since: Option<i64>,
 }
 
 impl Entry {
-    /// [`Self::update`] must follow.
+    /// Creates an entry without steps. The caller must then call [`Self::update`].
     pub(super) fn new(name: &str, rule: &Rule, progress: Progress, now: Now) -> Self {
         Self {
             name: name.to_owned(),
@@ -82,34 +91,39 @@ impl Entry {
         }
     }
 
-    /// Takes the rule from new settings. Returns whether it has changed.
+    /// Applies the version of the rule in new settings. Returns whether the rule has changed.
     pub(super) fn update(&mut self, house: &House, rule: &Rule) -> bool {
         let steps = rule.steps(&house.settings.extended);
         self.is_planned = false;
         if (rule, &steps) == (&self.rule, &self.steps) {
             return false;
         }
+
         let parts = [serde_json::json!((&rule.when, rule.keep, rule.paused)), serde_json::json!((rule, &steps))];
         let hashes = parts.map(|part| format!("{:.16}", hash(&part.to_string())));
         (self.rule, self.steps) = (rule.clone(), steps);
+        // After a restart, the saved hashes show whether the progress belongs to this version of the rule.
         if hashes == self.progress.hashes {
             return false;
         }
+
         if hashes[0] != self.progress.hashes[0] {
             (self.timer, self.progress.timer, self.progress.next, self.is_armed) = (None, None, None, false);
         }
+
         self.end_episode(house, "the rule was changed");
         (self.progress.hashes, self.progress.is_failing, self.is_dirty) = (hashes, false, true);
         (self.defect, self.troubled_since) = (None, None);
         true
     }
 
-    /// Returns device and point of its conditions and actions.
+    /// Returns the device id and point id of each point that the rule's conditions and actions name.
     pub(super) fn points(&self) -> impl Iterator<Item = (&String, &String)> {
         let tests = self.rule.tests().map(|(_, test)| (&test.device, &test.point));
         tests.chain(self.steps.iter().filter_map(Action::point))
     }
 
+    /// Checks the rule against the present points, and updates `defect` and `changed_unit`.
     pub(super) fn inspect(&mut self, house: &House) {
         self.defect = self.rule.tests().find_map(|(position, test)| {
             let problem = test.check(position == 0, house).err()?;
@@ -123,18 +137,21 @@ impl Entry {
         self.due = self.due.min(ticks);
     }
 
+    /// Sets `is_armed` if a replayed `value` makes `when` true, and the `previous` value did not.
     pub(super) fn arm(&mut self, previous: Option<&Value>, value: &Value) {
         if let Condition::Point(test) = &self.rule.when {
             self.is_armed |= test.holds(value) && !previous.is_some_and(|previous| test.holds(previous));
         }
     }
 
-    /// Notes a fresh report for a condition. Returns whether there is something to decide.
+    /// Records a fresh report for the condition at `position`, where 0 is `when`. Returns whether the rule must be
+    /// evaluated.
     pub(super) fn on_report(&mut self, position: usize, handle: Handle, point: &Point, old: Option<&Value>) -> bool {
         let Some(Condition::Point(test)) = self.rule.conditions().nth(position) else { return false };
         let [before, after] = [old, point.series.value.as_ref()].map(|value| value.map(|value| test.holds(value)));
         let is_trigger = position == 0 && !self.rule.keep && after.is_some();
         let is_news = is_trigger && (std::mem::take(&mut self.is_armed) || point.description.kind == Kind::Event);
+
         if after == Some(true) && (is_news || before != after) && (is_trigger || self.rule.keep) {
             (self.cause, self.is_triggered) = (Some(handle), is_trigger);
             return true;
@@ -142,7 +159,8 @@ impl Entry {
         before != after && (self.rule.keep || self.progress.timer.is_some())
     }
 
-    /// A duration stays as long as it was, and times of day follow the clock.
+    /// Handles a step of the wall clock. A timer that was started in this process keeps its length, whereas older
+    /// timers and times of day follow the clock.
     pub(super) fn on_clock_step(&mut self, now: Now) {
         self.is_planned = false;
         self.timer = self.timer.filter(|&end| self.is_timer_exact || end <= now.ticks);
@@ -153,6 +171,7 @@ impl Entry {
 }
 
 impl House {
+    /// Evaluates a condition at the present time.
     pub(super) fn truth(&self, condition: &Condition, now: Now) -> Truth {
         match condition {
             Condition::Point(test) => {
@@ -171,24 +190,27 @@ impl House {
         }
     }
 
+    /// Returns the class, such as `motion`, of the point that a condition tests.
     pub(super) fn class_of(&self, condition: &Condition) -> Option<&str> {
         let Condition::Point(test) = condition else { return None };
         self.find(&test.device, &test.point).ok()?.1.description.traits.class.as_deref()
     }
 
-    /// Returns whether a value is that of a sensor which has died without a word.
+    /// Returns whether a point's value is outdated because the point has long been silent and its device counts as
+    /// dead.
     fn is_outdated(&self, point: &Point, now: Now) -> bool {
         point.series.at.is_some_and(|at| now.wall - at >= SILENCE_MAX)
             && self.devices.get(&point.description.device).is_some_and(|device| self.is_dead(device, now))
     }
 
-    /// Returns the beginning of a window that is open.
+    /// Returns the time at which a condition's time window began, or `None` if the window is closed or the condition is
+    /// not a window.
     pub(super) fn period(&self, condition: &Condition, now: Now) -> Option<i64> {
         let Condition::Window(window) = condition else { return None };
         self.calendar.as_ref()?.window_at(window, now.wall)
     }
 
-    /// Returns the first time after another at which a condition on the time becomes true.
+    /// Returns the first time after `after` at which a condition on the time becomes true.
     pub(super) fn next_time(&self, condition: &Condition, after: i64) -> Option<i64> {
         match condition {
             Condition::Point(_) => None,

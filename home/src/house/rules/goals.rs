@@ -1,4 +1,8 @@
-//! The goals of a rule with `keep`: each is tried until it is confirmed, or until a later change takes its place.
+//! Pursues the goals of a rule with `keep`.
+//!
+//! A goal is a value that the rule sets. It is tried until the device confirms it, or until a later change takes its
+//! place. Goals belong to an episode, a period throughout which the rule's conditions hold. Ticks are milliseconds on
+//! the monotonic clock.
 
 use std::mem;
 
@@ -17,32 +21,35 @@ use crate::model::point::Value;
 use crate::model::rule::{Action, Comparison, Target};
 use crate::model::status::Outcome;
 
-/// Milliseconds between the end of a try and the next one. They double from the first to the last.
+/// The shortest and the longest pause between two tries, in milliseconds. The pause doubles with each try.
 const BACKOFF: [i64; 2] = [5000, 300_000];
 
-/// Tries for a point that has the value already. Many devices report only changes.
+/// The number of unconfirmed tries after which a goal counts as reached if the point already has the value. Many
+/// devices report only changes, and so never confirm such a command.
 const SILENT_TRIES: u32 = 3;
 
-/// Milliseconds for which a rule may be in trouble before that is reported.
+/// The time for which a rule may be unable to work before that is reported as a failure, in milliseconds.
 const TROUBLE_GRACE: i64 = 60_000;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Goal {
     pub(super) target: Target,
     tries: u32,
-    /// True if the point was changed at the device. That counts once the open try has failed.
+    /// True if the point was set to something else at the device. This overrides the goal once no try is open.
     is_moved: bool,
+    /// True while the command of a try awaits its result.
     #[serde(skip)]
     is_open: bool,
-    /// Ticks of the next try, unless that is at once.
+    /// The time of the next try in ticks, or `None` to try at once.
     #[serde(skip)]
     pub(super) retry: Option<i64>,
+    /// The reason why the last try failed, or why the point cannot be reached.
     #[serde(skip)]
     pub(super) problem: Option<String>,
     /// True if the point has reported since the first try.
     #[serde(skip)]
     is_heard: bool,
-    /// The points of the device that have just reported, each with whether that was a manual change.
+    /// The ids of the device's points that have just reported, each with a flag that is true for a manual change.
     #[serde(skip)]
     reports: Vec<(String, bool)>,
 }
@@ -53,16 +60,19 @@ impl Goal {
         Self { target, tries: 0, is_moved: false, is_open: false, retry, problem, is_heard: false, reports }
     }
 
-    /// Takes the latest reports. Returns the outcome, if the goal has one now.
+    /// Processes the queued reports. Returns the goal's outcome and the reason for it, if the goal has now ended.
     fn review(&mut self, house: &House, now: Now) -> Option<(Outcome, &'static str)> {
         for (point, is_manual) in mem::take(&mut self.reports) {
             let (is_own, has_value) = (point == self.target.point, house.has(&self.target));
             if is_own && has_value && (self.tries > 0 || is_manual) && !self.is_open {
                 return Some((Outcome::Done, "it reported the value later"));
             }
+
             let is_against = if is_own { !has_value } else { house.is_dark(&self.target) };
             self.is_moved |= is_manual && is_against && house.recent_cause(&self.target.device, now).is_none();
-            // A device without availability shows its return only by a report.
+
+            // A device without availability messages shows its return only by a report, so the first report ends the
+            // pause.
             if is_own && self.tries > 0 && !mem::replace(&mut self.is_heard, true) {
                 self.retry = None;
             }
@@ -76,23 +86,27 @@ impl Entry {
         self.progress.episode.as_ref().map_or(&[], |episode| &episode.goals)
     }
 
-    /// Notes a fresh report of a point that it sets. Returns whether there is something to decide.
+    /// Records a fresh report of a point that the rule sets. Returns whether the rule must be evaluated.
     pub(super) fn on_goal_report(&mut self, Point { description, .. }: &Point, source: Option<Source>) -> bool {
         let Some(episode) = &mut self.progress.episode else { return false };
         let is_manual = source == Some(Source::Device);
+
         let is_own =
             |it: &Target| source.is_some() && (&it.device, &it.point) == (&description.device, &description.point);
         episode.reached.iter_mut().filter(|it| is_own(&it.target)).for_each(|it| it.change = source);
+
         for goal in episode.goals.iter_mut().filter(|goal| goal.target.device == description.device) {
             goal.reports.push((description.point.clone(), is_manual));
         }
+
         self.is_dirty |= is_manual && !episode.goals.is_empty();
         source.is_some() || !episode.goals.is_empty()
     }
 
-    /// Tries the goals that are due.
+    /// Removes the goals that have ended, tries those that are due, and reports lasting trouble.
     pub(super) fn pursue(&mut self, house: &mut House, now: Now) {
         self.review_reached(house);
+
         if let Some(mut episode) = self.progress.episode.take() {
             let earliest = self.last_run.map(|last| last + INTERVAL);
             episode.goals.retain_mut(|goal| {
@@ -101,6 +115,7 @@ impl Entry {
                     episode.reached.extend((outcome == Outcome::Done).then(|| Reached::new(goal.target.clone())));
                     return false;
                 }
+
                 if self.holds && !goal.is_open {
                     self.try_goal(house, goal, episode.serial, earliest, now);
                 }
@@ -108,12 +123,14 @@ impl Entry {
             });
             self.progress.episode = Some(episode);
         }
+
         if self.goals().is_empty() && self.timer.is_none_or(|end| end <= now.ticks) {
             self.chain.clear();
         }
         self.watch_trouble(house, now);
     }
 
+    /// Sends a command for a goal, unless its point is unreachable, or its pause or the time `earliest` has not passed.
     fn try_goal(&mut self, house: &mut House, goal: &mut Goal, serial: u64, earliest: Option<i64>, now: Now) {
         if let Some(absence) = house.absence(&goal.target.device, &goal.target.point, now) {
             (goal.retry, goal.problem) = (None, Some(absence.to_owned()));
@@ -126,21 +143,25 @@ impl Entry {
         }
     }
 
+    /// Records the outcome of a goal in the run with the number `serial`.
     fn conclude(&mut self, house: &House, serial: u64, goal: &Goal, outcome: Outcome, reason: &str) {
         let title = house.title(&goal.target.device, &goal.target.point);
         self.progress.conclude(serial, outcome, Some(format!("{title}: {reason}")));
         self.is_dirty = true;
     }
 
-    /// Takes the result of a command. Returns false unless it belongs to the present episode.
+    /// Records the result of a command that may have been a try for a goal. Returns false if the caller must still
+    /// record the result as that of an ordinary command.
     pub(super) fn on_try_ended(&mut self, house: &House, command: &Command, serial: u64, now: Now) -> bool {
         let Some(episode) = self.progress.episode.as_mut().filter(|it| it.serial == serial) else {
-            // The run has its outcome already if its goals have yielded.
+            // If the run's goals have yielded to later commands, the run already has its outcome.
             return self.progress.runs.iter().any(|record| record.serial == serial && record.open == 0);
         };
+
         let target = command.target();
         let Some(index) = episode.goals.iter().position(|goal| goal.target == target) else { return true };
         let (goal, is_silent) = (&mut episode.goals[index], command.reason.as_deref() == Some(NO_REPORT));
+
         if command.state == State::Confirmed {
             episode.goals.remove(index);
             episode.reached.push(Reached::new(target));
@@ -157,9 +178,14 @@ impl Entry {
         true
     }
 
-    /// Gives up the goals that a command of a person, or of a later run, contradicts. Returns whether there were any.
+    /// Gives up the goals that a command contradicts, including goals that were already reached. Returns whether there
+    /// were any.
+    ///
+    /// `run` is the serial number of the run that issued the command, or `u64::MAX` for a person's command. The
+    /// commands of this episode's own run and of earlier runs are ignored.
     pub(super) fn yield_to(&mut self, house: &House, command: &Command, turns_on: Option<&String>, run: u64) -> bool {
         let Some(episode) = self.progress.episode.as_mut().filter(|it| it.serial < run) else { return false };
+
         let off = Value::Bool(false);
         let is_contradicted = |target: &Target| {
             target.device == command.device
@@ -167,8 +193,10 @@ impl Entry {
                     || (turns_on == Some(&target.point) && target.value == off)
                     || (command.value == off && house.lamp_of(target).as_ref() == Some(&command.point)))
         };
+
         let has_left = episode.reached.extract_if(.., |it| is_contradicted(&it.target)).count() > 0;
         self.is_dirty |= has_left;
+
         let (serial, lost) =
             (episode.serial, Vec::from_iter(episode.goals.extract_if(.., |it| is_contradicted(&it.target))));
         for goal in &lost {
@@ -178,10 +206,12 @@ impl Entry {
         has_left || !lost.is_empty()
     }
 
-    /// Gives up all goals. An open try gets its outcome like the command of any other rule.
+    /// Ends the episode, and gives up all its goals. A try that is still open later gets its outcome like an ordinary
+    /// command.
     pub(super) fn end_episode(&mut self, house: &House, reason: &str) {
         let Some(episode) = self.progress.episode.take() else { return };
         self.is_dirty = true;
+
         for goal in episode.goals.iter().filter(|goal| !goal.is_open) {
             let (outcome, detail) = match &goal.problem {
                 Some(problem) => (Outcome::Failed, format!("{problem}; then {reason}")),
@@ -191,13 +221,15 @@ impl Entry {
         }
     }
 
-    /// Returns what keeps it from working at present.
+    /// Returns an explanation of what prevents the rule from working at present, if anything does.
     pub(super) fn trouble(&self, house: &House, now: Now) -> Option<String> {
         let explain = |Goal { target, problem, .. }: &Goal| {
             problem.as_ref().map(|problem| format!("{}: {problem}", house.title(&target.device, &target.point)))
         };
         let episode = self.progress.episode.as_ref();
-        // Without its sensor, nothing ends what a thermostat has begun.
+
+        // A rule with `above` or `below`, such as a thermostat, needs its sensor even after it has reached its goals,
+        // because without the sensor nothing ends what the rule has begun.
         let has_limit = || self.rule.tests().any(|(_, test)| !matches!(test.comparison, Comparison::Is(_)));
         let is_blind =
             !self.holds && episode.is_some_and(|it| !it.goals.is_empty() || (!it.reached.is_empty() && has_limit()));
@@ -206,9 +238,12 @@ impl Entry {
             let Target { device, point, .. } = &episode?.reached.iter().find(|it| it.is_astray)?.target;
             Some(format!("{} returned with another value, which stands: set it yourself", house.title(device, point)))
         };
+
         self.defect.clone().or_else(obstacle).or_else(|| self.goals().iter().find_map(explain)).or_else(astray)
     }
 
+    /// Reports the rule as failing once it has been in trouble for `TROUBLE_GRACE`, and clears the failure when it
+    /// recovers.
     fn watch_trouble(&mut self, house: &mut House, now: Now) {
         let Some(trouble) = self.trouble(house, now) else {
             if self.troubled_since.take().is_some() && self.holds && self.goals().is_empty() {
@@ -216,11 +251,13 @@ impl Entry {
             }
             return;
         };
+
         let end = *self.troubled_since.get_or_insert(now.ticks) + TROUBLE_GRACE;
         if now.ticks < end {
             return self.wake_at(end);
         }
-        // A window may end while a device is away.
+
+        // A time window may end while a device is away, so the rule is evaluated again from time to time.
         if self.progress.next.is_some() {
             self.wake_at(now.ticks + BACKOFF[1]);
         }
@@ -231,29 +268,30 @@ impl Entry {
 }
 
 impl House {
-    /// Returns the point that a command would also turn on.
+    /// Returns the id of the lamp's point that a command for the target would also turn on, if there is one.
     pub(super) fn lamp_of(&self, Target { device, point, value }: &Target) -> Option<String> {
         self.encode(device, point, value).ok()?.turns_on
     }
 
+    /// Returns whether the lamp that a command for the target would also turn on is off.
     fn is_dark(&self, target: &Target) -> bool {
         self.lamp_of(target).is_some_and(|lamp| self.is_off(&target.device, &lamp))
     }
 
-    /// Returns whether the last value of a point is the one that a command would give it.
+    /// Returns whether a point's last value is the value that a command for the target would give it.
     pub(super) fn has(&self, target @ Target { device, point, value }: &Target) -> bool {
         let present = self.find(device, point).ok().and_then(|(_, point)| point.series.value.as_ref());
         let both = self.encode(device, point, value).ok().zip(present);
         both.is_some_and(|(encoded, present)| encoded.is_reached_by(present)) && !self.is_dark(target)
     }
 
-    /// The same, if no unconfirmed command may have changed that value.
+    /// Works like `has`, but also requires that no unconfirmed command may have changed the value.
     fn probably_has(&self, target: &Target) -> bool {
         let is_undisturbed = |it: &Point| it.series.value.iter().all(|value| it.causes.awaits_only(value));
         self.has(target) && self.find(&target.device, &target.point).is_ok_and(|(_, point)| is_undisturbed(point))
     }
 
-    /// The same, if the point has also been reachable ever since its report.
+    /// Works like `probably_has`, but also requires that the point has been reachable ever since its last report.
     pub(super) fn certainly_has(&self, target: &Target, now: Now) -> bool {
         let point = self.find(&target.device, &target.point);
         self.probably_has(target) && point.is_ok_and(|(_, point)| point.causes.is_current && point.is_available(now))

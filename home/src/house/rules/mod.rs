@@ -1,5 +1,8 @@
-//! Rules. Reports and timers only wake the rules that they concern. [`House::run_rules`] then decides, once all
-//! values of a message are known.
+//! Runs the automation rules of a home.
+//!
+//! Reports from devices and timers only wake the rules that they concern. [`House::run_rules`] then evaluates those
+//! rules, once all values of a message are known. A goal is a value that a rule with `keep` tries to set until the
+//! device confirms it, and ticks are milliseconds on the monotonic clock.
 
 mod actions;
 mod entry;
@@ -25,53 +28,60 @@ use crate::model::point::{Description, Value};
 use crate::model::rule::{Action, Points};
 use entry::Entry;
 
-/// Starts the name of a rule's progress in the database.
+/// The prefix of the name under which a rule's progress is saved in the database.
 const STATE_PREFIX: &str = "rule/";
 
-/// Milliseconds by which the clocks must move apart to count as a step.
+/// The change in the offset between the wall clock and the ticks that counts as a clock step, in milliseconds.
 const CLOCK_STEP: i64 = 500;
 
-/// The run that has issued a command.
+/// The run of a rule that has issued a command.
 #[derive(Clone)]
 pub(super) struct Origin {
     rule: String,
+    /// The serial number of the run.
     serial: u64,
+    /// The names of the rules that have led to the command, ending with `rule`.
     pub(super) chain: Chain,
 }
 
 /// News about a command.
 pub(super) enum Event {
-    /// It will be published.
+    /// The command has been accepted, and will be published.
     Issued {
         command: Command,
+        /// The id of a lamp's point that the command also turns on.
         turns_on: Option<String>,
         origin: Option<Origin>,
     },
+    /// A command of a rule has reached its final state.
     Ended(Command, Origin),
 }
 
-/// The part that a point has in a rule.
+/// The way in which a rule uses a point.
 #[derive(Clone, Copy)]
 enum Part {
-    /// With its position: `when` is first.
+    /// The condition at this position tests the point. Position 0 is `when`.
     Condition(usize),
+    /// A goal of the rule sets the point.
     Goal,
 }
 
+/// All rules of a home, with their state.
 #[derive(Default)]
 pub(super) struct Rules {
-    /// In the order of their names.
+    /// The rules, sorted by name. The other fields refer to them by index.
     entries: Vec<Entry>,
-    /// The entries that use each point, by handle.
+    /// The entries that use each point, indexed by the point's handle.
     users: Vec<Vec<(usize, Part)>>,
     /// The devices that any rule names.
     devices: BTreeSet<String>,
     /// True if the points of those devices have changed since `users` was built.
     is_stale: bool,
+    /// The entries that must be evaluated.
     awake: BTreeSet<usize>,
     /// The entries whose progress is not saved.
     dirty: BTreeSet<usize>,
-    /// No entry is due before these ticks.
+    /// A time in ticks before which no entry is due.
     due: i64,
     /// The wall clock minus the ticks.
     clock_offset: i64,
@@ -116,12 +126,15 @@ impl Rules {
         }
     }
 
+    /// Rebuilds `users` and `devices`, checks each rule against the present points, and wakes all rules.
     fn index(&mut self, house: &House) {
         self.users = vec![Vec::new(); house.points.len()];
         self.devices.clear();
+
         for (index, entry) in self.entries.iter_mut().enumerate().filter(|(_, entry)| !entry.rule.paused) {
             self.devices.extend(entry.points().map(|(device, _)| device.clone()));
             entry.inspect(house);
+
             let mut add = |device: &str, point: &str, part| {
                 if let Ok((handle, _)) = house.find(device, point) {
                     self.users[handle.0].push((index, part));
@@ -133,14 +146,17 @@ impl Rules {
                 house.lamp_of(target).iter().for_each(|lamp| add(&target.device, lamp, Part::Goal));
             }
         }
+
         self.is_stale = false;
         self.wake_all();
     }
 
+    /// Passes the house's news about commands to the rules, and wakes those that are affected.
     fn take_events(&mut self, house: &mut House, now: Now) {
         for event in mem::take(&mut house.events) {
             match event {
                 Event::Issued { command, turns_on, origin } => {
+                    // A command that comes from no rule counts as later than every run.
                     let serial = origin.map_or(u64::MAX, |origin| origin.serial);
                     for (index, entry) in self.entries.iter_mut().enumerate() {
                         if entry.yield_to(house, &command, turns_on.as_ref(), serial) {
@@ -158,8 +174,10 @@ impl Rules {
         }
     }
 
+    /// Evaluates the rules that are awake, until none is awake any more.
     fn run(&mut self, house: &mut House, now: Now) {
         self.take_events(house, now);
+
         while !self.awake.is_empty() {
             let mut awake = Vec::from_iter(mem::take(&mut self.awake));
             for &index in &awake {
@@ -171,7 +189,9 @@ impl Rules {
                 }
             }
             self.take_events(house, now);
-            // If several rules wait for one device, the latest gets it, and the others yield.
+
+            // If several rules wait for one device, the rule with the latest run sends its command first, and the
+            // others yield to it.
             awake.sort_by_key(|&index| Reverse(self.entries[index].progress.episode.as_ref().map(|it| it.serial)));
             for index in awake {
                 let entry = &mut self.entries[index];
@@ -185,12 +205,14 @@ impl Rules {
 }
 
 impl House {
+    /// Takes the rules out of the house while `work` runs, so that it can borrow both mutably.
     fn with_rules(&mut self, work: impl FnOnce(&mut Rules, &mut Self)) {
         let mut rules = mem::take(&mut self.rules);
         work(&mut rules, self);
         self.rules = rules;
     }
 
+    /// Rebuilds the index from points to rules if it is out of date.
     fn index_rules(&mut self) {
         if self.rules.is_stale {
             self.with_rules(|rules, house| rules.index(house));
@@ -201,12 +223,14 @@ impl House {
     pub(super) fn load_rules(&mut self, states: &BTreeMap<String, String>, now: Now) {
         let settings = std::sync::Arc::clone(&self.settings);
         let rules = settings.all_rules();
+
         for (key, json) in states {
             let Some(name) = key.strip_prefix(STATE_PREFIX) else { continue };
             let Some((&rule, progress)) = rules.get(&name.to_owned()).zip(serde_json::from_str(json).ok()) else {
                 self.unsaved.remove_state(key.clone());
                 continue;
             };
+
             let mut entry = Entry::new(name, rule, progress, now);
             self.last_run = entry.progress.runs.iter().map(|it| it.serial).fold(self.last_run, u64::max);
             for serial in entry.progress.interrupted() {
@@ -219,18 +243,21 @@ impl House {
             }
             self.rules.entries.push(entry);
         }
+
         self.rules.clock_offset = now.wall - now.ticks;
         self.update_rules(now);
     }
 
-    /// Follows a change of the settings.
+    /// Applies new settings to the rules. Rules that still exist keep their progress.
     pub(super) fn update_rules(&mut self, now: Now) {
         self.calendar = self.settings.extended.place.calendar();
         self.rules.save(&mut self.unsaved);
+
         let (rules, mut entries) = (self.settings.all_rules(), mem::take(&mut self.rules.entries));
         for Entry { name, .. } in entries.extract_if(.., |entry| !rules.contains_key(&entry.name)) {
             self.unsaved.remove_state(format!("{STATE_PREFIX}{name}"));
         }
+
         let mut unchanged = BTreeSet::new();
         for (index, (name, rule)) in rules.into_iter().enumerate() {
             if entries.get(index).is_none_or(|entry| entry.name != *name) {
@@ -238,17 +265,22 @@ impl House {
             }
             unchanged.extend((!entries[index].update(self, rule)).then_some(name));
         }
+
+        // Editing or deleting one rule of a stopped loop resumes all rules of that loop.
         for entry in entries.iter_mut().filter(|it| it.progress.loop_of.iter().any(|it| !unchanged.contains(it))) {
             entry.resume();
         }
+
         self.rules = Rules { entries, is_stale: true, clock_offset: self.rules.clock_offset, ..Rules::default() };
     }
 
-    /// Tells the rules about a fresh report, which the point has already. Only a change has a source.
+    /// Passes a fresh report to the rules that use the point. The point must already have the new value. `source` is
+    /// `None` unless the value has changed.
     pub(super) fn note_report(&mut self, handle: Handle, previous: Option<&Value>, source: Option<Source>) {
         self.index_rules();
         let Rules { entries, users, awake, .. } = &mut self.rules;
         let (Some(users), Some(Some(point))) = (users.get(handle.0), self.points.get(handle.0)) else { return };
+
         for &(index, part) in users {
             let matters = match part {
                 Part::Condition(position) => entries[index].on_report(position, handle, point, previous),
@@ -258,7 +290,7 @@ impl House {
         }
     }
 
-    /// Keeps the triggers that a replay of a value would use up.
+    /// Arms the rules whose `when` a replayed value makes true, so that the next fresh report still triggers them.
     pub(super) fn arm(&mut self, handle: Handle, previous: Option<&Value>, value: &Value) {
         self.index_rules();
         for &(index, part) in self.rules.users.get(handle.0).into_iter().flatten() {
@@ -268,7 +300,7 @@ impl House {
         }
     }
 
-    /// Lets the rules act on what has happened.
+    /// Evaluates the rules that have been woken, and lets them act.
     pub(super) fn run_rules(&mut self, now: Now) {
         self.index_rules();
         if !self.rules.awake.is_empty() || !self.events.is_empty() {
@@ -284,11 +316,13 @@ impl House {
             rules.entries.iter_mut().for_each(|entry| entry.on_clock_step(now));
             rules.wake_all();
         }
+
         if now.ticks >= rules.due {
             let dues = rules.entries.iter().map(|entry| entry.due);
             rules.awake.extend(dues.clone().enumerate().filter(|&(_, due)| due <= now.ticks).map(|(index, _)| index));
             rules.due = dues.filter(|&due| due > now.ticks).min().unwrap_or(i64::MAX);
         }
+
         self.run_rules(now);
     }
 

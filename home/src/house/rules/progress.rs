@@ -1,4 +1,6 @@
-//! The state of a rule that outlives the process. It is committed together with the rule's commands.
+//! Defines the progress of an automation rule: the part of its state that is saved, and so survives a restart.
+//!
+//! Progress is committed in the same transaction as the rule's commands. Its times are Unix milliseconds.
 
 use std::collections::VecDeque;
 
@@ -9,40 +11,43 @@ use super::reached::Reached;
 use super::units::Quantity;
 use crate::model::status::{Outcome, Run};
 
+/// The number of recent runs that are remembered for each rule.
 pub(super) const RUNS_MAX: usize = 10;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Progress {
-    /// Hashes of the `when` and of the whole rule that this belongs to.
+    /// Identifies the version of the rule that this progress belongs to. The first hash covers `when`, `keep` and
+    /// `paused`, and the second covers the whole rule with its scenes.
     pub(super) hashes: [String; 2],
-    /// Time at which `when` has held for its duration.
+    /// The time at which `when` will have held for its duration.
     pub(super) timer: Option<i64>,
-    /// The next of its times of day.
+    /// The next time at which one of the rule's conditions on the time becomes true.
     pub(super) next: Option<i64>,
-    /// The latest times of day at which it ran. A clock that steps back passes them again.
+    /// The latest scheduled times at which the rule ran. They prevent a second run if the clock steps back.
     pub(super) served: VecDeque<i64>,
     pub(super) episode: Option<Episode>,
-    /// The rules of the loop in which it was stopped.
+    /// The names of the rules in the loop in which this rule was stopped, if it was.
     pub(super) loop_of: Vec<String>,
     /// True if a failure has been reported, and no run has succeeded since.
     pub(super) is_failing: bool,
-    /// Its numbers with their units.
+    /// The numbers that the rule compares or sets, with their units.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) quantities: Vec<Quantity>,
     /// True if the present change of a unit has been reported.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_unit_reported: bool,
-    /// Newest first.
+    /// The latest runs, newest first.
     pub(super) runs: VecDeque<Record>,
 }
 
-/// A time throughout which the conditions of a rule with `keep` hold.
+/// A period throughout which the conditions of a rule with `keep` hold.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Episode {
-    /// The number of its run.
+    /// The serial number of the episode's run, or 0 if the run was stopped as part of a loop.
     pub(super) serial: u64,
-    /// The latest beginning among its windows. It shows that one has ended while the module was down.
+    /// The latest start among the rule's open time windows. A different start shows that a window has ended in between,
+    /// for example while the module was down.
     pub(super) period: Option<i64>,
     /// The values that are not confirmed yet.
     pub(super) goals: Vec<Goal>,
@@ -50,16 +55,18 @@ pub(super) struct Episode {
     pub(super) reached: Vec<Reached>,
 }
 
+/// One run of a rule in its list of recent runs.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Record {
-    /// Orders the runs of all rules that have acted. Others have 0.
+    /// The serial number, which orders the runs of all rules. It is 0 for a run that did not act.
     pub(super) serial: u64,
-    /// Number of its actions that have no outcome yet.
+    /// The number of the run's actions that have no outcome yet.
     pub(super) open: usize,
     pub(super) run: Run,
 }
 
 impl Record {
+    /// Returns the run as the API shows it: as running while actions are open, unless one has failed.
     pub(super) fn view(&self) -> Run {
         let is_running = self.open > 0 && self.run.result < Outcome::Failed;
         Run { result: if is_running { Outcome::Running } else { self.run.result }, ..self.run.clone() }
@@ -67,11 +74,12 @@ impl Record {
 }
 
 impl Progress {
+    /// Records the start of a run that has the given number of actions.
     pub(super) fn begin(&mut self, serial: u64, actions: usize, at: i64) {
         self.add(Record { serial, open: actions, run: Run { at, result: Outcome::Running, detail: None, times: 1 } });
     }
 
-    /// Records a trigger that did nothing.
+    /// Records a trigger that led to no action. Consecutive triggers with the same result and detail share one record.
     pub(super) fn pass(&mut self, result: Outcome, detail: String, at: i64) {
         let detail = Some(detail);
         match self.runs.front_mut() {
@@ -87,17 +95,20 @@ impl Progress {
         self.runs.push_front(record);
     }
 
-    /// Records the outcome of one action.
+    /// Records the outcome of one action of a run. The run keeps the most severe outcome among its actions.
     pub(super) fn conclude(&mut self, serial: u64, result: Outcome, detail: Option<String>) {
         let Some(Record { open, run, .. }) = self.runs.iter_mut().find(|it| it.serial == serial) else { return };
         *open = open.saturating_sub(1);
         if (result, detail.is_some()) > (run.result, run.detail.is_some()) {
             (run.result, run.detail) = (result, detail);
         }
+
+        // A run that ends as done or overridden clears a reported failure.
         self.is_failing &= *open > 0 || !matches!(run.result, Outcome::Done | Outcome::Overridden);
     }
 
-    /// Returns the runs whose commands ended with the last process, each with one action left to conclude.
+    /// Returns the serial numbers of the runs that a restart interrupted, and leaves each with one action for the
+    /// caller to conclude. The run of the present episode is excluded, because its goals are tried again.
     pub(super) fn interrupted(&mut self) -> Vec<u64> {
         let kept = self.episode.as_ref().map(|episode| episode.serial);
         let open = self.runs.iter_mut().filter(|it| it.open > 0 && Some(it.serial) != kept);

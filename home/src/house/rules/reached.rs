@@ -1,4 +1,6 @@
-//! Watches the goals that a rule with `keep` has reached, for changes that no person has made.
+//! Watches the goals that a rule with `keep` has reached, to notice changes that no person has made.
+//!
+//! A goal is a value that the rule tries to set until the device confirms it.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,12 +10,14 @@ use crate::house::House;
 use crate::house::causes::Source;
 use crate::model::rule::{Points as _, Target};
 
+/// A goal that has been reached, and whose point is still being watched.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Reached {
     pub(super) target: Target,
-    /// True if the device has returned with another value. A power cut and a person look the same, so that stands.
+    /// True if the device has returned from an absence with another value. That value is left as it is, because a power
+    /// cut cannot be distinguished from a change by a person.
     pub(super) is_astray: bool,
-    /// The change that the point has just reported.
+    /// The source of the change that the point has just reported, until `review_reached` handles it.
     #[serde(skip)]
     pub(super) change: Option<Source>,
 }
@@ -25,19 +29,24 @@ impl Reached {
 }
 
 impl Entry {
+    /// Handles the changes that the points of reached goals have reported. If a point has lost its value, the source of
+    /// the change decides whether the goal is tried again, marked as astray or dropped.
     pub(super) fn review_reached(&mut self, house: &House) {
         let Some(episode) = &mut self.progress.episode else { return };
         episode.reached.retain_mut(|Reached { target, is_astray, change }| {
             let Some(source) = change.take() else { return true };
             (self.is_dirty, *is_astray) = (true, false);
+
             match source {
                 _ if house.has(target) => return true,
-                // A later command would have ended the watch, so an earlier one has overtaken the confirmation.
+                // A later command would have ended the watch, so an earlier command must have taken effect after the
+                // confirmation. The goal is tried again.
                 Source::Command => {
                     episode.goals.push(Goal::new(target.clone()));
                     self.progress.runs.iter_mut().filter(|it| it.serial == episode.serial).for_each(|it| it.open += 1);
                 }
-                // A lamp behind a wall switch does this every day.
+                // Lights are not marked as astray, because a lamp behind a wall switch returns with another value every
+                // day.
                 Source::Unknown => {
                     let description = house.description(&target.device, &target.point);
                     *is_astray = description.is_ok_and(|it| it.traits.component.as_deref() != Some("light"));

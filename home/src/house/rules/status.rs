@@ -1,4 +1,4 @@
-//! Explains what a rule does, and why it does not act.
+//! Builds the status of each automation rule for the API: what the rule is doing, or why it does not act.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +14,7 @@ use crate::model::rule::{Action, Comparison, Condition, Points as _, Test};
 use crate::model::settings::no_rule;
 use crate::model::status::{Outcome, RuleState, RuleStatus};
 
+/// Returns the message for rules that were stopped because they trigger each other or themselves.
 pub(super) fn loop_text(names: &[String]) -> String {
     match names {
         [first @ .., last] if !first.is_empty() => {
@@ -23,7 +24,7 @@ pub(super) fn loop_text(names: &[String]) -> String {
     }
 }
 
-/// Returns the words for `false` and `true`.
+/// Returns the words that describe the values `false` and `true` of a point with the given class.
 fn words(class: Option<&str>) -> [&'static str; 2] {
     match class.unwrap_or_default() {
         "door" | "garage_door" | "window" | "opening" => ["closed", "open"],
@@ -33,6 +34,7 @@ fn words(class: Option<&str>) -> [&'static str; 2] {
 }
 
 impl Entry {
+    /// Returns the rule's status, with at most `runs` of its latest runs.
     fn status(&self, house: &House, runs: usize, now: Now) -> RuleStatus {
         let ticks = self.goals().iter().filter_map(|goal| goal.retry).chain(self.timer).filter(|&it| it > now.ticks);
         let next = ticks.min().map(|ticks| now.wall + ticks - now.ticks).or(self.progress.next);
@@ -40,10 +42,12 @@ impl Entry {
         RuleStatus { state, detail, next, runs: self.progress.runs.iter().take(runs).map(Record::view).collect() }
     }
 
+    /// Returns the rule's state, and an explanation for the user.
     fn state(&self, house: &House, now: Now) -> (RuleState, String) {
         let last = self.progress.runs.iter().map(Record::view).find(|run| run.result != Outcome::Skipped);
         let (result, detail) = last.map_or((None, None), |run| (Some(run.result), run.detail));
         let is_event = |it: &Test| house.description(&it.device, &it.point).is_ok_and(|it| it.kind == Kind::Event);
+
         let (state, text) = if self.rule.paused {
             (RuleState::Paused, "it is paused")
         } else if !self.progress.loop_of.is_empty() {
@@ -91,7 +95,8 @@ impl House {
         Ok(self.rules.entries[self.rules.position(name).ok_or_else(no_rule)?].status(self, RUNS_MAX, now))
     }
 
-    /// Resumes the rules of the loop in which one was stopped, or that rule with the new units of its points.
+    /// Resumes a stopped rule, and returns its status. This resumes all rules of the loop in which it was stopped, and
+    /// accepts the new units of its points.
     pub(in crate::house) fn resume_rule(&mut self, name: &str, now: Now) -> Result<RuleStatus, Problem> {
         let members = self.rules.entries.iter_mut().filter(|it| it.progress.loop_of.iter().any(|it| it == name));
         members.for_each(Entry::resume);
@@ -106,14 +111,17 @@ impl House {
         self.rule_status(name, now)
     }
 
+    /// Formats a Unix time in the home's time zone, or in UTC if the home has none.
     pub(crate) fn show_time(&self, time: i64) -> String {
         self.calendar.as_ref().map_or_else(|| Calendar::UTC.show(time) + " UTC", |calendar| calendar.show(time))
     }
 
-    /// Explains the first condition that is false, or else unknown.
+    /// Explains the first condition that is false or, failing that, the first that is unknown. Returns `None` if all
+    /// hold.
     pub(super) fn obstacle<'a>(&self, conditions: impl Iterator<Item = &'a Condition>, now: Now) -> Option<String> {
         let (condition, truth) =
             conditions.map(|it| (it, self.truth(it, now))).filter(|it| it.1 != Truth::True).min_by_key(|it| it.1)?;
+
         let Condition::Point(Test { device, point, comparison, .. }) = condition else {
             let text = match truth {
                 Truth::False => "it is outside its times or days",
@@ -122,6 +130,7 @@ impl House {
             };
             return Some(text.to_owned());
         };
+
         let title = self.title(device, point);
         Some(match (self.absence(device, point, now), truth, comparison) {
             (Some(absence), ..) => format!("{title}: {absence}"),

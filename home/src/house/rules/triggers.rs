@@ -1,4 +1,7 @@
-//! Decides when a rule runs: on a report, after a duration, at a time of day, or while its conditions hold.
+//! Decides when an automation rule runs: on a report, after a duration, at a time of day, or while its conditions hold.
+//!
+//! The last case is that of a rule with `keep`. A period throughout which its conditions hold is an episode, and the
+//! values that it sets are its goals.
 
 use std::mem;
 
@@ -13,31 +16,35 @@ use crate::model::command::DEFAULT_LIFETIME;
 use crate::model::rule::{Action, Test};
 use crate::model::status::Outcome;
 
-/// Shortest time between two runs of a rule, in milliseconds.
+/// The shortest time between two runs of a rule, in milliseconds.
 pub(super) const INTERVAL: i64 = 1000;
 
-/// Milliseconds after a start of the module for which a rule waits for its devices to reconnect.
+/// The time after a start of the module for which a rule waits for its devices to reconnect, in milliseconds.
 const RECONNECT_WAIT: i64 = 5000;
 
-/// Duration from which rules that trigger each other are an intended cycle, such as that of a pump.
+/// The shortest `for` duration with which rules that trigger each other count as an intended cycle, such as that of a
+/// pump, in milliseconds.
 const CYCLE_MIN: i64 = 10_000;
 
-/// Rounds that a loop gets to end by itself.
+/// The number of rounds that a loop of rules may make before it is stopped.
 const ROUNDS_MAX: usize = 2;
 
-/// Fails with the names of the rules in a loop.
+/// The result of evaluating a rule. The error holds the names of the rules in a loop that was detected.
 type Decision = Result<(), Chain>;
 
 impl Entry {
+    /// Evaluates a rule that has been woken: runs it if it is due, and sets the time at which to wake it next.
     pub(super) fn decide(&mut self, house: &mut House, now: Now) -> Decision {
         self.due = i64::MAX;
         if self.rule.paused || self.halt_for_unit(house, now) {
             return Ok(());
         }
+
         if let Some(handle) = self.cause.take() {
             let chain = house.chain_of(handle, now).filter(|_| self.rule.duration() < Some(CYCLE_MIN));
             self.chain = chain.cloned().unwrap_or_default();
         }
+
         let is_triggered = mem::take(&mut self.is_triggered);
         self.update_timer(house, is_triggered, now);
         let decision = if self.rule.keep {
@@ -47,32 +54,38 @@ impl Entry {
         } else {
             self.run_if_due(house, now)
         };
+
         self.plan(house, now);
         decision
     }
 
+    /// Starts, cancels or restores the timer of a rule whose `when` must hold for a duration.
     fn update_timer(&mut self, house: &House, is_triggered: bool, now: Now) {
         let Some(duration) = self.rule.duration() else { return };
         let (truth, saved) = (house.truth(&self.rule.when, now), self.progress.timer);
+
         if truth == Truth::False {
             (self.timer, self.progress.timer) = (None, None);
         } else if is_triggered || (self.rule.keep && truth == Truth::True && saved.is_none()) {
             (self.timer, self.progress.timer) = (Some(now.ticks + duration), Some(now.wall + duration));
             self.is_timer_exact = true;
         } else if self.timer.is_none() {
-            // After a restart. The clock may have been set back meanwhile.
+            // The timer is restored after a restart. It is capped at the duration, because the clock may have been set
+            // back.
             self.timer = saved.map(|end| now.ticks + (end - now.wall).min(duration));
         }
+
         self.is_dirty |= saved != self.progress.timer;
         self.timer.filter(|&end| end > now.ticks).into_iter().for_each(|end| self.wake_at(end));
     }
 
-    /// Finds the next time of day.
+    /// Computes the next time at which a condition on the time becomes true, and schedules a wake-up for it.
     fn plan(&mut self, house: &House, now: Now) {
         let has_passed = self.progress.next.is_some_and(|next| next <= now.wall);
         if now.wall < CLOCK_MIN || (has_passed && !self.rule.keep) {
             return;
         }
+
         if has_passed || !self.is_planned {
             let next = if self.rule.keep {
                 self.rule.conditions().filter_map(|condition| house.next_time(condition, now.wall)).min()
@@ -83,6 +96,7 @@ impl Entry {
             self.is_dirty |= mem::replace(&mut self.progress.next, next) != next;
             self.is_planned = true;
         }
+
         self.progress.next.into_iter().for_each(|next| self.wake_at(now.ticks + next - now.wall));
     }
 
@@ -90,17 +104,21 @@ impl Entry {
     fn run_if_due(&mut self, house: &mut House, now: Now) -> Decision {
         let due = self.timer.map(|end| now.wall + end - now.ticks).or(self.progress.next);
         let Some(due) = due.filter(|&due| due <= now.wall) else { return Ok(()) };
+
+        // Just after a start of the module, the run waits briefly for devices that have not reconnected yet.
         let is_away = |(device, point): (&String, &String)| house.absence(device, point, now).is_some();
         if (now.wall - due).max(now.ticks - house.started) < RECONNECT_WAIT && self.points().any(is_away) {
             self.wake_at(now.ticks + RECONNECT_WAIT / 20);
             return Ok(());
         }
+
         let is_time_of_day = self.progress.next.take().is_some();
         (self.timer, self.progress.timer, self.is_planned, self.is_dirty) = (None, None, false, true);
         if now.wall - due >= DEFAULT_LIFETIME {
             self.miss(house, due, now);
             return self.run_if_due(house, now);
         }
+
         if is_time_of_day {
             if self.progress.served.contains(&due) {
                 return Ok(());
@@ -108,9 +126,11 @@ impl Entry {
             self.progress.served.truncate(RUNS_MAX - 1);
             self.progress.served.push_front(due);
         }
+
         self.run_once(house, due, now)
     }
 
+    /// Records and reports a run that is too late to be carried out, and moves on to the next time that is not.
     fn miss(&mut self, house: &mut House, due: i64, now: Now) {
         let (when, last) = (&self.rule.when, now.wall - DEFAULT_LIFETIME);
         let others = if house.next_time(when, due).is_some_and(|it| it <= last) { " and later times" } else { "" };
@@ -120,19 +140,24 @@ impl Entry {
         self.progress.pass(Outcome::Missed, detail, due);
     }
 
+    /// Runs the actions of a rule without `keep`, unless a condition does not hold, the rule has only just run, or it
+    /// is in a loop. `due` is the Unix time at which the run was due.
     fn run_once(&mut self, house: &mut House, due: i64, now: Now) -> Decision {
         self.is_dirty = true;
+
+        // `when` is only tested again if it has a duration. Otherwise it has just triggered this run.
         let lasting = || self.rule.conditions().skip(usize::from(self.rule.duration().is_none()));
         if let Some(obstacle) = house.obstacle(lasting(), now) {
             let is_blind = lasting().all(|condition| house.truth(condition, now) != Truth::False);
             if is_blind {
-                // The first report after its return starts the timer again.
+                // If the point of `when` is away, its first report after its return starts the timer again.
                 self.is_armed = self.rule.duration().is_some() && house.truth(&self.rule.when, now) == Truth::Unknown;
                 self.report_failure(house, &obstacle, now);
             }
             self.progress.pass(if is_blind { Outcome::Failed } else { Outcome::Skipped }, obstacle, now.wall);
             return Ok(());
         }
+
         let is_early = self.last_run.is_some_and(|last| now.ticks - last < INTERVAL);
         if is_early {
             house.suppressed = (house.suppressed.0 + 1, self.name.clone());
@@ -142,25 +167,30 @@ impl Entry {
             self.progress.pass(Outcome::Skipped, "it runs at most once a second".to_owned(), now.wall);
             return Ok(());
         }
+
         let serial = self.begin(house, now);
         self.last_run = Some(now.ticks);
         self.steps.clone().into_iter().for_each(|step| self.act(house, step, serial, due, now));
         Ok(())
     }
 
-    /// Begins and ends the episodes of a rule with `keep`. While a condition is unknown, an episode only rests.
+    /// Begins and ends the episodes of a rule with `keep`. While a condition is unknown, an episode is only suspended.
     fn follow_conditions(&mut self, house: &mut House, now: Now) -> Decision {
-        // A motion light brightens its own room. It must not take a person who turns it off for the next dusk.
+        // A motion light brightens its own room, so conditions on illuminance are ignored once it has acted. Otherwise,
+        // a person who turns the light off would darken the room, and the rule would turn it on again.
         let has_lit = self.progress.episode.as_ref().is_some_and(|episode| episode.goals.is_empty())
             && matches!(house.class_of(&self.rule.when), Some("motion" | "occupancy"));
         let lasting = self.rule.conditions().filter(|it| !has_lit || house.class_of(it) != Some("illuminance"));
         let truth = lasting.map(|condition| house.truth(condition, now)).min();
         self.holds = truth == Some(Truth::True) && self.timer.is_none_or(|end| end <= now.ticks);
+
+        // Just after a start of the module, the rule waits for fresh values in place of the saved ones.
         let is_unheard = |test: &Test| house.find(&test.device, &test.point).is_ok_and(|(_, point)| !point.heard);
         if now.ticks < house.started + RECONNECT_WAIT && self.rule.tests().any(|(_, test)| is_unheard(test)) {
             self.holds = false;
             self.wake_at(house.started + RECONNECT_WAIT);
         }
+
         if truth == Some(Truth::False) {
             self.chain.clear();
             self.end_episode(house, "its conditions ended");
@@ -168,13 +198,17 @@ impl Entry {
         if !self.holds {
             return Ok(());
         }
+
         let period = self.rule.conditions().filter_map(|condition| house.period(condition, now)).max();
         if self.progress.episode.as_ref().is_some_and(|episode| episode.period == period) {
             return Ok(());
         }
+
         self.end_episode(house, "its conditions ended");
+        // If the loop check fails, this empty episode stays, so that the rule does not start again at once.
         (self.progress.episode, self.is_dirty) = (Some(Episode { period, ..Episode::default() }), true);
         self.check_loop(house, ROUNDS_MAX, now)?;
+
         let (serial, mut goals) = (self.begin(house, now), Vec::new());
         for step in self.steps.clone() {
             match step {
@@ -186,7 +220,7 @@ impl Entry {
         Ok(())
     }
 
-    /// Returns the number of a new run.
+    /// Records the start of a new run, and returns its serial number.
     fn begin(&mut self, house: &mut House, now: Now) -> u64 {
         house.last_run += 1;
         self.progress.loop_of.clear();
@@ -194,22 +228,24 @@ impl Entry {
         house.last_run
     }
 
-    /// Fails if its own commands have led to this run some number of times.
+    /// Fails, and reports a loop, if the rule occurs at least `rounds` times among the rules that have led to this run.
     fn check_loop(&mut self, house: &mut House, rounds: usize, now: Now) -> Decision {
         if self.chain.iter().filter(|name| **name == self.name).count() < rounds {
             return Ok(());
         }
+
         let mut names: Chain = self.chain.drain(..).skip_while(|name| *name != self.name).collect();
         names.sort();
         names.dedup();
-        // A loop is news even after another failure.
+
+        // A loop is reported even if another failure has already been reported.
         self.progress.is_failing = false;
         self.report_failure(house, &loop_text(&names), now);
         self.progress.pass(Outcome::Stopped, loop_text(&names), now.wall);
         Err(names)
     }
 
-    /// Forgets a loop.
+    /// Clears the state of a rule that was stopped in a loop.
     pub(super) fn resume(&mut self) {
         if !mem::take(&mut self.progress.loop_of).is_empty() {
             self.progress.episode.take_if(|episode| episode.serial == 0);

@@ -1,4 +1,5 @@
-//! Stops a rule whose numbers have lost their meaning, since a device now describes a point in another unit.
+//! Stops an automation rule whose numbers have lost their meaning, because a device now describes a point in another
+//! unit.
 
 use std::mem;
 
@@ -20,7 +21,8 @@ pub(super) struct Quantity {
 }
 
 impl Entry {
-    /// Remembers the units of new numbers, and compares the others with those of their points.
+    /// Remembers the units of the rule's new numbers, and compares the remembered units with the present units of the
+    /// points.
     ///
     /// Only a new number gets a new unit. Pausing the rule, or editing another part, does not accept the change.
     pub(super) fn inspect_units(&mut self, house: &House) {
@@ -52,7 +54,8 @@ impl Entry {
         self.changed_unit = change;
     }
 
-    /// Returns whether the rule must not act because of a unit. It then drops what has triggered it.
+    /// Returns whether the rule must not act because a unit has changed. If so, drops its triggers, timers and goals,
+    /// and reports the change once.
     pub(super) fn halt_for_unit(&mut self, house: &mut House, now: Now) -> bool {
         let Some(change) = self.changed_unit.clone() else { return false };
 
@@ -66,7 +69,7 @@ impl Entry {
         self.is_planned = false;
         self.is_dirty |= self.progress.timer.take().is_some() | self.progress.next.take().is_some();
 
-        // This is news even after another failure.
+        // The change is reported even if another failure has already been reported.
         if !mem::replace(&mut self.progress.is_unit_reported, true) {
             self.progress.is_failing = false;
             self.report_failure(house, &change, now);
@@ -74,14 +77,14 @@ impl Entry {
         true
     }
 
-    /// Lets its numbers count in the present units of their points, from the next inspection on.
+    /// Accepts a change of units, so that the next `inspect_units` adopts the present units of the points.
     pub(super) fn accept_units(&mut self) {
         if self.changed_unit.is_some() {
             self.progress.quantities.clear();
         }
     }
 
-    /// Returns the numbers that it compares or sets, each with its device and point.
+    /// Returns the numbers that the rule compares or sets, each with its device id and point id.
     fn numbers(&self) -> impl Iterator<Item = (&String, &String, f64)> {
         let compared = self.rule.tests().filter_map(|(_, test)| match test.comparison {
             Comparison::Above(number) | Comparison::Below(number) | Comparison::Is(Value::Number(number)) => {
@@ -89,10 +92,12 @@ impl Entry {
             }
             Comparison::Is(_) => None,
         });
+
         let set = self.steps.iter().filter_map(Action::target).filter_map(|target| match target.value {
             Value::Number(number) => Some((&target.device, &target.point, number)),
             _ => None,
         });
+
         compared.chain(set)
     }
 }

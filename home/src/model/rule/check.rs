@@ -1,4 +1,5 @@
-//! Checks of rules and scenes: of their form, of the settings that they name, and of their points.
+//! Validates rules and scenes before they are saved: their form, the other settings that they refer to, and their
+//! points.
 
 use gossip_node::http::Problem;
 
@@ -8,19 +9,23 @@ use crate::model::place::{Moment, Time, Window};
 use crate::model::point::{Kind, Value};
 use crate::model::{DAY, check_name, check_text, invalid};
 
+/// The maximum number of conditions in a rule's `if`.
 const CONDITIONS_MAX: usize = 10;
+/// The maximum number of actions in a rule's `then`.
 const ACTIONS_MAX: usize = 20;
 
-/// Most values in a scene, and most commands of a rule with its scenes.
+/// The maximum number of values in a scene, and also of actions in a rule once its scenes are expanded.
 const TARGETS_MAX: usize = 80;
 
+/// The longest `for` duration of a condition, in milliseconds.
 const DURATION_MAX: i64 = 30 * DAY;
 
-/// Makes an error name a field within a part.
+/// Prefixes the field that an error names with `part`, so that `for` becomes `when.for`, for example.
 fn within(part: &str, problem: Problem) -> Problem {
     invalid(&problem.field.map_or_else(|| part.to_owned(), |field| format!("{part}.{field}")), problem.detail)
 }
 
+/// Returns a validation error that names no field.
 fn refusal(detail: &str) -> Problem {
     Problem::new(400, "not valid", detail)
 }
@@ -30,7 +35,8 @@ fn check_ids(device: &str, point: &str) -> Result<(), Problem> {
 }
 
 impl Rule {
-    /// Applies a check to each condition, and another to each action.
+    /// Applies the check `condition` to each condition, and the check `action` to each action. An error names the part
+    /// that failed.
     fn check_parts(
         &self,
         condition: impl Fn(&Condition) -> Result<(), Problem>,
@@ -47,7 +53,7 @@ impl Rule {
         Ok(())
     }
 
-    /// Checks what depends neither on devices nor on other settings.
+    /// Checks the properties of the rule that depend neither on devices nor on other settings.
     pub(crate) fn check_form(&self, name: &str) -> Result<(), Problem> {
         check_name(name, self.name.as_ref())?;
         if self.only_if.len() > CONDITIONS_MAX {
@@ -56,6 +62,7 @@ impl Rule {
         if !(1..=ACTIONS_MAX).contains(&self.then.len()) {
             return Err(invalid("then", format!("use 1 to {ACTIONS_MAX} actions, and a scene for more")));
         }
+
         for (index, condition) in self.only_if.iter().enumerate() {
             let (field, detail) = match condition {
                 Condition::Moment(_) => ("at", "only `when` takes it: use `after` and `before`"),
@@ -64,12 +71,14 @@ impl Rule {
             };
             return Err(invalid(&format!("if[{index}].{field}"), detail));
         }
+
         if self.keep && matches!(self.when, Condition::Moment(_)) {
             return Err(invalid("keep", "a moment does not last: use `after` and `before` in place of `at`"));
         }
         if self.keep && self.then.iter().any(|action| matches!(action, Action::Toggle { .. })) {
             return Err(invalid("keep", "a toggle has no goal, and a repeat would undo it: use `value`"));
         }
+
         self.check_parts(Condition::check_form, |action| match action {
             Action::Set(target) => target.check_form(),
             Action::Toggle { device, point } => check_ids(device, point),
@@ -81,7 +90,7 @@ impl Rule {
         })
     }
 
-    /// Checks that the place, the scenes and the channels that it needs exist.
+    /// Checks that the place, the scenes and the channels that the rule needs exist.
     pub(crate) fn check_references(&self, settings: &Extended) -> Result<(), Problem> {
         let time = |is_solar: bool| match settings.place.calendar() {
             None => Err(refusal("it needs the home's time zone: set that at /api/place")),
@@ -95,6 +104,7 @@ impl Rule {
             Condition::Moment(moment) => time(moment.at.is_solar()),
             Condition::Window(window) => time(window.after.into_iter().chain(window.before).any(Time::is_solar)),
         };
+
         self.check_parts(condition, |action| match action {
             Action::Scene(scene) if !settings.scenes.contains_key(scene) => {
                 Err(invalid("scene", format!("it needs the scene {scene:?}")))
@@ -107,6 +117,7 @@ impl Rule {
             }
             _ => Ok(()),
         })?;
+
         if self.steps(settings).len() > TARGETS_MAX {
             return Err(invalid("then", format!("with its scenes it may have at most {TARGETS_MAX} actions")));
         }
@@ -121,12 +132,13 @@ impl Rule {
         self.check_keep(settings, points)
     }
 
-    /// Checks the points that it names itself.
+    /// Checks the points that the rule names directly, rather than through a scene.
     fn check_points(&self, points: &dyn Points) -> Result<(), Problem> {
         let condition = |condition: &Condition| match condition {
             Condition::Point(test) => test.check(std::ptr::eq(condition, &raw const self.when), points),
             _ => Ok(()),
         };
+
         self.check_parts(condition, |action| match action {
             Action::Set(Target { device, point, value }) => points.check_command(device, point, value),
             Action::Toggle { device, point } => {
@@ -145,11 +157,13 @@ impl Rule {
         if !self.keep {
             return Ok(());
         }
+
         if let Condition::Point(Test { device, point, .. }) = &self.when
             && points.description(device, point).is_ok_and(|it| it.kind == Kind::Event)
         {
             return Err(invalid("keep", "an event does not last: omit `keep`"));
         }
+
         for step in self.steps(settings) {
             if let Action::Set(Target { device, point, .. }) = &step
                 && points.description(device, point).is_ok_and(|it| !it.reports || it.kind == Kind::Action)
@@ -160,7 +174,8 @@ impl Rule {
         Ok(())
     }
 
-    /// Returns the actions with the values of scenes in their places. With `keep`, a point has only its last value.
+    /// Returns the actions, with each scene replaced by the values that it sets. If the rule has `keep`, only the last
+    /// value for each point remains.
     pub(crate) fn steps(&self, settings: &Extended) -> Vec<Action> {
         let mut steps = Vec::new();
         for action in &self.then {
@@ -208,12 +223,14 @@ impl Condition {
 }
 
 impl Test {
+    /// Checks that the comparison suits its point. `is_trigger` is true if the test is the rule's `when`.
     pub(crate) fn check(&self, is_trigger: bool, points: &dyn Points) -> Result<(), Problem> {
         let description = points.description(&self.device, &self.point)?;
         let kind = description.kind;
         if kind == Kind::Action || !description.reports {
             return Err(invalid("point", "this point never reports a value: use another"));
         }
+
         match (&self.comparison, kind) {
             (_, Kind::Event) if !is_trigger => Err(invalid("point", "an event does not last: use it in `when`")),
             (_, Kind::Event) if self.duration.is_some() => Err(invalid("for", "an event does not last: omit `for`")),
@@ -227,6 +244,7 @@ impl Test {
 }
 
 impl Target {
+    /// Returns whether both targets set the same point.
     pub(crate) fn has_point_of(&self, other: &Self) -> bool {
         (&self.device, &self.point) == (&other.device, &other.point)
     }
@@ -238,6 +256,7 @@ impl Target {
 }
 
 impl Scene {
+    /// Applies `check` to each value of the scene, with its index. An error names the value that failed.
     fn check_targets(&self, check: impl Fn(usize, &Target) -> Result<(), Problem>) -> Result<(), Problem> {
         let mut targets = self.set.iter().enumerate();
         targets
@@ -249,6 +268,7 @@ impl Scene {
         if !(1..=TARGETS_MAX).contains(&self.set.len()) {
             return Err(invalid("set", format!("list 1 to {TARGETS_MAX} values")));
         }
+
         self.check_targets(|index, target| {
             if self.set[..index].iter().any(|earlier| earlier.has_point_of(target)) {
                 return Err(invalid("point", "the scene sets this point already: list it once"));

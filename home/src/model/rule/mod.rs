@@ -1,4 +1,4 @@
-//! Rules and scenes.
+//! Defines the automation rules and the scenes of a home, as the settings store them. `house::rules` runs the rules.
 
 mod check;
 mod json;
@@ -9,11 +9,12 @@ use serde::{Deserialize, Serialize};
 use super::place::{Moment, Window};
 use super::point::{Description, Value};
 
-/// Acts when a condition becomes true.
+/// An automation that carries out actions when a condition becomes true.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Rule {
-    /// Lets a client send a rule back as it received it. The path names the rule.
+    /// The rule's name, accepted so that a client can send a rule back as it received it. The request's path determines
+    /// the name.
     #[serde(default, skip_serializing)]
     pub(crate) name: Option<String>,
     pub(crate) when: Condition,
@@ -21,7 +22,7 @@ pub(crate) struct Rule {
     pub(crate) only_if: Vec<Condition>,
     #[serde(with = "json::actions")]
     pub(crate) then: Vec<Action>,
-    /// True if it acts for as long as its conditions hold and its commands are not confirmed.
+    /// True if the rule keeps trying for as long as its conditions hold and its commands are not confirmed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) keep: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -32,17 +33,19 @@ pub(crate) struct Rule {
 #[serde(try_from = "json::ConditionFields", into = "json::ConditionFields")]
 pub(crate) enum Condition {
     Point(Test),
+    /// Holds between two times of day.
     Window(Window),
+    /// Occurs at a time of day.
     Moment(Moment),
 }
 
-/// A test of a point.
+/// A condition that compares the value of a point.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Test {
     pub(crate) device: String,
     pub(crate) point: String,
     pub(crate) comparison: Comparison,
-    /// Milliseconds for which it must hold.
+    /// The milliseconds for which the comparison must hold.
     pub(crate) duration: Option<i64>,
 }
 
@@ -73,7 +76,7 @@ pub(crate) enum Action {
         point: String,
     },
     Scene(String),
-    /// Without a channel, it goes to all.
+    /// Sends a notification to one channel, or to all channels if none is named.
     Notify {
         text: String,
         channel: Option<String>,
@@ -85,7 +88,7 @@ impl Action {
         if let Self::Set(target) = self { Some(target) } else { None }
     }
 
-    /// Returns device and point.
+    /// Returns the device id and point id that the action sets, if it names a point.
     pub(crate) fn point(&self) -> Option<(&String, &String)> {
         match self {
             Self::Set(Target { device, point, .. }) | Self::Toggle { device, point } => Some((device, point)),
@@ -94,7 +97,7 @@ impl Action {
     }
 }
 
-/// A value for a point.
+/// A point, and the value to set it to.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Target {
@@ -103,16 +106,17 @@ pub(crate) struct Target {
     pub(crate) value: Value,
 }
 
-/// Values for several points.
+/// A set of values for several points, which are set together.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Scene {
+    /// The scene's name, which a request may repeat from its path. It is not stored.
     #[serde(default, skip_serializing)]
     pub(crate) name: Option<String>,
     pub(crate) set: Vec<Target>,
 }
 
-/// The described points of a home.
+/// Gives access to the descriptions of a home's points, against which rules and scenes are checked.
 pub(crate) trait Points {
     fn description(&self, device: &str, point: &str) -> Result<&Description, Problem>;
 
@@ -123,11 +127,12 @@ pub(crate) trait Points {
 }
 
 impl Rule {
+    /// Returns `when`, and then the further conditions.
     pub(crate) fn conditions(&self) -> impl Iterator<Item = &Condition> {
         std::iter::once(&self.when).chain(&self.only_if)
     }
 
-    /// Returns the conditions on points, with their positions among all.
+    /// Returns the conditions on points, each with its position among all conditions. Position 0 is `when`.
     pub(crate) fn tests(&self) -> impl Iterator<Item = (usize, &Test)> {
         self.conditions().enumerate().filter_map(|(position, condition)| match condition {
             Condition::Point(test) => Some((position, test)),
@@ -140,7 +145,8 @@ impl Rule {
         if let Condition::Point(test) = &self.when { test.duration } else { None }
     }
 
-    /// Returns whether the level 1 has such rules.
+    /// Returns whether a module or provider of level 1 (release 0.1.2) supports the rule. Such a basic rule has one
+    /// comparison, one command and no options.
     pub(crate) fn is_basic(&self) -> bool {
         matches!((&self.when, &*self.then), (Condition::Point(Test { duration: None, .. }), [Action::Set(_)]))
             && self.only_if.is_empty()
