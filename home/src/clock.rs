@@ -1,4 +1,4 @@
-//! The system's clocks.
+//! Reads the system's wall clock and monotonic clock for the smart home.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -6,12 +6,14 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::model::Now;
 
-/// Counts time in suspension, so that a command does not outlive its deadline on a machine that sleeps.
+/// The monotonic clock. On Linux it also counts time in suspension, so that a command does not outlive its deadline on
+/// a machine that sleeps.
 #[cfg(target_os = "linux")]
 const TICKS: ClockId = ClockId::Boottime;
 #[cfg(not(target_os = "linux"))]
 const TICKS: ClockId = ClockId::Monotonic;
 
+/// Returns the present moment on both clocks, in milliseconds.
 pub(crate) fn now() -> Now {
     let wall = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
     let ticks = clock_gettime(TICKS);

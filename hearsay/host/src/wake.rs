@@ -1,12 +1,15 @@
-//! Two named pipes in the folder of an order, by which an agent and a runner wake each other.
+//! Lets an agent and a runner wake each other through two named pipes.
+//!
+//! An *order* is a task that the control server has sent to this host. The agent keeps a folder for each order, and
+//! starts a separate process, the *runner*, to carry it out. The pipes are in that folder:
 //!
 //! ```text
 //! orders/57/wake-agent    the runner's standard output: a byte announces output, and end of file its exit
 //! orders/57/wake-runner   a byte makes the runner look for `cancel`
 //! ```
 //!
-//! Any later agent can open them, and unlike inotify they have no limit per user. They are only hints: without them, as
-//! on some file systems and with a runner of an older release, both sides poll.
+//! A restarted agent can reopen the pipes, and unlike inotify they have no limit per user. They are only hints: where
+//! they are missing, as on some file systems and with a runner of an older release, both sides poll.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -22,10 +25,10 @@ use tokio::net::unix::pipe::Receiver;
 const AGENT: &str = "wake-agent";
 const RUNNER: &str = "wake-runner";
 
-/// Time between two looks at an order whose pipe is open.
+/// The interval at which the agent checks an order whose pipe is open.
 const LOOK_WATCHED: Duration = Duration::from_secs(5);
 
-/// The first and the longest time between two looks at an order without a pipe. It doubles each time.
+/// The first and the longest interval between two checks of an order without a pipe. The interval doubles each time.
 const LOOK_FIRST: Duration = Duration::from_millis(1);
 const LOOK_LONGEST: Duration = Duration::from_millis(100);
 
@@ -39,7 +42,7 @@ pub(super) fn create_for_runner(folder: &Path) -> io::Result<File> {
     create(&folder.join(RUNNER))
 }
 
-/// Opened for both reading and writing, a pipe needs no other end (fifo(7)).
+/// Creates a named pipe, and opens it for both reading and writing, so that it needs no other end (fifo(7)).
 fn create(pipe: &Path) -> io::Result<File> {
     mkfifoat(CWD, pipe, Mode::RUSR | Mode::WUSR)?;
     open_end(pipe, OFlags::RDWR).map(File::from)
@@ -49,7 +52,7 @@ fn open_end(pipe: &Path, access: OFlags) -> io::Result<OwnedFd> {
     Ok(open(pipe, access | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty())?)
 }
 
-/// Wakes the agent of this runner. A full pipe has done so already.
+/// Wakes the agent from within a runner. Errors are ignored: if the pipe is full, a wake-up is already pending.
 pub(super) fn agent() {
     let _ = rustix::io::write(io::stdout(), b".");
 }
@@ -61,19 +64,21 @@ pub(super) fn runner(folder: &Path) {
     }
 }
 
-/// The agent's ends of the pipes, by the folders of the running orders.
+/// The agent's ends of the pipes, keyed by the folders of the running orders.
 #[derive(Debug, Default)]
 pub(super) struct Watches(BTreeMap<PathBuf, Watch>);
 
+/// The way in which the agent learns of changes in one order.
 #[derive(Debug)]
 enum Watch {
     Pipe(Receiver),
-    /// There is no pipe, or it has ended. The next look is due after this time.
+    /// The pipe is missing or closed, so the order is polled. The value is the delay until the next check.
     Look(Duration),
 }
 
 impl Watches {
-    /// Watches exactly these folders. Returns the time until the next look, if there are any. Needs a runtime.
+    /// Starts watching these folders, and stops watching all others. Returns the delay until the next check is due, or
+    /// `None` if there are no folders. Must be called within a tokio runtime.
     pub(super) fn update(&mut self, folders: impl Iterator<Item = PathBuf>) -> Option<Duration> {
         let mut former = std::mem::take(&mut self.0);
         let watch = |folder: PathBuf| {
@@ -81,10 +86,11 @@ impl Watches {
             (folder, watch)
         };
         self.0 = folders.map(watch).collect();
+
         self.0.values_mut().map(Watch::next_look).min()
     }
 
-    /// Is ready when a runner has written output or has ended.
+    /// Returns `Ready` when any runner has written output or has exited.
     pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let woken = self.0.values_mut().map(|watch| watch.poll(context)).filter(Poll::is_ready).count();
         if woken > 0 { Poll::Ready(()) } else { Poll::Pending }
@@ -95,13 +101,15 @@ impl Watch {
     fn open(folder: &Path) -> Self {
         let open = || {
             let pipe = open_end(&folder.join(AGENT), OFlags::RDONLY).ok()?;
-            // Linux signals no hangup for a writer that left before the pipe was opened. After this one it does.
+            // Linux signals no hangup for a writer that left before the pipe was opened. Briefly opening a writer here
+            // makes it signal the hangup.
             drop(open_end(&folder.join(AGENT), OFlags::WRONLY).ok()?);
             Receiver::from_owned_fd(pipe).ok()
         };
         open().map_or(Self::Look(LOOK_FIRST), Self::Pipe)
     }
 
+    /// Returns the delay until the next check, and doubles the following delay if the order is polled.
     fn next_look(&mut self) -> Duration {
         match self {
             Self::Pipe(_) => LOOK_WATCHED,
@@ -115,7 +123,8 @@ impl Watch {
             match std::task::ready!(pipe.poll_read_ready(context)).and_then(|()| pipe.try_read(&mut [0; 512])) {
                 Ok(1..) => return Poll::Ready(()),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                // The order may go on: a dead runner leaves processes to kill, or a machine that restarts.
+                // Fall back to polling, because the order may outlast its runner: a dead runner may leave processes to
+                // kill, or the machine may be restarting.
                 Ok(0) | Err(_) => {
                     *self = Self::Look(LOOK_FIRST);
                     return Poll::Ready(());
@@ -133,7 +142,7 @@ mod tests {
 
     use super::*;
 
-    /// Waits for a runner, with a limit that only a failure reaches.
+    /// Waits until a runner wakes the agent. The timeout is so long that only a failing test reaches it.
     async fn woken(watches: &mut Watches) {
         tokio::time::timeout(Duration::from_secs(60), poll_fn(|context| watches.poll(context))).await.unwrap();
     }
@@ -144,15 +153,18 @@ mod tests {
         let running = || once(folder.path().to_owned());
         let mut runner = create_for_agent(folder.path()).unwrap();
         runner.write_all(b".").unwrap();
+
         let mut watches = Watches::default();
         assert_eq!(watches.update(running()), Some(LOOK_WATCHED));
         woken(&mut watches).await;
         assert!(poll_fn(|context| Poll::Ready(watches.poll(context))).await.is_pending());
 
+        // A new agent takes over the same pipe.
         let mut watches = Watches::default();
         assert_eq!(watches.update(running()), Some(LOOK_WATCHED));
         runner.write_all(b".").unwrap();
         woken(&mut watches).await;
+
         drop(runner);
         woken(&mut watches).await;
         assert_eq!(watches.update(running()), Some(LOOK_FIRST));
@@ -176,6 +188,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         runner(folder.path());
         let mut pipe = create_for_runner(folder.path()).unwrap();
+
         assert_eq!(pipe.read(&mut [0; 8]).unwrap_err().kind(), ErrorKind::WouldBlock);
         runner(folder.path());
         assert_eq!(pipe.read(&mut [0; 8]).unwrap(), 1);

@@ -1,4 +1,7 @@
-//! The routes for rules, scenes, channels and the place, which are the same at a module and at a provider.
+//! The REST routes for a home's rules, scenes, notification channels and place (its time zone and coordinates).
+//!
+//! The routes are the same at a module, which runs one household, and at a provider, which gives many homes access from
+//! outside. The trait `Access` hides the difference.
 
 use axum::Router;
 use axum::extract::FromRequestParts;
@@ -19,30 +22,38 @@ use crate::model::settings::{Role, Settings};
 use crate::model::status::Inquiry;
 use crate::model::{Named, check_id, invalid, named};
 
-/// Longest id of a scene's run. The ids of its commands add a hash of the scene and their positions.
+/// The longest id of a scene's run. The ids of the run's commands append a hash of the scene and their position in it,
+/// and must still fit into 64 characters.
 const RUN_ID_MAX: usize = 48;
 
-/// The holder of a key, at either kind of server.
+/// An authenticated caller's access to a home, at either a module or a provider.
 pub(crate) trait Access: Clone + Send + Sync + 'static {
-    /// Reads the settings, if the key has a role.
+    /// Reads the settings, if the caller's key has at least this role.
     fn read<T>(&self, role: Role, read: impl FnOnce(&Settings) -> T) -> Result<T, Problem>;
 
-    /// Commits an owner's change. One that `is_extended` is refused while the other side is of the level 1.
+    /// Commits a change of the settings, if the caller is an owner.
+    ///
+    /// `is_extended` says that the change needs level 2 of the settings format. A provider refuses such a change while
+    /// the home's module only knows level 1.
     fn edit<T: Send + 'static>(
         self,
         is_extended: bool,
         change: impl Fn(&mut Settings, &dyn Points) -> Result<T, Problem> + Send + Sync + 'static,
     ) -> impl Future<Output = Result<T, Problem>> + Send;
 
+    /// Passes a request about rules, channels or skipped messages to the running module, and returns its JSON answer.
     fn inquire(self, inquiry: Inquiry) -> impl Future<Output = Result<Value, Problem>> + Send;
 
-    /// Returns the command with an id, and whether this call created it.
+    /// Submits a command under an id, unless that id exists already. Returns the command, and whether this call created
+    /// it.
     fn submit(self, id: String, order: Order) -> impl Future<Output = Result<(Command, bool), Problem>> + Send;
 }
 
+/// The body of a request to run a scene.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct SceneRun {
+    /// The deadline of the scene's commands, in Unix milliseconds.
     expires_at: Option<i64>,
 }
 
@@ -56,6 +67,7 @@ pub(crate) fn settings<A: Access + FromRequestParts<S>, S: Clone + Send + Sync +
     let scenes = async |caller: A| json(caller.read(Role::Member, |it| named(&it.extended.scenes)));
     let channels = async |caller: A| json(caller.read(Role::Owner, |it| named(&it.extended.channels)));
     let place = async |caller: A| json(caller.read(Role::Member, |it| it.extended.place.clone()));
+
     Router::new()
         .route("/api/rules", get(async |caller: A| json(caller.read(Role::Owner, Settings::list_rules))))
         .route("/api/rules/{name}", put(put_rule::<A>).delete(remove(Settings::remove_rule)))
@@ -69,11 +81,13 @@ pub(crate) fn settings<A: Access + FromRequestParts<S>, S: Clone + Send + Sync +
 /// Returns the routes that need the running module.
 pub(crate) fn operations<A: Access + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
     let all = |inquiry: Inquiry| get(move |caller: A| async move { json(caller.inquire(inquiry).await) });
+    // A valid name has at most 64 characters, so an overlong name is still invalid when it is cut to 65.
     let one = |status: StatusCode, inquiry: fn(String) -> Inquiry| {
         move |caller: A, Segment(name): Segment| async move {
             json(caller.inquire(inquiry(format!("{name:.65}"))).await).map(|response| (status, response))
         }
     };
+
     Router::new()
         .route("/api/skipped", all(Inquiry::Skipped))
         .route("/api/status/rules", all(Inquiry::Rules))
@@ -84,7 +98,7 @@ pub(crate) fn operations<A: Access + FromRequestParts<S>, S: Clone + Send + Sync
         .route("/api/scenes/{name}/runs/{id}", put(run_scene::<A>))
 }
 
-/// Returns the body of an owner's request.
+/// Checks that the caller is an owner, and only then returns the request's body or the error from parsing it.
 fn owners<T>(caller: &impl Access, body: Later<Body<T>>) -> Result<T, Problem> {
     caller.read(Role::Owner, |_| ()).and(body).map(|Body(body)| body)
 }
@@ -115,8 +129,13 @@ async fn put_place<A: Access>(caller: A, body: Later<Body<Place>>) -> Reply {
     json(caller.edit(true, move |it, _| it.extended.set_place(place.clone())).await)
 }
 
+/// The scene's name and the run's id, as they are extracted from the URL.
 type RunPath = Result<axum::extract::Path<(String, String)>, axum::extract::rejection::PathRejection>;
 
+/// Submits one command for each value of a scene, and responds with the commands and the values that failed.
+///
+/// The ids of the commands derive from the run's id and the scene's content, so repeating a request switches nothing
+/// twice.
 async fn run_scene<A: Access>(caller: A, path: RunPath, body: Later<Body<SceneRun>>) -> Reply {
     let (name, id) = path.map_err(|error| invalid("name", error))?.0;
     let scene = caller.read(Role::Member, |it| it.extended.scene(&name).cloned())??;
@@ -124,9 +143,11 @@ async fn run_scene<A: Access>(caller: A, path: RunPath, body: Later<Body<SceneRu
     if id.len() > RUN_ID_MAX {
         return Err(invalid("id", format!("use at most {RUN_ID_MAX} characters")));
     }
+
     let expires_at = body?.0.expires_at.or(Some(clock::now().wall + DEFAULT_LIFETIME));
     let id = format!("{id}-{:.8}", secret::hash(&serde_json::json!((name, &scene)).to_string()));
-    // A caller that disconnects must not leave half a scene.
+
+    // The commands are submitted in a task of their own, so that a caller who disconnects does not leave half a scene.
     let run = tokio::spawn(async move {
         let (mut commands, mut failed, mut is_new, mut first_problem) = (Vec::new(), Vec::new(), false, None);
         for (index, Target { device, point, value }) in scene.set.into_iter().enumerate() {
@@ -136,6 +157,7 @@ async fn run_scene<A: Access>(caller: A, path: RunPath, body: Later<Body<SceneRu
                     commands.push(command);
                     is_new |= created;
                 }
+                // A conflict or a server error fails the whole run, as long as no command has been accepted.
                 Err(problem) if commands.is_empty() && matches!(problem.status, 409 | 500..) => return Err(problem),
                 Err(problem) => {
                     failed.push(serde_json::json!({ "device": device, "point": point, "reason": problem.detail }));
@@ -143,8 +165,10 @@ async fn run_scene<A: Access>(caller: A, path: RunPath, body: Later<Body<SceneRu
                 }
             }
         }
+
         let done = || Ok(created((serde_json::json!({ "commands": commands, "failed": failed }), is_new)));
         first_problem.filter(|_| commands.is_empty()).map_or_else(done, Err)
     });
+
     run.await.map_err(|error| Problem::new(500, "internal error", error))?
 }

@@ -1,4 +1,4 @@
-//! Converts the nouns of a home to gRPC messages.
+//! Converts the types of the smart home's model, such as devices, commands and history, to gRPC messages.
 
 use super::proto::{self, value};
 use crate::model::command::Command;
@@ -7,6 +7,7 @@ use crate::model::point::{Group, Value};
 use crate::model::view::{Device, DeviceList, Point};
 
 impl proto::Value {
+    /// Converts the message to the model's value. Returns `None` if none of its variants is set.
     pub(crate) fn into_model(self) -> Option<Value> {
         Some(match self.kind? {
             value::Kind::Bool(value) => Value::Bool(value),
@@ -27,7 +28,7 @@ impl From<Value> for proto::Value {
     }
 }
 
-/// Returns the name that REST uses.
+/// Returns the string to which an enum serialises in the REST API, or `None` for an absent value.
 fn word(value: impl serde::Serialize) -> Option<String> {
     serde_json::json!(value).as_str().map(str::to_owned)
 }

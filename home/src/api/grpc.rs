@@ -1,4 +1,7 @@
-//! The gRPC API of `proto/home.proto`.
+//! Serves the smart home's gRPC API, which `proto/home.proto` defines.
+//!
+//! The service runs on a `Backend`: either the module that runs one household, which is implemented here, or the
+//! gateway of a provider of many homes.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -26,28 +29,32 @@ use crate::module::Home;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Most TLS handshakes at a time. Further connections wait.
+/// The most TLS handshakes that run at a time. Further connections wait.
 const HANDSHAKES_MAX: usize = 256;
 
-/// Time between pings, and for their responses. A vanished client thus frees its stream.
+/// The interval between HTTP/2 pings, and the timeout for their responses. The pings free the streams of a client that
+/// has vanished.
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 
 const CALLS_PER_CONNECTION: u32 = 200;
 
+/// The largest request message, in bytes.
 const REQUEST_MAX: usize = 1 << 20;
 
 type Reply<T> = Result<Response<T>, Status>;
 type Items<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// A stream that an error ends.
+/// A stream of changes, which ends after its first error.
 pub(crate) type Changes<T> = Pin<Box<dyn Stream<Item = Result<T, Problem>> + Send>>;
 
-/// A module, or the gateway of a provider. Each operation gets the value of `authorization`.
+/// The source of the API's data: a module, or the gateway of a provider. Each operation gets the value of the header
+/// `authorization`, and checks it.
 #[tonic::async_trait]
 pub(crate) trait Backend: Send + Sync + 'static {
     async fn devices(&self, authorization: String) -> Result<view::DeviceList, Problem>;
+    /// Returns a stream of the devices that change.
     async fn watch(&self, authorization: String) -> Result<Changes<view::Device>, Problem>;
-    /// Issues a command. Returns its present state, then its final one if that differs.
+    /// Issues a command. The stream yields its present state, then its final state if that differs.
     async fn follow(
         &self,
         authorization: String,
@@ -57,7 +64,7 @@ pub(crate) trait Backend: Send + Sync + 'static {
     async fn history(&self, authorization: String, query: Query) -> Result<History, Problem>;
 }
 
-/// Serves the API, encrypted if there is a certificate. After `stop`, it finishes the open calls.
+/// Serves the API, with TLS if there is a certificate. Once `stop` completes, it finishes the open calls and returns.
 pub(crate) async fn serve(
     listener: TcpListener,
     certificate: Option<Certificate>,
@@ -71,16 +78,19 @@ pub(crate) async fn serve(
         .http2_keepalive_timeout(Some(PING_INTERVAL))
         .max_concurrent_streams(CALLS_PER_CONNECTION)
         .add_routes(routes.into());
+
     let connections = stream::unfold(listener, async |listener| {
         loop {
             if let Ok((stream, _)) = listener.accept().await {
                 let _ = stream.set_nodelay(true);
                 return Some((stream, listener));
             }
-            // This process may have too many open files.
+
+            // Pause before the next try, because this process may have too many open files.
             sleep(Duration::from_millis(100)).await;
         }
     });
+
     let served = match certificate.map(|certificate| certificate.http2_acceptor()) {
         None => server.serve_with_incoming_shutdown(connections.map(Ok::<_, Infallible>), stop).await,
         Some(acceptor) => {
@@ -89,12 +99,14 @@ pub(crate) async fn serve(
             server.serve_with_incoming_shutdown(encrypted.map(Ok::<_, Infallible>), stop).await
         }
     };
+
     if let Err(error) = served {
         error!(%error, "the gRPC API failed");
     }
 }
 
-/// Errors of gRPC have the status 200, which a client of REST would take for a success.
+/// Refuses requests that are not gRPC. Errors of gRPC have the HTTP status 200, which a REST client would take for a
+/// success.
 async fn refuse_rest(request: axum::extract::Request, next: Next) -> Result<axum::response::Response, Problem> {
     if request.headers().get(header::CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"application/grpc")) {
         return Ok(next.run(request).await);
@@ -102,6 +114,7 @@ async fn refuse_rest(request: axum::extract::Request, next: Next) -> Result<axum
     Err(Problem::new(415, "not gRPC", "this port serves gRPC: use the port of --http, by default 7490"))
 }
 
+/// Converts a REST error to a gRPC status. The message for an invalid argument names the field.
 fn status(Problem { status, field, detail, .. }: Problem) -> Status {
     let code = match status {
         400 => Code::InvalidArgument,
@@ -122,6 +135,7 @@ fn open<T>(request: Request<T>) -> (String, T) {
     (authorization.unwrap_or_default().to_owned(), request.into_inner())
 }
 
+/// Converts a backend's stream into a streaming gRPC response.
 fn items<T: Into<U> + 'static, U: 'static>(items: Changes<T>) -> Response<Items<U>> {
     Response::new(Box::pin(items.map_ok(Into::into).map_err(status)))
 }
@@ -144,10 +158,11 @@ impl<B: Backend> home_server::Home for Service<B> {
     async fn set(&self, request: Request<Command>) -> Reply<Items<Command>> {
         let (authorization, Command { id, device, point, value, expires_at, .. }) = open(request);
         let Some(value) = value.and_then(super::proto::Value::into_model) else {
-            // A wrong key is the first error.
+            // Check the key first, so that a wrong key is reported before a missing value.
             self.0.devices(authorization).await.map_err(status)?;
             return Err(status(invalid("value", "set one of bool, number and text")));
         };
+
         self.0.follow(authorization, id, Order { device, point, value, expires_at }).await.map(items).map_err(status)
     }
 

@@ -1,4 +1,5 @@
-//! The two APIs of a home.
+//! The REST and gRPC APIs of the smart home. A module (the process that runs one household) serves both, and a provider
+//! (the service that gives many homes access from outside) shares much of this code.
 
 pub(crate) mod automation;
 mod convert;
@@ -6,14 +7,15 @@ pub(crate) mod grpc;
 pub(crate) mod rest;
 pub(crate) mod web;
 
-/// Returns the hash of the key in the value of the header `authorization`.
+/// Returns the hash of the bearer key in an `authorization` header. A missing or malformed header counts as an empty
+/// key.
 pub(crate) fn key_hash(authorization: Option<&str>) -> String {
     let bearer = authorization.and_then(|value| value.split_once(' '));
     let bearer = bearer.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
     server_base::secret::hash(bearer.map_or("", |(_, key)| key.trim()))
 }
 
-/// The messages of `proto/home.proto`. A test keeps this code up to date.
+/// The code generated from `proto/home.proto`. A test keeps it up to date.
 #[allow(clippy::all, clippy::pedantic, unreachable_pub, reason = "generated")]
 pub(crate) mod proto {
     include!("generated.rs");

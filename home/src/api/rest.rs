@@ -1,4 +1,6 @@
-//! The module's REST API. `openapi.json` describes the routes.
+//! The REST API of a module, the process that runs one household. `openapi.json` describes the routes.
+//!
+//! A handler that takes a `Later` argument checks the caller's rights before it reports a malformed request.
 
 use axum::Router;
 use axum::extract::{FromRequestParts, State};
@@ -32,6 +34,7 @@ pub(crate) fn router(home: Home) -> Router {
         .route("/api/settings/replaced", get(async |caller: Caller| json(caller.replaced().await)).post(recover))
         .route("/health", get(health))
         .route("/metrics", get(metrics));
+
     let limits = home.limits.clone();
     web::finish(router.with_state(home).merge(web::files()), limits)
 }
@@ -48,11 +51,13 @@ async fn device(caller: Caller, Segment(id): Segment) -> Reply {
     json(caller.device(id).await)
 }
 
+/// Changes the owner's settings for a device, such as its name and room.
 async fn relabel(caller: Caller, Segment(id): Segment, change: Later<Body<Relabel>>) -> Reply {
     caller.key.require_owner_of(&id)?;
     json(caller.relabel(id, change?.0).await)
 }
 
+/// Removes a device from the home.
 async fn forget(caller: Caller, Segment(id): Segment) -> Reply {
     caller.key.require_owner_of(&id)?;
     caller.forget(id).await.map(deleted)
@@ -62,6 +67,7 @@ async fn command(caller: Caller, Segment(id): Segment) -> Reply {
     json(caller.command(id).await)
 }
 
+/// Submits a command under the id that the caller has chosen.
 async fn order(caller: Caller, Segment(id): Segment, Body(order): Body<Order>) -> Reply {
     caller.order(id, order).await.map(created)
 }
@@ -89,6 +95,7 @@ async fn delete_key(caller: Caller, Segment(name): Segment) -> Reply {
     caller.delete_key(name).await.map(deleted)
 }
 
+/// Puts back settings that were replaced when the copies of module and provider differed.
 async fn recover(caller: Caller, replaced: Later<Body<Replaced>>) -> Reply {
     caller.key.require(Role::Owner)?;
     caller.recover(replaced?.0).await.map(deleted)

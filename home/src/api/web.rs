@@ -1,4 +1,5 @@
-//! The parts of REST that module and provider share, and the web UI.
+//! The parts of the REST API that a household's module and a provider of many homes share: common headers, errors and
+//! responses, and the routes of the web UI.
 
 use std::convert::Infallible;
 
@@ -22,7 +23,7 @@ use crate::page;
 
 pub(crate) type Reply = Result<Response, Problem>;
 
-/// An argument that is checked only after the caller's rights.
+/// An extracted argument whose error the handler reports only after it has checked the caller's rights.
 pub(crate) type Later<T> = Result<T, Problem>;
 
 /// Returns the routes of the web UI and of the API's descriptions.
@@ -38,20 +39,21 @@ pub(crate) fn no_route() -> Problem {
     Problem::new(404, "no such route", "see /api/openapi.json for the routes")
 }
 
-/// Adds the errors for other paths and methods.
+/// Adds the error responses for unknown paths and unsupported methods.
 pub(crate) fn explain_others(router: Router) -> Router {
     router
         .fallback(async || no_route())
         .method_not_allowed_fallback(async || Problem::new(405, "method not allowed", "see /api/openapi.json"))
 }
 
-/// Completes the routes of a listener.
+/// Completes a listener's router with the fallback errors, the reading of request bodies, and the common headers.
 pub(crate) fn finish(router: Router, limits: Limits) -> Router {
     let router = explain_others(router).layer(middleware::from_fn(read_body));
     router.layer(middleware::from_fn_with_state(limits, add_headers))
 }
 
-/// Returns the routes for plain HTTP on an encrypted listener. People type addresses without `https://`.
+/// Returns the routes for plain HTTP on a TLS listener. They redirect `/` to HTTPS and refuse everything else, because
+/// people type addresses without `https://`.
 pub(crate) fn plain_router() -> Router {
     let refusal = || Problem::new(400, "not encrypted", "this port uses TLS: start the address with https://");
     let redirect = async move |headers: HeaderMap| {
@@ -61,18 +63,21 @@ pub(crate) fn plain_router() -> Router {
     Router::new().route("/", get(redirect)).fallback(async move || refusal())
 }
 
-/// Adds the headers that all responses share.
+/// Adds the headers that all responses share, and records requests that were refused as too large.
 async fn add_headers(State(limits): State<Limits>, request: Request, next: Next) -> Response {
     let mut response = next.run(request).await;
     let status = response.status();
+
     let headers = response.headers_mut();
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+
     if status == StatusCode::UNAUTHORIZED {
         headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
     } else if status == StatusCode::PAYLOAD_TOO_LARGE {
         limits.exceed("body_size", "refused a request: a body may have 1 MiB, and the settings 256 KiB");
     }
+
     response
 }
 
@@ -84,6 +89,7 @@ pub(crate) fn json(result: Result<impl Serialize, Problem>) -> Reply {
     result.map(|value| Json(value).into_response())
 }
 
+/// Responds with the value, and the status 201 if it is new or 200 if it existed.
 pub(crate) fn created((value, is_new): (impl Serialize, bool)) -> Response {
     (if is_new { StatusCode::CREATED } else { StatusCode::OK }, Json(value)).into_response()
 }
@@ -92,17 +98,20 @@ pub(crate) fn deleted((): ()) -> Response {
     StatusCode::NO_CONTENT.into_response()
 }
 
+/// Responds with metrics in the text format of Prometheus.
 pub(crate) fn metrics(text: String) -> Response {
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()
 }
 
-/// Returns server-sent events.
+/// Responds with a stream of updates as server-sent events.
 pub(crate) fn events(updates: impl Stream<Item = Result<Update, Problem>> + Send + 'static) -> Response {
     let events = updates.filter_map(async |update| match update.ok()? {
         Update::Device(device) => Event::default().event("device").json_data(device).ok(),
         Update::Command(command) => Event::default().event("command").json_data(command).ok(),
     });
-    // Some proxies and clients wait for the first bytes of the body, and nginx buffers unless it is told not to.
+
+    // The stream opens with a comment, because some proxies and clients wait for the first bytes of the body. The
+    // header stops nginx from buffering.
     let events = stream::iter([Event::default().comment("open")]).chain(events).map(Ok::<_, Infallible>);
     ([("x-accel-buffering", "no")], Sse::new(events).keep_alive(KeepAlive::default())).into_response()
 }

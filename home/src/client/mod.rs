@@ -1,4 +1,7 @@
-//! The command-line client. It uses gRPC.
+//! The smart home's command-line client, with the commands `devices`, `set` and `history`.
+//!
+//! It uses gRPC, over up to two *paths* to the same home: a direct address, and a reserve address that is tried when
+//! the direct one is slow or unreachable.
 
 pub(crate) mod output;
 mod path;
@@ -19,10 +22,10 @@ pub(crate) use output::printable;
 pub(crate) use path::parse_url;
 use path::{Failure, Path};
 
-/// Time after which the reserve is tried as well.
+/// The time without a response on the direct path after which the reserve path is tried as well.
 const RESERVE_DELAY: Duration = Duration::from_secs(1);
 
-/// Time after a command's deadline for which its result is awaited.
+/// The time for which the client still waits for a command's result after the command's deadline.
 const RESULT_GRACE: Duration = Duration::from_secs(5);
 
 /// Options of all client commands.
@@ -80,11 +83,12 @@ pub(crate) struct History {
     step: Option<i64>,
 }
 
+/// Parses the value of `--expires-in` into milliseconds.
 fn lifetime(text: &str) -> Result<i64, String> {
     crate::period(text).and_then(|time| if time <= MAX_LIFETIME { Ok(time) } else { Err("use at most 60s".to_owned()) })
 }
 
-/// The paths to a home.
+/// A client of one home, with its direct path and an optional reserve path.
 pub(crate) struct Client {
     direct: Path,
     reserve: Option<Path>,
@@ -98,15 +102,19 @@ impl Client {
         Ok(Self { direct, reserve, output: Output::new(options.json) })
     }
 
-    /// Calls the direct path, and the reserve if that is slow or unreachable. The first response counts.
+    /// Makes a call on the direct path, and also on the reserve path if the direct one is slow or unreachable.
+    ///
+    /// Once both paths are in use, the first success is returned, and the call fails only if both fail.
     async fn call<T>(&self, call: impl AsyncFn(&Path) -> Result<T, Failure>) -> Result<T, Failure> {
         let mut direct = std::pin::pin!(call(&self.direct));
         let Some(reserve) = &self.reserve else { return direct.await };
         let mut reserve = std::pin::pin!(call(reserve));
+
         let first = tokio::select! {
             result = &mut direct => Some(result),
             () = sleep(RESERVE_DELAY) => None,
         };
+
         let (first, other) = match first {
             Some(Err(failure @ Failure::Unreachable(_))) => (Err(failure), reserve),
             Some(result) => return result,
@@ -115,23 +123,28 @@ impl Client {
                 result = &mut reserve => (result, direct),
             },
         };
+
         match first {
             Ok(response) => Ok(response),
             Err(first) => other.await.map_err(|second| first.and(second)),
         }
     }
 
+    /// Prints all devices with their current values.
     pub(crate) async fn devices(&self) -> Result<(), Error> {
         self.output.devices(self.call(Path::devices).await?)
     }
 
+    /// Sends a command, waits for its result and prints it. Fails unless the device has confirmed the command.
     pub(crate) async fn set(&self, set: Set) -> Result<(), Error> {
         let id = set.id.clone().map_or_else(folder::random_text, Ok)?;
         let deadline = Instant::now() + Duration::from_millis(set.expires_in as u64);
         let (submitted, confirm_within) = (Cell::new(false), Cell::new(0));
+
         let submit = async |path: &Path| {
             let list = path.devices().await?;
-            // The module's clock was read before this moment, so a delay only shortens the lifetime.
+            // The deadline is given on the module's clock. `list.now` was read before this moment, so a delay can only
+            // shorten the command's lifetime.
             let remaining = deadline.saturating_duration_since(Instant::now()).as_millis() as i64;
             let command = Command {
                 id: id.clone(),
@@ -141,22 +154,27 @@ impl Client {
                 expires_at: Some(list.now + remaining),
                 ..Command::default()
             };
+
             let device = list.devices.iter().find(|device| device.id == set.device);
             confirm_within.set(device.and_then(|device| device.confirm_within).unwrap_or(0));
             submitted.set(true);
             path.set(command).await
         };
+
         let mut call = std::pin::pin!(self.call(submit));
         let mut result = timeout(deadline + RESULT_GRACE - Instant::now(), &mut call).await;
+        // A device that is configured as slow gets its extra time to confirm.
         if result.is_err() {
             result = timeout(Duration::from_millis(confirm_within.get().max(0) as u64), call).await;
         }
+
         let command = match result.unwrap_or_else(|_| Err(Failure::Unreachable("there is no response".to_owned()))) {
             Err(Failure::Unreachable(reason)) if submitted.get() => {
                 return Err(Error(format!("{reason}. The device may have acted: repeat this with --id {id} to see")));
             }
             result => result?,
         };
+
         self.output.command(&command)?;
         match command.state.as_str() {
             "confirmed" => Ok(()),
@@ -164,11 +182,13 @@ impl Client {
         }
     }
 
+    /// Prints the history of a point, page by page.
     pub(crate) async fn history(&self, History { device, point, since, step }: History) -> Result<(), Error> {
         let from = (self.call(Path::devices).await?.now - since).max(0);
-        // Buckets start at round times.
+        // Round down to a multiple of the step, so that buckets start at round times.
         let from = Some(step.map_or(from, |step| from - from % step));
         let mut range = Range { device, point, from, to: None, step };
+
         let mut printer = self.output.history(step.is_some());
         loop {
             let page = self.call(async |path| path.history(range.clone()).await).await?;
@@ -180,7 +200,8 @@ impl Client {
     }
 }
 
-/// Reads a value by the type of its point. The module explains an unknown point or a value of another type.
+/// Parses the value of `set` according to the type of its point. It never fails, because the module itself reports an
+/// unknown point or a value of the wrong type.
 fn parse_value(list: &DeviceList, set: &Set) -> Value {
     let point = list.devices.iter().find(|device| device.id == set.device).and_then(|it| it.points.get(&set.point));
     let number = set.value.parse().ok().filter(|number: &f64| number.is_finite());

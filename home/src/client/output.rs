@@ -1,4 +1,5 @@
-//! The output of the client: tables for people, or JSON.
+//! Prints the results of the smart home's command-line client, as tables for people or as JSON. Control characters are
+//! escaped, because devices can send any text.
 
 use std::fmt::Write as _;
 use std::io::{self, ErrorKind, Write as _};
@@ -10,7 +11,7 @@ use crate::Error;
 use crate::api::proto::{self, Command, Device, DeviceList, Point, Readings};
 use crate::model::point::Value;
 
-/// Prints results.
+/// Prints results, either as text or as JSON.
 pub(super) struct Output {
     json: bool,
 }
@@ -25,6 +26,7 @@ impl Output {
             let devices: Vec<_> = devices.into_iter().map(device_json).collect();
             return print_json(&json!({ "now": now, "connected": connected, "devices": devices }));
         }
+
         if !connected {
             let warning = "The module is not connected to its broker or its provider: the values may be out of date.";
             let _ = writeln!(io::stderr(), "{warning}");
@@ -33,6 +35,7 @@ impl Output {
             let _ = writeln!(io::stderr(), "No devices.");
             return Ok(());
         }
+
         let mut rows = vec![["DEVICE", "NAME", "ROOM", "POINT", "VALUE", "REPORTED"].map(str::to_owned)];
         for Device { id, name, room, points, .. } in devices {
             for (point, details) in points {
@@ -49,6 +52,7 @@ impl Output {
         if !self.json {
             return print(&format!("{} {}\n", printable(state), printable(id))).map(drop);
         }
+
         let mut json = json!({
             "id": id, "device": device, "point": point, "value": model(value.clone()), "expires_at": expires_at,
             "state": state, "by": by,
@@ -59,23 +63,27 @@ impl Output {
         print_json(&json)
     }
 
+    /// Returns a printer for history. `buckets` says that its rows are a minimum, mean and maximum, not single
+    /// readings.
     pub(super) fn history(&self, buckets: bool) -> HistoryOutput {
         HistoryOutput { json: self.json, buckets, started: false }
     }
 }
 
-/// Prints history page by page, so that its length does not matter.
+/// Prints history page by page, so that a long history never has to fit into memory.
 pub(super) struct HistoryOutput {
     json: bool,
     buckets: bool,
+    /// True once a row has been printed.
     started: bool,
 }
 
 impl HistoryOutput {
-    /// Returns false if the reader has gone.
+    /// Prints one page. Returns false if the reader of the standard output has closed it.
     pub(super) fn page(&mut self, Readings { readings, buckets, next }: Readings) -> Result<bool, Error> {
         let readings = readings.into_iter().map(|reading| (reading.at, vec![model(reading.value)]));
         let buckets = buckets.into_iter().map(|it| (it.at, [it.min, it.mean, it.max].map(|n| Some(Value::Number(n)))));
+
         let mut text = String::new();
         if !self.started {
             text += match (self.json, self.buckets) {
@@ -85,6 +93,7 @@ impl HistoryOutput {
                 (false, true) => "TIME\tMIN\tMEAN\tMAX\n",
             };
         }
+
         for (at, values) in readings.chain(buckets.map(|(at, values)| (at, values.to_vec()))) {
             if self.json {
                 let row: Json = [json!(at)].into_iter().chain(values.iter().map(|value| json!(value))).collect();
@@ -96,6 +105,7 @@ impl HistoryOutput {
             }
             self.started = true;
         }
+
         if self.json && next.is_none() {
             text += if self.buckets { "]}\n" } else { "],\"next\":null}\n" };
         }
@@ -103,11 +113,12 @@ impl HistoryOutput {
     }
 }
 
+/// Converts a gRPC value to the model's value.
 fn model(value: Option<proto::Value>) -> Option<Value> {
     value?.into_model()
 }
 
-/// Adds the fields that are not null.
+/// Adds those fields of `optional` to `json` that are not null.
 fn with_optional(mut json: Json, optional: &Json) -> Json {
     for (key, value) in optional.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null()) {
         json[key] = value.clone();
@@ -115,6 +126,7 @@ fn with_optional(mut json: Json, optional: &Json) -> Json {
     json
 }
 
+/// Returns a device in the JSON form of the REST API.
 fn device_json(Device { id, name, room, group, dead, confirm_within, points }: Device) -> Json {
     let point = |it: Point| {
         let json = json!({
@@ -129,12 +141,14 @@ fn device_json(Device { id, name, room, group, dead, confirm_within, points }: D
         });
         with_optional(json, &optional)
     };
+
     let points: Map<_, _> = points.into_iter().map(|(id, details)| (id, point(details))).collect();
     let group = group.map(|group| json!({ "id": group.id, "name": group.name }));
     let optional = json!({ "group": group, "dead": dead.then_some(true), "confirm_within": confirm_within });
     with_optional(json!({ "id": id, "name": name, "room": room, "points": points }), &optional)
 }
 
+/// Formats a value for people. An unknown value is `-`.
 fn show(value: Option<&Value>) -> String {
     match value {
         None => "-".to_owned(),
@@ -143,6 +157,7 @@ fn show(value: Option<&Value>) -> String {
     }
 }
 
+/// Formats a point's value with its unit. An action has no value, and shows its options instead.
 fn value_cell(point: &Point) -> String {
     match (model(point.value.clone()), &point.unit) {
         _ if point.r#type == "action" => format!("({})", point.options.join("|")),
@@ -151,7 +166,7 @@ fn value_cell(point: &Point) -> String {
     }
 }
 
-/// Returns a rough age, given in milliseconds.
+/// Formats an age in milliseconds as a rough text, such as `5 min ago`.
 pub(crate) fn ago(age: i64) -> String {
     match age.max(0) / 1000 {
         seconds @ ..120 => format!("{seconds} s ago"),
@@ -166,10 +181,13 @@ fn age_cell(point: &Point, now: i64) -> String {
     if point.available { age } else { format!("{age}, unavailable") }
 }
 
+/// Formats rows as aligned columns.
 pub(crate) fn table<const N: usize>(rows: &[[String; N]]) -> String {
-    // One long name must not push all other rows off the screen.
+    // Cells of over 48 characters do not widen their column, so that one long name cannot push all other rows off the
+    // screen.
     let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).filter(|&n| n <= 48).max();
     let widths: [usize; N] = std::array::from_fn(|column| width(column).unwrap_or(0));
+
     let mut text = String::new();
     for row in rows {
         let cells: Vec<_> = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}")).collect();
@@ -188,7 +206,7 @@ pub(crate) fn printable(text: &str) -> String {
     text.chars().map(|it| if is_control(it) { it.escape_default().to_string() } else { it.to_string() }).collect()
 }
 
-/// JSON itself allows the control characters from U+007F on.
+/// Serialises JSON with all control characters escaped. JSON itself would leave those from U+007F on unescaped.
 pub(crate) fn escape_controls(json: &Json) -> String {
     let escape = |it: char| if is_control(it) { format!("\\u{:04x}", u32::from(it)) } else { it.to_string() };
     json.to_string().chars().map(escape).collect()
@@ -198,7 +216,7 @@ pub(crate) fn print_json(json: &Json) -> Result<(), Error> {
     print(&(escape_controls(json) + "\n")).map(drop)
 }
 
-/// Returns false if the reader has gone, which is no error.
+/// Writes text to the standard output. Returns false if the reader has closed the pipe, which is not an error.
 pub(crate) fn print(text: &str) -> Result<bool, Error> {
     let mut stdout = io::stdout().lock();
     match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {

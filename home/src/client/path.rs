@@ -1,4 +1,5 @@
-//! One path to a home: a URL with its TLS settings.
+//! The command-line client's gRPC connection to one address of a home, called a *path*. The client may have two paths
+//! to the same home, so failures distinguish a refusal from an unreachable address.
 
 use std::error::Error as _;
 use std::path::PathBuf;
@@ -18,17 +19,20 @@ use crate::trust::Trust;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const DEVICES_TIMEOUT: Duration = Duration::from_secs(10);
 const HISTORY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The largest response message, in bytes.
 const RESPONSE_MAX: usize = 256 << 20;
 
 /// The reason why a call failed.
 pub(super) enum Failure {
-    /// The home refused it. Another path would do the same.
+    /// The home has refused the call, and would do the same on another path.
     Refused(String),
+    /// The call got no usable answer, so the home may or may not have received it.
     Unreachable(String),
 }
 
 impl Failure {
-    /// Combines the failures of both paths. An unreachable one may have carried the call.
+    /// Combines the failures of both paths. The result is a refusal only if both refused, because an unreachable path
+    /// may still have delivered the call.
     pub(super) fn and(self, second: Self) -> Self {
         match (self, second) {
             (refused @ Self::Refused(_), Self::Refused(_)) => refused,
@@ -49,7 +53,7 @@ pub(crate) fn parse_url(text: &str) -> Result<Uri, String> {
     url.ok_or_else(|| "use https://HOST:PORT, or http://HOST:PORT for a listener on loopback".to_owned())
 }
 
-/// A connection that is opened by its first call.
+/// A lazy connection to one address of a home, which the first call opens.
 pub(super) struct Path {
     url: String,
     client: HomeClient<Channel>,
@@ -64,6 +68,7 @@ impl Path {
             let encrypted = endpoint.tls_config_with_verifier(tls, Arc::new(Trust::read(trust)?));
             endpoint = encrypted.map_err(|error| Error(format!("cannot use TLS for {url}: {error}")))?;
         }
+
         let authorization = format!("Bearer {}", base::text::strip_mark(key).trim()).parse();
         Ok(Self {
             url: url.to_string().trim_end_matches('/').to_owned(),
@@ -84,6 +89,7 @@ impl Path {
     pub(super) async fn set(&self, command: Command) -> Result<Command, Failure> {
         let states = self.client.clone().set(self.request(command)).await;
         let mut states = states.map_err(|status| self.failure(&status))?.into_inner();
+
         // The home has the command now, so no later failure is a refusal.
         loop {
             match states.message().await {
@@ -95,12 +101,14 @@ impl Path {
         }
     }
 
+    /// Wraps a message in a request that carries the key.
     fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         request.metadata_mut().insert("authorization", self.authorization.clone());
         request
     }
 
+    /// Awaits a call with a single response, for at most `limit`.
     async fn unary<T>(
         &self,
         limit: Duration,
@@ -110,6 +118,7 @@ impl Path {
         Ok(timeout(limit, call).await.map_err(late)?.map_err(|status| self.failure(&status))?.into_inner())
     }
 
+    /// Classifies a gRPC error, and words it for the user.
     fn failure(&self, status: &Status) -> Failure {
         let (url, cause) = (&self.url, cause(status));
         match status.code() {
@@ -119,6 +128,7 @@ impl Path {
             | Code::NotFound
             | Code::AlreadyExists
             | Code::ResourceExhausted => Failure::Refused(cause),
+            // A status without a source was sent by the server, rather than caused by the connection.
             Code::Unavailable if status.source().is_none() => Failure::Unreachable(format!("{url}: {cause}")),
             _ if cause.contains("certificate") => {
                 Failure::Unreachable(format!("cannot trust {url}: {cause}. Name its certificate.pem with --trust"))
@@ -131,7 +141,7 @@ impl Path {
     }
 }
 
-/// Returns the innermost error, which is the one that people can act on.
+/// Returns the message of the innermost error, because people can act on that one.
 fn cause(status: &Status) -> String {
     let innermost = std::iter::successors(status.source(), |&error| error.source()).last();
     innermost.map_or_else(|| status.message().to_owned(), ToString::to_string)

@@ -1,4 +1,5 @@
-//! Calls the REST API of a provider.
+//! A client of the REST API of a provider, the service that gives many homes access from outside. The operator's
+//! commands for managing homes and the load test use it.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,11 +13,13 @@ use crate::Error;
 use crate::http::{Failure, Http};
 use crate::trust::Trust;
 
-/// Longer than a gateway waits for a role.
+/// The timeout for a response. It is longer than the provider's gateway waits for the process that handles a request.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(70);
 
+/// The largest JSON response, in bytes.
 const RESPONSE_MAX: usize = 64 << 20;
 
+/// A client of one provider.
 pub(crate) struct Rest {
     origin: String,
     http: Http,
@@ -29,7 +32,8 @@ impl Rest {
         Ok(Self { origin: url.to_string().trim_end_matches('/').to_owned(), http })
     }
 
-    /// Returns a successful response whose body is still to come.
+    /// Sends a request, with `body` unless that is null. Returns a successful response without reading its body, and
+    /// turns any other status into an error.
     pub(crate) async fn open(
         &self,
         key: &str,
@@ -41,21 +45,24 @@ impl Rest {
         let request = request.header(header::AUTHORIZATION, format!("Bearer {}", base::text::strip_mark(key).trim()));
         let request = request.body(if body.is_null() { Body::empty() } else { body.to_string().into() });
         let request = request.map_err(|error| Error(format!("invalid --key: {error}")))?;
+
         let response = self.http.open(request, TIMEOUT).await.map_err(|Failure { was_sent, reason }| {
             let may_have_acted = was_sent && !method.is_safe();
             let remedy =
                 if may_have_acted { "The request may have been carried out" } else { "Check the URL and --trust" };
             Error(format!("no response from {}: {reason}. {remedy}", self.origin))
         })?;
+
         let status = response.status();
         if status.is_success() {
             return Ok(response);
         }
+
         let problem = self.read(response).await.unwrap_or_default();
         Err(Error(format!("status {}: {}", status.as_u16(), problem["detail"].as_str().unwrap_or("no reason"))))
     }
 
-    /// Returns the JSON of a successful response, which is null only for the status 204.
+    /// Sends a request, and returns the JSON of its successful response, or null for the status 204.
     pub(crate) async fn call(&self, key: &str, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
         let response = self.open(key, method, path, body).await?;
         if response.status() == 204 { Ok(Value::Null) } else { self.read(response).await }

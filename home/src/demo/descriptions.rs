@@ -1,10 +1,11 @@
-//! The descriptions of the main functions of the simulated devices.
+//! Builds the MQTT discovery messages in which the demo's simulated devices describe their main functions, in the
+//! formats of Zigbee2MQTT, ESPHome and Tasmota.
 
 use serde_json::{Value as Json, json};
 
 use super::house::{BRIDGE, KETTLE_MAC, Outgoing, retained};
 
-/// Describes a component as Zigbee2MQTT does. In `options`, `~` stands for the device's topic.
+/// Describes one function of a device as Zigbee2MQTT does. In `options`, `~` stands for the device's topic.
 pub(super) fn zigbee(id: &str, name: &str, kind: &str, object: &str, mut options: Json) -> Outgoing {
     options["~"] = json!(format!("zigbee2mqtt/{name}"));
     options["device"] = json!({ "identifiers": [id], "name": name });
@@ -21,6 +22,7 @@ pub(super) fn zigbee_descriptions() -> Vec<Outgoing> {
         });
         zigbee(id, name, "sensor", field, options)
     };
+
     let lamp = json!({
         "schema": "json", "state_topic": "~", "command_topic": "~/set", "brightness_scale": 254,
         "supported_color_modes": ["color_temp", "xy"], "min_mireds": 153, "max_mireds": 454,
@@ -46,6 +48,7 @@ pub(super) fn zigbee_descriptions() -> Vec<Outgoing> {
         "position_topic": "~", "position_template": "{{ value_json.position }}",
         "set_position_topic": "~/set", "set_position_template": "{ \"position\": {{ position }} }",
     });
+
     vec![
         zigbee("demo-lamp", "Desk lamp", "light", "light", lamp),
         sensor("demo-thermometer", "Thermometer", "temperature", "°C"),
@@ -66,12 +69,14 @@ pub(super) fn esphome_descriptions() -> Vec<Outgoing> {
         "name": "Temperature", "stat_t": "demo-shed/sensor/temperature/state", "unit_of_meas": "°C",
         "dev_cla": "temperature", "avty_t": "demo-shed/status", "dev": { "ids": "demo-shed", "name": "Shed sensor" },
     });
+
     vec![
         retained("homeassistant/switch/demo-pump/pump/config", &pump),
         retained("homeassistant/sensor/demo-shed/temperature/config", &shed),
     ]
 }
 
+/// Returns the description of the kettle, in the format of Tasmota's own discovery.
 pub(super) fn kettle_description() -> Json {
     json!({
         "dn": "Kettle", "fn": ["Kettle"], "hn": "demo-kettle", "mac": KETTLE_MAC, "t": "demo-kettle",

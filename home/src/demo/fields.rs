@@ -1,15 +1,20 @@
-//! The settings, diagnostics and simple sensors of the simulated Zigbee devices. Each is one field of a state.
+//! Defines the settings, diagnostics and simple sensors of the demo's simulated Zigbee devices. Each of them is one
+//! field in the JSON state that its device publishes.
 
 use serde_json::{Value as Json, json};
 
 use super::descriptions::zigbee;
 use super::house::Outgoing;
 
+/// A setting, diagnostic value or sensor of a simulated device.
 #[derive(Clone)]
 pub(super) struct Field {
+    /// The field's key in the device's JSON state.
     pub(super) key: &'static str,
     pub(super) value: Json,
+    /// The kind of entity in Home Assistant's terms, such as `sensor` or `select`.
     kind: &'static str,
+    /// The options that are specific to this field in its discovery message.
     options: Json,
 }
 
@@ -24,7 +29,7 @@ impl Field {
         self.options["entity_category"] == "config"
     }
 
-    /// Handles a command.
+    /// Applies the payload of a command. Only settings can be changed.
     pub(super) fn set(&mut self, payload: &str) {
         if self.is_setting() {
             self.value = payload.parse().map_or_else(|_| json!(payload), Json::Number);
@@ -33,6 +38,7 @@ impl Field {
 }
 
 impl Device {
+    /// Returns a discovery message for each field.
     pub(super) fn descriptions(&self) -> impl Iterator<Item = Outgoing> {
         self.fields.iter().map(|field| {
             let mut options = field.options.clone();
@@ -68,12 +74,14 @@ fn diagnostic(key: &'static str, class: Option<&str>, value: i32, unit: &str) ->
     Field { key, value: json!(value), kind: "sensor", options }
 }
 
+/// Returns a binary sensor of a device class, such as `motion`.
 fn detector(key: &'static str, class: &str) -> Field {
     let options = json!({ "device_class": class, "payload_on": true, "payload_off": false });
     Field { key, value: json!(false), kind: "binary_sensor", options }
 }
 
-/// Adds the fields that all devices have, and those of a battery with this charge.
+/// Builds a device from its `own` fields and those that all devices have. A `charge`, in percent, adds the fields of a
+/// battery.
 fn device(id: &'static str, name: &'static str, charge: Option<i32>, own: &[Field]) -> Device {
     let mut fields = own.to_vec();
     fields.push(diagnostic("linkquality", None, 120, "lqi"));
@@ -117,6 +125,7 @@ pub(super) fn devices() -> Vec<Device> {
         number("detection_distance", 5, 1, 8, "m"),
         switch("led_indication"),
     ];
+
     let outages = diagnostic("power_outage_count", None, 3, "times");
     vec![
         device("demo-lamp", "Desk lamp", None, &lamp),

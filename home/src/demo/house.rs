@@ -1,10 +1,15 @@
-//! Simulated devices of all three families, without IO or clocks.
+//! Simulates the demo's devices, which cover all three supported families: Home Assistant's discovery (Zigbee2MQTT and
+//! ESPHome), Tasmota and Shelly.
+//!
+//! This code does no IO and reads no clock. The caller passes in the time and the received MQTT messages, and publishes
+//! the messages that it gets back.
 
 use serde_json::{Value as Json, json};
 
 use super::descriptions::{esphome_descriptions, kettle_description, zigbee_descriptions};
 use super::fields::{self, Device, Field};
 
+/// The topic on which Zigbee2MQTT reports whether it is online.
 pub(super) const BRIDGE: &str = "zigbee2mqtt/bridge/state";
 pub(super) const KETTLE_MAC: &str = "02DE00000001";
 const WASHER_ID: &str = "shellyplus1pm-02de00000002";
@@ -34,18 +39,22 @@ pub(super) struct House {
     /// Unix time of the last tick.
     now: u64,
     lamp_on: bool,
-    /// From 1 to 254.
+    /// The lamp's brightness, from 1 to 254.
     brightness: u64,
+    /// The lamp's colour temperature.
     mireds: u64,
-    /// The coordinates of its colour, unless it is white.
+    /// The xy coordinates of the lamp's colour, or `None` while it shows white.
     color: Option<(f64, f64)>,
+    /// The Zigbee devices, with their settings, diagnostics and simple sensors.
     zigbee: Vec<Device>,
     door_closed: bool,
     heating: bool,
+    /// The radiator's target temperature, in °C.
     target: f64,
     radiator_temperature: f64,
-    /// Percent open.
+    /// The blind's position, in percent open.
     blind: u64,
+    /// The position to which the blind is moving.
     blind_goal: u64,
     /// Seconds until the kettle boils, or 0 if it is off.
     kettle_left: u64,
@@ -76,10 +85,11 @@ impl House {
         }
     }
 
-    /// Returns the descriptions, the availability and the first states.
+    /// Returns the messages that the devices publish on connecting: their descriptions, availability and first states.
     pub(super) fn announce(&self) -> Vec<Outgoing> {
         let mut messages = [zigbee_descriptions(), esphome_descriptions()].concat();
         messages.extend(self.zigbee.iter().flat_map(Device::descriptions));
+
         messages.extend([
             retained(&format!("tasmota/discovery/{KETTLE_MAC}/config"), &kettle_description()),
             retained(&format!("tasmota/discovery/{KETTLE_MAC}/sensors"), &json!({ "sn": self.kettle_sensors() })),
@@ -94,18 +104,20 @@ impl House {
             message("tele/demo-kettle/STATE", &self.kettle_state()),
             message("tele/demo-kettle/SENSOR", &self.kettle_sensors()),
         ]);
+
         messages.extend([self.lamp(), self.thermometer(), self.door(), self.radiator(), self.blind()]);
         messages.extend(["Wall button", "Hall motion", "Leak sensor"].map(|name| self.report(name, json!({}))));
         messages
     }
 
-    /// Lets a second pass. `seconds` is the Unix time.
+    /// Advances the simulation by one second, and returns the messages to publish. `seconds` is the Unix time.
     pub(super) fn tick(&mut self, seconds: u64) -> Vec<Outgoing> {
         self.now = seconds;
         self.kettle_kwh += self.kettle_watts() / 3.6e6;
         self.washer_wh += self.washer_watts() / 3600.0;
         let goal = if self.heating { self.target } else { 16.0 };
         self.radiator_temperature += (goal - self.radiator_temperature) / 120.0;
+
         let mut messages = Vec::new();
         match seconds % PERIOD {
             0 => messages.push(self.thermometer()),
@@ -114,36 +126,45 @@ impl House {
             3 => messages.push(self.washer_notification("NotifyStatus")),
             _ => {}
         }
+
+        // The door is open for 8 of every 97 seconds.
         if self.door_closed != (seconds % 97 >= 8) {
             self.door_closed = !self.door_closed;
             messages.push(self.door());
         }
+
         let moves = seconds % 73 < 15;
         if let Some(field) = self.field("Hall motion", "occupancy").filter(|field| field.value != moves) {
             field.value = json!(moves);
             messages.push(self.report("Hall motion", json!({})));
         }
+
         if seconds.is_multiple_of(41) {
             messages.push(message("zigbee2mqtt/Wall button/action", "single"));
         }
+
         if self.blind != self.blind_goal {
             self.blind = self.blind_goal.clamp(self.blind.saturating_sub(20), self.blind + 20);
             messages.push(self.blind());
         }
+
         if self.kettle_left > 0 {
             self.kettle_left -= 1;
             if self.kettle_left == 0 {
                 messages.extend(self.kettle_result());
             }
         }
+
         messages
     }
 
-    /// Returns the answers to a message. The garden pump never answers.
+    /// Passes a message to the devices, and returns their answers. The garden pump never answers, so that the demo
+    /// shows a failing command.
     pub(super) fn receive(&mut self, topic: &str, payload: &[u8]) -> Vec<Outgoing> {
         let Ok(text) = str::from_utf8(payload) else { return Vec::new() };
         let json = || serde_json::from_str(text).unwrap_or(Json::Null);
         let number = || text.parse::<f64>().ok().filter(|number| number.is_finite());
+
         match (topic, text) {
             ("zigbee2mqtt/Desk lamp/set", _) => self.set_lamp(&json()),
             ("zigbee2mqtt/Radiator/set/system_mode", "heat" | "off") => {
@@ -172,10 +193,13 @@ impl House {
         }
     }
 
+    /// Returns the field `key` of the Zigbee device `name`.
     fn field(&mut self, name: &str, key: &str) -> Option<&mut Field> {
         self.zigbee.iter_mut().find(|device| device.name == name)?.fields.iter_mut().find(|field| field.key == key)
     }
 
+    /// Handles a command for a field of a Zigbee device, and returns the device's report. Returns `None` if the topic
+    /// names no such field.
     fn set_field(&mut self, topic: &str, payload: &str) -> Option<Outgoing> {
         let (name, key) = topic.strip_prefix("zigbee2mqtt/")?.split_once("/set/")?;
         self.field(name, key)?.set(payload);
@@ -200,6 +224,7 @@ impl House {
         self.brightness = command["brightness"].as_u64().map_or(self.brightness, |level| level.clamp(1, 254));
         self.mireds = command["color_temp"].as_u64().map_or(self.mireds, |mireds| mireds.clamp(153, 454));
         let color = command["color"]["x"].as_f64().zip(command["color"]["y"].as_f64());
+        // Setting a colour temperature returns the lamp to white.
         self.color = color.or(self.color.filter(|_| command["color_temp"].is_null()));
         vec![self.lamp()]
     }
@@ -253,6 +278,7 @@ impl House {
         } })
     }
 
+    /// Returns the messages that the kettle publishes after it has switched.
     fn kettle_result(&self) -> Vec<Outgoing> {
         vec![
             message("stat/demo-kettle/RESULT", &self.kettle_state()),
@@ -276,14 +302,18 @@ impl House {
         message("demo/washer/events/rpc", &frame)
     }
 
+    /// Handles an RPC request to the washer, which is a Shelly.
     fn call_washer(&mut self, request: &Json) -> Vec<Outgoing> {
+        // The caller's name becomes part of a topic, which must not contain these characters.
         let Some(caller) = request["src"].as_str().filter(|caller| !caller.contains(['+', '#', '\0'])) else {
             return Vec::new();
         };
+
         let answer = |result: Json| {
             let frame = json!({ "id": request["id"], "src": WASHER_ID, "dst": caller, "result": result });
             message(&format!("{caller}/rpc"), &frame)
         };
+
         match (request["method"].as_str(), request["params"]["on"].as_bool()) {
             (Some("Shelly.GetStatus"), _) => vec![answer(self.washer_status())],
             (Some("Switch.Set"), Some(on)) => {
@@ -311,7 +341,8 @@ mod tests {
     use crate::devices::{Change, Devices};
     use crate::model::point::{Kind, Value};
 
-    /// Delivers messages, and all that they cause, to both sides. Returns the changes.
+    /// Delivers messages, and all messages that they cause, both to the simulated devices and to the decoder `devices`.
+    /// Returns the changes that the decoder reports.
     fn exchange(house: &mut House, devices: &mut Devices, messages: Vec<Outgoing>) -> Vec<Change> {
         let (mut queue, mut changes) = (VecDeque::from(messages), Vec::new());
         while let Some(Outgoing { topic, payload, .. }) = queue.pop_front() {
@@ -322,6 +353,7 @@ mod tests {
                     queue.push_back(message(&request.topic, &request.payload));
                 }
             }
+
             queue.extend(house.receive(&topic, payload.as_bytes()));
         }
         changes
@@ -332,6 +364,7 @@ mod tests {
         let (mut house, mut devices) = (House::new(), Devices::default());
         let mut messages = house.announce();
         messages.extend((1000..1100).flat_map(|seconds| house.tick(seconds)));
+
         let (mut points, mut reported) = (BTreeMap::new(), BTreeSet::new());
         for change in exchange(&mut house, &mut devices, messages) {
             match change {
@@ -340,18 +373,22 @@ mod tests {
                 _ => {}
             }
         }
+
         assert_eq!(devices.skipped(), []);
         assert_eq!(points.values().map(|point| &point.device).collect::<BTreeSet<_>>().len(), 12);
         assert!(points.iter().all(|(handle, point)| reported.contains(handle) || point.kind == Kind::Action));
+
         for (&handle, point) in points.iter().filter(|(_, point)| point.writable && point.reports) {
             let color = (point.kind == Kind::Text).then(|| "#ff0000".to_owned());
             let option = point.options.first().cloned().or(color).map(Value::Text);
             let value = option.or(point.min.map(Value::Number)).unwrap_or(Value::Bool(true));
+
             let encoded = devices.encode(handle, &value).unwrap();
             let commands = encoded.messages.iter().map(|command| message(&command.topic, &command.payload)).collect();
             let mut changes = exchange(&mut house, &mut devices, commands);
             let later = (1100..1105).flat_map(|seconds| house.tick(seconds)).collect();
             changes.extend(exchange(&mut house, &mut devices, later));
+
             let confirmed =
                 changes.contains(&Change::Report { point: handle, value: Some(encoded.expected), fresh: true });
             assert_eq!(confirmed, point.device != "demo-pump", "{point:?}");

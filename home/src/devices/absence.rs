@@ -1,4 +1,5 @@
-//! Notices a sensor that has vanished from the reports in which its device lists all of them, as a Tasmota does.
+//! Detects a sensor that has vanished from the periodic reports in which its device lists all its sensors, as a Tasmota
+//! does. The sensor's points (its individual values) then become unavailable.
 
 use serde_json::Value as Json;
 
@@ -9,18 +10,21 @@ use super::spec::Spec;
 use super::topics::Listener;
 use super::{Change, Handle};
 
-/// Number of successive reports without a sensor after which it is unavailable. A bus may miss a single reading.
+/// The number of successive reports without a sensor after which it is unavailable. It is above 1 because a sensor's
+/// bus may miss a single reading.
 pub(super) const MISSED_REPORTS_MAX: u8 = 3;
 
-/// Says whether a report contains one point of the device's description.
+/// What one report contains of one described point.
 struct Mention {
     point: Handle,
-    /// True if the report has any value of its sensor.
+    /// True if the report has any value of the point's sensor.
     has_sensor: bool,
+    /// True if the report has the value of this very point.
     has_value: bool,
 }
 
-/// Counts a fresh message against the listed sensors that it lacks.
+/// Counts a missed report for each listed point that a fresh message lacks, provided that the message is a report of
+/// all sensors.
 pub(super) fn count_missing(
     points: &mut [Option<Point>],
     listeners: &[Listener],
@@ -50,13 +54,16 @@ pub(super) fn count_missing(
             changes.push(Change::Available(mention.point, false));
         }
 
-        // The count does not survive a restart, but the unknown value does. So no rule acts on the old one.
+        // The count does not survive a restart, but an unknown value does. Reporting it keeps rules from acting on the
+        // old value.
         if point.memory.missed_reports == MISSED_REPORTS_MAX {
             changes.push(Change::Report { point: mention.point, value: None, fresh: false });
         }
     }
 }
 
+/// Looks for a point and its sensor in a message. Returns `None` if the point's first input is not a path into JSON, or
+/// the message is not JSON.
 fn mention(point: Handle, spec: &Spec, message: &Message<'_>, meter: &mut Meter) -> Option<Mention> {
     let first = spec.inputs.first()?;
     let Extract::Path(path) = &first.extract else { return None };
@@ -68,8 +75,9 @@ fn mention(point: Handle, spec: &Spec, message: &Message<'_>, meter: &mut Meter)
     Some(Mention { point, has_sensor, has_value })
 }
 
-/// Tells the report of all sensors from the other messages on its topic: a single value that a smart meter sends at
-/// once, and the news of a Zigbee bridge or a card reader, which has no measurement at its top.
+/// Returns whether a message is the report of all sensors. Its topic also carries other messages: a single value that a
+/// smart meter sends immediately, and messages of a Zigbee bridge or a card reader, which have no measurement at their
+/// top level.
 fn is_complete(report: &Object, mentions: &[Mention]) -> bool {
     let expected = mentions.iter().filter(|mention| mention.has_sensor).count();
     let found = mentions.iter().filter(|mention| mention.has_value).count();
@@ -80,7 +88,7 @@ fn is_complete(report: &Object, mentions: &[Mention]) -> bool {
     report.values().filter(|value| value.is_object()).all(has_measurement)
 }
 
-/// Takes a sensor's part of a report.
+/// Returns whether a sensor's part of a report is a number or a list, or directly contains one.
 fn has_measurement(sensor: &Json) -> bool {
     let is_measurement = |value: &Json| value.is_number() || value.is_array();
     is_measurement(sensor) || sensor.as_object().is_some_and(|values| values.values().any(is_measurement))

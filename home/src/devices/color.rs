@@ -1,4 +1,4 @@
-//! Converts between `#rrggbb` and the numbers that lamps use.
+//! Converts between `#rrggbb`, the form in which the smart home shows colours, and the colour spaces that lamps use.
 
 use std::fmt;
 
@@ -6,21 +6,23 @@ use serde_json::Value as Json;
 
 use super::reading::{number, scalar};
 
-/// The colour modes of Home Assistant that have a colour.
+/// The colour modes of Home Assistant in which a lamp shows a colour rather than white.
 pub(super) const MODES: [&str; 5] = ["rgb", "rgbw", "rgbww", "hs", "xy"];
-/// The spaces of [`MODES`]. A lamp that has several is set in the first.
+/// The colour space of each of the [`MODES`]. A lamp that supports several is commanded in the first of them.
 pub(super) const SPACES: [Space; 5] = [Space::Rgb, Space::Rgbw, Space::Rgbww, Space::Hs, Space::Xy];
 
-/// Between linear RGB and CIE XYZ, for the wide gamut that Philips specifies for Hue lamps.
+/// The matrices that convert between linear RGB and CIE XYZ, for the wide gamut that Philips specifies for Hue lamps.
 const TO_XYZ: [[f64; 3]; 3] =
     [[0.664_511, 0.154_324, 0.162_028], [0.283_881, 0.668_433, 0.047_685], [0.000_088, 0.072_31, 0.986_039]];
 const FROM_XYZ: [[f64; 3]; 3] =
     [[1.656_492, -0.354_851, -0.255_038], [-0.707_196, 1.655_397, 0.036_152], [0.051_713, -0.121_364, 1.011_53]];
 
+/// A colour as its red, green and blue channels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Color([u8; 3]);
 
 impl Color {
+    /// Parses `#rrggbb`.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let digits =
             text.strip_prefix('#').filter(|it| it.len() == 6 && it.bytes().all(|byte| byte.is_ascii_hexdigit()))?;
@@ -28,7 +30,7 @@ impl Color {
         Some(Self(channels))
     }
 
-    /// Returns the largest difference of a channel.
+    /// Returns the largest difference between corresponding channels of two colours.
     pub(super) fn distance(self, other: Self) -> u8 {
         self.0.into_iter().zip(other.0).map(|(one, other)| one.abs_diff(other)).fold(0, u8::max)
     }
@@ -41,21 +43,23 @@ impl fmt::Display for Color {
     }
 }
 
+/// The way in which a lamp expresses a colour as numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Space {
     Rgb,
     Rgbw,
-    /// With a cold and a warm white.
+    /// RGB with a cold and a warm white.
     Rgbww,
     /// Hue in degrees and saturation in percent.
     Hs,
-    /// The same in whole numbers. Reports add a brightness, which is 0 while only white LEDs shine.
+    /// Hue and saturation in whole numbers. Reports add a brightness, which is 0 while only white LEDs shine.
     Hsb,
+    /// CIE chromaticity coordinates.
     Xy,
 }
 
 impl Space {
-    /// Returns the names of its numbers in JSON and in templates.
+    /// Returns two names for each number of this space: its key in JSON, and its variable in templates.
     pub(super) fn names(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::Rgb => &[("r", "red"), ("g", "green"), ("b", "blue")],
@@ -66,7 +70,8 @@ impl Space {
         }
     }
 
-    /// Returns how far a channel moves if a lamp rounds its numbers. One degree of hue is 4.25.
+    /// Returns how far an RGB channel may move when a lamp rounds its numbers. One degree of hue moves a channel by
+    /// 4.25.
     pub(super) fn tolerance(self) -> u8 {
         match self {
             Self::Rgb | Self::Rgbww => 1,
@@ -75,11 +80,13 @@ impl Space {
         }
     }
 
-    /// Returns the numbers of a colour. Black has no hue and no coordinates.
+    /// Converts a colour to the numbers of this space. Returns `None` for black in the spaces that cannot express it,
+    /// because black has no hue and no coordinates.
     pub(super) fn write(self, color: Color) -> Option<Vec<f64>> {
         let rgb @ [red, green, blue] = color.0.map(f64::from);
         let (top, white) = (peak(&rgb), red.min(green).min(blue));
         let rounded = |numbers: [f64; 2], by: f64| numbers.map(|number| (number * by).round_ties_even() / by).into();
+
         Some(match self {
             Self::Rgb => rgb.into(),
             Self::Rgbw => stretch([red - white, green - white, blue - white, white], top).into(),
@@ -93,6 +100,7 @@ impl Space {
                 rounded(numbers, if self == Self::Hs { 1000.0 } else { 1.0 })
             }
             Self::Xy => {
+                // Undo the gamma curve of sRGB.
                 let linear = |it: f64| if it > 0.04045 { ((it + 0.055) / 1.055).powf(2.4) } else { it / 12.92 };
                 let [x, y, z] = multiply(TO_XYZ, rgb.map(|channel| linear(channel / 255.0)));
                 rounded([x, y].map(|it| it / (x + y + z)), 1000.0)
@@ -100,7 +108,8 @@ impl Space {
         })
     }
 
-    /// Returns the colour of some numbers, at full brightness if they have none.
+    /// Converts the numbers of this space to a colour, at full brightness if the space has no brightness. Returns
+    /// `None` if the numbers are out of range or do not fit the space.
     pub(super) fn read(self, numbers: &[f64]) -> Option<Color> {
         let within = |max: f64| numbers.iter().all(|number| (0.0..=max).contains(number));
         let channels = match (self, numbers) {
@@ -118,10 +127,12 @@ impl Space {
             }
             _ => return None,
         };
+
         Some(Color(channels.map(|channel| channel as u8)))
     }
 
-    /// Reads numbers with commas between them, or `#rrggbb`. `Some(None)` says that the lamp has no colour now.
+    /// Parses comma-separated numbers, or `#rrggbb`. Returns `None` for an invalid text, and `Some(None)` if the lamp
+    /// shows no colour at present.
     pub(super) fn parse(self, text: &str) -> Option<Option<Color>> {
         match text.splitn(5, ',').map(number).collect::<Option<Vec<_>>>().as_deref() {
             Some([_, _, 0.0]) if self == Self::Hsb => Some(None),
@@ -131,12 +142,16 @@ impl Space {
     }
 }
 
-/// Returns the colour in the state of a light with the JSON schema, or `None` as a text while the light is white.
+/// Returns the colour in the state of a light with Home Assistant's JSON schema.
+///
+/// The result is `#rrggbb`, the text `None` while the light is white, or the raw numbers if they are out of range.
+/// Returns `None` if the state has no colour.
 pub(super) fn in_state(state: &Json) -> Option<String> {
     let mode = state["color_mode"].as_str();
     if mode.is_some_and(|mode| !MODES.contains(&mode)) {
         return Some("None".to_owned());
     }
+
     MODES.into_iter().zip(SPACES).filter(|(name, _)| mode.is_none_or(|mode| mode == *name)).find_map(|(_, space)| {
         let numbers = space.names().iter().map(|(key, _)| number(&scalar(&state["color"][key])?));
         let numbers = numbers.collect::<Option<Vec<_>>>()?;
@@ -148,7 +163,7 @@ fn peak(numbers: &[f64]) -> f64 {
     numbers.iter().copied().fold(0.0, f64::max)
 }
 
-/// Scales numbers to whole ones, of which the largest is `top`.
+/// Scales numbers so that the largest is `top`, and rounds them to whole numbers.
 fn stretch<const N: usize>(numbers: [f64; N], top: f64) -> [f64; N] {
     let largest = peak(&numbers);
     numbers.map(|number| if largest > 0.0 { (number * top / largest).round_ties_even() } else { 0.0 })

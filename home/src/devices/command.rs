@@ -1,4 +1,5 @@
-//! Turns values into the messages that set them.
+//! Turns a wanted value of a point (one settable value of a device) into the MQTT messages that set it. Each family of
+//! devices builds a `Command` for every writable point that it finds in a device's description.
 
 use std::sync::Arc;
 
@@ -12,34 +13,34 @@ use super::template::{self, Template};
 use super::{Encoded, Publish};
 use crate::model::point::{Value, whole};
 
-/// Conversion of a value to a payload.
+/// The conversion of a value to a payload.
 #[derive(PartialEq)]
 pub(super) enum Encode {
-    /// Values with their payloads.
+    /// A table of the allowed values and their payloads.
     Words(Vec<(Value, String)>),
-    /// Actions with topics of their own, which get an empty payload.
+    /// Actions that each have a topic of their own, which gets an empty payload.
     Topics(Vec<(&'static str, String)>),
     Number(Scale),
-    /// A number between two texts.
+    /// A number between a fixed prefix and suffix.
     Between(String, Scale, &'static str),
-    /// A number that the template gets under this name.
+    /// A number that the template also gets as a variable with this name.
     Named(&'static str, Scale),
-    /// The numbers of a colour. Each follows one of these texts, of which the last ends the payload.
+    /// The numbers of a colour. Each number follows one of these texts, and the last text ends the payload.
     Color(Space, Vec<String>),
-    /// A text with a number of characters within bounds, whose start matches any pattern.
+    /// A text of `min` to `max` characters. If there is a `pattern`, it must match at the start of the text.
     Text {
         min: usize,
         max: usize,
         pattern: Option<String>,
     },
-    /// A text that the template gets as `effect`.
+    /// A text that the template gets as the variable `effect`.
     Effect,
-    /// A text as a JSON string, between two texts.
+    /// A text as a JSON string, between a fixed prefix and suffix.
     Quoted(String, &'static str),
 }
 
 impl Encode {
-    /// The numbers of a colour with commas between them, between two texts.
+    /// Returns an encoding of a colour as comma-separated numbers between `start` and `end`.
     pub(super) fn channels(space: Space, start: &str, end: &str) -> Self {
         let commas = std::iter::repeat_n(",", space.names().len() - 1);
         Self::Color(space, [start].into_iter().chain(commas).chain([end]).map(str::to_owned).collect())
@@ -50,22 +51,24 @@ impl Encode {
     }
 }
 
-/// The messages that set a point.
+/// The recipe for the messages that set a point.
 #[derive(PartialEq)]
 pub(super) struct Command {
     pub(super) topic: String,
     pub(super) encode: Encode,
-    /// Gets the payload as `value`, and gives the one to send.
+    /// A template that gets the encoded payload as `value`, and produces the payload to send.
     pub(super) template: Option<Arc<Template>>,
-    /// Takes the place of `template` for the value false.
+    /// The template that is used instead of `template` for the value false.
     pub(super) off_template: Option<Arc<Template>>,
-    /// True if it is a call to a Shelly, which answers.
+    /// True if the command is an RPC call to a Shelly, which answers it.
     pub(super) is_call: bool,
+    /// A message to publish before the command.
     pub(super) before: Option<Publish>,
+    /// A message to publish after the command.
     pub(super) after: Option<Publish>,
-    /// Id of a point for brightness, which is set instead in order to turn this one on.
+    /// The id of a brightness point. If it is given, this point is turned on by setting that brightness instead.
     pub(super) on_through: Option<String>,
-    /// Id of the lamp that the command also turns on.
+    /// The id of the lamp's point that the command also turns on.
     pub(super) turns_on: Option<String>,
 }
 
@@ -84,12 +87,15 @@ impl Command {
         }
     }
 
+    /// Returns all topics on which the command may publish.
     pub(super) fn topics(&self) -> impl Iterator<Item = &str> {
         let actions = if let Encode::Topics(topics) = &self.encode { &topics[..] } else { &[] };
         let others = self.before.iter().chain(&self.after).map(|message| &*message.topic);
         others.chain(actions.iter().map(|(_, topic)| &**topic)).chain([&*self.topic])
     }
 
+    /// Returns the messages that set a value, with the report that would confirm it. The error is a sentence for the
+    /// user.
     pub(super) fn encode(&self, value: &Value, meter: &mut Meter) -> Result<Encoded, String> {
         let (mut topic, mut tolerance) = (&self.topic, 0);
         let is_off = *value == Value::Bool(false);
@@ -100,15 +106,18 @@ impl Command {
                 .render(merge_maps([context! { state => !is_off }, variables]), meter)
                 .map_err(|miss| format!("The device's template for commands failed: {}.", miss.reason()))
         };
+
         let (payload, expected) = match (&self.encode, value) {
             (Encode::Words(words), _) => {
                 let (_, word) = words.iter().find(|(known, _)| known == value).ok_or(UNFIT)?;
                 (render(word, context! { value => word.as_str() })?, value.clone())
             }
+
             (Encode::Topics(topics), Value::Text(action)) => {
                 topic = &topics.iter().find(|(known, _)| known == action).ok_or(UNFIT)?.1;
                 (String::new(), value.clone())
             }
+
             (Encode::Number(scale) | Encode::Named(_, scale), Value::Number(number)) => {
                 let (raw, expected) = convert(*scale, *number)?;
                 let mut variables = vec![context! { value => template::number(raw) }];
@@ -122,10 +131,12 @@ impl Command {
                 }
                 (render(&print(raw), merge_maps(variables))?, expected)
             }
+
             (Encode::Between(start, scale, end), Value::Number(number)) => {
                 let (raw, expected) = convert(*scale, *number)?;
                 (format!("{start}{}{end}", print(raw)), expected)
             }
+
             (Encode::Color(space, texts), Value::Text(text)) => {
                 let color = Color::parse(text).ok_or("A colour has the form #rrggbb, such as #ff8000.")?;
                 let numbers = space.write(color).ok_or("This lamp cannot show black: turn it off instead.")?;
@@ -134,22 +145,26 @@ impl Command {
                 tolerance = space.tolerance();
                 (render(&plain, variables)?, Value::Text(shown.to_string()))
             }
+
             (Encode::Text { min, max, pattern }, Value::Text(text)) => {
                 check_text(text, *min, *max, pattern.as_deref())?;
                 (render(text, context! { value => text.as_str() })?, value.clone())
             }
+
             (Encode::Quoted(start, end), Value::Text(text)) => {
                 (format!("{start}{}{end}", serde_json::Value::from(text.as_str())), value.clone())
             }
+
             (Encode::Effect, Value::Text(text)) => (render(text, context! { effect => text.as_str() })?, value.clone()),
             _ => return Err(UNFIT.to_owned()),
         };
+
         let command = Publish { topic: topic.clone(), payload };
         let messages = self.before.iter().cloned().chain([command]).chain(self.after.clone()).collect();
         Ok(Encoded { messages, expected, tolerance, call: None, turns_on: self.turns_on.clone() })
     }
 
-    /// Estimates the memory in bytes.
+    /// Estimates the command's memory, in bytes.
     pub(super) fn weight(&self) -> usize {
         let others = self.before.iter().chain(&self.after).map(|message| message.payload.len());
         let payloads = match &self.encode {
@@ -159,17 +174,19 @@ impl Command {
             Encode::Text { pattern, .. } => pattern.as_ref().map_or(0, String::len),
             Encode::Topics(_) | Encode::Number(_) | Encode::Named(..) | Encode::Effect => 0,
         };
+
         256 + payloads + self.topics().map(str::len).chain(others).sum::<usize>()
     }
 }
 
-/// A pattern that cannot be compiled here is left to the device.
+/// Checks a text's length and pattern. If the pattern cannot be compiled here, checking it is left to the device.
 fn check_text(text: &str, min: usize, max: usize, pattern: Option<&str>) -> Result<(), String> {
     if !(min..=max).contains(&text.chars().count()) {
         return Err(format!("The device takes {min} to {max} characters."));
     }
+
     match pattern.and_then(|pattern| template::pattern(pattern, false)) {
-        // The classes of patterns know only ASCII.
+        // A text that is not ASCII is not checked, because the character classes of patterns only know ASCII.
         Some(regex) if text.is_ascii() && regex.find(text.as_bytes()).is_none_or(|found| found.start() > 0) => {
             Err(format!("The device takes only texts that match {regex}."))
         }
@@ -179,7 +196,8 @@ fn check_text(text: &str, min: usize, max: usize, pattern: Option<&str>) -> Resu
 
 const UNFIT: &str = "The point does not take this value.";
 
-/// Returns the device's number, and the value that the point has when the device reports that number.
+/// Converts a point's number to the device's scale. Returns that number, and the value that the point will have when
+/// the device reports it.
 fn convert(scale: Scale, number: f64) -> Result<(f64, Value), &'static str> {
     let raw = Some(scale.write(number)).filter(|raw| raw.is_finite()).ok_or(UNFIT)?;
     Ok((raw, Value::Number(scale.read(raw).ok_or(UNFIT)?)))
@@ -189,7 +207,8 @@ fn convert(scale: Scale, number: f64) -> Result<(f64, Value), &'static str> {
 fn print_color(space: Space, texts: &[String], numbers: &[f64], shown: Color) -> (String, minijinja::Value) {
     let printed = numbers.iter().map(|&number| print(number)).chain([String::new()]);
     let plain: String = texts.iter().zip(printed).flat_map(|(text, number)| [text.clone(), number]).collect();
-    // The template of a light gets its hue as red, green and blue too.
+
+    // A light's template gets red, green and blue as well, even if the colour is sent in another space.
     let rgb = Space::Rgb.write(shown).unwrap_or_default();
     let named = Space::Rgb.names().iter().zip(&rgb).chain(space.names().iter().zip(numbers));
     let named = template::numbers(named.map(|(&(_, name), &number)| (name, number)));
@@ -197,6 +216,7 @@ fn print_color(space: Space, texts: &[String], numbers: &[f64], shown: Color) ->
     (plain, variables)
 }
 
+/// Formats a number, as an integer if it is whole.
 fn print(number: f64) -> String {
     whole(number).map_or_else(|| number.to_string(), |whole| whole.to_string())
 }

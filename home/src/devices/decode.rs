@@ -1,4 +1,5 @@
-//! Turns the part of a message that concerns a point into its value.
+//! Converts a text from an MQTT message into the value of a point (one value of a device, such as a temperature). The
+//! module `reading` has already extracted that text from the payload.
 
 use serde_json::Value as Json;
 
@@ -8,20 +9,20 @@ use super::reading::{number, same, scalar, setting};
 use super::spec::{cut, text};
 use crate::model::point::Value;
 
-/// Relation between the numbers of a device and those of its point.
+/// The relation between the numbers that a device uses and the numbers of its point.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Scale {
     Same,
-    /// The device's numbers outside these bounds are ignored.
+    /// The numbers are the same, but reports outside these bounds are ignored.
     Within(f64, f64),
-    /// Whole percent from 1, of this maximum.
+    /// The point has whole percent from 1 to 100, and the device counts up to this maximum.
     Brightness(f64),
-    /// Whole percent of the way from closed to open.
+    /// The point has whole percent of the way from the device's number for closed to its number for open.
     Position {
         closed: f64,
         open: f64,
     },
-    /// Whole percent of the steps above the number for off.
+    /// The point has whole percent, and the device has `steps` speeds above its number for `off`.
     Speed {
         off: f64,
         steps: f64,
@@ -33,12 +34,12 @@ pub(super) enum Scale {
 }
 
 impl Scale {
-    /// Converts a device's number, unless it is to be ignored.
+    /// Converts a device's number to the point's number. Returns `None` if the report is to be ignored.
     pub(super) fn read(self, raw: f64) -> Option<f64> {
         let value = match self {
             Self::Same => Some(raw),
             Self::Within(min, max) => (min..=max).contains(&raw).then_some(raw),
-            // A lamp that is off may report 0, but returns to its former brightness.
+            // A lamp that is off may report 0. That is ignored, because the lamp returns to its former brightness.
             Self::Brightness(max) => (raw > 0.0).then(|| (raw * 100.0 / max).round().clamp(1.0, 100.0)),
             Self::Position { closed, open } => {
                 Some(((raw - closed) * 100.0 / (open - closed)).round().clamp(0.0, 100.0))
@@ -49,11 +50,12 @@ impl Scale {
             Self::Mireds => (raw > 0.0).then(|| raw.round()),
             Self::Kelvin => (raw > 0.0).then(|| (1e6 / raw).floor()),
         };
+
         // Adding zero turns -0 into 0.
         value.filter(|value| value.is_finite()).map(|value| value + 0.0)
     }
 
-    /// Converts a point's number.
+    /// Converts a point's number to the device's number.
     pub(super) fn write(self, value: f64) -> f64 {
         match self {
             Self::Same | Self::Within(..) => value,
@@ -66,19 +68,20 @@ impl Scale {
     }
 }
 
-/// Conversion of a text to a value.
+/// The conversion of a reported text to a value.
 #[derive(PartialEq)]
 pub(super) enum Decode {
     Text,
     Number(Scale),
-    /// A number that the user sets, or this word for unknown.
+    /// A number that the user can set. The text is the payload that makes the value unknown.
     Setting(Scale, String),
-    /// Payloads with their values. Others are ignored.
+    /// A table of payloads and their values, where `None` is unknown. Other payloads are ignored.
     Words(Vec<(String, Option<Value>)>),
-    /// An event, on this payload or on any.
+    /// An event, which occurs on the given payload, or on any payload if none is given.
     Trigger(Option<String>),
     Color(Space),
-    /// True if there is an update. The first input gives the installed version, and the others the latest.
+    /// A bool that is true if an update is available. The point's first input gives the installed version, and its
+    /// other inputs give the latest version.
     Versions,
 }
 
@@ -87,13 +90,14 @@ impl Decode {
         Self::Words(vec![(on.to_owned(), Some(Value::Bool(true))), (off.to_owned(), Some(Value::Bool(false)))])
     }
 
-    /// Returns nothing if the point stays as it is, and `Some(None)` if its value becomes unknown.
+    /// Decodes a text. Returns `None` if the point stays as it is, and `Some(None)` if its value becomes unknown.
     pub(super) fn apply(&self, part: &str, meter: &mut Meter) -> Option<Option<Value>> {
         let part = part.trim();
         let unknown = || (part == "None" || part.eq_ignore_ascii_case("nan")).then_some(None);
         let scaled = |scale: Scale, raw: f64| {
             if raw.is_finite() { scale.read(raw).map(|number| Some(Value::Number(number))) } else { Some(None) }
         };
+
         match self {
             Self::Color(space) => {
                 space.parse(part).map(|color| color.map(|it| Value::Text(it.to_string()))).or_else(unknown)
@@ -114,7 +118,8 @@ impl Decode {
         }
     }
 
-    /// Returns what a text that gave no value should have been, unless it is normal to ignore it.
+    /// Describes what was expected in place of a text that gave no value, for a message to the user. Returns `None` if
+    /// it is normal to ignore that text.
     pub(super) fn wanted(&self, part: &str) -> Option<String> {
         Some(match self {
             Self::Number(scale) | Self::Setting(scale, _) => match (*scale, number(part)) {
@@ -134,7 +139,7 @@ impl Decode {
         })
     }
 
-    /// Estimates the memory in bytes.
+    /// Estimates the heap memory, in bytes.
     pub(super) fn weight(&self) -> usize {
         match self {
             Self::Words(words) => words.iter().map(|(word, _)| 64 + 2 * word.len()).sum(),
@@ -144,7 +149,7 @@ impl Decode {
     }
 }
 
-/// Reads the position of a cover that reports it in an object, together with its tilt.
+/// Reads the position of a cover that reports it in a JSON object, together with its tilt.
 fn position(scale: Scale, part: &str) -> Option<f64> {
     if !matches!(scale, Scale::Position { .. }) || part.len() > 256 {
         return None;
@@ -152,8 +157,11 @@ fn position(scale: Scale, part: &str) -> Option<f64> {
     number(&scalar(serde_json::from_str::<Json>(part).ok()?.get("position")?)?)
 }
 
-/// Returns whether a version is an update of another. Where versions have no order, any other one is.
+/// Returns whether `latest` is an update of `installed`. If the versions cannot be ordered, any different version
+/// counts as an update.
 pub(super) fn is_newer(latest: &str, installed: &str) -> bool {
+    // Versions are ordered by their numbers. A release ranks above its previews, which are ordered by length and then
+    // by text.
     let rank = |version: &str| {
         let (release, preview) = version.split_once('-').unwrap_or((version, ""));
         let numbers = release.trim_start_matches('v').split('.').map(|number| number.parse().ok());

@@ -1,4 +1,8 @@
-//! Applies a message to points, and remembers what they could not use.
+//! Applies an MQTT message to the points (the individual values of devices) that listen to its topic, on behalf of the
+//! registry. It also remembers why a point could not use a message, for the list of skipped messages.
+//!
+//! A point listens to *inputs*, which carry its values, and to *signals*, which say whether it is available. A *slot*
+//! is an index into its inputs followed by its signals.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,35 +17,40 @@ use super::topics::Listener;
 use super::{Change, Handle, Publish};
 use crate::model::point::{Kind, Value};
 
-/// Failures in a row that a point which has had a value tolerates, since topics are shared by different messages.
+/// The number of successive unreadable messages that a point tolerates once it has had a value, because different
+/// messages may share a topic.
 const FAILURES_MAX: u8 = 9;
 
-/// A point as one description gives it.
+/// A point as one description defines it. Several descriptions may claim the same point.
 pub(super) struct Claim {
-    /// Topic of the description.
+    /// The topic of the description.
     pub(super) source: Arc<str>,
     pub(super) spec: Spec,
 }
 
+/// A described point, with its availability and the state that it keeps between messages.
 pub(super) struct Point {
     pub(super) active: Claim,
-    /// Later descriptions of the same point, of which the first takes over when the active one goes.
+    /// Later claims to the same point. The first of them takes over when the active one is withdrawn.
     pub(super) waiting: Vec<Claim>,
-    /// A bit for each signal whose last word was online.
+    /// One bit for each signal, which is set if the signal last said online.
     online: u32,
-    /// True if its availability messages say online.
+    /// True if the point's signals, taken together, say online.
     available: bool,
     contact: Contact,
-    /// The start of the last signal, if that said neither online nor offline.
+    /// The start of the last signal's text, if it said neither online nor offline.
     unknown_signal: Option<Box<str>>,
     pub(super) memory: Memory,
 }
 
-/// The contact with a point since a reconnection, during which the broker may have lost its last will.
+/// Tracks whether a point has shown a sign of life since a reconnection. The broker may have lost the device's last
+/// will in the meantime.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Contact {
     Heard,
+    /// The point has not shown a sign of life yet, but still counts as available.
     Doubted,
+    /// The wait has ended without a sign of life, so the point is unavailable.
     Lost,
 }
 
@@ -49,19 +58,20 @@ enum Contact {
 #[derive(Default)]
 pub(super) struct Memory {
     pub(super) last_number: Option<f64>,
-    /// Number of successive reports of its device that have lacked it.
+    /// The number of successive reports of the device that have lacked this point.
     pub(super) missed_reports: u8,
     ignored: Option<Ignored>,
-    /// Number of further failures that go without a notice.
+    /// The number of further unreadable messages that are tolerated before the problem is listed.
     failures_left: u8,
     /// The installed and the latest version.
     versions: Option<Box<[Option<Value>; 2]>>,
 }
 
-/// A report that gave no value.
+/// The reason why a report gave no value.
 enum Ignored {
-    /// With the start of its text.
+    /// The text could not be decoded. This is its start.
     Unfit(Box<str>),
+    /// The text could not be extracted from the message.
     Failed(Miss),
 }
 
@@ -78,11 +88,12 @@ impl Point {
         self.available && self.contact != Contact::Lost && !self.is_missing()
     }
 
+    /// Returns whether the point's sensor has vanished from its device's reports.
     fn is_missing(&self) -> bool {
         self.memory.missed_reports >= MISSED_REPORTS_MAX
     }
 
-    /// Awaits a sign of life, if the point has signals that can say offline.
+    /// Starts waiting for a sign of life, if the point has signals that can say offline.
     pub(super) fn doubt(&mut self) {
         if self.contact == Contact::Heard
             && self.active.spec.availability.signals.iter().any(|it| it.online != it.offline)
@@ -91,7 +102,7 @@ impl Point {
         }
     }
 
-    /// Ends that wait. Returns whether the point has become unavailable.
+    /// Stops waiting for a sign of life. Returns whether the point has become unavailable as a result.
     pub(super) fn give_up(&mut self) -> bool {
         let is_lost = self.contact == Contact::Doubted;
         if is_lost {
@@ -100,7 +111,7 @@ impl Point {
         is_lost && self.available
     }
 
-    /// Returns why its last report or signal was not used.
+    /// Returns the reason why the point's last report or signal was not used, if there is one.
     pub(super) fn problem(&self) -> Option<String> {
         let spec = &self.active.spec;
         let id = &spec.description.point;
@@ -110,12 +121,15 @@ impl Point {
         {
             return Some(format!("A template of {id} used more than its 10,000 units of fuel, and is not run again."));
         }
+
         if let Some(word) = self.unknown_signal.as_ref().filter(|_| !self.available) {
             return Some(format!("The availability {word:?} was ignored: the description has other words for it."));
         }
+
         if self.is_missing() {
             return Some(format!("{id} is missing from the device's reports: check the sensor and its wiring."));
         }
+
         Some(match self.memory.ignored.as_ref()? {
             Ignored::Failed(miss) => format!("The reports of {id} cannot be read: {}.", miss.reason()),
             Ignored::Unfit(text) => {
@@ -127,12 +141,14 @@ impl Point {
         })
     }
 
+    /// Forgets all signals, and returns to the availability that the point has before its first signal.
     pub(super) fn reset_availability(&mut self) {
         let availability = &self.active.spec.availability;
         (self.online, self.unknown_signal, self.contact) = (0, None, Contact::Heard);
         self.available = availability.presumed || availability.signals.is_empty();
     }
 
+    /// Records what the signal with this index says, and recomputes the availability.
     fn signal(&mut self, index: usize, online: bool) {
         let availability = &self.active.spec.availability;
         (self.unknown_signal, self.contact) = (None, Contact::Heard);
@@ -145,18 +161,21 @@ impl Point {
     }
 }
 
-/// Applies one message to points.
+/// The delivery of one message. Call `apply` for each listener, and then `finish`.
 pub(super) struct Delivery<'a, 'm> {
     points: &'a mut [Option<Point>],
     message: &'a Message<'m>,
     fresh: bool,
     changes: &'a mut Vec<Change>,
-    /// Requests for state by topic, since the points of a device have the same.
+    /// The requests for state to publish. They are keyed by topic, because all points of a device have the same
+    /// request.
     requests: BTreeMap<String, String>,
+    /// The inputs that are read in `finish`, after all signals have been applied.
     inputs: Vec<Listener>,
     /// The points for which the message says offline.
     offline: BTreeSet<Handle>,
-    /// The values of update points. They are reported once both versions of the message have been read.
+    /// The values of the points that say whether an update is available. They are reported once both versions in the
+    /// message have been read.
     updates: Vec<(Handle, Option<Value>)>,
 }
 
@@ -171,7 +190,8 @@ impl<'a, 'm> Delivery<'a, 'm> {
         Self { points, message, fresh, changes, requests, inputs, offline, updates }
     }
 
-    /// Applies a signal. A value waits until all signals have been applied.
+    /// Applies the message to a listener that is a signal. An input is only queued, because its value must wait until
+    /// all signals have been applied.
     pub(super) fn apply(&mut self, (handle, slot): Listener, meter: &mut Meter) {
         let Some(point) = &mut self.points[handle.0] else { return };
         let spec = &point.active.spec;
@@ -179,9 +199,11 @@ impl<'a, 'm> Delivery<'a, 'm> {
         if meter.is_spent() {
             return;
         }
+
         if slot < spec.inputs.len() {
             return self.inputs.push((handle, slot));
         }
+
         let index = slot - spec.inputs.len();
         let signal = &spec.availability.signals[index];
         let Ok(part) = signal.input.extract.apply(self.message, meter) else { return };
@@ -190,10 +212,12 @@ impl<'a, 'm> Delivery<'a, 'm> {
             point.unknown_signal = (!part.is_empty()).then(|| cut(&part, 40).into());
             return;
         }
+
         if online && let Some(request) = &spec.availability.request {
             self.requests.insert(request.topic.clone(), request.payload.clone());
         }
         self.offline.extend((!online).then_some(handle));
+
         let before = point.is_available();
         point.signal(index, online);
         if point.is_available() != before {
@@ -201,21 +225,24 @@ impl<'a, 'm> Delivery<'a, 'm> {
         }
     }
 
+    /// Reads the value of one input from the message, and reports it.
     fn read(&mut self, (handle, slot): Listener, meter: &mut Meter) {
         let Some(point) = &mut self.points[handle.0] else { return };
         let spec = &point.active.spec;
+        // A value in the very message that makes the point unavailable is only a placeholder.
         let is_placeholder = !point.available && self.offline.contains(&handle);
         if is_placeholder || meter.is_spent() || (!self.fresh && spec.description.kind == Kind::Event) {
             return;
         }
+
         let extract = &spec.inputs[slot].extract;
         let (memory, is_event) = (&mut point.memory, spec.description.kind == Kind::Event);
         let part = match extract.apply(self.message, meter) {
             Ok(part) => part,
             Err(Miss::Absent) => return,
-            // Events are picked from messages that mostly lack them.
+            // An event's template picks it from messages that mostly lack it, so this is no failure.
             Err(Miss::Undefined) if is_event => return,
-            // An empty message only deletes a retained one.
+            // An empty message only deletes a retained message, so it is no failure either.
             Err(_) if self.message.text(meter) == Some("") => return,
             Err(miss) => {
                 match memory.failures_left.checked_sub(1) {
@@ -225,13 +252,16 @@ impl<'a, 'm> Delivery<'a, 'm> {
                 return;
             }
         };
+
         if part.trim().is_empty() && !(spec.decode == Decode::Text && extract.finds_empty(self.message, meter)) {
             return;
         }
+
         (memory.ignored, memory.failures_left) = (None, FAILURES_MAX);
         let Some(value) = spec.decode.apply(&part, meter) else {
             meter.spend(spec.passing.len());
-            // Triggers, and radio sensors that only report true, pick their code from those of many senders.
+            // Triggers, and radio sensors that only report true, pick their own code from the codes of many senders.
+            // Other codes are therefore no problem.
             let picks = (is_event || spec.description.off_delay.is_some()) && spec.passing.is_empty();
             let is_read = matches!(self.changes.last(), Some(Change::Report { point, .. }) if *point == handle);
             let is_expected = picks || is_read || spec.passing.iter().any(|word| same(word, part.trim()));
@@ -239,6 +269,7 @@ impl<'a, 'm> Delivery<'a, 'm> {
             return;
         };
 
+        // A JSON null is also extracted as `None`. It means unknown, even if the point has an option of that name.
         let is_option_none =
             matches!((&spec.decode, &value), (Decode::Words(_), Some(Value::Text(_)))) && part == "None";
         let value = value.filter(|_| !(is_option_none && extract.finds_null(self.message, meter)));
@@ -266,6 +297,7 @@ impl<'a, 'm> Delivery<'a, 'm> {
         self.changes.push(Change::Report { point: handle, value, fresh: self.fresh });
     }
 
+    /// Reads the queued inputs, checks for missing sensors, and emits the collected updates and requests.
     pub(super) fn finish(mut self, meter: &mut Meter) {
         let inputs = std::mem::take(&mut self.inputs);
         for &listener in &inputs {
@@ -278,6 +310,7 @@ impl<'a, 'm> Delivery<'a, 'm> {
         if self.updates.is_empty() && self.requests.is_empty() {
             return;
         }
+
         for (point, value) in self.updates {
             self.changes.push(Change::Report { point, value, fresh: self.fresh });
         }

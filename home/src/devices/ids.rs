@@ -1,6 +1,10 @@
-//! Gives further ids to entities whose points would have the id of another's.
+//! Resolves conflicts between the ids of points (the individual values of a device).
 //!
-//! The owner of a contested id is saved. So each entity keeps its ids in whatever order descriptions go and come.
+//! Two entities of Home Assistant's discovery, that is two functions of one device, may want the same point id. One of
+//! them owns the id, and the other gets an alternative of the form `KIND.OBJECT@NODE`.
+//!
+//! The owner of a contested id is saved, so each entity keeps its ids in whatever order descriptions are withdrawn and
+//! published.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,17 +16,18 @@ use super::registry::Registry;
 use super::spec::{Found, Spec};
 use super::{Change, limits};
 
-/// Start of the topics under which owners are saved among the descriptions. No message has such a topic.
+/// The prefix of the pseudo-topics under which owners are saved among the descriptions. No real message has such a
+/// topic.
 pub(super) const RECORD: &str = "#owner/";
 
-/// An entity of Home Assistant's discovery.
+/// The entity of Home Assistant's discovery from which a point comes.
 #[derive(PartialEq)]
 pub(super) struct Origin {
-    /// Its `unique_id`, or the type and subtype of a trigger.
+    /// The entity's `unique_id`, or the type and subtype of a trigger.
     pub(super) identity: Option<String>,
-    /// The level of its topic that tells it from others.
+    /// The part of the entity's topic that distinguishes it from other entities.
     pub(super) node: String,
-    /// Length of the id of its main point, with which the others start.
+    /// The length of the id of the entity's main point, with which the ids of its other points start.
     pub(super) stem: usize,
 }
 
@@ -32,12 +37,14 @@ impl Origin {
         96 + self.node.len() + self.identity.as_ref().map_or(0, String::len)
     }
 
+    /// Returns the alternative for a point id, which has `@NODE` inserted after the main point's id.
     fn further(&self, id: &str) -> String {
         format!("{}@{}{}", &id[..self.stem], self.node, &id[self.stem..])
     }
 }
 
-/// An entity stays the owner if its topic or its identity changes.
+/// The entity that owns a contested id. It is recognised by either field, so it stays the owner if its topic or its
+/// identity changes.
 #[derive(Serialize, Deserialize)]
 struct Owner {
     topic: String,
@@ -47,9 +54,11 @@ struct Owner {
 /// The ids of a device and a point.
 type Key = (String, String);
 
+/// The owners of all contested point ids.
 #[derive(Default)]
 pub(super) struct Owners {
     owners: BTreeMap<Key, Owner>,
+    /// The ids whose owner has been set or removed since the last save.
     unsaved: BTreeSet<Key>,
     /// True while the saved descriptions are replayed.
     pub(super) is_restoring: bool,
@@ -60,25 +69,30 @@ fn key(spec: &Spec) -> Key {
 }
 
 impl Owners {
-    /// Takes a saved message, if it names an owner.
+    /// Restores an owner from a saved message. Other saved messages are ignored.
     pub(super) fn restore(&mut self, topic: &str, payload: &[u8]) {
         let parse = |key| serde_json::from_str(key).ok().zip(serde_json::from_slice(payload).ok());
         self.owners.extend(topic.strip_prefix(RECORD).and_then(parse));
     }
 
-    /// Decides about the ids that a description contests. Returns the descriptions that lose one.
+    /// Records an owner for each id that a new description contests. Returns the topics of other descriptions that lose
+    /// an id, and must be interpreted again.
     pub(super) fn settle(&mut self, topic: &str, found: &Found, registry: &Registry) -> BTreeSet<Arc<str>> {
         let mut losers = BTreeSet::new();
         for spec in &found.specs {
             let Some(holder) = registry.holder(spec).filter(|holder| *holder.source != *topic) else { continue };
             let Some((new, held)) = spec.origin.as_ref().zip(holder.spec.origin.as_ref()) else { continue };
-            // An entity that moves to another topic waits there until it is withdrawn from the first.
+
+            // The same entity on another topic is no rival: it waits there until it is withdrawn from its first topic.
             let is_same =
                 new.identity == held.identity && (new.identity.is_some() || spec.is_recent == holder.spec.is_recent);
             if is_same || self.owners.len() >= limits::POINTS || self.owners.contains_key(&key(spec)) {
                 continue;
             }
-            // A contest without a saved owner dates from the first release, in which recent points took no part.
+
+            // The current holder normally wins. But a contest without a saved owner during a restore dates from the
+            // smart home's first release. That release did not create the points marked `is_recent`, so the other point
+            // keeps the id.
             let (topic, origin) = if self.is_restoring && holder.spec.is_recent && !spec.is_recent {
                 losers.insert(holder.source.clone());
                 (topic, new)
@@ -91,11 +105,13 @@ impl Owners {
         losers
     }
 
-    /// Changes the ids of a description that belong to other entities.
+    /// Replaces those point ids in a description that other entities own, including the ids to which its commands
+    /// refer.
     pub(super) fn rename(&self, topic: &str, found: &mut Found) {
         if !found.specs.iter().any(|spec| self.owners.contains_key(&key(spec))) {
             return;
         }
+
         for mut spec in found.take() {
             if let Some(origin) = &spec.origin {
                 let is_other =
@@ -111,10 +127,12 @@ impl Owners {
         }
     }
 
+    /// Drops the owners of all ids of a device.
     pub(super) fn forget(&mut self, device: &str) {
         self.unsaved.extend(self.owners.extract_if(.., |key, _| key.0 == device).map(|(key, _)| key));
     }
 
+    /// Emits a `Change::Save` for each owner that was set or removed, except during a restore.
     pub(super) fn save(&mut self, changes: &mut Vec<Change>) {
         while !self.is_restoring
             && let Some(key) = self.unsaved.pop_first()

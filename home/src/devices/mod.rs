@@ -1,7 +1,12 @@
-//! Translates between MQTT messages and points, without IO or clocks.
+//! Translates between the MQTT messages of smart-home devices and their points, without IO or clocks. A *point* is one
+//! value that a device reports or that can be set, such as a temperature or a relay.
 //!
-//! Each family (`discovery`, `tasmota`, `shelly`) turns a description into [`spec::Spec`]s, which say where a point's
-//! values come from and how it is set. The `registry` holds them, and applies all other messages to them.
+//! A device announces its points in a *description*. Each family of devices (`discovery`, `tasmota`, `shelly`) turns a
+//! description into [`spec::Spec`]s, which say where a point's values come from and how it is set. The `registry` holds
+//! the specs, and applies all other messages to them. A message is either *fresh* or a *replay*, such as a retained
+//! message that the broker delivers again.
+//!
+//! The household's logic in `house` passes messages to `Devices`, and acts on the resulting `Change`s.
 
 mod absence;
 mod color;
@@ -38,7 +43,7 @@ use self::spec::Found;
 use self::template::Templates;
 use crate::model::point::{Description, Kind, Value};
 
-/// Handle of a described point. Handles are small, dense numbers; one is reused only after its [`Change::Removed`].
+/// The handle of a described point. Handles are small, dense numbers, and are reused only after [`Change::Removed`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Handle(pub(crate) usize);
 
@@ -49,18 +54,20 @@ pub(crate) struct Publish {
     pub(crate) payload: String,
 }
 
-/// The messages that set a point.
+/// The messages that set a point, and the means to recognise the device's confirmation.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Encoded {
-    /// The command, and then any request for the resulting state.
+    /// The messages to publish, in order: the command with any that accompany it, such as a request for the resulting
+    /// state.
     pub(crate) messages: Vec<Publish>,
     /// The report that confirms the command: the wanted value after a round trip through the device's scale.
     pub(crate) expected: Value,
-    /// Id of a point of the same device that the messages also turn on. While it is off, nothing confirms them.
+    /// The id of another point of the same device that the messages also turn on, such as the lamp of a brightness.
+    /// While that point is off, no report confirms the command.
     pub(crate) turns_on: Option<String>,
-    /// The number by which a [`Change::Refused`] names the command.
+    /// The id of the call to a Shelly, by which a [`Change::Refused`] identifies the command.
     pub(crate) call: Option<u32>,
-    /// Largest difference of a colour channel from the expected one, since lamps round.
+    /// The most by which a reported colour channel may differ from the expected one, because lamps round.
     tolerance: u8,
 }
 
@@ -80,10 +87,11 @@ impl Encoded {
 /// An effect of a message.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Change {
-    /// A point is new, or has a new description. A handle keeps its device and point ids. `Available` follows.
+    /// A point is new, or has a new description. A handle keeps its device and point ids. This change is always
+    /// followed by `Available`.
     Described(Handle, Box<Description>),
     Removed(Handle),
-    /// A value of the point's type, or `None` for unknown. It is not `fresh` if it comes from a replay.
+    /// A point has a value of its type, or `None` for unknown. The value is not `fresh` if it comes from a replay.
     Report {
         point: Handle,
         value: Option<Value>,
@@ -96,52 +104,57 @@ pub(crate) enum Change {
         call: u32,
         reason: String,
     },
-    /// A request for state.
+    /// A request for a device's state, which the caller must publish.
     Ask(Publish),
-    /// A message to save and to replay at each start, since it describes points. An empty payload deletes it.
+    /// A message that the caller must save and replay at each start, because it describes points. An empty payload
+    /// deletes the saved message.
     Save {
         topic: String,
         payload: Vec<u8>,
     },
 }
 
-/// A message that describes points.
+/// A description that is in use, with the points that it claims.
 struct Source {
     payload: Box<[u8]>,
     points: Box<[Handle]>,
-    /// Reasons for which parts of the message are not used.
+    /// The reasons why parts of the description are not used.
     problems: Option<String>,
-    /// Estimated memory of the message and its points, in bytes.
+    /// The estimated memory of the description and its points, in bytes.
     weight: usize,
-    /// True if a limit cut it short, so that a repeat may yield more.
+    /// True if a limit cut the description short, so that receiving it again may yield more points.
     partial: bool,
+    /// The requests for state to publish after each connection to the broker.
     requests: Vec<Publish>,
 }
 
-/// All described devices.
+/// The translator between MQTT messages and points, with the state of all described devices.
 #[derive(Default)]
 pub(crate) struct Devices {
+    /// The descriptions in use, by topic.
     sources: BTreeMap<Arc<str>, Source>,
-    /// Sum of the weights of `sources`.
+    /// The sum of the weights of `sources`.
     weight: usize,
     /// Topics whose last description was not used at all, with the reason.
     rejected: BTreeMap<String, String>,
-    /// Other topics whose messages are not used, with the reason.
+    /// The topics of unused messages other than descriptions, with the reason.
     notices: BTreeMap<String, String>,
     /// Discovery prefixes besides `homeassistant`.
     prefixes: Vec<String>,
     /// The types that the owner has chosen, by device and point.
     types: BTreeMap<(String, String), Kind>,
+    /// The owners of the point ids that several descriptions want.
     owners: Owners,
-    /// Counts the calls to Shelly devices.
+    /// Counts the calls to Shelly devices, to give each call its id.
     calls: AtomicU32,
     registry: Registry,
     templates: Templates,
+    /// Counts exceeded limits, and the work that the current message causes.
     meter: Meter,
 }
 
 impl Devices {
-    /// Adds discovery prefixes to `homeassistant`. They apply to later messages.
+    /// Sets the discovery prefixes that are accepted besides `homeassistant`. They apply to later messages.
     pub(crate) fn set_prefixes(&mut self, prefixes: Vec<String>) {
         self.prefixes = prefixes;
         self.prefixes.retain(|prefix| prefix != discovery::PREFIX);
@@ -157,24 +170,28 @@ impl Devices {
         self.meter.clock.zone = zone;
     }
 
-    /// Makes these present and future read-only points numbers or texts. All others get their own type back.
+    /// Overrides the types of read-only points, present or future, as numbers or texts. `types` is keyed by the ids of
+    /// device and point. Points that it omits return to their own type.
     pub(crate) fn set_types(&mut self, types: BTreeMap<(String, String), Kind>, changes: &mut Vec<Change>) {
         let former = std::mem::replace(&mut self.types, types);
         let changed = former.keys().chain(self.types.keys()).filter(|key| former.get(key) != self.types.get(key));
         let topics: BTreeSet<_> = changed.flat_map(|(device, _)| self.registry.sources_of(device)).collect();
+
         for topic in topics {
             self.meter.refill();
             self.reinterpret(&topic, changes);
         }
     }
 
-    /// Prepares for the replay of the saved messages, whose own [`Change::Save`]s can be dropped.
+    /// Prepares for replaying the saved messages at a start. The caller may drop the [`Change::Save`]s that the replay
+    /// itself produces.
     pub(crate) fn begin_restore(&mut self, saved: &[(String, impl AsRef<[u8]>)]) {
         self.owners.is_restoring = true;
         saved.iter().for_each(|(topic, payload)| self.owners.restore(topic, payload.as_ref()));
     }
 
-    /// Returns what has to be saved after that replay.
+    /// Ends the replay of the saved messages. Returns a `Change::Save` for each contested point id that got an owner
+    /// during the replay.
     pub(crate) fn end_restore(&mut self) -> Vec<Change> {
         let mut changes = Vec::new();
         self.owners.is_restoring = false;
@@ -182,28 +199,34 @@ impl Devices {
         changes
     }
 
-    /// Handles a message, and appends its effects. A message is not `fresh` if it is a replay.
+    /// Handles an MQTT message, and appends its effects to `changes`. A message is not `fresh` if it is a replay.
     pub(crate) fn receive(&mut self, topic: &str, payload: &[u8], fresh: bool, changes: &mut Vec<Change>) {
         if topic.len() > limits::TOPIC_BYTES || topic.starts_with(ids::RECORD) {
             return;
         }
+
         self.meter.refill();
         if Address::parse(topic, &self.prefixes).is_some() {
             self.describe(topic, payload, changes);
             return;
         }
+
         let message = Message::new(payload);
         if let Some((mac, part)) = tasmota::address(topic) {
             if !self.describe(topic, payload, changes) {
                 return;
             }
             if part == tasmota::Part::Config {
+                // The sensors are described in a second message, whose points depend on the config.
                 self.reinterpret(&tasmota::sensors_topic(mac), changes);
             }
-            // The values in a description are as old as the description.
+
+            // A Tasmota's description includes sensor values. They are as old as the description, so they are not
+            // fresh.
             self.registry.deliver(topic, &message, false, &mut self.meter, changes);
             return;
         }
+
         match shelly::notice(topic, &message, &mut self.meter) {
             Some(notice) => self.follow_shelly(topic, notice, fresh, changes),
             None => self.notice_unused(topic, &message),
@@ -211,12 +234,15 @@ impl Devices {
         self.registry.deliver(topic, &message, fresh, &mut self.meter, changes);
     }
 
-    /// Encodes a value that fits the description of a writable point. An error says why that is not possible.
+    /// Returns the messages that set a writable point to a value, which must fit the point's description. The error
+    /// explains to the user why that is not possible.
     pub(crate) fn encode(&self, point: Handle, value: &Value) -> Result<Encoded, String> {
         let spec = self.registry.spec(point).ok_or("The point no longer exists.")?;
         let command = spec.command.as_ref().ok_or("The point is read-only.")?;
         let meter = &mut Meter::default();
         meter.clock = self.meter.clock.clone();
+
+        // Some lamps are turned on by setting their brightness, for which the last reported level is used.
         if let (Some(dimmer), Value::Bool(true)) = (&command.on_through, value)
             && let Some(dimmer) = self.registry.find(&spec.description.device, dimmer)
             && let Some(command) = self.registry.spec(dimmer).and_then(|spec| spec.command.as_ref())
@@ -224,6 +250,7 @@ impl Devices {
             let level = Value::Number(self.registry.last_number(dimmer).unwrap_or(100.0));
             return Ok(Encoded { expected: value.clone(), turns_on: None, ..command.encode(&level, meter)? });
         }
+
         let mut encoded = command.encode(value, meter)?;
         if command.is_call {
             shelly::number_call(&mut encoded, self.calls.fetch_add(1, Ordering::Relaxed));
@@ -231,7 +258,8 @@ impl Devices {
         Ok(encoded)
     }
 
-    /// Returns the requests for state to publish after each connection to the broker.
+    /// Returns the messages to publish after each connection to the broker: the devices' requests for state, and an
+    /// `online` status under each additional discovery prefix.
     pub(crate) fn requests(&self) -> Vec<Publish> {
         let birth = |prefix| Publish { topic: format!("{prefix}/status"), payload: "online".to_owned() };
         self.sources
@@ -241,12 +269,13 @@ impl Devices {
             .collect()
     }
 
-    /// Notes that the broker may have lost last wills. Points with signals now need one, or a fresh value.
+    /// Notes that the broker may have lost the last wills of devices, as after a reconnection. Each point whose
+    /// availability topics can say offline must now show a sign of life: an availability message or a fresh value.
     pub(crate) fn doubt(&mut self) {
         self.registry.doubt();
     }
 
-    /// Makes the points that have had neither since [`Self::doubt`] unavailable until they have.
+    /// Marks the points that have shown no sign of life since [`Self::doubt`] as unavailable, until they show one.
     pub(crate) fn give_up(&mut self, changes: &mut Vec<Change>) {
         self.registry.give_up(changes);
     }
@@ -254,14 +283,17 @@ impl Devices {
     /// Removes a device with its saved descriptions. Returns the topics whose retained messages would bring it back.
     pub(crate) fn forget(&mut self, device: &str, changes: &mut Vec<Change>) -> Vec<String> {
         self.meter.refill();
+
         let mut topics = self.registry.sources_of(device);
         let tasmota = [tasmota::config_topic(device), tasmota::sensors_topic(device)];
         topics.extend(tasmota.iter().filter_map(|topic| Some(self.sources.get_key_value(&**topic)?.0.clone())));
+
         let mut retained = Vec::new();
         for topic in topics {
             self.remove(&topic, changes);
             retained.push(shelly::online_topic(&topic).unwrap_or_else(|| topic.to_string()));
         }
+
         self.owners.forget(device);
         self.owners.save(changes);
         retained
@@ -272,7 +304,8 @@ impl Devices {
         self.meter.counts()
     }
 
-    /// Handles a description. Returns whether it was new and is now in use.
+    /// Handles a description, or its withdrawal by an empty payload. Returns true if a new description is now in use,
+    /// or an existing one was withdrawn.
     fn describe(&mut self, topic: &str, payload: &[u8], changes: &mut Vec<Change>) -> bool {
         self.rejected.remove(topic);
         if payload.len() > limits::DESCRIPTION_BYTES {
@@ -280,13 +313,16 @@ impl Devices {
             self.reject(topic, "The description is larger than 256 KiB.");
             return false;
         }
+
         if payload.trim_ascii().is_empty() {
             return self.remove(topic, changes);
         }
+
         let known = self.sources.get(topic).filter(|source| *source.payload == *payload);
         if known.is_some_and(|source| !source.partial) {
             return false;
         }
+
         let repeated = known.is_some();
         match self.interpret(topic, payload).and_then(|found| self.install(topic, payload, found, changes)) {
             Ok(true) if !repeated => {
@@ -299,11 +335,13 @@ impl Devices {
         false
     }
 
+    /// Parses a description, with the parser of the family to which its topic belongs.
     fn interpret(&mut self, topic: &str, payload: &[u8]) -> Result<Found, String> {
         let root = reading::object(payload)?;
         if let Some(address) = Address::parse(topic, &self.prefixes) {
             return discovery::describe(&address, &root, &mut self.templates, &mut self.meter);
         }
+
         match tasmota::address(topic) {
             Some((mac, tasmota::Part::Config)) => tasmota::describe_relays(mac, &root),
             Some((mac, tasmota::Part::Sensors)) => {
@@ -315,7 +353,7 @@ impl Devices {
         }
     }
 
-    /// Derives the points of a description again, since another that it depends on has changed.
+    /// Derives the points of a stored description again, because something that they depend on has changed.
     fn reinterpret(&mut self, topic: &str, changes: &mut Vec<Change>) {
         let Some(payload) = self.sources.get(topic).map(|source| source.payload.clone()) else { return };
         let installed = self.interpret(topic, &payload).and_then(|found| self.install(topic, &payload, found, changes));
@@ -325,7 +363,8 @@ impl Devices {
         }
     }
 
-    /// Replaces the points of a topic. Returns whether the description is kept.
+    /// Replaces the points of a topic with those that were `found` in its description. Returns whether the description
+    /// is kept, which usually requires it to have a point.
     fn install(
         &mut self,
         topic: &str,
@@ -338,11 +377,13 @@ impl Devices {
         }
         self.owners.save(changes);
         self.owners.rename(topic, &mut found);
+
         for spec in &mut found.specs {
             if let Some(&kind) = self.types.get(&(spec.description.device.clone(), spec.description.point.clone())) {
                 spec.retype(kind);
             }
         }
+
         self.clear_notices(topic);
         let former = self.sources.get(topic);
         let (former_points, former_weight) = former.map_or((&[][..], 0), |source| (&source.points, source.weight));
@@ -354,12 +395,14 @@ impl Devices {
             self.remove(topic, changes);
             return found.problems.map_or(Ok(false), Err);
         }
+
         let weight = limits::SOURCE_OVERHEAD + topic.len() + payload.len() + found.weight;
         if self.weight - former_weight + weight > limits::DESCRIPTIONS_BYTES {
             self.meter.exceed(Limit::DescriptionMemory);
             return Err("All descriptions together would take more than 64 MiB.".to_owned());
         }
         self.weight = self.weight - former_weight + weight;
+
         let partial = found.exceeded.is_some() || self.meter.is_spent();
         let (topic, former) = match self.sources.remove_entry(topic) {
             Some((topic, source)) => (topic, source.points),
@@ -382,10 +425,12 @@ impl Devices {
         true
     }
 
+    /// Acts on a message from a Shelly that carries more than values, such as an answer or a change of its settings.
     fn follow_shelly(&mut self, topic: &str, notice: shelly::Notice<'_>, fresh: bool, changes: &mut Vec<Change>) {
         let shelly::Notice { prefix, device, news } = notice;
         let source = shelly::answer_topic(prefix);
         let known = self.sources.get(&*source).map_or(&[][..], |source| &source.payload);
+
         match news {
             shelly::News::Changed => changes.extend(shelly::requests(prefix).map(Change::Ask)),
             shelly::News::Answer(answer) if answer.can_make_points() || !known.is_empty() => {
@@ -399,7 +444,8 @@ impl Devices {
                 }
             }
             shelly::News::Error { call: Some(call), text } if fresh => {
-                // The command for an action has ended before the answer comes.
+                // The error is also listed as skipped, because a command for an action has already ended when the
+                // answer comes.
                 self.notice(topic, &format!("The device answered its last command with an error: {text}"));
                 let reason = format!("the device answered with an error: {text}");
                 changes.push(Change::Refused { device: device.to_owned(), call, reason });
@@ -412,11 +458,13 @@ impl Devices {
         }
     }
 
-    /// Describes a Shelly, and removes what it described under other prefixes, since it never withdraws that itself.
+    /// Installs the description of a Shelly under the topic `present`. Removes what the device described under other
+    /// MQTT prefixes, because it never withdraws those descriptions itself.
     fn describe_shelly(&mut self, present: &str, device: &str, outline: &[u8], changes: &mut Vec<Change>) {
         if !self.describe(present, outline, changes) {
             return;
         }
+
         for topic in self.registry.sources_of(device) {
             if *topic != *present && shelly::online_topic(&topic).is_some() {
                 self.remove(&topic, changes);

@@ -1,4 +1,7 @@
-//! Finds the part of a message that concerns a point, as a text.
+//! Extracts from an MQTT payload the text that concerns one point (one value of a device), by a path into JSON or by a
+//! template. The module `decode` then turns that text, called the *part*, into a value.
+//!
+//! Texts are spelt as Python prints them, as in Home Assistant's templates, so a JSON null is `None`.
 
 use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};
@@ -12,16 +15,17 @@ use super::template::{self, Template};
 
 pub(super) type Object = Map<String, Json>;
 
-/// Longest text that is tried as a number.
+/// The longest text that is tried as a number.
 const NUMBER_BYTES: usize = 64;
-/// Stands for an empty text or a null in [`Extract::finds_empty`] and [`Extract::finds_null`].
+/// The text that replaces empty values and nulls in [`Extract::finds_empty`] and [`Extract::finds_null`].
 const FILLER: &str = "filler";
 
+/// Removes a byte order mark and surrounding white space.
 fn trim(payload: &[u8]) -> &[u8] {
     base::text::strip_utf_8_mark(payload).trim_ascii()
 }
 
-/// Parses a description.
+/// Parses the payload of a device's description, which must be a JSON object.
 pub(super) fn object(payload: &[u8]) -> Result<Object, String> {
     match serde_json::from_str(&String::from_utf8_lossy(trim(payload))) {
         Ok(Json::Object(object)) => Ok(object),
@@ -30,7 +34,7 @@ pub(super) fn object(payload: &[u8]) -> Result<Object, String> {
     }
 }
 
-/// Returns a text, number or truth value as Python prints it.
+/// Returns a JSON string, number or bool as Python prints it.
 pub(super) fn scalar(json: &Json) -> Option<Cow<'_, str>> {
     match json {
         Json::String(text) => Some(Cow::Borrowed(text)),
@@ -55,19 +59,20 @@ pub(super) fn setting(text: &str) -> Option<f64> {
 
 /// Compares two payloads, as numbers if both are numbers.
 pub(super) fn same(left: &str, right: &str) -> bool {
-    // Long numbers are codes, which would lose digits as floats.
+    // Long numbers are compared as texts, because they are codes that would lose digits as floats.
     let short = |text: &str| number(text).filter(|number| number.abs() < 9e15);
     left == right || short(left).is_some_and(|left| Some(left) == short(right))
 }
 
 /// A payload, which is parsed at most once however many points read it.
 pub(super) struct Message<'a> {
-    /// Without surrounding white space.
+    /// The payload without surrounding white space.
     payload: &'a [u8],
     text: OnceCell<Option<Cow<'a, str>>>,
     json: OnceCell<Option<Json>>,
     variables: OnceCell<minijinja::Value>,
-    /// The last template of an [`Extract::Field`] with its output, which the other points of the entity need next.
+    /// The last template that an [`Extract::Field`] has run, with its output. It is cached because the entity's other
+    /// points read further fields of the same output.
     shared: RefCell<Option<(Arc<Template>, Part<'static>)>>,
 }
 
@@ -77,7 +82,7 @@ impl<'a> Message<'a> {
         Self { payload: trim(payload), text, json, variables, shared }
     }
 
-    /// Returns what is worth remembering: nothing, if the payload is too large to be read.
+    /// Returns the payload for remembering it, or an empty slice if it is too large ever to be read.
     pub(super) fn readable(&self) -> &'a [u8] {
         if self.payload.len() > limits::STATE_BYTES { &[] } else { self.payload }
     }
@@ -93,6 +98,7 @@ impl<'a> Message<'a> {
             meter.spend(bytes.len() / 64);
             Some(str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed))
         };
+
         self.text.get_or_init(read).as_deref()
     }
 
@@ -105,7 +111,7 @@ impl<'a> Message<'a> {
         self.json.get_or_init(parse).as_ref()
     }
 
-    /// Returns `value` and `value_json` for templates.
+    /// Returns the variables `value` and `value_json` for templates, unless the payload is too large.
     fn variables(&self, meter: &mut Meter) -> Option<&minijinja::Value> {
         let text = self.text(meter)?;
         Some(self.variables.get_or_init(|| template::variables(text, self.json(meter))))
@@ -119,13 +125,14 @@ pub(super) enum Step {
     Index(usize),
 }
 
-/// The reason for which a message has nothing for a point.
+/// The reason why a message has nothing for a point.
 #[derive(Clone)]
 pub(super) enum Miss {
-    /// It is about something else.
+    /// The message is about something else.
     Absent,
-    /// It lacks something that a template needs.
+    /// The message lacks something that a template needs.
     Undefined,
+    /// The message cannot be read, or a template has failed, for this reason.
     Failed(Cow<'static, str>),
 }
 
@@ -141,34 +148,38 @@ impl Miss {
 const TOO_LARGE: Miss = Miss::Failed(Cow::Borrowed("the message is larger than 256 KiB"));
 const NOT_JSON: Miss = Miss::Failed(Cow::Borrowed("the message is not JSON of at most 256 KiB"));
 
+/// The text that concerns a point, or the reason why a message has none.
 type Part<'m> = Result<Cow<'m, str>, Miss>;
 
-/// The meaning of a text that comes in place of an object with a field.
+/// The meaning of a plain text that arrives where a JSON object with a field is expected.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Bare {
+    /// The text is the field's value.
     Value,
+    /// The text says nothing about the field.
     Unrelated,
+    /// The text is an error, unless it is `None`.
     Fault,
 }
 
-/// The part of a payload that concerns a point.
+/// The way to extract the part of a payload that concerns a point.
 #[derive(Clone, PartialEq)]
 pub(super) enum Extract {
     Whole,
-    /// A text, number, truth value or null within JSON.
+    /// The string, number, bool or null at a path within JSON.
     Path(Box<[Step]>),
     Template(Arc<Template>),
-    /// A template that gets further variables.
+    /// A template that gets additional variables.
     TemplateWith(Arc<Template>, minijinja::Value),
-    /// A field of the JSON object that another gives.
+    /// A field of the JSON object that the extract `of` yields.
     Field {
         of: Box<Self>,
         key: &'static str,
         bare: Bare,
     },
-    /// The results of others, with commas between them.
+    /// The results of several extracts, joined by commas.
     List(Box<[Self]>),
-    /// `None` while the first gives one of these modes, and otherwise what the second gives.
+    /// The text `None` if the first extract yields one of these modes, and otherwise the result of the second extract.
     Unless(Box<[Self; 2]>, &'static [&'static str]),
     /// The colour in the state of a light with the JSON schema.
     Color,
@@ -186,10 +197,12 @@ pub(super) enum Extract {
 }
 
 impl Extract {
+    /// Returns the extract for a path of object keys.
     pub(super) fn keys(keys: &[&str]) -> Self {
         Self::Path(keys.iter().map(|&key| Step::Key(key.into())).collect())
     }
 
+    /// Extracts the part from a message, and charges the work to `meter`.
     pub(super) fn apply<'m>(&self, message: &'m Message<'_>, meter: &mut Meter) -> Part<'m> {
         let part = match self {
             Self::Whole => Cow::Borrowed(message.text(meter).ok_or(TOO_LARGE)?),
@@ -224,10 +237,12 @@ impl Extract {
                 Cow::Borrowed(*event)
             }
         };
+
         meter.spend(part.len() / 16);
         Ok(part)
     }
 
+    /// Applies this extract, parses its result as a JSON object, and returns the field `key`.
     fn field<'m>(&self, key: &str, bare: Bare, message: &'m Message<'_>, meter: &mut Meter) -> Part<'m> {
         let whole = filled(if let Self::Template(template) = self {
             let mut shared = message.shared.borrow_mut();
@@ -237,6 +252,7 @@ impl Extract {
         } else {
             self.apply(message, meter)?
         })?;
+
         meter.spend(whole.len());
         match serde_json::from_str::<Object>(&whole) {
             Ok(object) => filled(object.get(key).and_then(leaf).ok_or(Miss::Absent)?.into_owned().into()),
@@ -248,9 +264,10 @@ impl Extract {
         }
     }
 
-    /// Tells why the part is empty: true if the payload or a field is, and false if a template found nothing.
+    /// Explains an empty part. Returns true if the payload or a field is really empty, and false if a template found
+    /// nothing.
     ///
-    /// A template prints both alike, so it runs again on a message in which nothing is empty or null.
+    /// A template prints both cases alike, so it runs again on a copy of the message in which nothing is empty or null.
     pub(super) fn finds_empty(&self, message: &Message<'_>, meter: &mut Meter) -> bool {
         if !self.has_template(|template| template.path().is_none()) {
             return true;
@@ -258,12 +275,13 @@ impl Extract {
         self.apply_filled(message, meter).is_some_and(|part| !part.is_empty())
     }
 
-    /// Tells why the part is `None`: true if a field is null, and false if it has that text.
+    /// Explains the part `None`. Returns true if a field is null, and false if the field has that very text.
     pub(super) fn finds_null(&self, message: &Message<'_>, meter: &mut Meter) -> bool {
         self.apply_filled(message, meter).is_some_and(|part| part != "None")
     }
 
-    /// Returns the part of a message whose empty values are all replaced, if it has any.
+    /// Applies the extract to a copy of the message in which all empty values and nulls are replaced by a filler.
+    /// Returns `None` if the message has no such value, or the extract fails.
     fn apply_filled(&self, message: &Message<'_>, meter: &mut Meter) -> Option<String> {
         meter.spend(message.payload.len());
         let filled = match message.json(meter).cloned() {
@@ -273,7 +291,7 @@ impl Extract {
         self.apply(&Message::new(filled.as_bytes()), meter).ok().map(Cow::into_owned)
     }
 
-    /// Returns the others that it is made of.
+    /// Returns the extracts of which this one is composed.
     fn inner(&self) -> &[Self] {
         match self {
             Self::Field { of, .. } => std::slice::from_ref(of),
@@ -283,6 +301,7 @@ impl Extract {
         }
     }
 
+    /// Returns whether any template within this extract passes the test.
     pub(super) fn has_template(&self, test: fn(&Template) -> bool) -> bool {
         match self {
             Self::Template(template) | Self::TemplateWith(template, _) => test(template),
@@ -297,10 +316,13 @@ impl Extract {
     }
 }
 
+/// Treats a blank part as absent.
 fn filled(part: Cow<'_, str>) -> Part<'_> {
     if part.trim().is_empty() { Err(Miss::Absent) } else { Ok(part) }
 }
 
+/// Runs a template on a message, with any `further` variables. A template that only prints a path into the JSON is
+/// answered without the template engine.
 fn run<'m>(
     template: &Template,
     further: Option<&minijinja::Value>,
@@ -314,9 +336,10 @@ fn run<'m>(
         }
         return template.render(variables, meter).map(Cow::Owned);
     };
+
     let Some(root) = message.json(meter) else { return Err(NOT_JSON) };
     let Some(json) = follow(root, path) else {
-        // As in Jinja, only the last step may be missing.
+        // As in Jinja, a missing last step is tolerated, but a missing earlier step is an error.
         return Err(if follow(root, &path[..path.len() - 1]).is_some() { Miss::Absent } else { Miss::Undefined });
     };
     Ok(leaf(json).unwrap_or_else(|| {
@@ -331,7 +354,7 @@ pub(super) fn events(notification: &Json) -> &[Json] {
     notification["params"]["events"].as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Replaces all empty texts, empty lists and nulls. Returns whether there was one.
+/// Replaces all empty texts, empty lists and nulls with the filler. Returns whether there were any.
 fn fill(json: &mut Json) -> bool {
     match json {
         Json::String(text) if text.trim().is_empty() => {
@@ -359,6 +382,7 @@ fn follow<'j>(json: &'j Json, path: &[Step]) -> Option<&'j Json> {
     })
 }
 
+/// Returns a scalar as a text, and a null as `None`. An array or object has no such text.
 fn leaf(json: &Json) -> Option<Cow<'_, str>> {
     if json.is_null() { Some(Cow::Borrowed("None")) } else { scalar(json) }
 }

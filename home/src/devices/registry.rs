@@ -1,4 +1,8 @@
-//! Holds the described points, and hands them their messages.
+//! Holds all described points (the individual values of devices), and routes MQTT messages to the points that listen to
+//! their topics. `Devices` owns the registry.
+//!
+//! Each description of a device *claims* points. If several claim the same point, the first claim is active and the
+//! others wait. The last message of each topic is remembered, and is *replayed* to a point that starts listening later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,17 +14,18 @@ use super::spec::{Found, Signal, Spec};
 use super::topics::{Listener, Topics};
 use super::{Change, Handle};
 
-/// Number of the latest messages that are replayed for a topic with wildcards.
+/// The most remembered messages that are replayed for a topic filter with wildcards. The latest ones are chosen.
 const REPLAYS_PER_FILTER: usize = 8;
 
 #[derive(Default)]
 pub(super) struct Registry {
-    /// By handle.
+    /// The points, indexed by handle.
     points: Vec<Option<Point>>,
+    /// The handles of removed points, for reuse.
     free: Vec<Handle>,
-    /// Handles by the ids of device and point.
+    /// The handles, by the ids of device and point.
     ids: BTreeMap<Box<str>, BTreeMap<Box<str>, Handle>>,
-    /// Number of active and waiting claims.
+    /// The number of active and waiting claims.
     claims: usize,
     topics: Topics,
 }
@@ -34,7 +39,7 @@ impl Registry {
         self.ids.get(device)?.get(point).copied()
     }
 
-    /// Returns the description that a point with the same ids has now.
+    /// Returns the active claim to the point that has the same ids as `spec`.
     pub(super) fn holder(&self, spec: &Spec) -> Option<&Claim> {
         Some(&self.point(self.handle_of(spec)?)?.active)
     }
@@ -56,7 +61,8 @@ impl Registry {
         points.flat_map(|point| point.waiting.iter().chain([&point.active])).map(|claim| claim.source.clone()).collect()
     }
 
-    /// Returns the topics of descriptions whose points wait or cannot be read, with the reason.
+    /// Returns the topics of descriptions whose points are claimed by another description or cannot be read, each with
+    /// the reason.
     pub(super) fn problems(&self) -> impl Iterator<Item = (&str, String)> {
         self.points.iter().flatten().flat_map(|point| {
             let Claim { source, spec } = &point.active;
@@ -81,10 +87,12 @@ impl Registry {
         delivery.finish(meter);
     }
 
+    /// Makes the points wait for a sign of life, because the broker may have lost their last wills.
     pub(super) fn doubt(&mut self) {
         self.points.iter_mut().flatten().for_each(Point::doubt);
     }
 
+    /// Marks the points that have shown no sign of life since `doubt` as unavailable.
     pub(super) fn give_up(&mut self, changes: &mut Vec<Change>) {
         for (index, point) in self.points.iter_mut().enumerate() {
             if point.as_mut().is_some_and(Point::give_up) {
@@ -93,7 +101,8 @@ impl Registry {
         }
     }
 
-    /// Drops the points for which there is no room once the `former` ones of the same description are gone.
+    /// Drops those points from `found` that would exceed the limits on wildcards or points. `former` has the points of
+    /// the description that `found` replaces, whose room becomes free.
     pub(super) fn admit(&self, former: &[Handle], found: &mut Found) {
         let mut filters = BTreeSet::new();
         let count = found.specs.len();
@@ -106,9 +115,10 @@ impl Registry {
         if found.specs.len() < count {
             found.exceed(Limit::Wildcards, "There would be more than 1,000 different topics with wildcards.");
         }
+
         let room = limits::POINTS + former.len() - self.claims;
         if found.specs.len() > room {
-            // Points that exist already go first.
+            // Points that exist already take precedence over new ones.
             let former: BTreeSet<_> = former.iter().copied().collect();
             let exists = |spec: &Spec| self.handle_of(spec).is_some_and(|handle| former.contains(&handle));
             let mut room = room - found.specs.iter().filter(|spec| exists(spec)).count();
@@ -117,7 +127,8 @@ impl Registry {
         }
     }
 
-    /// Replaces the claims of a description, and returns the points that it claims now.
+    /// Replaces the `former` claims of a description with `specs`. Returns the handles of the points that it claims
+    /// now.
     pub(super) fn replace(
         &mut self,
         source: &Arc<str>,
@@ -131,9 +142,11 @@ impl Registry {
         for &handle in former.iter().filter(|handle| !remaining.contains(handle)) {
             self.release(handle, source, &mut replays, changes);
         }
+
         self.claims = self.claims - former.len() + specs.len();
         let claims = specs.into_iter().map(|spec| Claim { source: source.clone(), spec });
         let handles = claims.map(|claim| self.claim(claim, &mut replays, changes)).collect();
+
         self.replay(&replays, meter, changes);
         handles
     }
@@ -146,9 +159,12 @@ impl Registry {
         self.find(&spec.description.device, &spec.description.point)
     }
 
+    /// Registers a claim: it creates the point, updates the same description's earlier claim, or waits behind the
+    /// active claim.
     fn claim(&mut self, claim: Claim, replays: &mut Vec<Listener>, changes: &mut Vec<Change>) -> Handle {
         let Some(handle) = self.handle_of(&claim.spec) else { return self.create(claim, replays, changes) };
         let Some(point) = &mut self.points[handle.0] else { return handle };
+
         if Arc::ptr_eq(&point.active.source, &claim.source) {
             self.activate(handle, claim, replays, changes);
         } else if let Some(waiting) = point.waiting.iter_mut().find(|other| Arc::ptr_eq(&other.source, &claim.source)) {
@@ -159,6 +175,7 @@ impl Registry {
         handle
     }
 
+    /// Creates a point, and adds its inputs and availability signals to `replays`.
     fn create(&mut self, claim: Claim, replays: &mut Vec<Listener>, changes: &mut Vec<Change>) -> Handle {
         let handle = self.free.pop().unwrap_or_else(|| {
             self.points.push(None);
@@ -169,10 +186,12 @@ impl Registry {
             .entry(description.device.as_str().into())
             .or_default()
             .insert(description.point.as_str().into(), handle);
+
         for (slot, input) in claim.spec.slots().enumerate() {
             self.topics.listen(&input.topic, (handle, slot));
             replays.push((handle, slot));
         }
+
         changes.push(Change::Described(handle, Box::new(description.clone())));
         let point = Point::new(claim);
         changes.push(Change::Available(handle, point.is_available()));
@@ -180,7 +199,8 @@ impl Registry {
         handle
     }
 
-    /// Gives a point another description. Only what reads differently now is replayed, since replays may be outdated.
+    /// Makes a claim the active one of an existing point. Only the inputs and signals that have changed are replayed,
+    /// because remembered messages may be outdated.
     fn activate(&mut self, handle: Handle, claim: Claim, replays: &mut Vec<Listener>, changes: &mut Vec<Change>) {
         let Some(point) = &mut self.points[handle.0] else { return };
         let old = std::mem::replace(&mut point.active, claim).spec;
@@ -188,10 +208,13 @@ impl Registry {
         if old == *new {
             return;
         }
+
         let values = old.inputs != new.inputs || old.decode != new.decode;
-        // Only the signal in a message tells whether its value is a placeholder.
+        // If values are replayed, a signal on the same topic is replayed too, because only the signal shows whether a
+        // message's value is the placeholder of an offline device.
         let has_values = |signal: &Signal| new.inputs.iter().any(|input| input.topic == signal.input.topic);
         let signals = old.availability != new.availability || values && new.availability.signals.iter().any(has_values);
+
         for (slot, input) in old.slots().enumerate() {
             self.topics.unlisten(&input.topic, (handle, slot));
         }
@@ -202,6 +225,7 @@ impl Registry {
                 replays.push((handle, slot));
             }
         }
+
         changes.push(Change::Described(handle, Box::new(new.description.clone())));
         if values {
             point.memory = Memory::default();
@@ -212,6 +236,8 @@ impl Registry {
         changes.push(Change::Available(handle, point.is_available()));
     }
 
+    /// Withdraws a description's claim to a point. If the claim was active, the next one takes over, or else the point
+    /// is removed.
     fn release(&mut self, handle: Handle, source: &Arc<str>, replays: &mut Vec<Listener>, changes: &mut Vec<Change>) {
         let Some(point) = &mut self.points[handle.0] else { return };
         if !Arc::ptr_eq(&point.active.source, source) {
@@ -226,12 +252,14 @@ impl Registry {
             for (slot, input) in spec.slots().enumerate() {
                 self.topics.unlisten(&input.topic, (handle, slot));
             }
+
             if let Some(points) = self.ids.get_mut(&*spec.description.device) {
                 points.remove(&*spec.description.point);
                 if points.is_empty() {
                     self.ids.remove(&*spec.description.device);
                 }
             }
+
             self.free.push(handle);
             changes.push(Change::Removed(handle));
         }
@@ -245,6 +273,8 @@ impl Registry {
                 by_filter.entry(&input.topic).or_default().push((handle, slot));
             }
         }
+
+        // Each message is keyed by its arrival, and has the indices of the filters that match it.
         let mut messages = BTreeMap::<u64, (&[u8], Vec<usize>)>::new();
         for (group, filter) in by_filter.keys().enumerate() {
             let mut remembered = self.topics.remembered(filter, meter);
@@ -253,6 +283,7 @@ impl Registry {
                 messages.entry(arrival).or_insert((payload, Vec::new())).1.push(group);
             }
         }
+
         let groups: Vec<_> = by_filter.into_values().collect();
         for (payload, indices) in messages.into_values() {
             let message = &Message::new(payload);

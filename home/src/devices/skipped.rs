@@ -1,4 +1,5 @@
-//! The list of what is not used, with the reasons.
+//! Keeps the list of skipped MQTT topics: the descriptions and reports of devices that the smart home does not use,
+//! each with the reason. The web UI and `GET /api/skipped` show this list.
 
 use std::collections::BTreeMap;
 
@@ -20,16 +21,18 @@ impl Devices {
             [&self.rejected, &self.notices].map(|list| list.iter().map(|(topic, reason)| (&**topic, reason.clone())));
         let partly = self.sources.iter().filter_map(|(topic, source)| Some((&**topic, source.problems.clone()?)));
         let described = rejected.chain(self.registry.problems()).chain(partly).chain(self.tasmota_problems());
+
         let mut skipped = BTreeMap::<&str, String>::new();
         for (topic, reason) in described.chain(notices) {
             if skipped.len() < limits::SKIPPED || skipped.contains_key(topic) {
                 append_reason(skipped.entry(topic).or_default(), &reason);
             }
         }
+
         skipped.into_iter().map(|(topic, reason)| (topic.to_owned(), reason)).collect()
     }
 
-    /// Lists a description that is not used at all.
+    /// Adds a description that is not used at all to the list.
     pub(super) fn reject(&mut self, topic: &str, reason: &str) {
         if self.rejected.len() < limits::SKIPPED {
             self.rejected.insert(topic.to_owned(), cut(reason, limits::REASON_BYTES).to_owned());
@@ -38,7 +41,7 @@ impl Devices {
         }
     }
 
-    /// Lists another topic. Returns whether it is new in the list.
+    /// Adds the topic of a message other than a description to the list. Returns whether the topic is new there.
     pub(super) fn notice(&mut self, topic: &str, reason: &str) -> bool {
         if self.notices.len() >= limits::NOTICES && !self.notices.contains_key(topic) {
             self.meter.exceed(Limit::Skipped);
@@ -47,7 +50,8 @@ impl Devices {
         self.notices.insert(topic.to_owned(), cut(reason, limits::REASON_BYTES).to_owned()).is_none()
     }
 
-    /// Lists a message that comes from devices which would otherwise leave no trace.
+    /// Adds a message to the list if it comes from devices that would otherwise leave no trace: a description under an
+    /// unknown prefix, or Zigbee, radio or infrared data that a Tasmota passes on.
     pub(super) fn notice_unused(&mut self, topic: &str, message: &Message<'_>) {
         if let Some(prefix) = discovery::prefix_of(topic) {
             if message.json(&mut self.meter).is_some_and(discovery::is_description) {
@@ -65,7 +69,8 @@ impl Devices {
         }
     }
 
-    /// Drops the notices that a changed description may have settled. Any other returns with its next message.
+    /// Drops the notices that a change of the description on `source` may have resolved. A notice that still applies
+    /// returns with its topic's next message.
     pub(super) fn clear_notices(&mut self, source: &str) {
         if let Some(prefix) = shelly::prefix_of(source) {
             self.notices.remove(source);
@@ -75,10 +80,13 @@ impl Devices {
         }
     }
 
+    /// Returns the problems of Tasmotas: two devices with the same `Topic`, and sensors that report without being
+    /// described.
     fn tasmota_problems(&self) -> Vec<(&str, String)> {
         let (mut problems, mut by_topic) = (Vec::new(), BTreeMap::new());
         for (topic, source) in &self.sources {
             let (Some((mac, _)), [request]) = (tasmota::address(topic), &source.requests[..]) else { continue };
+            // Two devices whose requests for state go to the same topic have the same `Topic`.
             if let Some((other_topic, other)) = by_topic.insert(&request.topic, (&**topic, mac)) {
                 let reason = |mac| {
                     format!(
@@ -88,17 +96,20 @@ impl Devices {
                 };
                 problems.extend([(&**topic, reason(other)), (other_topic, reason(mac))]);
             }
+
             problems.extend(self.undescribed_sensor(mac, &source.payload));
         }
         problems
     }
 
-    /// Looks for a sensor in a Tasmota's last report that its description lacks.
+    /// Looks in a Tasmota's last report for a sensor that its description lacks. Returns the description's topic and
+    /// the reason to list.
     fn undescribed_sensor(&self, mac: &str, config: &[u8]) -> Option<(&str, String)> {
         let (topic, sensors) = self.sources.get_key_value(&*tasmota::sensors_topic(mac))?;
         let report = self.registry.last_message(&tasmota::report_topic(mac, &reading::object(config).ok()?)?)?;
         let (report, described) = (reading::object(report).ok()?, reading::object(&sensors.payload).ok()?);
         let sample = described.get("sn")?;
+
         let (key, _) =
             report.iter().find(|(key, value)| value.is_object() && sample[key].is_null() && !key.starts_with("Zb"))?;
         Some((

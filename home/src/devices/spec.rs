@@ -1,4 +1,7 @@
-//! The form into which all families translate descriptions: points with their inputs, availability and command.
+//! Defines `Spec`, the common form into which all families of devices translate their descriptions.
+//!
+//! A *description* is the MQTT message in which a device announces its *points*, the values that it reports or that can
+//! be set. A spec has a point's inputs, its availability and its command.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,19 +17,19 @@ use crate::model::point::{Category, Counter, Description, Group, Kind, TEXT_MAX,
 /// A topic that carries values of a point.
 #[derive(Clone, PartialEq)]
 pub(super) struct Input {
-    /// May have wildcards.
+    /// The MQTT topic filter, which may have wildcards.
     pub(super) topic: String,
     pub(super) extract: Extract,
 }
 
 impl Input {
-    /// Narrows it to a field of the JSON object that it gives.
+    /// Returns an input for one field of the JSON object that this input yields.
     pub(super) fn field(&self, key: &'static str, bare: Bare) -> Self {
         Self { topic: self.topic.clone(), extract: Extract::Field { of: Box::new(self.extract.clone()), key, bare } }
     }
 }
 
-/// A topic that says whether a point is available.
+/// A topic that says whether a point is available, with its payloads for online and offline.
 #[derive(PartialEq)]
 pub(super) struct Signal {
     pub(super) input: Input,
@@ -34,23 +37,24 @@ pub(super) struct Signal {
     pub(super) offline: String,
 }
 
-/// The signals that must say that a point is available.
+/// Selects which signals must say online for a point to be available.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum Mode {
     All,
     Any,
+    /// Only the most recent message counts, whichever signal it belongs to.
     #[default]
     Latest,
 }
 
-/// The condition for a point to be available. Without signals, it always is.
+/// The condition under which a point is available. A point without signals is always available.
 #[derive(PartialEq, Default)]
 pub(super) struct Availability {
     pub(super) signals: Vec<Signal>,
     pub(super) mode: Mode,
     /// The availability before the first signal.
     pub(super) presumed: bool,
-    /// Request for state to publish when a signal says online.
+    /// A request for state, which is published when a signal says online.
     pub(super) request: Option<Publish>,
 }
 
@@ -60,20 +64,23 @@ pub(super) struct Spec {
     pub(super) description: Description,
     pub(super) inputs: Vec<Input>,
     pub(super) decode: Decode,
-    /// Reports that are expected although they give no value.
+    /// Reported texts that give no value but are expected, such as `LOCKING`. They are not listed as problems.
     pub(super) passing: Box<[String]>,
-    /// The entity of Home Assistant's discovery that it belongs to.
+    /// The entity of Home Assistant's discovery to which the point belongs.
     pub(super) origin: Option<Arc<Origin>>,
-    /// True if the first release did not make this point of the description.
+    /// True if the smart home's first release did not create this point from the same description. This decides which
+    /// point keeps a contested id after an upgrade.
     pub(super) is_recent: bool,
-    /// True if its first input is a periodic report that lists it for as long as its sensor is there.
+    /// True if the point's first input is a periodic report that includes the point for as long as its sensor is
+    /// present.
     pub(super) is_listed: bool,
     pub(super) availability: Arc<Availability>,
     pub(super) command: Option<Box<Command>>,
 }
 
 impl Spec {
-    /// Returns the inputs, and then those of the signals. The index in this sequence is an input's slot.
+    /// Returns the inputs for values, followed by the inputs of the signals. An input's index in this sequence is
+    /// its *slot*.
     pub(super) fn slots(&self) -> impl Iterator<Item = &Input> {
         self.inputs.iter().chain(self.availability.signals.iter().map(|signal| &signal.input))
     }
@@ -88,13 +95,14 @@ impl Spec {
         self
     }
 
-    /// An empty class is none.
+    /// Sets the device class. An empty text means no class.
     pub(super) fn with_class(mut self, class: &str) -> Self {
         self.description.traits.class = (!class.is_empty()).then(|| text(class));
         self
     }
 
-    /// Makes it a sensor of a family that gives no categories. Only the class tells what is of little interest.
+    /// Marks the point as a sensor, for a family of devices that gives no categories. The class alone then decides
+    /// whether the point is of minor interest, and so a diagnostic.
     pub(super) fn measuring(mut self, class: &str, is_counter: bool) -> Self {
         let electrical = ["voltage", "current", "frequency", "apparent_power", "reactive_power", "power_factor"];
         let is_minor = electrical.contains(&class) || matches!(class, "battery" | "signal_strength");
@@ -123,12 +131,13 @@ impl Spec {
         self
     }
 
+    /// Sets the reported texts that are expected although they give no value.
     pub(super) fn with_passing(mut self, words: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
         self.passing = words.into_iter().map(|word| text(word.as_ref())).collect();
         self
     }
 
-    /// Makes a read-only text a number, or the reverse. Other points stay as they are.
+    /// Changes a read-only text into a number, or the reverse. Other points stay as they are.
     pub(super) fn retype(&mut self, kind: Kind) {
         let description = &mut self.description;
         self.decode = match (description.writable, description.kind, kind) {
@@ -136,11 +145,13 @@ impl Spec {
             (false, Kind::Number, Kind::Text) => Decode::Text,
             _ => return,
         };
+
         description.kind = kind;
         (description.min, description.max, description.step, description.options) = Default::default();
         description.traits.counter = None;
     }
 
+    /// Checks that the point's ids and topics are valid.
     fn check(&self) -> Result<(), String> {
         for id in [&self.description.device, &self.description.point] {
             if id.is_empty() || id.len() > TEXT_MAX {
@@ -158,6 +169,7 @@ impl Spec {
         let texts = texts.chain(group.iter().flat_map(|group| [&group.id, &group.name])).chain(&self.passing);
         let inputs = self.slots().map(|input| 128 + 2 * input.topic.len() + input.extract.weight());
         let words = self.availability.signals.iter().map(|signal| signal.online.len() + signal.offline.len());
+
         512 + texts.map(|text| 24 + 2 * text.len()).chain(inputs).chain(words).sum::<usize>()
             + self.decode.weight()
             + self.origin.as_ref().map_or(0, |origin| origin.weight())
@@ -172,16 +184,19 @@ pub(super) struct Device {
     /// An address that other ids of the same physical device share.
     pub(super) connection: Option<String>,
     pub(super) availability: Arc<Availability>,
+    /// The milliseconds without a fresh report after which a point is unavailable.
     pub(super) expire_after: Option<i64>,
 }
 
 impl Device {
-    /// Returns a point without inputs and without a command. The start of its id is its component.
+    /// Returns a new point of this device, without inputs and without a command. The part of its id before the first
+    /// dot becomes its component.
     pub(super) fn point(&self, point: String, name: &str, kind: Kind) -> Spec {
         let device_name = self.name.as_deref().filter(|name| !name.trim().is_empty()).map(text);
         let group =
             self.connection.clone().map(|id| Group { id, name: device_name.as_ref().unwrap_or(&self.id).clone() });
         let traits = Traits { component: point.split('.').next().map(text), ..Traits::default() };
+
         let description = Description {
             device: self.id.clone(),
             device_name,
@@ -200,6 +215,7 @@ impl Device {
             traits,
             group,
         };
+
         let availability = self.availability.clone();
         Spec {
             description,
@@ -215,7 +231,8 @@ impl Device {
     }
 }
 
-/// Returns the id of a group. MAC addresses are written in several ways.
+/// Returns the id of a group, which joins the ids of one physical device. MAC addresses are normalised, because they
+/// are written in several ways.
 pub(super) fn connection(kind: &str, address: &str) -> String {
     let (kind, address) = (cut(kind, 40), cut(address, 200));
     match kind {
@@ -224,20 +241,21 @@ pub(super) fn connection(kind: &str, address: &str) -> String {
     }
 }
 
-/// The points of one description.
+/// The result of parsing one description: its points and its problems.
 #[derive(Default)]
 pub(super) struct Found {
     pub(super) specs: Vec<Spec>,
-    /// Reasons for which parts of the description are not used.
+    /// The reasons why parts of the description are not used.
     pub(super) problems: Option<String>,
     /// The limit that cut the description short.
     pub(super) exceeded: Option<Limit>,
-    /// Estimated memory of `specs`, in bytes.
+    /// The estimated memory of `specs`, in bytes.
     pub(super) weight: usize,
     /// Requests for state to publish after each connection to the broker.
     pub(super) requests: Vec<Publish>,
-    /// True if the description is needed even without points.
+    /// True if the description must be kept even if it has no points.
     pub(super) keep_empty: bool,
+    /// The device and point ids of `specs`, to detect duplicates.
     ids: BTreeSet<(String, String)>,
 }
 
@@ -258,10 +276,12 @@ impl Found {
         }
     }
 
+    /// Records a reason why a part of the description is not used.
     pub(super) fn note(&mut self, reason: &str) {
         append_reason(self.problems.get_or_insert_default(), reason);
     }
 
+    /// Records that a limit has cut the description short.
     pub(super) fn exceed(&mut self, limit: Limit, reason: &str) {
         self.exceeded = Some(limit);
         self.note(reason);
@@ -273,14 +293,14 @@ impl Found {
         std::mem::take(&mut self.specs)
     }
 
-    /// Keeps only some of the points.
+    /// Keeps only the points that pass `keep`, and updates the weight.
     pub(super) fn retain(&mut self, keep: impl FnMut(&Spec) -> bool) {
         self.specs.retain(keep);
         self.weight = self.specs.iter().map(Spec::weight).sum();
     }
 }
 
-/// Appends a sentence to others, unless it is among them or there is no room.
+/// Appends a sentence to `reasons`, unless it is there already or there is no room.
 pub(super) fn append_reason(reasons: &mut String, reason: &str) {
     if reasons.is_empty() {
         reasons.push_str(cut(reason, limits::REASON_BYTES));
@@ -295,12 +315,12 @@ pub(super) fn cut(text: &str, bytes: usize) -> &str {
     &text[..text.floor_char_boundary(bytes)]
 }
 
-/// Returns a text that is short enough for a name or a value.
+/// Returns a copy of a text, cut to the size limit for names and values.
 pub(super) fn text(text: &str) -> String {
     cut(text, TEXT_MAX).to_owned()
 }
 
-/// Makes a name of an id: `battery_low` becomes `Battery low`.
+/// Turns an id into a name: `battery_low` becomes `Battery low`.
 pub(super) fn readable(id: &str) -> String {
     let spaced = cut(id, TEXT_MAX).replace('_', " ");
     let mut letters = spaced.trim().chars();

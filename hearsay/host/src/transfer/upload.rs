@@ -1,4 +1,5 @@
-//! The step `get`: a file of this host on its way to the server.
+//! Implements the step `get`, which uploads a file from a managed host to the control server. A folder, or the files
+//! that match a pattern, are first packed into an archive.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read as _, Seek as _};
@@ -18,24 +19,28 @@ use super::pack::pack;
 use super::{Attempts, Trouble, connect, supervise};
 use crate::task::{Stop, Task};
 
-/// Bytes of one message.
+/// The most bytes of the file that one message carries.
 const CHUNK: u64 = 128 << 10;
 
-/// The file may change between two attempts, so each starts at its first byte.
+/// The state of an upload across its attempts. The file may change between two attempts, so each attempt starts at its
+/// first byte.
 struct Upload<'a> {
     path: &'a str,
-    /// The file to send in place of that at the path.
+    /// The packed archive, if one is to be sent instead of the file at `path`.
     archive: Option<File>,
+    /// The number of the order, the server's message that started this task.
     order: u64,
-    /// The most bytes that an attempt has sent. Only more are progress.
+    /// The most bytes that any attempt has sent. Only bytes beyond this mark count as progress.
     furthest: u64,
     attempts: Attempts,
 }
 
+/// Uploads the file or archive that `get` names, and retries after temporary failures.
 pub(crate) fn get(get: &Get, task: &mut Task<'_>) -> Result<(), Stop> {
     let archive = get.is_archive().then(|| pack(get, task)).transpose()?;
     let mut upload =
         Upload { path: &get.path, archive, order: task.order.number, furthest: 0, attempts: Attempts::new() };
+
     let size = supervise(task, async |data, say| {
         loop {
             match upload.attempt(data).await {
@@ -44,41 +49,52 @@ pub(crate) fn get(get: &Get, task: &mut Task<'_>) -> Result<(), Stop> {
             }
         }
     })?;
+
     task.say(&format!("sent {size} bytes"));
     Ok(())
 }
 
 impl Upload<'_> {
+    /// Makes one attempt to send the whole file, and returns its size. `data` is the agent's data folder.
     async fn attempt(&mut self, data: &Path) -> Result<u64, Trouble> {
         let again = |mut archive: &File| archive.rewind().and_then(|()| archive.try_clone());
         let archive =
             self.archive.as_ref().map(|it| again(it).map_err(|error| format!("cannot read the archive: {error}")));
         let file = archive.unwrap_or_else(|| open(self.path)).map_err(Trouble::Final)?;
+
         let mut client = self.attempts.wait(connect(data)).await?;
         let (sender, mut messages) = channel(2);
         let mut call = std::pin::pin!(client.upload(poll_fn(move |context| messages.poll_recv(context))));
+
         let size = tokio::select! {
             biased;
             size = self.read(&file, sender) => size?,
             end = &mut call => return Err(end.err().map_or_else(ended_early, Trouble::from)),
         };
+
         self.attempts.wait(call).await?;
         size.ok_or_else(ended_early)
     }
 
-    /// Hands the file to the call, and returns its size. Returns nothing if the call has ended.
+    /// Reads the file in chunks and passes them to the gRPC call through `sender`. The last message has no data, and
+    /// carries the file's SHA-256.
+    ///
+    /// Returns the number of bytes sent, or `None` if the call ended first.
     async fn read(&mut self, file: &File, sender: Sender<UploadRequest>) -> Result<Option<u64>, Trouble> {
         let path = self.path;
         let unreadable = |error: io::Error| Trouble::Final(format!("cannot read {path}: {error}"));
         let before = file.metadata().map_err(unreadable)?;
-        // A log may grow faster than it is sent. The files of /proc have no length.
+        // Stop at the initial length, because a log may grow faster than it is sent. The files of /proc report a length
+        // of 0, so such files are read to their end.
         let mut source = file.take(if before.len() == 0 { u64::MAX } else { before.len() });
         let (mut hash, mut sent) = (Sha256::new(), 0);
+
         loop {
             let (order, size, mode) = (self.order, before.len(), before.mode());
             let mut message = UploadRequest { order, size, mode, ..UploadRequest::default() };
             let length = source.by_ref().take(CHUNK).read_to_end(&mut message.data).map_err(unreadable)?;
             hash.update(&message.data);
+
             if length == 0 {
                 let digest = hash.clone().finalize().into();
                 if size > 0 && is_rewritten(file, &before, digest, &sender).await.map_err(unreadable)? {
@@ -86,19 +102,23 @@ impl Upload<'_> {
                 }
                 message.sha256 = Digest::from(digest).to_string();
             }
+
             let is_taken = self.attempts.wait(async { Ok(sender.send(message).await.is_ok()) }).await?;
             sent += length as u64;
             if !is_taken || length == 0 {
                 return Ok(is_taken.then_some(sent));
             }
+
             if sent > self.furthest {
+                // Progress restarts the timeout of the transfer.
                 (self.furthest, self.attempts) = (sent, Attempts::new());
             }
         }
     }
 }
 
-/// Returns whether a file has changed other than by growing. `digest` is that of its first `before.len()` bytes.
+/// Returns whether a file has changed other than by growing. `digest` is the SHA-256 of its first `before.len()` bytes,
+/// as they were sent.
 async fn is_rewritten(
     mut file: &File,
     before: &Metadata,
@@ -109,15 +129,20 @@ async fn is_rewritten(
     if now.len() <= before.len() {
         return Ok(now.len() < before.len() || now.modified().ok() != before.modified().ok());
     }
+
+    // The file has grown, so only its content can show whether the part that was sent is unchanged.
     file.rewind()?;
     let (mut source, mut hash, mut chunk) = (file.take(before.len()), Sha256::new(), Vec::new());
     while source.by_ref().take(CHUNK).read_to_end(&mut chunk)? > 0 {
         hash.update(&chunk);
         chunk.clear();
-        // Empty messages keep the server waiting. The connection and the check for a cancellation share this thread.
+
+        // Empty messages keep the server waiting while the file is hashed. The loop yields because the connection and
+        // the check for a cancellation share this thread.
         let _ = sender.try_send(UploadRequest::default());
         tokio::task::yield_now().await;
     }
+
     Ok(<[u8; 32]>::from(hash.finalize()) != digest)
 }
 
@@ -125,9 +150,10 @@ fn ended_early() -> Trouble {
     Trouble::Passing("the server has ended the call early".to_owned())
 }
 
+/// Opens a regular file for reading. Any other kind of file is refused before it is opened, because opening a device
+/// may have side effects.
 fn open(path: &str) -> Result<File, String> {
     let unreadable = |error: io::Error| format!("cannot read {path}: {error}");
-    // Opening a device may have an effect.
     let hint = if has_wildcard(path) { ". For a pattern, add --glob" } else { "" };
     match fs::metadata(path).map_err(|error| unreadable(error) + hint)? {
         found if found.is_dir() => Err(format!("{path} is a folder: add --recursive")),

@@ -1,7 +1,8 @@
-//! Unpacks an archive that anybody may have made.
+//! Unpacks an untrusted archive on a managed host, for example to install an update.
 //!
-//! `tar` with `sparse`, and `zip`, read the formats. All entries pass through `tree`, which writes nothing through a
-//! link, and keeps the limits. Owners, set-ID bits and the write permission of others are not restored.
+//! The modules `tar` (with `sparse`) and `zip` read the formats. All entries pass through the module `tree`, which
+//! never writes through a link, and enforces the limits on size and number. Owners, set-ID bits and the write
+//! permissions of group and others are not restored.
 
 mod sparse;
 mod tar;
@@ -20,10 +21,11 @@ use rustix::io::retry_on_intr;
 pub(super) use tree::Links;
 use tree::{BUFFER, BYTES_MAX, ENTRIES_MAX, Room, Tree};
 
-/// Most memory for the dictionary of xz, in KiB. Its highest level needs a quarter of that. zstd has its own limit.
+/// The most memory that the dictionary of xz may use, in KiB. The highest compression level needs a quarter of that.
+/// zstd has its own limit.
 const DICTIONARY_MAX: u32 = 256 << 10;
 
-/// The first bytes of formats that are mistaken for a supported one.
+/// The magic bytes and descriptions of unsupported formats that users may mistake for supported ones.
 const OTHER_FORMATS: [(&[u8], &str); 4] = [
     (b"BZh", "compressed with bzip2"),
     (b"7z\xbc\xaf", "a 7z file"),
@@ -31,43 +33,52 @@ const OTHER_FORMATS: [(&[u8], &str); 4] = [
     (b"\xed\xab\xee\xdb", "an RPM package"),
 ];
 
+/// The advice with which errors about an unusable archive end.
 const REMEDY: &str = "pack it with `tar -czf FILE -C FOLDER .`";
 
-/// Unpacks an archive into an empty folder, durably. After an error the caller deletes the folder.
+/// Unpacks an archive into an empty folder, and syncs the result to disk. After an error, the caller must delete the
+/// folder.
 pub(super) fn unpack(archive: &Path, folder: &Path) -> Result<(), String> {
     unpack_with(archive, folder, Links::Inside).map(drop)
 }
 
-/// Like [`unpack`]. Returns the name of a link that climbs to the archive's top, if there is one.
+/// Unpacks an archive like [`unpack`], but with a choice of where symbolic links may lead. Returns the name of the
+/// first link whose target passes through the archive's top level, if there is one.
 pub(super) fn unpack_with(archive: &Path, folder: &Path, links: Links) -> Result<Option<PathBuf>, String> {
     let disk = retry_on_intr(|| statvfs(folder));
     let disk = disk.map_err(|error| format!("cannot examine {}: {error}", folder.display()))?;
     let file = File::open(archive).map_err(|error| format!("cannot read {}: {error}", archive.display()))?;
-    // Other programs need some of the disk as well.
+
+    // Leave a tenth of the free space, because other programs need the disk as well.
     let room = Room { bytes: BYTES_MAX, entries: ENTRIES_MAX, disk: disk.f_bavail * disk.f_frsize / 10 * 9 };
     let mut tree = Tree::new(folder, room, links);
     extract(file, &mut tree)?;
+
     let synced = File::open(folder).and_then(|folder| Ok(retry_on_intr(|| syncfs(&folder))?));
     synced.map_err(|error| format!("cannot write {}: {error}", folder.display()))?;
     Ok(tree.link_to_top)
 }
 
+/// Detects the archive's format from its first bytes, and extracts it into `tree`.
 fn extract(source: impl Read + Seek, tree: &mut Tree<'_>) -> Result<(), String> {
     let mut source = BufReader::with_capacity(BUFFER, source);
     let start = source.fill_buf().map_err(|error| format!("cannot read the archive: {error}"))?;
     let other = OTHER_FORMATS.iter().find(|(magic, _)| start.starts_with(magic));
+
     match (start, other) {
         _ if start.get(257..262) == Some(b"ustar") => tar::extract(source, tree, false),
         ([], _) => Err(format!("the archive is an empty file: {REMEDY}")),
         (_, Some((_, format))) => {
             Err(format!("the archive is {format}, and must be a zip file, or a tar with gzip, xz or zstd: {REMEDY}"))
         }
+        // A zip file begins with the header of an entry, or with the end record if it is empty.
         ([b'P', b'K', 3, 4, ..] | [b'P', b'K', 5, 6, ..], _) => zip::extract(source, tree),
+        // These are the magic bytes of gzip.
         ([0x1f, 0x8b, ..], _) => tar::extract(MultiGzDecoder::new(source), tree, true),
         ([0xfd, b'7', b'z', b'X', b'Z', 0, ..], _) => {
             tar::extract(XzReader::new_mem_limit(source, true, DICTIONARY_MAX), tree, false)
         }
-        // A parallel compressor begins with a frame that decoders skip.
+        // This is zstd. A parallel compressor begins with a skippable frame, which has its own magic bytes.
         ([0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..], _) => {
             tar::extract(zstd::Decoder::with_buffer(source).map_err(|error| damaged(&error))?, tree, false)
         }
@@ -75,6 +86,7 @@ fn extract(source: impl Read + Seek, tree: &mut Tree<'_>) -> Result<(), String> 
     }
 }
 
+/// Turns a decoder's error into a message for the user.
 fn damaged(error: &dyn std::fmt::Display) -> String {
     match error.to_string() {
         cause if cause.contains("memory") => format!("unpacking needs too much memory ({cause}): use a lower level"),

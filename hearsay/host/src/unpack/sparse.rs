@@ -1,13 +1,15 @@
-//! Sparse files in the pax format, as GNU tar and bsdtar write them.
+//! Reads the description of a sparse file in a tar archive of the pax format, as GNU tar and bsdtar write it.
 //!
-//! The versions 0.0 and 0.1 have the map of the parts in the header. In 1.0 it comes before the content, as lines.
+//! The archive stores only the file's *parts*, the ranges between its holes, and a *map* of their offsets and lengths.
+//! Versions 0.0 and 0.1 of the format have the map in the header. In version 1.0 it precedes the content, with one
+//! number per line.
 
 use std::ffi::OsStr;
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
 
-/// Most parts of a file. The map is held in memory.
+/// The most parts that a file may have, because the map is held in memory.
 const PARTS_MAX: u64 = 1 << 20;
 
 /// The map of version 1.0 fills whole blocks of this size.
@@ -16,11 +18,14 @@ const BLOCK: usize = 512;
 /// The offset and the length of each part.
 type Parts = Vec<(u64, u64)>;
 
+/// The `GNU.sparse.*` fields in the pax header of an entry.
 #[derive(Debug, Default)]
 pub(super) struct Header {
+    /// The file's real name, which replaces the name of the entry.
     name: Option<PathBuf>,
+    /// The file's size, including its holes.
     size: u64,
-    /// Offsets and lengths in turn.
+    /// The map, if the header has it: the offset and the length of each part, alternating.
     numbers: Vec<u64>,
     has_map_in_content: bool,
 }
@@ -52,10 +57,14 @@ impl Header {
                 _ => {}
             }
         }
+
         Ok(found)
     }
 
-    /// Returns the file's size, name and parts. Afterwards the `content`, of `stored` bytes, is at the first part.
+    /// Validates the map, and returns the file's size, name and parts.
+    ///
+    /// `name` is the entry's name, and `stored` is the length of its `content`. A map at the start of `content` is
+    /// consumed, so that `content` is then positioned at the first part.
     pub(super) fn complete(
         self,
         name: PathBuf,
@@ -64,6 +73,9 @@ impl Header {
     ) -> io::Result<(u64, PathBuf, Parts)> {
         let (numbers, map_bytes) = if self.has_map_in_content { read_map(content)? } else { (self.numbers, 0) };
         let (pairs, []) = numbers.as_chunks::<2>() else { return Err(invalid()) };
+
+        // The parts must be in order, must not overlap, and must lie within the file. Together with the map, they must
+        // fill the entry exactly.
         let (mut end, mut sum) = (0, map_bytes);
         for &[offset, length] in pairs {
             let next = offset.checked_add(length).filter(|&next| offset >= end && next <= self.size);
@@ -72,23 +84,28 @@ impl Header {
         if sum != stored {
             return Err(invalid());
         }
+
         Ok((self.size, self.name.unwrap_or(name), pairs.iter().map(|&[offset, length]| (offset, length)).collect()))
     }
 }
 
-/// Returns the numbers after the count, and the bytes that were read.
+/// Reads a map of version 1.0, which begins with the count of parts. Returns the offsets and lengths that follow the
+/// count, and the number of bytes that were read.
 fn read_map(content: &mut impl Read) -> io::Result<(Vec<u64>, u64)> {
     let (mut numbers, mut digits, mut bytes) = (Vec::new(), Vec::new(), 0);
     loop {
         let mut block = [0; BLOCK];
         content.read_exact(&mut block).map_err(|_| invalid())?;
         bytes += BLOCK as u64;
+
         for byte in block {
             match byte {
                 b'\n' => numbers.push(number(&std::mem::take(&mut digits))?),
+                // A `u64` has at most 20 digits.
                 _ if digits.len() < 20 => digits.push(byte),
                 _ => return Err(invalid()),
             }
+
             match numbers.first() {
                 Some(&count) if count > PARTS_MAX => return Err(invalid()),
                 Some(&count) if numbers.len() as u64 > 2 * count => return Ok((numbers.split_off(1), bytes)),

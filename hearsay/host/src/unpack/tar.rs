@@ -1,4 +1,5 @@
-//! Reads a tar archive.
+//! Reads the entries of a tar archive, and passes them to the `Tree` that writes them to disk. The caller has already
+//! wrapped the source in a decompressor, if it needs one.
 
 use std::cell::Cell;
 use std::io::{self, BufReader, ErrorKind, Read};
@@ -8,13 +9,15 @@ use tar::{Archive, Entry, EntryType};
 use super::tree::{BUFFER, Content, Tree, failure, special};
 use super::{REMEDY, damaged, sparse};
 
-/// Most bytes between the contents of two entries. They are held in memory.
+/// The most bytes of headers between the contents of two entries, because headers are held in memory.
 const HEADERS_MAX: u64 = 1 << 20;
 
 /// A reader that fails when its allowance is used up.
 struct Metered<'a> {
     reader: Box<dyn Read + 'a>,
+    /// The number of bytes that may still be read.
     allowance: &'a Cell<u64>,
+    /// True once the end of the input has been reached.
     has_ended: bool,
     /// True if the decompression has failed.
     has_failed: bool,
@@ -30,10 +33,14 @@ impl Read for Metered<'_> {
     }
 }
 
-/// `is_padded` says that the compressed data may be followed by padding, which its decoder does not accept.
+/// Extracts all entries of a tar stream into `tree`.
+///
+/// `is_padded` says that the compressed data may be followed by padding, which its decoder reports as an error. That
+/// error is then ignored.
 pub(super) fn extract(source: impl Read, tree: &mut Tree<'_>, is_padded: bool) -> Result<(), String> {
     let (allowance, reader) = (Cell::new(HEADERS_MAX), Box::new(BufReader::with_capacity(BUFFER, source)));
     let mut archive = Archive::new(Metered { reader, allowance: &allowance, has_ended: false, has_failed: false });
+
     let (mut is_first, mut unreadable) = (true, None);
     for entry in archive.entries().map_err(|error| damaged(&error))? {
         let mut entry = match entry {
@@ -43,11 +50,13 @@ pub(super) fn extract(source: impl Read, tree: &mut Tree<'_>, is_padded: bool) -
                 break;
             }
         };
+
         is_first = false;
         allowance.set(entry.size());
         create(&mut entry, tree).map_err(|error| failure(&entry.path_bytes(), &error))?;
         allowance.set(HEADERS_MAX);
     }
+
     let mut rest = archive.into_inner();
     match unreadable {
         Some(_) if is_first && !rest.has_failed => return Err(format!("the file is not a tar archive: {REMEDY}")),
@@ -55,7 +64,8 @@ pub(super) fn extract(source: impl Read, tree: &mut Tree<'_>, is_padded: bool) -
         None if rest.has_ended => return Err(damaged(&"it lacks the blocks that end a tar file")),
         None => {}
     }
-    // The checksum of the compression follows the last entry.
+
+    // Read to the end, because the checksum of the compressed stream follows the last entry.
     let is_damage =
         |error: &io::Error| error.kind() == ErrorKind::UnexpectedEof || error.to_string().contains("checksum");
     match io::copy(&mut rest, &mut io::sink()) {
@@ -64,19 +74,22 @@ pub(super) fn extract(source: impl Read, tree: &mut Tree<'_>, is_padded: bool) -
     }
 }
 
+/// Creates the file, folder or link that an entry describes.
 fn create(entry: &mut Entry<'_, impl Read>, tree: &mut Tree<'_>) -> io::Result<()> {
     let (kind, name) = (entry.header().entry_type(), entry.path()?.into_owned());
     if kind.is_pax_global_extensions() {
         return Ok(());
     }
+
     let (mode, target) = (entry.header().mode()?, entry.link_name()?.unwrap_or_default().into_owned());
     match kind {
         _ if kind.is_dir() || kind.is_file() && entry.path_bytes().ends_with(b"/") => tree.add_folder(&name, mode),
         EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-            // The reader fills the holes of GNU's own format with zeros.
+            // The `tar` crate itself reads sparse files in GNU's own format, and fills their holes with zeros.
             let (size, modified) = (entry.size(), entry.header().mtime().ok());
             let stored = if kind.is_gnu_sparse() { entry.header().entry_size()? } else { size };
             let whole = Content { size, parts: vec![(0, size)], stored, mode, modified };
+
             let fields = entry.pax_extensions()?.into_iter().flatten().flatten();
             match sparse::Header::read(fields.map(|field| (field.key_bytes(), field.value_bytes())))? {
                 Some(header) => {
@@ -90,6 +103,7 @@ fn create(entry: &mut Entry<'_, impl Read>, tree: &mut Tree<'_>) -> io::Result<(
                 None => tree.add_file(&name, &whole, entry),
             }
         }
+
         EntryType::Symlink => tree.add_link(&name, &target),
         EntryType::Link => tree.add_hard_link(&name, &target),
         _ => Err(special()),

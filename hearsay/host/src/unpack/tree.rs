@@ -1,4 +1,5 @@
-//! Writes the entries of an archive of any format into a folder.
+//! Writes the entries of an untrusted archive into a folder, on behalf of the readers of tar and zip. It keeps all
+//! entries inside that folder, and enforces the limits on their size and number.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Read, Seek as _, SeekFrom, Write as _};
@@ -8,36 +9,41 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use super::REMEDY;
 
-/// Most bytes of all files. The holes of sparse files count.
+/// The most bytes that all files of an archive may have together, including the holes of sparse files.
 pub(super) const BYTES_MAX: u64 = 32 << 30;
 
-/// Most files, folders and links.
+/// The most files, folders and links that an archive may have.
 pub(super) const ENTRIES_MAX: u64 = 500_000;
 
-/// The unit in which a disk is assumed to give out space.
+/// The unit in which a disk is assumed to allocate space.
 pub(super) const BLOCK: u64 = 4096;
 
+/// The size of the buffers for reading and writing, in bytes.
 pub(super) const BUFFER: usize = 128 << 10;
 
 /// The places to which symbolic links may lead.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Links {
+    /// Links must stay inside the archive.
     Inside,
-    /// Inside, but the user could allow others.
+    /// Links must stay inside the archive, and the error tells the user that `--outside-links` would allow others.
     Optional,
     Anywhere,
 }
 
-/// The rest of each limit.
+/// The amounts that are left before each limit is reached.
 #[derive(Clone, Copy)]
 pub(super) struct Room {
+    /// The remaining size of files, including their holes.
     pub(super) bytes: u64,
     pub(super) entries: u64,
+    /// The remaining disk space, in bytes.
     pub(super) disk: u64,
 }
 
 impl Room {
-    /// Takes the room for an entry of a size, of which some bytes are `stored` and the others are holes.
+    /// Accounts for one entry of `size` bytes, of which `stored` bytes occupy the disk and the others are holes. Fails
+    /// if that exceeds a limit.
     fn take(&mut self, size: u64, stored: u64) -> io::Result<()> {
         let beyond = |limit: String| io::Error::other(format!("the archive unpacks to more than {limit}"));
         self.entries = self.entries.checked_sub(1).ok_or_else(|| beyond(format!("{ENTRIES_MAX} entries: split it")))?;
@@ -52,20 +58,21 @@ impl Room {
 /// The description of a regular file.
 pub(super) struct Content {
     pub(super) size: u64,
-    /// The offset and the length of each part that the archive has, in order. The rest are holes.
+    /// The offset and the length of each part of the file that the archive contains, in order. The gaps are holes.
     pub(super) parts: Vec<(u64, u64)>,
-    /// Less than `size` if blocks of zeros are to become holes.
+    /// The number of bytes that the archive stores. If it is less than `size`, blocks of zeros become holes.
     pub(super) stored: u64,
     pub(super) mode: u32,
-    /// Seconds since 1970.
+    /// The modification time, in seconds since 1970.
     pub(super) modified: Option<u64>,
 }
 
+/// The folder into which an archive is being unpacked, with the state of its limits.
 pub(super) struct Tree<'a> {
     folder: &'a Path,
     room: Room,
     links: Links,
-    /// A link that would lead out if the archive's top folder were removed.
+    /// The first link that would lead outside if the archive's top folder were stripped from all paths.
     pub(super) link_to_top: Option<PathBuf>,
     buffer: Vec<u8>,
 }
@@ -79,14 +86,17 @@ impl<'a> Tree<'a> {
         let name = relative(name)?;
         self.room.take(0, 0)?;
         let path = self.enter(&name, true)?;
-        // The folder itself keeps the caller's mode.
+
+        // An empty name is the destination folder itself, which keeps the mode that the caller gave it.
         if name.as_os_str().is_empty() { Ok(()) } else { set_mode(&path, mode & 0o755 | 0o700) }
     }
 
+    /// Creates a regular file, and reads its parts from `source`.
     pub(super) fn add_file(&mut self, name: &Path, content: &Content, source: &mut impl Read) -> io::Result<()> {
         self.room.take(content.size, content.stored)?;
         let path = self.place(name)?;
         let mut file = replacing(&path, || File::options().write(true).create_new(true).mode(0o600).open(&path))?;
+
         let is_sparse = content.stored < content.size;
         for &(offset, mut length) in &content.parts {
             if offset > 0 {
@@ -98,6 +108,7 @@ impl<'a> Tree<'a> {
                     ErrorKind::UnexpectedEof => io::Error::other("the archive ends within this file: pack it again"),
                     _ => io::Error::other(super::damaged(&error)),
                 })?;
+
                 length -= piece.len() as u64;
                 if is_sparse && *piece == [0; BLOCK as usize] {
                     file.seek_relative(BLOCK.cast_signed())?;
@@ -106,18 +117,24 @@ impl<'a> Tree<'a> {
                 }
             }
         }
+
         if is_sparse {
             file.set_len(content.size)?;
         }
+
         let time = content.modified.and_then(|time| UNIX_EPOCH.checked_add(Duration::from_secs(time)));
         time.map_or(Ok(()), |time| file.set_modified(time))?;
         file.set_permissions(Permissions::from_mode(content.mode & 0o755 | 0o400))
     }
 
-    /// Accepts `..` only at the start of a target: after a name, which may be another link, it could lead anywhere.
+    /// Creates a symbolic link, if its target is allowed.
+    ///
+    /// A target counts as inside the archive only if all its `..` are at the start. After a name, which may be another
+    /// link, `..` could lead anywhere.
     pub(super) fn add_link(&mut self, name: &Path, target: &Path) -> io::Result<()> {
         self.room.take(0, 0)?;
         let (path, depth) = (self.place(name)?, relative(name)?.components().count() - 1);
+
         let parts = || target.components().filter(|&part| part != Component::CurDir);
         let up = parts().take_while(|&part| part == Component::ParentDir).count();
         let is_inside = up <= depth && parts().skip(up).all(|part| matches!(part, Component::Normal(_)));
@@ -126,6 +143,7 @@ impl<'a> Tree<'a> {
             let remedy = format!("{option}use a relative link with `..` only at its start, or pack with --dereference");
             return Err(io::Error::other(format!("its link to {target:?} may lead out of the archive: {remedy}")));
         }
+
         if is_inside && up == depth {
             self.link_to_top.get_or_insert_with(|| name.to_owned());
         }
@@ -138,18 +156,21 @@ impl<'a> Tree<'a> {
         if !fs::symlink_metadata(&target)?.is_file() {
             return Err(io::Error::other("it is a hard link to something other than a file"));
         }
+
         // tar stores a file that was named twice as a link to itself.
         if target == path { Ok(()) } else { replacing(&path, || fs::hard_link(&target, &path)) }
     }
 
-    /// Returns the path of an entry, whose folder then exists.
+    /// Returns the path on disk for an entry, and creates its parent folders.
     fn place(&mut self, name: &Path) -> io::Result<PathBuf> {
         let name = relative(name)?;
         self.enter(name.parent().ok_or_else(|| io::Error::other("it has no name"))?, false)?;
         Ok(self.folder.join(name))
     }
 
-    /// Creates the missing folders of a path, and fails if one is a link. Each is an entry, unless it `is_counted`.
+    /// Creates the missing folders of a path, and returns the full path. Fails if a component is a link or a file.
+    ///
+    /// Each new folder counts against the limit on entries. `is_counted` says that the caller has already counted one.
     fn enter(&mut self, name: &Path, mut is_counted: bool) -> io::Result<PathBuf> {
         let mut path = self.folder.to_owned();
         for part in name {
@@ -166,6 +187,7 @@ impl<'a> Tree<'a> {
                 }
             }
         }
+
         Ok(path)
     }
 }
@@ -174,16 +196,17 @@ fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
     fs::set_permissions(path, Permissions::from_mode(mode))
 }
 
-/// Names the entry in an error.
+/// Returns the message for an error in one entry, with the entry's name shortened to 200 characters.
 pub(super) fn failure(name: &[u8], error: &io::Error) -> String {
     format!("cannot unpack {:?}: {error}", String::from_utf8_lossy(name).chars().take(200).collect::<String>())
 }
 
+/// Returns the error for a special file, which is never unpacked.
 pub(super) fn special() -> io::Error {
     io::Error::other("it is a device, a pipe or another special file: leave it out")
 }
 
-/// Creates an entry in place of an earlier one with the same name, unless that is a folder.
+/// Calls `create`, and replaces an earlier entry with the same name, unless that entry is a folder.
 fn replacing<T>(path: &Path, create: impl Fn() -> io::Result<T>) -> io::Result<T> {
     match create() {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => fs::remove_file(path).and_then(|()| create()),
@@ -191,6 +214,7 @@ fn replacing<T>(path: &Path, create: impl Fn() -> io::Result<T>) -> io::Result<T
     }
 }
 
+/// Returns an entry's path without `.` components. Fails if the path is absolute or contains `..`.
 fn relative(path: &Path) -> io::Result<PathBuf> {
     let part = |part| match part {
         Component::Normal(name) => Ok(name),

@@ -1,4 +1,4 @@
-//! Reads a zip file.
+//! Reads the entries of a zip file, and passes them to the `Tree` that writes them to disk.
 
 use std::cell::Cell;
 use std::ffi::OsStr;
@@ -14,18 +14,18 @@ use zip::{ExtraField, System, ZipArchive};
 use super::tree::{Content, ENTRIES_MAX, Tree, failure, special};
 use super::{REMEDY, damaged};
 
-/// Most bytes that are read to list the entries. The list is held in memory.
+/// The most bytes that are read to list the entries, because the list is held in memory.
 const DIRECTORY_MAX: u64 = 64 << 20;
 
-/// Longest target of a link, in bytes.
+/// The most bytes that are read as the target of a symbolic link.
 const TARGET_MAX: u64 = 4096;
 
-/// The bits of a mode that tell the type, and their values.
+/// The mask for the file type in a Unix mode. `FILE` and `LINK` are two of its values.
 const TYPE: u32 = 0o170_000;
 const FILE: u32 = 0o100_000;
 const LINK: u32 = 0o120_000;
 
-/// A file that fails when the allowance for reading it is used up.
+/// A reader that fails when its allowance is used up. The cell holds the number of bytes that may still be read.
 struct Metered<'a, R>(R, &'a Cell<u64>);
 
 impl<R: Read> Read for Metered<'_, R> {
@@ -46,13 +46,16 @@ impl<R: Seek> Seek for Metered<'_, R> {
     }
 }
 
+/// Extracts all entries of a zip file into `tree`.
 pub(super) fn extract(source: impl Read + Seek, tree: &mut Tree<'_>) -> Result<(), String> {
     let allowance = Cell::new(DIRECTORY_MAX);
     let archive = ZipArchive::new(Metered(source, &allowance));
+    // The allowance applies only to the list of entries, so it is lifted here.
     if allowance.replace(u64::MAX) == 0 || archive.as_ref().is_ok_and(|archive| archive.len() as u64 > ENTRIES_MAX) {
         return Err(format!("the archive has more than {ENTRIES_MAX} entries, or 64 MiB of names: split it"));
     }
     let mut archive = archive.map_err(|error| damaged(&error))?;
+
     for index in 0..archive.len() {
         let mut entry = archive.by_index(index).map_err(|error| match error {
             ZipError::Io(_) | ZipError::InvalidArchive(_) => damaged(&error),
@@ -60,19 +63,23 @@ pub(super) fn extract(source: impl Read + Seek, tree: &mut Tree<'_>) -> Result<(
         })?;
         create(&mut entry, tree).map_err(|error| failure(entry.name_raw(), &error))?;
     }
+
     Ok(())
 }
 
+/// Creates the file, folder or link that an entry describes.
 fn create(entry: &mut ZipFile<'_, impl Read>, tree: &mut Tree<'_>) -> io::Result<()> {
     let name = match entry.system() {
         System::Unix => PathBuf::from(OsStr::from_bytes(entry.name_raw())),
-        // Some programs of Windows write its separator.
+        // Some Windows programs write backslashes as separators.
         _ => entry.name().map_err(io::Error::other)?.replace('\\', "/").into(),
     };
+
     let mode = entry.unix_mode().filter(|mode| mode & 0o777 != 0);
     if entry.is_dir() {
         return tree.add_folder(&name, mode.unwrap_or(0o755));
     }
+
     let (mode, size) = (mode.unwrap_or(0o644), entry.size());
     match mode & TYPE {
         LINK => {
@@ -86,7 +93,8 @@ fn create(entry: &mut ZipFile<'_, impl Read>, tree: &mut Tree<'_>) -> io::Result
         }
         _ => return Err(special()),
     }
-    // Reading the end compares the checksum.
+
+    // The `zip` crate verifies the checksum when a read reaches the end of the entry.
     match entry.read(&mut [0]) {
         Ok(0) => Ok(()),
         Ok(_) => Err(io::Error::other(damaged(&"an entry is longer than it says"))),
@@ -94,7 +102,8 @@ fn create(entry: &mut ZipFile<'_, impl Read>, tree: &mut Tree<'_>) -> io::Result
     }
 }
 
-/// A time without a zone is taken as UTC.
+/// Returns an entry's modification time in seconds since 1970. Without an extended timestamp, the time has no zone and
+/// is taken as UTC.
 fn modified(entry: &ZipFile<'_, impl Read>) -> Option<u64> {
     let exact = entry.extra_data_fields().find_map(|field| match field {
         ExtraField::ExtendedTimestamp(times) => times.mod_time(),

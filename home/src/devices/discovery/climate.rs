@@ -1,4 +1,5 @@
-//! The points of a thermostat.
+//! Builds the points of a thermostat from its `climate` entity in Home Assistant's MQTT discovery. A point is one value
+//! that is read or set, such as the mode or a target temperature.
 
 use super::entity::Entity;
 use super::kinds::{Points, choice, encode_options, options, range};
@@ -7,8 +8,10 @@ use crate::devices::decode::{Decode, Scale};
 use crate::devices::spec::{Input, Spec};
 use crate::model::point::Kind;
 
+/// The modes of a thermostat whose description lists none.
 const MODES: [&str; 6] = ["auto", "off", "cool", "heat", "dry", "fan_only"];
-/// The start of the options for each target of a thermostat, with the end of the point's id and its name.
+/// The target temperatures that a thermostat may have. Each entry has the prefix of its options, the suffix of the
+/// point's id, and the point's name.
 const TARGETS: [(&str, &str, &str); 3] = [
     ("temperature", "target", "Target temperature"),
     ("temperature_low", "target_low", "Heating target"),
@@ -18,11 +21,14 @@ const TARGETS: [(&str, &str, &str); 3] = [
 pub(super) fn climate(entity: &mut Entity<'_>) -> Points {
     let config = entity.config;
     let mut points = Vec::new();
+
     let mut main = mode(entity, entity.part("mode", "Mode", Kind::Text), "mode", &MODES)?;
     if !main.inputs.is_empty() || main.command.is_some() {
+        // The mode is the main point, so its id has no suffix.
         main.description.point.clone_from(&entity.id);
         points.push(main);
     }
+
     let fahrenheit = config.text("temperature_unit").is_some_and(|unit| unit.ends_with('F'));
     let (unit, min, max) = if fahrenheit { ("°F", 44.6, 95.0) } else { ("°C", 7.0, 35.0) };
     for (key, suffix, name) in TARGETS {
@@ -34,37 +40,44 @@ pub(super) fn climate(entity: &mut Entity<'_>) -> Points {
             points.push(point.with_inputs(input, Decode::Number(Scale::Same)).with_command(command));
         }
     }
+
     let templates = ["current_temperature_template", "value_template"];
     if let Some(input) = entity.input("current_temperature_topic", &templates)? {
         let point = entity.part("current", "Temperature", Kind::Number).with_class("temperature").with_unit(Some(unit));
         points.push(point.with_inputs([input], Decode::Number(Scale::Same)));
     }
+
     points.extend(preset(entity)?);
     add_extras(entity);
     Ok(points)
 }
 
-/// Returns the preset of a thermostat. Many valves follow their own schedule until it is changed.
+/// Returns the point for a thermostat's preset, if that can be set. Many radiator valves follow their own schedule
+/// until the preset is changed.
 fn preset(entity: &mut Entity<'_>) -> Result<Option<Spec>, String> {
     let mut presets = options(entity.config.list("preset_modes"))?;
     if presets.is_empty() {
         return Ok(None);
     }
-    // The convention always offers it, and never lists it.
+
+    // Home Assistant's convention always offers the preset `none`, and descriptions do not list it.
     if !presets.iter().any(|preset| preset == "none") {
         presets.push("none".to_owned());
     }
+
     let input = entity.input("preset_mode_state_topic", &["preset_mode_value_template", "value_template"])?;
     let command = entity.command_for("preset_mode", encode_options(&presets))?;
     let point = entity.part("preset", "Preset", Kind::Text);
     Ok(command.map(|command| choice(point, &presets, input, Some(command))))
 }
 
+/// Returns the input of `KEY_state_topic`, through `KEY_state_template` or else `value_template`.
 fn state(entity: &mut Entity<'_>, key: &str) -> Result<Option<Input>, String> {
     entity.input(&format!("{key}_state_topic"), &[&format!("{key}_state_template"), "value_template"])
 }
 
-/// Makes a point take one of the modes that the option `KEYs` lists. Without modes, it gets no topics.
+/// Turns `point` into a choice among the modes that the option `KEYs` lists, or else the `default` modes. If there are
+/// no modes, the point gets no topics.
 fn mode(entity: &mut Entity<'_>, point: Spec, key: &str, default: &[&str]) -> Result<Spec, String> {
     let modes = match entity.config.get(&format!("{key}s")) {
         Some(_) => options(entity.config.list(&format!("{key}s")))?,
@@ -74,20 +87,24 @@ fn mode(entity: &mut Entity<'_>, point: Spec, key: &str, default: &[&str]) -> Re
     Ok(if modes.is_empty() { point } else { choice(point, &modes, input, command) })
 }
 
+/// Adds the optional points: fan mode, swing mode, activity and humidity.
 fn add_extras(entity: &mut Entity<'_>) {
     let fan = ["auto", "low", "medium", "high"];
     for (key, name, default) in [("fan_mode", "Fan mode", &fan[..]), ("swing_mode", "Swing mode", &["on", "off"])] {
         entity.extra(|entity| mode(entity, entity.part(key, name, Kind::Text), key, default));
     }
+
     entity.extra(|entity| {
         let input = entity.input("action_topic", &["action_template", "value_template"])?;
         Ok(entity.part("action", "Activity", Kind::Text).with_inputs(input, Decode::Text))
     });
+
     entity.extra(|entity| {
         let input = entity.input("current_humidity_topic", &["current_humidity_template", "value_template"])?;
         let point = entity.part("humidity", "Humidity", Kind::Number).with_unit(Some("%"));
         Ok(point.with_inputs(input, Decode::Number(Scale::Same)))
     });
+
     entity.extra(|entity| {
         let (min, max, step) = range(entity, [("min_humidity", 30.0), ("max_humidity", 99.0), ("humidity_step", 1.0)])?;
         let key = "target_humidity";

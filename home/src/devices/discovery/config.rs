@@ -1,4 +1,5 @@
-//! Looks up the options of a description, by their full or short keys.
+//! Looks up the options in a device's description for Home Assistant's MQTT discovery, where most keys have a full and
+//! an abbreviated form.
 
 use std::borrow::Cow;
 
@@ -7,7 +8,7 @@ use serde_json::Value as Json;
 use crate::devices::limits;
 use crate::devices::reading::{self, Object, scalar};
 
-/// Options that the components of a device inherit.
+/// The options that the components of a device inherit from the top level of its description.
 const SHARED: [&str; 9] = [
     "~",
     "availability",
@@ -20,7 +21,8 @@ const SHARED: [&str; 9] = [
     "state_topic",
 ];
 
-/// The keys that are used here and have a short form, with that form. Sorted.
+/// The full and the abbreviated form of each key that the parsers use. The table is sorted by full key, for binary
+/// search.
 const SHORT: &[(&str, &str)] = &[
     ("action_template", "act_tpl"),
     ("action_topic", "act_t"),
@@ -202,6 +204,7 @@ const SHORT: &[(&str, &str)] = &[
     ("xy_value_template", "xy_val_tpl"),
 ];
 
+/// Returns the value of a full key. The abbreviated form wins if both are present.
 fn lookup<'a>(object: &'a Object, key: &str) -> Option<&'a Json> {
     let short = SHORT.binary_search_by_key(&key, |&(full, _)| full).ok();
     short.and_then(|index| object.get(SHORT[index].1)).or_else(|| object.get(key))
@@ -211,6 +214,7 @@ fn lookup<'a>(object: &'a Object, key: &str) -> Option<&'a Json> {
 #[derive(Clone, Copy)]
 pub(super) struct Config<'a> {
     own: &'a Object,
+    /// The top level of a whole device's description, from which the `SHARED` options are inherited.
     shared: Option<&'a Object>,
 }
 
@@ -236,38 +240,42 @@ impl<'a> Config<'a> {
         }
     }
 
+    /// Returns an option as a text. A number or bool is converted as Python would print it.
     pub(super) fn text(self, key: &str) -> Option<Cow<'a, str>> {
         scalar(self.get(key)?)
     }
 
-    /// Returns a text, unless it is empty.
+    /// Returns an option as a text, unless it is absent or empty.
     pub(super) fn filled(self, key: &str) -> Option<Cow<'a, str>> {
         self.text(key).filter(|text| !text.is_empty())
     }
 
+    /// Returns an option as a text, or else the default.
     pub(super) fn word(self, key: &str, default: &'a str) -> Cow<'a, str> {
         self.text(key).unwrap_or(Cow::Borrowed(default))
     }
 
+    /// Returns whether an option is present and has one of the spellings of true.
     pub(super) fn flag(self, key: &str) -> bool {
         let yes =
             |text: Cow<'_, str>| ["true", "1", "yes", "on", "enable"].iter().any(|y| text.eq_ignore_ascii_case(y));
         self.text(key).is_some_and(yes)
     }
 
-    /// Returns a finite number, which may be given as a text.
+    /// Returns an option as a finite number, which may be given as a text. Fails if the option is present but no such
+    /// number.
     pub(super) fn number(self, key: &str) -> Result<Option<f64>, String> {
         let Some(json) = self.get(key).filter(|json| !json.is_null()) else { return Ok(None) };
         let number = scalar(json).and_then(|text| reading::setting(&text)).filter(|number| number.is_finite());
         number.map(Some).ok_or_else(|| format!("The option {key} is not a number."))
     }
 
-    /// Returns a topic, with `~` replaced. An empty one counts as absent.
+    /// Returns an option as a topic, with `~` expanded. An empty topic counts as absent.
     pub(super) fn topic(self, key: &str) -> Result<Option<String>, String> {
         self.filled(key).map(|topic| self.expand(&topic)).transpose()
     }
 
-    /// Replaces `~` at the start or the end of a topic.
+    /// Replaces `~` at the start or the end of a topic with the base topic, the value of the option `~`.
     pub(super) fn expand(self, topic: &str) -> Result<String, String> {
         let base = self.text("~");
         let parts = match (base.as_deref(), topic.strip_prefix('~'), topic.strip_suffix('~')) {
@@ -275,6 +283,7 @@ impl<'a> Config<'a> {
             (Some(base), _, Some(rest)) => [rest, base],
             _ => [topic, ""],
         };
+
         if parts[0].len() + parts[1].len() > limits::TOPIC_BYTES {
             return Err("A topic is longer than 1,024 bytes.".to_owned());
         }

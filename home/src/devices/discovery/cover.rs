@@ -1,4 +1,5 @@
-//! The points of covers and valves.
+//! Builds the points of covers (such as blinds and garage doors) and valves from their entities in Home Assistant's
+//! MQTT discovery. A point is one value that is read or set, such as a position.
 
 use serde_json::Value as Json;
 
@@ -22,6 +23,7 @@ pub(super) fn cover(entity: &mut Entity<'_>) -> Points {
             (action.to_owned(), (Value::Text(action.to_owned()), payload))
         })
         .unzip();
+
     let mut points = Vec::new();
     if let Some(command) = entity.command("command_topic", None, Encode::Words(words))?.filter(|_| !options.is_empty())
     {
@@ -29,6 +31,7 @@ pub(super) fn cover(entity: &mut Entity<'_>) -> Points {
         point.description.options = options;
         points.push(point);
     }
+
     let input = entity.input("position_topic", &["position_template"])?;
     if input.is_none() {
         points.extend(cover_state(entity)?);
@@ -41,6 +44,7 @@ pub(super) fn cover(entity: &mut Entity<'_>) -> Points {
             percent(entity, "position", "Position").with_inputs(input, Decode::Number(scale)).with_command(command),
         );
     }
+
     entity.extra(tilt);
     Ok(points)
 }
@@ -54,7 +58,7 @@ fn cover_state(entity: &mut Entity<'_>) -> Result<Option<Spec>, String> {
     Ok(Some(entity.part("state", "State", Kind::Text).with_inputs([input], Decode::Words(words.into()))))
 }
 
-/// Gives the template of an input the ends of the way.
+/// Passes the device's numbers for closed and open to an input's template, as additional variables.
 fn with_travel(mut input: Input, closed: f64, open: f64) -> Input {
     if let Extract::Template(inner) = input.extract {
         input.extract = Extract::TemplateWith(inner, template::travel(closed, open));
@@ -62,12 +66,13 @@ fn with_travel(mut input: Input, closed: f64, open: f64) -> Input {
     input
 }
 
-/// Reads the numbers for closed and open.
+/// Reads the device's numbers for closed and open from the options with these keys. They default to 0 and 100.
 fn travel(entity: &Entity<'_>, closed: &str, open: &str) -> Result<(f64, f64), String> {
     let ends = (entity.config.number(closed)?.unwrap_or(0.0), entity.config.number(open)?.unwrap_or(100.0));
     if ends.0 == ends.1 { Err(format!("The options {open} and {closed} are equal.")) } else { Ok(ends) }
 }
 
+/// Returns a secondary point with whole percent from 0 to 100.
 fn percent(entity: &Entity<'_>, suffix: &str, name: &str) -> Spec {
     entity.part(suffix, name, Kind::Number).with_unit(Some("%")).with_range(0.0, 100.0, 1.0)
 }
@@ -93,11 +98,14 @@ pub(super) fn valve(entity: &mut Entity<'_>) -> Points {
         let words = offered.map(|(open, key, default)| (Value::Bool(open), config.word(key, default).into_owned()));
         (entity.point(Kind::Bool), "state", decode, Encode::Words(words.collect()))
     };
+
     let point = point.with_inputs(state(entity)?.map(|input| input.field(key, Bare::Value)), decode);
     let point = point.with_passing([config.word("state_opening", "opening"), config.word("state_closing", "closing")]);
     let point = point.with_command(entity.command("command_topic", Some("command_template"), encode)?);
+
     if let Some(payload) = config.text("payload_stop") {
         entity.extra(|entity| action(entity, entity.part("stop", "Stop", Kind::Action), "stop", &payload));
     }
+
     Ok(if point.inputs.is_empty() && point.command.is_none() { Vec::new() } else { vec![point] })
 }

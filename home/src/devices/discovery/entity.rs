@@ -1,4 +1,8 @@
-//! The parts that components of all kinds share: ids, name, availability, topics with templates.
+//! Reads the parts that all kinds of entities in Home Assistant's MQTT discovery share: ids, name, availability, and
+//! topics with their templates.
+//!
+//! An *entity*, or component, is one function of a device. The builder for its kind uses `Entity` to create
+//! its *points*, the values that are read or set: usually a main point, and secondary ones such as a lamp's brightness.
 
 use std::sync::Arc;
 
@@ -12,19 +16,21 @@ use crate::devices::spec::{self, Availability, Device, Input, Mode, Signal, Spec
 use crate::devices::template::{Template, Templates};
 use crate::model::point::{Category, Kind, TEXT_MAX};
 
-/// A component whose points are being built.
+/// An entity whose points are being built.
 pub(super) struct Entity<'a> {
     pub(super) config: Config<'a>,
     pub(super) device: Device,
-    /// Id of the main point.
+    /// The id of the main point.
     pub(super) id: String,
     pub(super) name: String,
-    /// True if the description gives a name, which then starts the names of further points.
+    /// True if the description gives the entity a name, which then prefixes the names of its secondary points.
     named: bool,
-    /// True if the first release refused the component.
+    /// True if the smart home's first release refused this entity. This decides which entity keeps a contested id after
+    /// an upgrade.
     pub(super) is_recent: bool,
-    /// Points that the component works without, and the reasons for those that are left out.
+    /// The optional points, without which the entity still works.
     pub(super) extras: Vec<Spec>,
+    /// The reasons why optional points are left out.
     pub(super) notes: Vec<String>,
     templates: &'a mut Templates,
     meter: &'a mut Meter,
@@ -44,16 +50,18 @@ impl<'a> Entity<'a> {
         if id.len() > TEXT_MAX {
             return Err("The id of the device is longer than 255 bytes.".to_owned());
         }
+
         let device_name = device.and_then(|device| device.filled("name")).map(|name| text(&name));
         let own_name = config.filled("name").map(|name| without_prefix(cut(&name, TEXT_MAX), device_name.as_deref()));
         let own_name = own_name.filter(|name| !name.is_empty());
         let named = own_name.is_some();
-        // An object that only repeats the id of the device says less than the class or the kind.
+        // If the topic's object only repeats the device's id, the class or the kind makes a better name.
         let object = if address.object == id { address.kind } else { address.object };
         let name = own_name.unwrap_or_else(|| match config.filled("device_class") {
             Some(class) if !object.contains(cut(&class, TEXT_MAX)) => readable(&class),
             _ => readable(object),
         });
+
         let device = Device {
             id: id.to_owned(),
             name: device_name,
@@ -61,6 +69,7 @@ impl<'a> Entity<'a> {
             availability: Arc::default(),
             expire_after: None,
         };
+
         let id = format!("{}.{}", address.kind, address.object);
         let (is_recent, extras, notes) = Default::default();
         let mut entity = Self { config, device, id, name, named, is_recent, extras, notes, templates, meter };
@@ -70,19 +79,21 @@ impl<'a> Entity<'a> {
         Ok(entity)
     }
 
-    /// Returns the main point.
+    /// Returns the main point, as yet without inputs or a command.
     pub(super) fn point(&self, kind: Kind) -> Spec {
         self.device.point(self.id.clone(), &self.name, kind).with_class(&self.config.word("device_class", ""))
     }
 
-    /// Returns a further point, whose class is its suffix.
+    /// Returns a secondary point. The suffix extends the main point's id, and is also the point's class.
     pub(super) fn part(&self, suffix: &str, name: &str, kind: Kind) -> Spec {
         let name = if self.named { format!("{} {}", self.name, name.to_lowercase()) } else { name.to_owned() };
         self.device.point(format!("{}.{suffix}", self.id), &name, kind).with_class(suffix)
     }
 
-    /// Adds a point if it has a topic. A fault in its options does not cost the component its other points.
+    /// Builds an optional point, and adds it if it has a topic. An error in its options is only noted, so that the
+    /// entity keeps its other points.
     pub(super) fn extra(&mut self, build: impl FnOnce(&mut Self) -> Result<Spec, String>) {
+        // A template that only an optional point uses must not mark the whole entity as recent.
         let is_recent = self.is_recent;
         match build(self) {
             Ok(spec) if spec.inputs.is_empty() && spec.command.is_none() => {}
@@ -92,6 +103,7 @@ impl<'a> Entity<'a> {
         self.is_recent = is_recent;
     }
 
+    /// Returns the data by which this entity is told apart from others that want the same point ids.
     pub(super) fn origin(&self, place: &str) -> Origin {
         let option = |key| self.config.filled(key).map(|it| text(&it));
         let trigger = option("type").zip(option("subtype")).map(|(kind, subtype)| format!("{kind}/{subtype}"));
@@ -108,7 +120,8 @@ impl<'a> Entity<'a> {
         self.command(&format!("{key}_command_topic"), Some(&format!("{key}_command_template")), encode)
     }
 
-    /// Returns the category of all its points.
+    /// Returns the category of all the entity's points. An entity that is disabled by default gets a category even if
+    /// it names none.
     pub(super) fn category(&self, is_writable: bool) -> Option<Category> {
         let is_disabled = self.config.text("enabled_by_default").is_some() && !self.config.flag("enabled_by_default");
         match self.config.text("entity_category").as_deref() {
@@ -118,13 +131,15 @@ impl<'a> Entity<'a> {
         }
     }
 
+    /// Compiles the template in the option `key`, if it is given.
     pub(super) fn template(&mut self, config: Config<'_>, key: &str) -> Result<Option<Arc<Template>>, String> {
         let compiled = config.filled(key).map(|source| self.templates.compile(&source, self.meter));
         self.is_recent |= matches!(&compiled, Some(Ok(template)) if template.is_recent());
         compiled.transpose().map_err(|reason| format!("The option {key} cannot be used: {reason}."))
     }
 
-    /// Returns the input of a topic, through the first of the templates that is given.
+    /// Returns the input for the topic in the option `topic`, or `None` if that is absent. It uses the first of the
+    /// options `templates` that is given.
     pub(super) fn input(&mut self, topic: &str, templates: &[&str]) -> Result<Option<Input>, String> {
         let Some(topic) = self.config.topic(topic)? else { return Ok(None) };
         let key = templates.iter().find(|key| self.config.filled(key).is_some());
@@ -132,6 +147,8 @@ impl<'a> Entity<'a> {
         Ok(Some(Input { topic, extract: template.map_or(Extract::Whole, Extract::Template) }))
     }
 
+    /// Returns the command for the topic in the option `topic`, or `None` if that is absent. `template` is the key of
+    /// the option with its template.
     pub(super) fn command(
         &mut self,
         topic: &str,
@@ -143,12 +160,15 @@ impl<'a> Entity<'a> {
         Ok(Some(Command { template, ..Command::new(topic, encode) }))
     }
 
+    /// Reads the topics that say whether the entity is available, from the list `availability` or else from
+    /// `availability_topic`.
     fn availability(&mut self) -> Result<Availability, String> {
         let config = self.config;
         let entries = config.list("availability");
         if entries.len() > limits::AVAILABILITY_TOPICS {
             return Err("There are more than 16 topics for availability.".to_owned());
         }
+
         let mut signals = Vec::with_capacity(entries.len().max(1));
         for entry in entries {
             let entry = Config::new(entry.as_object().ok_or("An entry of availability is not an object.")?, None);
@@ -159,6 +179,7 @@ impl<'a> Entity<'a> {
             signals.push(self.signal(topic, config, "availability_template")?);
         }
         signals.shrink_to_fit();
+
         let mode = match config.text("availability_mode").as_deref() {
             Some("all") => Mode::All,
             Some("any") => Mode::Any,
@@ -167,6 +188,8 @@ impl<'a> Entity<'a> {
         Ok(Availability { signals, mode, ..Availability::default() })
     }
 
+    /// Builds one availability signal. Its words for online and offline come from `config`, or else from the entity's
+    /// options.
     fn signal(&mut self, topic: String, config: Config<'_>, template: &str) -> Result<Signal, String> {
         let extract = self.template(config, template)?.map_or(Extract::Whole, Extract::Template);
         let word = |key, default| text(&config.text(key).unwrap_or_else(|| self.config.word(key, default)));
@@ -182,7 +205,7 @@ fn connection(device: Config<'_>) -> Option<String> {
     Some(spec::connection(kind, address))
 }
 
-/// Removes the name of the device from the start of a component's name, where older firmware repeats it.
+/// Removes the device's name from the start of an entity's name, where older firmware repeats it.
 fn without_prefix(name: &str, device: Option<&str>) -> String {
     match device.and_then(|device| name.strip_prefix(device)) {
         Some(rest) if rest.is_empty() || rest.starts_with(' ') => readable(rest.trim()),

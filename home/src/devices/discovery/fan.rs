@@ -1,4 +1,5 @@
-//! The points of a fan.
+//! Builds the points of a fan from its entity in Home Assistant's MQTT discovery. A point is one value that is read or
+//! set: here on and off, and optionally the speed, preset, oscillation and direction.
 
 use super::entity::Entity;
 use super::kinds::{Points, choice, encode_options, options, required};
@@ -12,6 +13,7 @@ pub(super) fn fan(entity: &mut Entity<'_>) -> Points {
     let input = entity.input("state_topic", &["state_value_template"])?;
     let command = entity.command("command_topic", Some("command_template"), Encode::on_off(&on, &off))?;
     let command = required(command, "command_topic")?;
+
     for extra in [speed, preset, oscillation, direction] {
         entity.extra(extra);
     }
@@ -25,6 +27,7 @@ fn speed(entity: &mut Entity<'_>) -> Result<Spec, String> {
     if steps < 1.0 {
         return Err("The option speed_range_min is above speed_range_max.".to_owned());
     }
+
     let scale = Scale::Speed { off, steps };
     let decode = Decode::Setting(scale, config.word("payload_reset_percentage", "None").into_owned());
     let point = entity.part("percentage", "Speed", Kind::Number).with_unit(Some("%")).with_range(0.0, 100.0, 1.0);
@@ -37,6 +40,7 @@ fn preset(entity: &mut Entity<'_>) -> Result<Spec, String> {
     if presets.is_empty() {
         return Ok(point);
     }
+
     let command = entity.command_for("preset_mode", encode_options(&presets))?;
     let mut point = choice(point, &presets, entity.input_for("preset_mode")?, command);
     if let Decode::Words(words) = &mut point.decode {

@@ -1,4 +1,7 @@
-//! The points of the simple kinds of components.
+//! Builds the points of the simple kinds of entities in Home Assistant's MQTT discovery, such as sensors, switches and
+//! locks, and has helpers for the other kinds.
+//!
+//! An *entity* is one function of a device, and a *point* is one value of it that is read or set.
 
 use serde_json::{Value as Json, json};
 
@@ -10,19 +13,23 @@ use crate::devices::reading::{Bare, scalar};
 use crate::devices::spec::{Input, Spec, cut, readable, text};
 use crate::model::point::{Category, Counter, Kind, TEXT_MAX, Value};
 
+/// The points of an entity, or the reason why the entity cannot be used.
 pub(super) type Points = Result<Vec<Spec>, String>;
 
-/// Classes of sensors whose values are not numbers.
+/// The device classes of sensors whose values are not numbers.
 const TEXT_CLASSES: [&str; 4] = ["date", "enum", "timestamp", "uptime"];
 
+/// Turns an absent option into an error that names its key.
 pub(super) fn required<T>(option: Option<T>, key: &str) -> Result<T, String> {
     option.ok_or_else(|| format!("The option {key} is missing."))
 }
 
+/// Returns the input of `state_topic`, through `value_template`.
 pub(super) fn state(entity: &mut Entity<'_>) -> Result<Option<Input>, String> {
     entity.input("state_topic", &["value_template"])
 }
 
+/// Returns the command of `command_topic`, which is required. The `Option` is always `Some`, to suit `with_command`.
 fn command(entity: &mut Entity<'_>, encode: Encode) -> Result<Option<Command>, String> {
     required(entity.command("command_topic", Some("command_template"), encode)?, "command_topic").map(Some)
 }
@@ -31,7 +38,7 @@ fn milliseconds(seconds: f64) -> i64 {
     (seconds.min(1e9) * 1000.0) as i64
 }
 
-/// Returns the input of a component that only reports, and applies its `expire_after`.
+/// Returns the required input of an entity that only reports, and applies its option `expire_after`.
 fn sensor_state(entity: &mut Entity<'_>) -> Result<[Input; 1], String> {
     let seconds = entity.config.number("expire_after")?.filter(|&seconds| seconds >= 1.0);
     entity.device.expire_after = seconds.map(milliseconds);
@@ -41,12 +48,14 @@ fn sensor_state(entity: &mut Entity<'_>) -> Result<[Input; 1], String> {
 pub(super) fn sensor(entity: &mut Entity<'_>) -> Points {
     let config = entity.config;
     let input = sensor_state(entity)?;
+
     let unit = config.filled("unit_of_measurement");
     let numeric = unit.is_some()
         || config.filled("state_class").is_some()
         || config.filled("device_class").is_some_and(|class| !TEXT_CLASSES.contains(&&*class));
     let (kind, decode) = if numeric { (Kind::Number, Decode::Number(Scale::Same)) } else { (Kind::Text, Decode::Text) };
     let mut point = entity.point(kind).with_unit(unit.as_deref()).with_inputs(input, decode);
+
     point.description.traits.counter = match config.text("state_class").as_deref() {
         Some("total") if config.filled("last_reset_value_template").is_none() => Some(Counter::Net),
         Some("total" | "total_increasing") => Some(Counter::Increasing),
@@ -75,7 +84,8 @@ pub(super) fn switch(entity: &mut Entity<'_>) -> Points {
 pub(super) fn lock(entity: &mut Entity<'_>) -> Points {
     let config = entity.config;
     let encode = Encode::on_off(&config.word("payload_lock", "LOCK"), &config.word("payload_unlock", "UNLOCK"));
-    // States of movement are left out: they must not confirm a command.
+
+    // The states of a moving lock give no value, because they must not confirm a command.
     let states = [
         ("state_locked", "LOCKED", Some(true)),
         ("state_unlocked", "UNLOCKED", Some(false)),
@@ -86,11 +96,14 @@ pub(super) fn lock(entity: &mut Entity<'_>) -> Points {
     let words = states.map(|(key, default, locked)| (config.word(key, default).into_owned(), locked.map(Value::Bool)));
     let moving = [("state_locking", "LOCKING"), ("state_unlocking", "UNLOCKING"), ("state_opening", "OPENING")];
     let moving = moving.map(|(key, default)| config.word(key, default));
+
+    // The values of the point `jammed`, in the order of `states`.
     let jammed = [Some(false), Some(false), Some(false), Some(true), None];
     let jammed = words.iter().zip(jammed).map(|((word, _), jammed)| (word.clone(), jammed.map(Value::Bool)));
     let input = state(entity)?;
     let alarm = entity.part("jammed", "Jammed", Kind::Bool).with_inputs(input.clone(), Decode::Words(jammed.collect()));
     entity.extra(|_| Ok(alarm.with_passing(&moving)));
+
     let point = entity.point(Kind::Bool).with_inputs(input, Decode::Words(words.into())).with_passing(moving);
     Ok(vec![point.with_command(command(entity, encode)?)])
 }
@@ -120,7 +133,7 @@ pub(super) fn scene(entity: &mut Entity<'_>) -> Points {
     Ok(vec![action(entity, entity.point(Kind::Action), "activate", &payload)?])
 }
 
-/// Gives a point a single action.
+/// Makes `point` an action with the single option `name`, which sends `payload`.
 pub(super) fn action(entity: &mut Entity<'_>, mut point: Spec, name: &str, payload: &str) -> Result<Spec, String> {
     point.description.options = vec![name.to_owned()];
     Ok(point.with_command(command(entity, Encode::Words(vec![(Value::Text(name.to_owned()), payload.to_owned())]))?))
@@ -129,33 +142,39 @@ pub(super) fn action(entity: &mut Entity<'_>, mut point: Spec, name: &str, paylo
 pub(super) fn siren(entity: &mut Entity<'_>) -> Points {
     let config = entity.config;
     let (on, off) = (config.word("payload_on", "ON"), config.word("payload_off", "OFF"));
+
+    // Without a command template, the payload is wrapped in a JSON object.
     let (is_shaped, off_template) =
         (config.filled("command_template").is_some(), entity.template(config, "command_off_template")?);
     let payload =
         |word: &str, is_shaped| if is_shaped { word.to_owned() } else { json!({ "state": word }).to_string() };
     let encode = Encode::on_off(&payload(&on, is_shaped), &payload(&off, is_shaped || off_template.is_some()));
     let command = command(entity, encode)?.map(|command| Command { off_template, ..command });
+
     let input = entity.input("state_topic", &["state_value_template"])?.map(|input| input.field("state", Bare::Value));
     let decode = Decode::on_off(&config.filled("state_on").unwrap_or(on), &config.filled("state_off").unwrap_or(off));
     Ok(vec![entity.point(Kind::Bool).with_inputs(input, decode).with_command(command)])
 }
 
+/// Builds the point of a `text` entity.
 pub(super) fn free_text(entity: &mut Entity<'_>) -> Points {
     let config = entity.config;
     let (min, max, _) = range(entity, [("min", 0.0), ("max", 255.0), ("step", 1.0)])?;
     let encode =
         Encode::Text { min: min as usize, max: max as usize, pattern: config.filled("pattern").map(Into::into) };
-    // A password must not reach the history.
+    // The state of a password is never read, because it must not reach the history.
     let input = state(entity)?.filter(|_| config.word("mode", "text") != "password");
     Ok(vec![entity.point(Kind::Text).with_inputs(input, Decode::Text).with_command(command(entity, encode)?)])
 }
 
+/// Builds the points of an `update` entity: whether a newer version exists, and both versions.
 pub(super) fn update(entity: &mut Entity<'_>) -> Points {
     let state = required(state(entity)?, "state_topic")?;
     let installed = state.field("installed_version", Bare::Value);
     let mut latest = vec![state.field("latest_version", Bare::Unrelated)];
     latest.extend(entity.input("latest_version_topic", &["latest_version_template"])?);
     let both = [&installed].into_iter().chain(&latest).cloned();
+
     let mut points = vec![
         entity.point(Kind::Bool).with_inputs(both, Decode::Versions),
         entity.part("installed_version", "Installed version", Kind::Text).with_inputs([installed], Decode::Text),
@@ -165,22 +184,26 @@ pub(super) fn update(entity: &mut Entity<'_>) -> Points {
     Ok(points)
 }
 
+/// Builds one event point for each event type of the entity.
 pub(super) fn event(entity: &mut Entity<'_>) -> Points {
     let input = required(state(entity)?, "state_topic")?.field("event_type", Bare::Fault);
     let types =
         required(Some(options(entity.config.list("event_types"))?).filter(|all| !all.is_empty()), "event_types")?;
+
     let points = types.iter().enumerate().map(|(index, kind)| {
         let point = entity.part(kind, &readable(kind), Kind::Event).with_class(&entity.config.word("device_class", ""));
         let point = point.with_inputs([input.clone()], Decode::Trigger(Some(kind.clone())));
-        // The first point knows all types, and so notices any other.
+        // Only the first point is told all event types, so that it alone reports an unknown type.
         if index == 0 { point.with_passing(types.iter().map(String::as_str).chain(["None"])) } else { point }
     });
     Ok(points.collect())
 }
 
+/// Builds the event point of a `device_automation`, such as one kind of press on a remote control.
 pub(super) fn trigger(entity: &mut Entity<'_>) -> Points {
     let config = entity.config;
     let input = required(entity.input("topic", &["value_template"])?, "topic")?;
+
     if let (Some(kind), Some(subtype)) = (config.filled("type"), config.filled("subtype")) {
         let (kind, subtype) = (cut(&kind, TEXT_MAX), cut(&subtype, TEXT_MAX));
         entity.name = readable(&match kind {
@@ -188,10 +211,12 @@ pub(super) fn trigger(entity: &mut Entity<'_>) -> Points {
             _ => format!("{subtype} {}", kind.strip_prefix("button_").unwrap_or(kind)),
         });
     }
+
     Ok(vec![entity.point(Kind::Event).with_inputs([input], Decode::Trigger(config.filled("payload").map(Into::into)))])
 }
 
-/// Reads minimum, maximum and step, each from its key or else its default.
+/// Reads a minimum, maximum and step. `keys` has the option's key and the default for each. A step that is not positive
+/// is replaced by its default.
 pub(super) fn range(entity: &Entity<'_>, keys: [(&str, f64); 3]) -> Result<(f64, f64, f64), String> {
     let [min, max, step] = keys.map(|(key, default)| entity.config.number(key).map(|given| given.unwrap_or(default)));
     let (min, max, step) = (min?, max?, step?);
@@ -201,6 +226,7 @@ pub(super) fn range(entity: &Entity<'_>, keys: [(&str, f64); 3]) -> Result<(f64,
     Ok((min, max, if step > 0.0 { step } else { keys[2].1 }))
 }
 
+/// Returns the items of a list of options as texts, without duplicates.
 pub(super) fn options(items: &[Json]) -> Result<Vec<String>, String> {
     if items.len() > limits::OPTIONS {
         return Err("There are more than 1,000 options.".to_owned());
@@ -209,11 +235,13 @@ pub(super) fn options(items: &[Json]) -> Result<Vec<String>, String> {
     Ok(items.iter().filter_map(scalar).filter(|option| seen.insert(text(option))).map(Into::into).collect())
 }
 
+/// Returns an encoding that sends each option exactly as the description spells it.
 pub(super) fn encode_options(options: &[String]) -> Encode {
     Encode::Words(options.iter().map(|option| (Value::Text(text(option)), option.clone())).collect())
 }
 
-/// Makes a text take one of some options.
+/// Turns a text point into a choice among `options`. The report `none` makes its value unknown, unless that is one of
+/// the options.
 pub(super) fn choice(point: Spec, options: &[String], input: Option<Input>, command: Option<Command>) -> Spec {
     let known = options.iter().map(|option| (option.clone(), Some(Value::Text(text(option)))));
     let decode = Decode::Words(known.chain([("none".to_owned(), None)]).collect());

@@ -1,4 +1,6 @@
-//! The points of a light, in each of the three schemas.
+//! Builds the points of a light from its entity in Home Assistant's MQTT discovery, in each of the three schemas:
+//! basic, JSON and template. A point is one value that is read or set: on and off, brightness, colour temperature,
+//! colour or effect.
 
 use serde_json::json;
 
@@ -13,10 +15,12 @@ use crate::devices::reading::Extract;
 use crate::devices::spec::{Input, Spec, cut, text};
 use crate::model::point::{Category, Kind, Value};
 
+/// A function that returns a numeric point of a light, as yet without topics, and the scale of the device's numbers.
 type Level = fn(&Entity<'_>) -> Result<(Spec, Scale), String>;
-/// The input and the command of a point.
+/// The input and the command of a point, each of which may be absent.
 type Wires = Result<(Option<Input>, Option<Command>), String>;
 
+/// The numeric points of a light, each with the prefix of its options.
 const LEVELS: [(&str, Level); 2] = [("brightness", brightness), ("color_temp", color_temp)];
 
 pub(super) fn light(entity: &mut Entity<'_>) -> Points {
@@ -29,11 +33,12 @@ pub(super) fn light(entity: &mut Entity<'_>) -> Points {
     }
 }
 
-/// Notes that a command also turns its lamp on.
+/// Marks a command as one that also turns its lamp on.
 fn lighting(entity: &Entity<'_>, command: Command) -> Command {
     Command { turns_on: Some(entity.id.clone()), ..command }
 }
 
+/// Builds the points of the JSON schema, in which state and commands are JSON objects on one topic each.
 fn json(entity: &mut Entity<'_>, topic: &str) -> Points {
     let config = entity.config;
     let state_topic = config.topic("state_topic")?;
@@ -44,25 +49,30 @@ fn json(entity: &mut Entity<'_>, topic: &str) -> Points {
         let encode = Encode::Between(format!(r#"{{"state":"ON","{key}":"#), scale, "}");
         point.with_inputs(input(extract), Decode::Number(scale)).with_command(Some(lighting(entity, command(encode))))
     };
+
     let power = entity.point(Kind::Bool).with_inputs(input(field("state")), Decode::on_off("ON", "OFF"));
     let mut points = vec![power.with_command(Some(command(Encode::on_off(r#"{"state":"ON"}"#, r#"{"state":"OFF"}"#))))];
+
     let modes = config.list("supported_color_modes");
     let supports = |name: &str| config.flag(name) || modes.iter().any(|mode| mode == name);
     if config.flag("brightness") || modes.iter().any(|mode| mode != "onoff") {
         points.push(level("brightness", field("brightness"), brightness(entity)?));
     }
+
     if supports("color_temp") {
-        // A coloured lamp goes on reporting a temperature, which must confirm no command.
+        // A lamp that shows a colour goes on reporting a temperature, which must not confirm a command.
         let extract = Extract::Unless([field("color_mode"), field("color_temp")].into(), &MODES);
         let extract = if MODES.into_iter().any(supports) { extract } else { field("color_temp") };
         points.push(level("color_temp", extract, color_temp(entity)?));
     }
+
     if let Some((_, space)) = MODES.into_iter().zip(SPACES).find(|(mode, _)| supports(mode)) {
         let starts = [r#"{"state":"ON","color":{"#].into_iter().chain(std::iter::repeat(","));
         let texts = starts.zip(space.names()).map(|(start, (key, _))| format!(r#"{start}"{key}":"#));
         let command = lighting(entity, command(Encode::Color(space, texts.chain(["}}".to_owned()]).collect())));
         entity.extra(|entity| Ok(color(entity, space, input(Extract::Color), Some(command))));
     }
+
     if config.flag("effect") {
         add_effect(entity, |entity, effects| {
             let words =
@@ -70,13 +80,18 @@ fn json(entity: &mut Entity<'_>, topic: &str) -> Points {
             Ok((input(field("effect")), Some(lighting(entity, command(Encode::Words(words.collect()))))))
         });
     }
+
     Ok(points)
 }
 
+/// Builds the points of the basic schema, in which each value has topics of its own.
 fn basic(entity: &mut Entity<'_>, topic: &str) -> Points {
     let config = entity.config;
     let (on, off) = (config.word("payload_on", "ON"), config.word("payload_off", "OFF"));
+    // This option says whether the payload for on is sent before or after another value, or is replaced by the
+    // brightness.
     let order = config.word("on_command_type", "last");
+
     let wire = |entity: &mut Entity<'_>, key: &str, encode| -> Wires {
         let turn_on = Some(Publish { topic: topic.to_owned(), payload: on.to_string() });
         let command = entity.command_for(key, encode)?.map(|command| match &*order {
@@ -88,46 +103,56 @@ fn basic(entity: &mut Entity<'_>, topic: &str) -> Points {
         Ok((entity.input_for(key)?, command))
     };
     let has = |key: &str, side: &str| config.filled(&format!("{key}_{side}_topic")).is_some();
+
     let mut power = Command::new(topic.to_owned(), Encode::on_off(&on, &off));
     power.on_through =
         (order == "brightness" && has("brightness", "command")).then(|| format!("{}.brightness", entity.id));
     let input = entity.input("state_topic", &["state_value_template", "value_template"])?;
     let mut points =
         vec![entity.point(Kind::Bool).with_inputs(input, Decode::on_off(&on, &off)).with_command(Some(power))];
+
     for (key, describe) in LEVELS.into_iter().filter(|(key, _)| has(key, "state") || has(key, "command")) {
         let (point, scale) = describe(entity)?;
         let (input, command) = wire(entity, key, Encode::Number(scale))?;
         points.push(point.with_inputs(input, Decode::Number(scale)).with_command(command));
     }
+
     if let Some((key, space)) = MODES.into_iter().zip(SPACES).find(|(key, _)| has(key, "command")) {
         entity.extra(|entity| {
             let (input, command) = wire(entity, key, Encode::channels(space, "", ""))?;
             Ok(color(entity, space, input, command))
         });
     }
+
     add_effect(entity, |entity, effects| wire(entity, "effect", encode_options(effects)));
     Ok(points)
 }
 
+/// Builds the points of the template schema, in which two templates, for on and off, produce all commands.
 fn templated(entity: &mut Entity<'_>, topic: &str) -> Points {
     let config = entity.config;
+    // The smart home's first release did not support this schema.
     entity.is_recent = true;
     let [on, off] =
         ["command_on_template", "command_off_template"].map(|key| required(entity.template(config, key)?, key));
     let (on, off) = (on?, off?);
+
     let command = |encode| Command { template: Some(on.clone()), ..Command::new(topic.to_owned(), encode) };
     let has = |key: &str| config.filled(&format!("{key}_template")).is_some();
     let input = |entity: &mut Entity<'_>, key: &str| entity.input("state_topic", &[&format!("{key}_template")]);
+
     let power = entity.point(Kind::Bool).with_inputs(input(entity, "state")?, Decode::on_off("on", "off"));
     let mut points =
         vec![power.with_command(Some(Command { off_template: Some(off), ..command(Encode::on_off("", "")) }))];
+
     for (key, describe) in LEVELS.into_iter().filter(|(key, _)| has(key)) {
         let (point, scale) = describe(entity)?;
-        // This schema has no option for the scale.
+        // This schema has no option for the scale of the brightness, which is always 255.
         let scale = if key == "brightness" { Scale::Brightness(255.0) } else { scale };
         let point = point.with_inputs(input(entity, key)?, Decode::Number(scale));
         points.push(point.with_command(Some(lighting(entity, command(Encode::Named(key, scale))))));
     }
+
     let channels = ["red", "green", "blue"];
     if channels.into_iter().all(has) {
         entity.extra(|entity| {
@@ -137,17 +162,19 @@ fn templated(entity: &mut Entity<'_>, topic: &str) -> Points {
             Ok(color(entity, Space::Rgb, input, Some(lighting(entity, command(Encode::channels(Space::Hs, "", ""))))))
         });
     }
+
     add_effect(entity, |entity, _| {
         Ok((input(entity, "effect")?.filter(|_| has("effect")), Some(lighting(entity, command(Encode::Effect)))))
     });
     Ok(points)
 }
 
+/// Returns the point for the colour. `reported` is the colour space of the lamp's reports.
 fn color(entity: &Entity<'_>, reported: Space, input: Option<Input>, command: Option<Command>) -> Spec {
     entity.part("color", "Colour", Kind::Text).with_inputs(input, Decode::Color(reported)).with_command(command)
 }
 
-/// Adds the effect, if the light lists some.
+/// Adds the point for the effect, if the light lists any effects. `wire` returns that point's input and command.
 fn add_effect(entity: &mut Entity<'_>, wire: impl FnOnce(&mut Entity<'_>, &[String]) -> Wires) {
     entity.extra(|entity| {
         let effects = options(entity.config.list("effect_list"))?;
@@ -163,6 +190,7 @@ fn brightness(entity: &Entity<'_>) -> Result<(Spec, Scale), String> {
     if max < 1.0 {
         return Err("The option brightness_scale is below 1.".to_owned());
     }
+
     let point = entity.part("brightness", "Brightness", Kind::Number).with_unit(Some("%")).with_range(1.0, 100.0, 1.0);
     Ok((point, Scale::Brightness(max)))
 }
@@ -176,7 +204,8 @@ fn color_temp(entity: &Entity<'_>) -> Result<(Spec, Scale), String> {
     Ok((point.with_range(min.min(max), min.max(max), 1.0), scale))
 }
 
-/// Reads a bound of the colour temperature, which is given in either unit.
+/// Reads a bound of the colour temperature, in mireds. `mireds` and `kelvin` are the keys of the options that may give
+/// it, and the first takes precedence.
 fn mireds(config: Config<'_>, mireds: &str, kelvin: &str) -> Result<Option<f64>, String> {
     let converted = config.number(kelvin)?.and_then(|kelvin| Scale::Kelvin.read(kelvin));
     Ok(config.number(mireds)?.and_then(|mireds| Scale::Mireds.read(mireds)).or(converted))

@@ -1,4 +1,8 @@
-//! Home Assistant's MQTT discovery, which Zigbee2MQTT, ESPHome and many others use.
+//! Parses the descriptions of Home Assistant's MQTT discovery, which Zigbee2MQTT, ESPHome and many others publish.
+//!
+//! A description announces either one *entity* (also called a component), which is one function of a device, or a whole
+//! device with several entities. Each entity becomes one or more *points*, the values that the smart home reads and
+//! sets.
 
 mod climate;
 mod config;
@@ -21,10 +25,11 @@ use super::template::Templates;
 
 pub(super) const PREFIX: &str = "homeassistant";
 
-/// The parts of `PREFIX/KIND/[NODE/]OBJECT/config`.
+/// The parts of a description's topic, `PREFIX/KIND/[NODE/]OBJECT/config`.
 #[derive(Clone, Copy)]
 pub(super) struct Address<'a> {
-    /// The level that tells it from others with the same kind and object.
+    /// The text that distinguishes this entity from others with the same kind and object: usually the node, or else the
+    /// prefix.
     place: &'a str,
     kind: &'a str,
     node: Option<&'a str>,
@@ -32,20 +37,21 @@ pub(super) struct Address<'a> {
 }
 
 impl<'a> Address<'a> {
-    /// Takes a topic under the usual prefix or a further one.
+    /// Parses a topic under the usual prefix or one of the `further` prefixes. The longest matching prefix wins.
     pub(super) fn parse(topic: &'a str, further: &[String]) -> Option<Self> {
         let path = topic.strip_suffix("/config")?;
         let prefixes = further.iter().map(String::as_str).chain([PREFIX]);
         let rest =
             prefixes.filter_map(|prefix| path.strip_prefix(prefix)?.strip_prefix('/')).min_by_key(|rest| rest.len())?;
         let prefix = &path[..path.len() - rest.len() - 1];
+
         let (kind, rest) = rest.split_once('/').filter(|_| !topic.starts_with("tasmota/discovery/"))?;
         let (node, object) = rest.split_once('/').map_or((None, rest), |(node, object)| (Some(node), object));
         Some(Self { place: node.unwrap_or(prefix), kind, node, object })
     }
 }
 
-/// Returns the prefix under which a topic would be that of a description.
+/// Returns the prefix under which a topic would be the topic of a description, if there is such a prefix.
 pub(super) fn prefix_of(topic: &str) -> Option<&str> {
     let (start, _object) = topic.strip_suffix("/config")?.rsplit_once('/')?;
     let without_node = start.rsplit_once('/')?;
@@ -53,6 +59,7 @@ pub(super) fn prefix_of(topic: &str) -> Option<&str> {
     readings.find(|&(_, kind)| kind == "device" || builder(kind).is_some()).map(|(prefix, _)| prefix)
 }
 
+/// Guesses from its keys whether a JSON payload is a description.
 pub(super) fn is_description(json: &Json) -> bool {
     let is_typical =
         |key: &String| key.ends_with("topic") || key.ends_with("_t") || ["t", "cmps", "components"].contains(&&**key);
@@ -69,17 +76,21 @@ pub(super) fn describe(
     if address.object.is_empty() || address.object.contains('/') || address.node == Some("") {
         return Err("The topic is not of the form PREFIX/KIND/[NODE/]OBJECT/config.".to_owned());
     }
+
     let mut found = Found::default();
     let config = Config::new(root, None);
     // A migration withdraws the description, so that another topic can take over.
     if root.is_empty() || config.flag("migrate_discovery") {
         return Ok(found);
     }
+
     if address.kind != "device" {
         let device = config.object("device").map(|device| device.object("child_device").unwrap_or(device));
         add_entity(*address, config, device, templates, meter, &mut found)?;
         return if found.specs.is_empty() { Err(found.problems.unwrap_or_default()) } else { Ok(found) };
     }
+
+    // The description is of a whole device, whose child devices may have components too.
     let children = config.list("child_devices").iter().filter_map(Json::as_object).map(|own| Config::new(own, None));
     let devices = [(config, config.object("device"))].into_iter().chain(children.map(|child| (child, Some(child))));
     let mut any = false;
@@ -99,6 +110,7 @@ pub(super) fn describe(
             }
         }
     }
+
     if any { Ok(found) } else { Err("The description has no components.".to_owned()) }
 }
 
@@ -119,10 +131,12 @@ fn add_component(
     if own.len() == 1 {
         return Ok(());
     }
+
     meter.spend(100);
     add_entity(Address { kind: &kind, ..address }, config, device, templates, meter, found)
 }
 
+/// Adds the points of one entity to `found`.
 fn add_entity(
     address: Address<'_>,
     config: Config<'_>,
@@ -133,17 +147,20 @@ fn add_entity(
 ) -> Result<(), String> {
     let build =
         builder(address.kind).ok_or_else(|| format!("The kind \"{}\" is not supported.", cut(address.kind, 40)))?;
+
     let mut entity = Entity::new(address, config, device, templates, meter)?;
     let mut specs = build(&mut entity)?;
     specs.iter_mut().for_each(|spec| spec.is_recent = entity.is_recent);
     specs.append(&mut entity.extras);
     entity.notes.iter().for_each(|note| found.note(note));
+
     if specs.is_empty() {
         return Err(entity
             .notes
             .pop()
             .unwrap_or_else(|| "The description has no topic for a state or a command.".to_owned()));
     }
+
     let category = entity.category(specs.iter().any(|spec| spec.description.writable));
     let origin = Arc::new(entity.origin(address.place));
     for mut spec in specs {
@@ -154,6 +171,7 @@ fn add_entity(
     Ok(())
 }
 
+/// Returns the function that builds the points of a kind of entity, or `None` if the kind is not supported.
 fn builder(kind: &str) -> Option<fn(&mut Entity<'_>) -> kinds::Points> {
     Some(match kind {
         "sensor" => kinds::sensor,

@@ -1,4 +1,5 @@
-//! Shelly BLU and other BTHome devices, whose values a Shelly passes on as components.
+//! Builds the points (the individual values) of Shelly BLU and other BTHome devices. A Shelly receives these devices by
+//! Bluetooth, and presents each of them, and each of their sensors, as one of its own components.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,10 +10,10 @@ use super::points::Component;
 use crate::devices::spec::{Spec, readable};
 use crate::model::point::Kind;
 
-/// Object ids of BTHome.
+/// The object ids that BTHome gives to a battery level and a button.
 const BATTERY: u64 = 0x01;
 const BUTTON: u64 = 0x3a;
-/// The classes of the binary objects from 0x15 on.
+/// The device classes of BTHome's binary objects, from the object id 0x15 on.
 #[rustfmt::skip]
 const FLAGS: [&str; 25] = [
     "battery", "battery_charging", "carbon_monoxide", "cold", "connectivity", "door", "garage_door", "gas", "heat",
@@ -20,15 +21,18 @@ const FLAGS: [&str; 25] = [
     "smoke", "sound", "tamper", "vibration", "window",
 ];
 
-/// Returns the points of a component, if it is a Bluetooth device or a known sensor. `all` has the settings by key.
+/// Returns the points of a component, or `None` unless it is a Bluetooth device or a known sensor. `all` has the
+/// settings of all the Shelly's Bluetooth and virtual components, by key.
 pub(super) fn points(component: &Component<'_>, settings: &Json, all: &BTreeMap<&str, &Json>) -> Option<Vec<Spec>> {
     let family = all.iter().filter(|(_, other)| other["addr"] == settings["addr"]);
     match component.kind {
         "bthomedevice" => Some(device(component, settings, &family.map(|(_, &other)| other).collect::<Vec<_>>())),
+        // A button's events are points of its `bthomedevice`.
         "bthomesensor" if settings["obj_id"] == BUTTON => Some(Vec::new()),
         "bthomesensor" => {
             let (kind, class, unit) = object(settings["obj_id"].as_u64()?)?;
             let what = if class.is_empty() { "value" } else { class };
+
             let mut devices = family.filter(|(key, _)| key.starts_with("bthomedevice:"));
             let name = match (devices.find_map(|(_, device)| given_name(&device["name"])), component.name) {
                 (Some(device), name) => {
@@ -37,6 +41,7 @@ pub(super) fn points(component: &Component<'_>, settings: &Json, all: &BTreeMap<
                 (None, Some(name)) => name.to_owned(),
                 (None, None) => format!("{} {}", readable(what), component.n),
             };
+
             let is_counter = kind == Kind::Number && matches!(class, "energy" | "gas" | "water");
             Some(vec![component.dynamic("value", &name, kind).with_unit(Some(unit)).measuring(class, is_counter)])
         }
@@ -44,16 +49,20 @@ pub(super) fn points(component: &Component<'_>, settings: &Json, all: &BTreeMap<
     }
 }
 
+/// Returns the points of a Bluetooth device itself: signal strength, battery and buttons. `sensors` has the settings of
+/// the components with the same address.
 fn device(component: &Component<'_>, settings: &Json, sensors: &[&Json]) -> Vec<Spec> {
     let name = component.name.map_or_else(|| format!("Bluetooth device {}", component.n), str::to_owned);
     let number = |key, what, unit, class| {
         component.dynamic(key, &format!("{name} {what}"), Kind::Number).with_unit(Some(unit)).measuring(class, false)
     };
+
     let mut points = vec![number("rssi", "signal", "dBm", "signal_strength")];
     if !sensors.iter().any(|sensor| sensor["obj_id"] == BATTERY) {
         points.push(number("battery", "battery", "%", "battery"));
     }
-    // Presses arrive even if no sensor was added for the button. These models have four.
+
+    // Presses arrive even if no sensor was added for the button. The models 6, 7 and 22 have four buttons.
     let built_in = if matches!(settings["model_id"].as_u64(), Some(6 | 7 | 22)) { 0..4 } else { 0..1 };
     let added = sensors.iter().filter(|sensor| sensor["obj_id"] == BUTTON).filter_map(|sensor| sensor["idx"].as_u64());
     for button in added.chain(built_in).filter(|&button| button < 8).collect::<BTreeSet<_>>() {
@@ -63,7 +72,7 @@ fn device(component: &Component<'_>, settings: &Json, sensors: &[&Json]) -> Vec<
     points
 }
 
-/// Returns the type, class and unit of an object.
+/// Returns the point's type, device class and unit for a BTHome object id, or `None` if the id is not supported.
 fn object(id: u64) -> Option<(Kind, &'static str, &'static str)> {
     let (class, unit) = match id {
         0x0f..=0x11 => return Some((Kind::Bool, ["", "power", "opening"][id as usize - 0x0f], "")),

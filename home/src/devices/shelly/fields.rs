@@ -1,10 +1,12 @@
-//! The values in the status of components that make points.
+//! Lists the fields in the status of a Shelly's components that become points, the values that the smart home reads and
+//! sets.
 
 use serde_json::Value as Json;
 
 use self::Role::{Brightness, Buttons, Color, Flag, Kelvins, Motor, Number, Output, Position, Text};
 
-/// Key that stands in an outline for the `state` null, which tells that an input is a button.
+/// The key that marks an input as a button in an outline, the saved summary of a device's status. In the status itself,
+/// a button is an input whose `state` is null.
 const BUTTON: &str = "button";
 
 /// The meaning of a value, and the way to set it.
@@ -14,8 +16,10 @@ pub(super) enum Role {
     Number(&'static str),
     Flag,
     Text,
+    /// The on/off state of a relay or a lamp, which can be set.
     Output,
     Brightness,
+    /// A colour temperature, which the device gives in kelvins.
     Kelvins,
     Color,
     /// A cover's actions.
@@ -25,10 +29,13 @@ pub(super) enum Role {
     Buttons,
 }
 
+/// A field of a status that becomes a point.
 pub(super) struct Field {
+    /// The kinds of components that may have the field.
     components: &'static [&'static str],
+    /// The keys that lead to the value within a component's status.
     pub(super) path: &'static [&'static str],
-    /// End of the point's id.
+    /// The suffix of the point's id.
     pub(super) suffix: &'static str,
     pub(super) name: &'static str,
     pub(super) role: Role,
@@ -45,7 +52,7 @@ const fn field(
 }
 
 const LIGHTS: &[&str] = &["light", "cct", "rgb", "rgbw", "rgbcct"];
-/// Components that may measure a single load.
+/// The kinds of components that may measure a single load.
 const METERED: &[&str] = &["switch", "cover", "pm1", "em1", "light", "cct", "rgb", "rgbw", "rgbcct"];
 
 const FIELDS: &[Field] = &[
@@ -90,7 +97,7 @@ const FIELDS: &[Field] = &[
     field(&["flood"], &["alarm"], "", "Flood alarm", Flag),
 ];
 
-/// Returns the fields that the status or the outline of a component has.
+/// Returns the fields that are present in `values`, the status or the outline of a component of this kind.
 pub(super) fn present<'a>(kind: &'a str, values: &'a Json) -> impl Iterator<Item = &'static Field> + 'a {
     let has = move |field: &Field| {
         field.path.iter().try_fold(values, |json, &key| json.get(key)).is_some()

@@ -1,4 +1,8 @@
-//! Shelly devices of the second generation and later, which speak JSON-RPC and describe themselves by their status.
+//! Supports Shelly devices of the second generation and later, which speak JSON-RPC over MQTT.
+//!
+//! A Shelly publishes no description, so it is asked for its status, components and configuration. The answers are
+//! reduced to an *outline*, from which `describe` builds the device's *points*, the values that are read or set.
+//! A *prefix* is the start of a device's MQTT topics. *Dynamic* components are its Bluetooth and virtual ones.
 
 mod bluetooth;
 mod fields;
@@ -19,44 +23,49 @@ use super::spec::{Availability, Device, Found, Input, Signal, connection, cut, r
 use super::{Encoded, Publish, topics};
 use crate::model::point::TEXT_MAX;
 
-/// Start of the `src` of requests. A device answers on `SRC/rpc`.
+/// The start of the field `src` in requests, which the device's prefix follows. A device answers on the topic
+/// `SRC/rpc`.
 const CALLER: &str = "hearsay/shelly/";
 
-/// Numbered components that neither measure nor switch anything.
+/// The kinds of numbered components that neither measure nor switch anything.
 const SERVICES: [&str; 3] = ["script", "bthomedevice", "group"];
 
 /// The number of the first dynamic component of a kind.
 const DYNAMIC: u16 = 200;
 
-/// Ids of requests. Commands count from 2 up to the others, so that an error names its command.
+/// The id of the request for the status. `CONFIG`, `LIST` and `LOOKUP` are the ids of the other fixed requests.
+/// Commands get the ids between `STATUS` and `CONFIG`, so that an error identifies its command.
 const STATUS: u32 = 1;
 const CONFIG: u32 = 1_000_000;
 const LIST: u32 = 1_000_001;
 const LOOKUP: u32 = 1_000_002;
 
-/// A message from a Shelly that says more than values.
+/// A message from a Shelly that carries more than values.
 pub(super) struct Notice<'a> {
     pub(super) prefix: &'a str,
-    /// Empty if the message does not name it.
+    /// The device's id, or an empty text if the message does not name it.
     pub(super) device: &'a str,
     pub(super) news: News<'a>,
 }
 
+/// The meaning of a `Notice`.
 pub(super) enum News<'a> {
     /// Something came online and may be a Shelly, or a Shelly has new settings.
     Changed,
     Answer(Answer<'a>),
-    /// A notification about this dynamic component.
+    /// A notification concerns the dynamic component with this key.
     Mentions(&'a str),
     /// A command has been carried out.
     Done,
-    /// The answer to a command, or else to the request for the status.
+    /// The device has answered with an error. `call` is the id of the command, or `None` for the request for the
+    /// status.
     Error {
         call: Option<u32>,
         text: String,
     },
 }
 
+/// Recognises a message from a Shelly that carries more than values. Returns `None` for all other messages.
 pub(super) fn notice<'a>(topic: &'a str, message: &'a Message<'_>, meter: &mut Meter) -> Option<Notice<'a>> {
     let notice = if let Some(prefix) = topic.strip_suffix("/online") {
         (message.readable() == b"true").then_some(Notice { prefix, device: "", news: News::Changed })?
@@ -66,41 +75,50 @@ pub(super) fn notice<'a>(topic: &'a str, message: &'a Message<'_>, meter: &mut M
         let news = if topic.starts_with(CALLER) { answer(json) } else { notification(json) }?;
         Notice { prefix, device: json["src"].as_str()?, news }
     };
+
     is_prefix(notice.prefix).then_some(notice)
 }
 
+/// Interprets a device's answer to a request.
 fn answer(json: &Json) -> Option<News<'_>> {
     let Some(error) = json.get("error") else {
         let is_call = json["id"].as_u64().is_some_and(|id| (2..CONFIG.into()).contains(&id));
+        // The answer to a lookup lists only one component, so it must not be taken for the whole list.
         let answer = Answer::parse(&json["result"], json).filter(|_| json["id"] != LOOKUP);
         return answer.map(News::Answer).or(is_call.then_some(News::Done));
     };
-    // Older firmware has no dynamic components, and so no method that lists them.
+
+    // Errors for the other fixed requests are ignored. Older firmware has no dynamic components, and so no method that
+    // lists them.
     let id = u32::try_from(json["id"].as_u64()?).ok().filter(|id| (STATUS..CONFIG).contains(id))?;
     let message = cut(error["message"].as_str().unwrap_or("no message"), 160);
     let text = format!("{message} (code {})", error["code"].as_i64().unwrap_or(0));
     Some(News::Error { call: (id != STATUS).then_some(id), text })
 }
 
+/// Interprets a notification that a device has sent by itself.
 fn notification(json: &Json) -> Option<News<'_>> {
     if json.get("method")? == "NotifyFullStatus" {
         return Answer::parse(&json["params"], json).map(News::Answer);
     }
+
     // Settings decide which points exist, and some apply without a restart.
     let changes = ["config_changed", "component_added", "component_removed"];
     if reading::events(json).iter().any(|event| changes.iter().any(|change| event["event"] == *change)) {
         return Some(News::Changed);
     }
+
     let senders = reading::events(json).iter().filter_map(|event| event["component"].as_str());
     let mut keys = json["params"].as_object()?.keys().map(String::as_str).chain(senders);
     keys.find(|key| component(key).is_some_and(|(_, n)| n >= DYNAMIC)).map(News::Mentions)
 }
 
+/// Returns whether an outline mentions the component with this key.
 pub(super) fn has_component(outline: &[u8], key: &str) -> bool {
     str::from_utf8(outline).is_ok_and(|outline| outline.contains(&format!("\"{key}\"")))
 }
 
-/// Gives the call of a command its id, from the number of earlier calls.
+/// Inserts an id into the RPC call of an encoded command. The id derives from `earlier`, the number of earlier calls.
 pub(super) fn number_call(encoded: &mut Encoded, earlier: u32) {
     let id = 2 + earlier % (CONFIG - 2);
     if let Some(call) = encoded.messages.first_mut() {
@@ -109,12 +127,12 @@ pub(super) fn number_call(encoded: &mut Encoded, earlier: u32) {
     }
 }
 
-/// Returns `PREFIX/online`, if the topic is that of a Shelly's description.
+/// Returns the topic `PREFIX/online`, if `source` is the topic of a Shelly's outline.
 pub(super) fn online_topic(source: &str) -> Option<String> {
     Some(format!("{}/online", prefix_of(source)?))
 }
 
-/// Returns the points of an outline.
+/// Returns the points of an outline. `topic` is the topic on which the device answers.
 pub(super) fn describe(topic: &str, root: &Object) -> Result<Found, String> {
     let (Some(prefix), Some(Json::String(id)), Some(Json::Object(status))) =
         (prefix_of(topic), root.get("src"), root.get("result"))
@@ -124,22 +142,29 @@ pub(super) fn describe(topic: &str, root: &Object) -> Result<Found, String> {
     if id.len() > TEXT_MAX {
         return Err("The id of the device is longer than 255 bytes.".to_owned());
     }
+
+    // A battery device sleeps, so its topic `online` is not used. It is available until two wake-up periods pass in
+    // silence.
     let period = wakeup_period(status);
     let input = Input { topic: format!("{prefix}/online"), extract: Extract::Whole };
     let signal = Signal { input, online: "true".to_owned(), offline: "false".to_owned() };
     let signals = if period.is_some() { Vec::new() } else { vec![signal] };
     let availability = Arc::new(Availability { signals, presumed: true, ..Availability::default() });
     let expire_after = period.map(|seconds| 2000 * i64::from(seconds));
+
     let named = |key: &str| given_name(&root.get("names")?[key]);
-    // The owner chooses the prefix, whereas the id is the model and the MAC address.
+    // The prefix makes a better name than the id, because the owner chooses it, whereas the id is the model and the MAC
+    // address.
     let name = named("sys")
         .map(text)
         .or_else(|| (prefix != id).then(|| readable(prefix.rsplit('/').next().unwrap_or(prefix))));
     let mac = id.rsplit('-').next().filter(|mac| mac.len() == 12 && mac.bytes().all(|byte| byte.is_ascii_hexdigit()));
     let connection = mac.map(|mac| connection("mac", mac));
     let device = Device { id: id.clone(), name, connection, availability, expire_after };
+
     let mut found = Found::default();
     found.requests = requests(prefix).into();
+
     let listed = root.get("dynamic").and_then(Json::as_array).into_iter().flatten().take(super::limits::COMPONENTS);
     let dynamic: BTreeMap<_, _> = listed.filter_map(|item| Some((item["key"].as_str()?, item))).collect();
     let mut covered = Vec::new();
@@ -156,6 +181,7 @@ pub(super) fn describe(topic: &str, root: &Object) -> Result<Found, String> {
             None => found.note(&format!("The component {} is not supported.", cut(key, 40))),
         }
     }
+
     for (key, values) in status.iter().filter(|(key, _)| !covered.contains(&key.as_str())) {
         let Some((kind, n)) = component(key).filter(|_| found.exceeded.is_none()) else { continue };
         let mut fields = fields::present(kind, values).peekable();
@@ -166,22 +192,25 @@ pub(super) fn describe(topic: &str, root: &Object) -> Result<Found, String> {
         let component = Component { device: &device, prefix, key, kind, n, numbered, name: named(key) };
         fields.flat_map(|field| component.points(field)).for_each(|spec| found.add(spec));
     }
+
     if found.specs.is_empty() && found.problems.is_none() {
         found.note("The device has no supported component.");
     }
     Ok(found)
 }
 
+/// Returns a name that the owner has given in the device, unless it is blank.
 fn given_name(name: &Json) -> Option<&str> {
     Some(cut(name.as_str()?.trim(), TEXT_MAX)).filter(|name| !name.is_empty())
 }
 
-/// Splits a key such as `switch:0`.
+/// Splits a component's key, such as `switch:0`, into its kind and number.
 fn component(key: &str) -> Option<(&str, u16)> {
     let (kind, n) = key.split_once(':')?;
     Some((kind, n.parse().ok()?))
 }
 
+/// Returns the seconds between two wake-ups, if the device is one that sleeps.
 fn wakeup_period(status: &Object) -> Option<u32> {
     u32::try_from(status.get("sys")?.get("wakeup_period")?.as_u64()?).ok().filter(|&seconds| seconds > 0)
 }
@@ -191,6 +220,7 @@ fn is_prefix(prefix: &str) -> bool {
     prefix.len() <= 300 && !prefix.starts_with(CALLER) && topics::check_name(prefix).is_ok()
 }
 
+/// Returns the device's prefix, if `source` is a topic on which a Shelly answers.
 pub(super) fn prefix_of(source: &str) -> Option<&str> {
     source.strip_prefix(CALLER)?.strip_suffix("/rpc")
 }
@@ -199,7 +229,8 @@ pub(super) fn answer_topic(prefix: &str) -> String {
     format!("{CALLER}{prefix}/rpc")
 }
 
-/// Returns the requests that describe a device. Names come last, since a device without points is not remembered.
+/// Returns the requests whose answers describe a device. The configuration, which has the names, is requested last,
+/// because it is only kept for a device that has points.
 pub(super) fn requests(prefix: &str) -> [Publish; 3] {
     [
         status_request(prefix),
@@ -208,12 +239,13 @@ pub(super) fn requests(prefix: &str) -> [Publish; 3] {
     ]
 }
 
+/// Returns the request for one page of the list of dynamic components.
 pub(super) fn page_request(prefix: &str, offset: usize) -> Publish {
     let params = json!({ "dynamic_only": true, "offset": offset });
     request(prefix, json!({ "id": LIST, "method": "Shelly.GetComponents", "params": params }))
 }
 
-/// Asks for one dynamic component.
+/// Returns the request for a single dynamic component.
 fn lookup_request(prefix: &str, key: &str) -> Publish {
     let params = json!({ "dynamic_only": true, "keys": [key] });
     request(prefix, json!({ "id": LOOKUP, "method": "Shelly.GetComponents", "params": params }))

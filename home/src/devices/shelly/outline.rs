@@ -1,7 +1,8 @@
-//! Reduces the answers of a device to an outline, which changes only with its points.
+//! Reduces a Shelly's RPC answers to an *outline*, which is saved as the device's description. It omits the measured
+//! values, so it changes only when the device's points (the things that it reports or that can be set) change.
 //!
-//! An outline has the form of an answer with the status, so that replaying it describes the device again. It adds
-//! `names`, by component, and `dynamic`, the list of Bluetooth and virtual components.
+//! An outline has the form of an answer with the status, so that replaying it describes the device again. It has two
+//! more fields: `names`, by component, and `dynamic`, the list of Bluetooth and virtual components.
 
 use serde_json::{Value as Json, json};
 
@@ -9,7 +10,8 @@ use super::{SERVICES, component, fields, wakeup_period};
 use crate::devices::limits;
 use crate::devices::reading::{self, Object};
 
-/// The settings of a dynamic component that make its points. Others, such as encryption keys, are not kept.
+/// JSON pointers to those settings of a dynamic component that determine its points. Other settings, such as encryption
+/// keys, are not kept.
 const SETTINGS: [&str; 12] = [
     "/key",
     "/attrs/model_id",
@@ -25,11 +27,12 @@ const SETTINGS: [&str; 12] = [
     "/config/meta/ui/view",
 ];
 
+/// An answer of a Shelly that contributes to its outline.
 pub(in crate::devices) enum Answer<'a> {
-    /// With the whole message, which may be a saved outline.
+    /// The status, and the whole message, which may be a saved outline.
     Status(&'a Object, &'a Json),
     Config(&'a Object),
-    /// A part of the list of dynamic components.
+    /// One page of the list of dynamic components.
     Page {
         items: &'a [Json],
         offset: usize,
@@ -38,6 +41,7 @@ pub(in crate::devices) enum Answer<'a> {
 }
 
 impl<'a> Answer<'a> {
+    /// Classifies the `result` within a message. Returns `None` if it is none of the three answers.
     pub(super) fn parse(result: &'a Json, message: &'a Json) -> Option<Self> {
         let object = result.as_object()?;
         if let Some(items) = result["components"].as_array() {
@@ -51,20 +55,23 @@ impl<'a> Answer<'a> {
         }
     }
 
+    /// Returns whether this answer alone can give a device points.
     pub(in crate::devices) fn can_make_points(&self) -> bool {
         !matches!(self, Self::Config(_) | Self::Page { items: [], .. })
     }
 
-    /// Returns the offset of the next part of the list, if there is one.
+    /// Returns the offset of the next page of the list, if there is one.
     pub(in crate::devices) fn next_page(&self) -> Option<usize> {
         let Self::Page { items: items @ [_, ..], offset, total } = *self else { return None };
         Some(offset + items.len()).filter(|&next| next < total)
     }
 
-    /// Returns the outline that follows from this answer and the `known` outline.
+    /// Merges this answer into the `known` outline, and returns the result. A known outline of another device is
+    /// discarded.
     pub(in crate::devices) fn merge(&self, device: &str, known: &[u8]) -> Vec<u8> {
         let known = reading::object(known).ok().map(Json::Object).filter(|known| known["src"] == device);
         let mut merged = known.unwrap_or_else(|| json!({ "src": device, "result": outline(&Object::new()) }));
+
         match *self {
             Self::Status(status, message) => {
                 merged["result"] = outline(status).into();
@@ -86,11 +93,13 @@ impl<'a> Answer<'a> {
                 merged["dynamic"] = list.into();
             }
         }
+
         merged.to_string().into_bytes()
     }
 }
 
-/// Reduces a status to the keys that make points. Empty objects stand for the values, and report nothing.
+/// Reduces a status to the keys that make points. Each value is replaced by an empty object, so that replaying the
+/// outline reports no value.
 fn outline(status: &Object) -> Object {
     let mut outline = Object::new();
     for (key, values) in status {
@@ -101,6 +110,7 @@ fn outline(status: &Object) -> Object {
         }
         outline.insert(key.clone(), kept);
     }
+
     outline.insert("sys".to_owned(), json!({ "wakeup_period": wakeup_period(status) }));
     outline
 }

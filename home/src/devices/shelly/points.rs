@@ -1,4 +1,5 @@
-//! The points of a component, and the calls that set them.
+//! Builds the points (the values that are read or set) of one component of a Shelly, such as a relay or a lamp, and the
+//! RPC calls that set them.
 
 use serde_json::Value as Json;
 
@@ -13,20 +14,23 @@ use crate::model::point::{Kind, Value};
 
 const PRESSES: [&str; 4] = ["single_push", "double_push", "triple_push", "long_push"];
 
+/// A component of a Shelly whose points are being built.
 pub(super) struct Component<'a> {
     pub(super) device: &'a Device,
+    /// The start of the device's MQTT topics.
     pub(super) prefix: &'a str,
-    /// The key in the status, such as `switch:0`, and its parts.
+    /// The component's key in the status, such as `switch:0`. `kind` and `n` are its two parts.
     pub(super) key: &'a str,
     pub(super) kind: &'a str,
     pub(super) n: u16,
-    /// True if names need the number.
+    /// True if default names must include the component's number.
     pub(super) numbered: bool,
-    /// The name that the owner gave it in the device.
+    /// The name that the owner has given the component in the device.
     pub(super) name: Option<&'a str>,
 }
 
 impl Component<'_> {
+    /// Returns the points for one field of the component's status: one point, or four events for a button.
     pub(super) fn points(&self, field: &Field) -> Vec<Spec> {
         let id = format!("{}.{}{}", self.kind, self.n, field.suffix);
         let name = match self.name {
@@ -35,7 +39,8 @@ impl Component<'_> {
             None if self.numbered => format!("{} {}", field.name, self.n),
             None => field.name.to_owned(),
         };
-        // A lamp with both colours and whites shows only those of its mode.
+
+        // A lamp with both colours and whites shows only what its mode selects, so a command also sets the mode.
         let mode = |mode| if self.kind == "rgbcct" { format!(r#","mode":"{mode}""#) } else { String::new() };
         let read = |kind, decode| {
             self.device.point(id.clone(), &name, kind).with_inputs(self.inputs(field.path, field.role), decode)
@@ -47,6 +52,7 @@ impl Component<'_> {
             let turns_on = (field.role != Role::Position).then(|| format!("{}.{}", self.kind, self.n));
             point.with_command(command.map(|command| Command { turns_on, ..command }))
         };
+
         let point = match field.role {
             Role::Number(unit) => read(Kind::Number, Decode::Number(Scale::Same)).with_unit(Some(unit)),
             Role::Flag => flag(),
@@ -58,7 +64,7 @@ impl Component<'_> {
             Role::Brightness => {
                 level("Set", r#","on":true,"brightness":"#, Scale::Brightness(100.0), "%", (1.0, 100.0))
             }
-            // The range is within 2,700 to 6,500 K. A device's own is not in its status.
+            // The range lies within 2,700 to 6,500 K. It is fixed, because a device's own range is not in its status.
             Role::Kelvins => {
                 level("Set", &(mode("cct") + r#","on":true,"ct":"#), Scale::Kelvin, "mired", (154.0, 370.0))
             }
@@ -77,6 +83,7 @@ impl Component<'_> {
         vec![self.classify(point, field)]
     }
 
+    /// Sets a point's component and device class, in Home Assistant's terms.
     fn classify(&self, point: Spec, field: &Field) -> Spec {
         let class = match (field.role, self.kind) {
             (Role::Number("W"), _) => "power",
@@ -96,7 +103,7 @@ impl Component<'_> {
         point.measuring(class, class == "energy")
     }
 
-    /// Returns the point for a value in the status of a dynamic component.
+    /// Returns the point for a value in the status of a dynamic (Bluetooth or virtual) component.
     pub(super) fn dynamic(&self, key: &'static str, name: &str, kind: Kind) -> Spec {
         let suffix = if key == "value" { String::new() } else { format!(".{key}") };
         let listed =
@@ -106,10 +113,13 @@ impl Component<'_> {
             Kind::Number => Decode::Number(Scale::Same),
             _ => Decode::Text,
         };
+
         let point = self.device.point(format!("{}.{}{suffix}", self.kind, self.n), name, kind);
         point.with_inputs(self.inputs(&[key], Role::Text).into_iter().chain([listed]), decode)
     }
 
+    /// Returns the inputs for a value at `path` in the component's status. It may arrive in an answer, in a
+    /// notification, or on the component's own status topic.
     fn inputs(&self, path: &[&str], role: Role) -> [Input; 3] {
         let Self { prefix, key, .. } = *self;
         let under = |topic, outer: &[&str]| {
@@ -124,6 +134,7 @@ impl Component<'_> {
             };
             Input { topic, extract }
         };
+
         [
             under(answer_topic(prefix), &["result", key]),
             under(format!("{prefix}/events/rpc"), &["params", key]),
@@ -131,6 +142,7 @@ impl Component<'_> {
         ]
     }
 
+    /// Returns the action point that opens, closes and stops a cover.
     fn motor(&self, id: String, name: &str) -> Spec {
         let actions = ["open", "close", "stop"].map(str::to_owned);
         let calls = actions.iter().map(|action| (Value::Text(action.clone()), self.call(&readable(action)) + "}}"));
@@ -140,6 +152,7 @@ impl Component<'_> {
         point
     }
 
+    /// Returns an event point for each kind of press of the button with this index.
     pub(super) fn presses(&self, id: &str, name: &str, button: u8) -> [Spec; 4] {
         PRESSES.map(|press| {
             let extract = Extract::Event { component: self.key.into(), button, event: press };
@@ -149,7 +162,8 @@ impl Component<'_> {
         })
     }
 
-    /// Returns the start of a request, up to its first parameter. Two braces close it. It has no id yet.
+    /// Returns the start of a JSON request, up to and including its first parameter, the component's number. The caller
+    /// must close it with two braces. The request's own id is inserted later.
     pub(super) fn call(&self, method: &str) -> String {
         let is_word = !self.kind.starts_with("rgb") && self.kind != "cct";
         let space = if is_word { readable(self.kind) } else { self.kind.to_uppercase() };
@@ -157,6 +171,8 @@ impl Component<'_> {
         format!(r#"{{"src":{caller},"method":"{space}.{method}","params":{{"id":{}"#, self.n)
     }
 
+    /// Returns a command that calls the device, and then requests the resulting state. The `Option` is always `Some`,
+    /// to suit `with_command`.
     pub(super) fn command(&self, encode: Encode) -> Option<Command> {
         let command = Command::new(format!("{}/rpc", self.prefix), encode);
         let request =

@@ -1,4 +1,5 @@
-//! Virtual components: values and buttons that scripts or the owner add to a device.
+//! Builds the points (the values that are read or set) of a Shelly's virtual components, which are values and buttons
+//! that scripts or the owner add to the device.
 
 use serde_json::Value as Json;
 
@@ -9,7 +10,7 @@ use crate::devices::limits;
 use crate::devices::spec::{Spec, readable, text};
 use crate::model::point::{Kind, Value};
 
-/// Returns the points of a component, if it is a virtual one.
+/// Returns the points of a component, or `None` if it is not a virtual one.
 pub(super) fn points(component: &Component<'_>, settings: &Json) -> Option<Vec<Spec>> {
     let name = component.name.map_or_else(|| format!("{} {}", readable(component.kind), component.n), text);
     let set = component.call("Set") + r#","value":"#;
@@ -21,11 +22,13 @@ pub(super) fn points(component: &Component<'_>, settings: &Json) -> Option<Vec<S
         "button" => return Some(button(component, &name)),
         _ => return None,
     };
+
     let mut point = component.dynamic("value", &name, kind).with_unit(settings["unit"].as_str());
-    // The device's own web UI offers no control for these.
+    // These views are read-only, because the device's own web UI offers no control for them either.
     if matches!(settings["view"].as_str(), Some("label" | "progressbar")) {
         return Some(vec![point.measuring("", false)]);
     }
+
     if let Some((min, max)) = settings["min"].as_f64().zip(settings["max"].as_f64()).filter(|(min, max)| min <= max) {
         point = point.with_range(min, max, settings["step"].as_f64().filter(|&step| step > 0.0).unwrap_or(1.0));
     }
@@ -34,6 +37,7 @@ pub(super) fn points(component: &Component<'_>, settings: &Json) -> Option<Vec<S
     Some(vec![point.with_component(domain).with_command(component.command(encode))])
 }
 
+/// Returns the events of a virtual button, and the action that presses it.
 fn button(component: &Component<'_>, name: &str) -> Vec<Spec> {
     let id = format!("button.{}", component.n);
     let call = component.call("Trigger") + r#","event":"single_push"}}"#;

@@ -1,4 +1,8 @@
-//! Tasmota's own discovery: one message for topics and relays, and one with a sample of all sensors.
+//! Parses the two messages in which a device with the Tasmota firmware describes itself: `config`, with its topics and
+//! relays, and `sensors`, with a sample of all its sensor values.
+//!
+//! The result is the device's *points*, the values that the smart home reads and sets. The short JSON keys, and names
+//! such as `SetOption4`, are Tasmota's own.
 
 mod units;
 
@@ -14,9 +18,9 @@ use super::spec::{Availability, Device, Found, Input, Signal, Spec, connection, 
 use super::{Publish, limits, topics};
 use crate::model::point::{Kind, TEXT_MAX};
 
-/// Most relays, switches or buttons that the firmware supports.
+/// The most relays, switches or buttons that the firmware supports.
 const RELAYS: usize = 32;
-/// Deepest nesting of sensor values that is followed.
+/// The deepest nesting of sensor values that is followed.
 const DEPTH: usize = 6;
 
 /// One of the two descriptions of a device.
@@ -52,9 +56,11 @@ pub(super) fn report_topic(mac: &str, config: &Object) -> Option<String> {
 struct Tasmota<'a> {
     config: &'a Object,
     device: Device,
-    /// Starts of the topics for commands, their results, and periodic reports.
+    /// The prefix of the topics for commands.
     command: String,
+    /// The prefix of the topics for the results of commands.
     result: String,
+    /// The prefix of the topics for periodic reports.
     telemetry: String,
 }
 
@@ -63,14 +69,17 @@ impl<'a> Tasmota<'a> {
         if mac.is_empty() || mac.len() > TEXT_MAX {
             return Err("The id of the device is empty or longer than 255 bytes.".to_owned());
         }
+
         let field = |key| config.get(key).and_then(Json::as_str).map(|value| cut(value, TEXT_MAX));
+        // `ft` is the setting FullTopic, a pattern for all topics, and `t` is the setting Topic.
         let (Some(pattern), Some(topic)) = (field("ft"), field("t")) else {
             return Err("The description lacks ft or t.".to_owned());
         };
+
         let [command, result, telemetry] = [(0, "cmnd"), (1, "stat"), (2, "tele")].map(|(index, default)| {
             let prefix = item(config, "tp", index).unwrap_or(default);
             let host = field("hn").unwrap_or_default();
-            // The firmware keeps commands apart from reports even if FullTopic does not.
+            // The firmware keeps commands apart from reports, by appending the prefix if FullTopic lacks it.
             let end = if index == 0 && !pattern.contains("%prefix%") { "/%prefix%" } else { "" };
             start_of_topics(
                 &format!("{pattern}{end}"),
@@ -80,8 +89,9 @@ impl<'a> Tasmota<'a> {
         [&command, &result, &telemetry]
             .into_iter()
             .try_for_each(|start| topics::check_name(&format!("{start}STATE")))?;
+
         let online = field("onln").unwrap_or("Online").to_owned();
-        // A device that sleeps between its reports is offline most of the time.
+        // A device that sleeps between its reports is offline most of the time, so its offline message is not honoured.
         let sleeps = config.get("dslp").is_some_and(|flag| flag == 1);
         let offline = if sleeps { online.clone() } else { field("ofln").unwrap_or("Offline").to_owned() };
         let input = Input { topic: format!("{telemetry}LWT"), extract: Extract::Whole };
@@ -91,6 +101,7 @@ impl<'a> Tasmota<'a> {
             request: Some(Publish { topic: format!("{command}STATE"), payload: String::new() }),
             ..Availability::default()
         });
+
         let device = Device {
             id: mac.to_owned(),
             name: field("dn").map(text),
@@ -101,11 +112,13 @@ impl<'a> Tasmota<'a> {
         Ok(Self { config, device, command, result, telemetry })
     }
 
+    /// Returns an integer from the config, or 0 if it is absent.
     fn number(&self, key: &str) -> i64 {
         self.config.get(key).and_then(Json::as_i64).unwrap_or(0)
     }
 
-    /// Returns the inputs for a key of the state. With SetOption4, results come on the topic of their `command`.
+    /// Returns the inputs for a key of the device's state. With `SetOption4`, results arrive on a topic that is named
+    /// after their `command`.
     fn inputs(&self, key: &str, command: &str) -> Vec<Input> {
         let input = |start: &str, end: &str, keys: &[&str]| Input {
             topic: format!("{start}{end}"),
@@ -116,6 +129,7 @@ impl<'a> Tasmota<'a> {
             input(&self.telemetry, "STATE", &[key]),
             input(&self.result, "STATUS11", &["StatusSTS", key]),
         ];
+
         if self.has_option("4") {
             let mut ends = vec!["STATE", command];
             if key.starts_with("POWER") && self.number("lt_st") > 0 {
@@ -126,11 +140,12 @@ impl<'a> Tasmota<'a> {
         inputs
     }
 
+    /// Returns whether the `SetOption` with this number is on.
     fn has_option(&self, number: &str) -> bool {
         self.config.get("so").and_then(|options| options.get(number)).is_some_and(|value| value == 1)
     }
 
-    /// Returns the words for on and off.
+    /// Returns the device's payloads for on and off.
     fn words(&self) -> (&str, &str) {
         (item(self.config, "state", 1).unwrap_or("ON"), item(self.config, "state", 0).unwrap_or("OFF"))
     }
@@ -144,18 +159,22 @@ impl<'a> Tasmota<'a> {
             let bare = Input { topic: format!("{}{key}", self.result), extract: Extract::Whole };
             self.inputs(&key, &key).into_iter().chain([bare])
         });
+
         let command = Command::new(format!("{}Power{n}", self.command), Encode::on_off(on, off));
         let point = self.device.point(format!("{kind}.{n}"), name, Kind::Bool);
         point.with_inputs(inputs, Decode::on_off(on, off)).with_command(Some(command))
     }
 
-    /// Returns the brightness and any colours of relay `n`, which is light number `rank` of `lights`.
+    /// Returns the points for the brightness and any colours of relay `n`. That relay is light number `rank`, counted
+    /// from 1, of the device's `lights` lights.
     fn levels(&self, n: usize, rank: usize, lights: usize, name: &str) -> Vec<Spec> {
+        // `lt_st` is the number of the light's channels. With `SetOption68`, each channel is a separate light.
         let (channels, separate) = (self.number("lt_st"), self.has_option("68"));
-        // Colour and white may be two lights, in this order.
+        // Colour and white may be split into two lights, of which the first is the colour.
         let split = lights == 2 && self.number("lk") == 0 && channels >= 4;
+
         let level = |suffix: &str, title: &str, key: &str, result: &str, scale: Scale| {
-            // With SetOption20, a new level does not turn the light on.
+            // With `SetOption20`, a new level does not turn the light on, so a command for that follows.
             let on = Publish { topic: format!("{}Power{n}", self.command), payload: self.words().0.to_owned() };
             let command = Command::new(format!("{}{key}", self.command), Encode::Number(scale));
             let turns_on = Some(format!("light.{n}"));
@@ -164,6 +183,7 @@ impl<'a> Tasmota<'a> {
             let point = self.device.point(format!("light.{n}.{suffix}"), &name, Kind::Number).with_class(suffix);
             point.with_inputs(self.inputs(key, result), Decode::Number(scale)).with_command(Some(command))
         };
+
         let (key, result) = match (separate, split) {
             (true, _) => (format!("Channel{n}"), "CHANNEL"),
             (_, true) => (format!("Dimmer{rank}"), "DIMMER"),
@@ -171,6 +191,7 @@ impl<'a> Tasmota<'a> {
         };
         let brightness = level("brightness", "brightness", &key, result, Scale::Brightness(100.0));
         let mut points = vec![brightness.with_unit(Some("%")).with_range(1.0, 100.0, 1.0)];
+
         if matches!(channels, 2 | 5) && !separate && !(split && rank == 1) {
             let (min, max) = if self.has_option("82") { (200.0, 380.0) } else { (153.0, 500.0) };
             let point = level("color_temp", "colour temperature", "CT", "CT", Scale::Mireds);
@@ -182,7 +203,8 @@ impl<'a> Tasmota<'a> {
         points
     }
 
-    /// Returns the colour of relay `n`. Setting hue and saturation singly leaves the brightness alone.
+    /// Returns the point for the colour of relay `n`. Its command sets hue and saturation separately, which leaves the
+    /// brightness alone.
     fn color(&self, n: usize, name: &str) -> Spec {
         let start = format!("NoDelay;Power{n} {};NoDelay;HsbColor1 ", self.words().0);
         let encode = Encode::Color(Space::Hsb, vec![start, ";NoDelay;HsbColor2 ".to_owned(), String::new()]);
@@ -192,7 +214,7 @@ impl<'a> Tasmota<'a> {
         point.with_command(Some(Command { turns_on: Some(format!("light.{n}")), ..command }))
     }
 
-    /// Returns the points of shutter `n` of `shutters`, counted from 1.
+    /// Returns the action and the position of shutter `n`, counted from 1, of the device's `shutters` shutters.
     fn shutter(&self, n: usize, shutters: usize) -> [Spec; 2] {
         let name = if shutters == 1 { "Shutter".to_owned() } else { format!("Shutter {n}") };
         let topic = |verb: &str| format!("{}Shutter{}{n}", self.command, readable(verb));
@@ -200,6 +222,7 @@ impl<'a> Tasmota<'a> {
         let topics = Encode::Topics(actions.map(|action| (action, topic(action))).into());
         let mut cover = self.device.point(format!("cover.{n}"), &name, Kind::Action).with_class("shutter");
         cover.description.options = actions.map(str::to_owned).into();
+
         // ShutterInvert is the lowest bit of the options, and makes 0 mean open.
         let options = self.config.get("sho").and_then(|options| options.get(n - 1)?.as_u64());
         let (closed, open) = if options.unwrap_or(0) & 1 == 1 { (100.0, 0.0) } else { (0.0, 100.0) };
@@ -211,28 +234,33 @@ impl<'a> Tasmota<'a> {
         let position =
             position.with_inputs(self.sensor_inputs(&path).into_iter().chain([result]), Decode::Number(scale));
         let position = position.with_command(Some(Command::new(topic("position"), Encode::Number(scale))));
+
         [
             cover.with_command(Some(Command::new(topic("stop"), topics))),
             position.with_class("position").with_unit(Some("%")).with_range(0.0, 100.0, 1.0),
         ]
     }
 
-    /// Returns the input for the actions of a switch or a button. With SetOption4, they come on the topic `own`.
+    /// Returns the input for the actions of a switch or a button. With `SetOption4`, they arrive on a topic that ends
+    /// with `own`.
     fn actions(&self, key: &str, own: &str) -> Input {
         let end = if self.has_option("4") { own } else { "RESULT" };
         Input { topic: format!("{}{end}", self.result), extract: Extract::keys(&[key, "Action"]) }
     }
 
-    /// Returns the point of switch `n`, which SetOption114 has detached from its relay.
+    /// Returns the point of switch `n`, which `SetOption114` has detached from its relay. Depending on `mode`, its
+    /// `SwitchMode`, the point is a bool or an event for each toggle.
     fn switch(&self, n: usize, mode: i64) -> Spec {
         let key = item(self.config, "swn", n - 1).map_or_else(|| format!("Switch{n}"), str::to_owned);
         let actions = self.actions(&key, &format!("SWITCH{n}"));
+
         if !matches!(mode, 1 | 2 | 9 | 10 | 13..=16) {
             let toggle = Decode::Trigger(Some(item(self.config, "state", 2).unwrap_or("TOGGLE").to_owned()));
             let point = self.device.point(format!("input.{n}.toggle"), &key, Kind::Event);
             return point.with_component("event").with_inputs([actions], toggle);
         }
-        // The modes for motion sensors report only their start.
+
+        // The modes for motion sensors report only the start of a motion, so the point turns itself off after a second.
         let pulses = matches!(mode, 13 | 14);
         let levels = self.sensor_inputs(&[Step::Key(key.as_str().into())]).into_iter().filter(|_| !pulses);
         let (on, off) = self.words();
@@ -241,7 +269,7 @@ impl<'a> Tasmota<'a> {
         point.with_inputs(levels.chain([actions]), Decode::on_off(on, off))
     }
 
-    /// Returns the events of button `n`, which SetOption73 has detached from its relay.
+    /// Returns the events of button `n`, which `SetOption73` has detached from its relay.
     fn button(&self, n: usize) -> [Spec; 4] {
         let hold = item(self.config, "state", 3).unwrap_or("HOLD");
         [("single", "SINGLE"), ("double", "DOUBLE"), ("triple", "TRIPLE"), ("hold", hold)].map(|(press, word)| {
@@ -268,12 +296,14 @@ impl<'a> Tasmota<'a> {
         ]
     }
 
+    /// Returns the point for the number at `path` in the sample of sensor values.
     fn sensor(&self, path: &[Step], sample: &Object) -> Spec {
         let mut inputs = Vec::from(self.sensor_inputs(path));
         // A meter may announce several phases, and then report only one, without a list.
         if let [list @ .., Step::Index(0)] = path {
             inputs.extend(self.sensor_inputs(list));
         }
+
         let (mut id, mut words) = ("sensor".to_owned(), Vec::new());
         for step in path {
             let (part, word) = match step {
@@ -283,24 +313,26 @@ impl<'a> Tasmota<'a> {
             id = format!("{id}.{part}");
             words.extend(Some(word).filter(|word| word != "ENERGY" || path.len() == 1));
         }
+
         let point = self.device.point(id, &readable(&words.join(" ")), Kind::Number);
         let point = units::classify(point, path, sample).with_inputs(inputs, Decode::Number(Scale::Same));
         Spec { is_listed: true, ..point }
     }
 
-    /// Adds a point for each number within a part of the sample.
+    /// Recursively adds a point for each number within `json`, the part of the sample at `path`.
     fn add_sensors(&self, json: &Json, path: &mut Vec<Step>, sample: &Object, found: &mut Found) {
         let children: Vec<(Step, &Json)> = match json {
             _ if found.exceeded.is_some() => return,
             Json::Number(_) => return found.add(self.sensor(path, sample)),
-            // A sensor that has no reading at the moment has one later.
+            // A null with a known unit is a sensor that has no reading at the moment, but will have one later.
             Json::Null if units::unit(path, sample).is_some() => return found.add(self.sensor(path, sample)),
             _ if path.len() >= DEPTH => return,
-            // A key that is cut here makes an id that is too long, and is skipped.
+            // A key that is cut here still makes an id that is too long, so its point is skipped.
             Json::Object(object) => object.iter().map(|(k, v)| (Step::Key(cut(k, TEXT_MAX).into()), v)).collect(),
             Json::Array(items) => items.iter().enumerate().map(|(index, item)| (Step::Index(index), item)).collect(),
             _ => return,
         };
+
         for (step, child) in children.into_iter().take(limits::POINTS + 1) {
             path.push(step);
             self.add_sensors(child, path, sample, found);
@@ -309,15 +341,17 @@ impl<'a> Tasmota<'a> {
     }
 }
 
+/// Returns a list from the config, cut to `RELAYS` items.
 fn list<'a>(config: &'a Object, key: &str) -> &'a [Json] {
     config.get(key).and_then(Json::as_array).map_or(&[], |items| &items[..items.len().min(RELAYS)])
 }
 
+/// Returns the text at an index of a list in the config, unless it is absent or empty.
 fn item<'a>(config: &'a Object, key: &str, index: usize) -> Option<&'a str> {
     Some(cut(config.get(key)?.get(index)?.as_str()?, TEXT_MAX)).filter(|item| !item.is_empty())
 }
 
-/// Fills in the tokens of FullTopic.
+/// Fills in the tokens of the pattern `FullTopic`. Returns a prefix for topics, which ends with a slash.
 fn start_of_topics(pattern: &str, tokens: [(&str, &str); 4]) -> String {
     let fill = |topic: String, (token, value)| cut(&topic.replace(token, value), 2 * limits::TOPIC_BYTES).to_owned();
     let mut start = tokens.into_iter().fold(pattern.to_owned(), fill).replace("//", "/");
@@ -327,12 +361,14 @@ fn start_of_topics(pattern: &str, tokens: [(&str, &str); 4]) -> String {
     start
 }
 
-/// Returns the points of a `config`.
+/// Returns the points of a `config` message: relays, lights, shutters, switches and buttons.
 pub(super) fn describe_relays(mac: &str, config: &Object) -> Result<Found, String> {
     let tasmota = Tasmota::new(mac, config)?;
     let mut found = Found::default();
     found.keep_empty = true;
     found.requests.extend(tasmota.device.availability.request.clone());
+
+    // `rl` has the type of each relay: 0 for none, 1 for a switch, 2 for a light and 3 for a shutter.
     let relays = list(config, "rl");
     let single = relays.iter().filter(|&relay| relay != 0).count() == 1;
     let lights = relays.iter().filter(|&relay| relay == 2).count();
@@ -345,6 +381,7 @@ pub(super) fn describe_relays(mac: &str, config: &Object) -> Result<Found, Strin
         };
         let given = item(config, "fn", n - 1).filter(|&name| Some(name) != tasmota.device.name.as_deref());
         let name = given.map_or_else(|| readable(&if single { kind.to_owned() } else { format!("{kind} {n}") }), text);
+
         found.add(tasmota.relay(n, kind, &name));
         if kind == "light" && tasmota.number("if") == 1 {
             found.note("The fan of an iFan is not supported.");
@@ -353,20 +390,23 @@ pub(super) fn describe_relays(mac: &str, config: &Object) -> Result<Found, Strin
             tasmota.levels(n, rank, lights, &name).into_iter().for_each(|spec| found.add(spec));
         }
     }
+
     // Each shutter has two relays.
     let shutters = relays.iter().filter(|&relay| relay == 3).count() / 2;
     (1..=shutters).flat_map(|n| tasmota.shutter(n, shutters)).for_each(|spec| found.add(spec));
+
     for (mode, n) in list(config, "swc").iter().zip(1..) {
         if let Some(mode @ 0..) = mode.as_i64() {
             found.add(tasmota.switch(n, mode));
         }
     }
+
     let buttons = list(config, "btn").iter().zip(1..).filter(|&(flag, _)| flag == 1 && tasmota.has_option("73"));
     buttons.flat_map(|(_, n)| tasmota.button(n)).for_each(|spec| found.add(spec));
     Ok(found)
 }
 
-/// Returns the points of a `sensors` message. It has none until the `config` is known.
+/// Returns the points of a `sensors` message. There are none until the device's `config` is known.
 pub(super) fn describe_sensors(mac: &str, config: Option<&Object>, root: &Object) -> Result<Found, String> {
     let Some(json @ Json::Object(sample)) = root.get("sn") else { return Err("The description lacks sn.".to_owned()) };
     let mut found = Found::default();
