@@ -1,4 +1,6 @@
-//! The parts that module and provider share as server processes: listeners, signals and the line of a ready server.
+//! The server code that the smart home's two programs share: the module, which runs one household, and the provider,
+//! which serves many. It opens the listeners of the REST and gRPC APIs, handles signals, and prints the line that says
+//! that the server is ready.
 
 use std::io::{self, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -40,7 +42,8 @@ pub(crate) struct Apis {
 }
 
 impl Apis {
-    /// Serves REST until `stop`. `own` is the self-signed certificate.
+    /// Serves the REST API in a task until `stop` completes. `own` is the server's self-signed certificate, and
+    /// `capacity` is the maximum number of connections.
     pub(crate) async fn serve_rest(
         &self,
         own: &Certificate,
@@ -69,6 +72,7 @@ impl Apis {
         Ok(endpoint)
     }
 
+    /// Returns the certificate for a listener at `address`, or `None` if the listener uses no TLS.
     fn choose(&self, address: SocketAddr, own: &Certificate) -> Result<Option<Certificate>, Error> {
         let files = self.certificate.clone().zip(self.certificate_key.clone());
         Ok(Certificate::choose(address, files.as_ref(), self.plain_http, own)?)
@@ -82,20 +86,25 @@ impl Apis {
     }
 }
 
-/// Listens at the address of a flag. Returns it with the port that the system chose.
+/// Listens at an address that `flag` has set. Returns the listener and its actual address, whose port the system may
+/// have chosen.
 pub(crate) async fn bind(address: SocketAddr, flag: &str) -> Result<(TcpListener, SocketAddr), Error> {
     listener::bind(address).await.map_err(|error| Error(format!("{error} with {flag}")))
 }
 
-/// Prepares the process. The result completes at SIGTERM or SIGINT.
+/// Installs signal handlers, raises the limit on open files, and makes new files private. Returns a future that
+/// completes at SIGTERM or SIGINT.
 pub(crate) fn prepare() -> Result<impl Future<Output = ()>, Error> {
     let listen = |kind| signal(kind).map_err(|error| Error(format!("cannot start: {error}")));
     let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
-    // The usual soft limit is below what a thousand connections need.
+
+    // The usual soft limit on open files is too low for a thousand connections.
     let maximum = getrlimit(Resource::Nofile).maximum;
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
-    // The history of a home is private, also in a folder that others can read.
+
+    // The history of a home must stay private, even in a folder that other users can read.
     umask(Mode::RWXG | Mode::RWXO);
+
     Ok(async move {
         tokio::select! {
             _ = terminate.recv() => {}
@@ -104,20 +113,21 @@ pub(crate) fn prepare() -> Result<impl Future<Output = ()>, Error> {
     })
 }
 
-/// Prints the line of a ready server: a JSON object with the URL of each listener.
+/// Prints the line that says that the server is ready: a JSON object with the URL of each listener.
 pub(crate) fn announce(endpoints: &[(&str, &Endpoint)]) {
     let field =
         |(name, endpoint): &(&str, &Endpoint)| format!("\"{name}\":{}", serde_json::Value::from(&*endpoint.url));
-    // A server is useful without a reader.
+    // A failed write is ignored, because the server is useful even if nobody reads its output.
     let _ = writeln!(io::stdout(), "{{{}}}", endpoints.iter().map(field).collect::<Vec<_>>().join(","));
 }
 
-/// A listener, or an existing broker.
+/// The URLs of one of this process's listeners, or of an external MQTT broker.
 pub(crate) struct Endpoint {
-    /// URL on this machine.
+    /// The URL for clients on this machine.
     pub(crate) url: String,
-    /// URLs for other machines, if it listens on all addresses.
+    /// The URLs for clients on other machines. It is empty unless the listener is bound to all addresses.
     pub(crate) outside: Vec<String>,
+    /// The fingerprint of the certificate, for an API that uses TLS.
     fingerprint: Option<String>,
 }
 
@@ -139,7 +149,7 @@ impl Endpoint {
         Self { url: format!("{scheme}://{}", local(address)), outside, fingerprint: None }
     }
 
-    /// Returns the URLs that other machines can use, or else the one on this machine.
+    /// Returns the URLs that other machines can use or, if there are none, the URL for this machine.
     pub(crate) fn public(&self) -> &[String] {
         if self.outside.is_empty() { std::slice::from_ref(&self.url) } else { &self.outside }
     }

@@ -1,4 +1,4 @@
-//! The certificates that a client trusts.
+//! Decides which server certificates the smart home's TLS clients trust, and starts TLS on their connections.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,8 +18,10 @@ use tokio_rustls::rustls::{self, ClientConfig, DigitallySignedStruct, RootCertSt
 
 use crate::Error;
 
-/// A self-signed certificate of a module or a provider has a fixed name, since their addresses change. It is accepted
-/// at any address, and is no authority for others.
+/// A certificate verifier that trusts pinned certificates and certificate authorities.
+///
+/// The self-signed certificate of a module or a provider has a fixed name, because their addresses change. Such a
+/// certificate is pinned: it is accepted at any address, but is not an authority for other certificates.
 #[derive(Debug)]
 pub(crate) struct Trust {
     pinned: Vec<CertificateDer<'static>>,
@@ -32,12 +34,14 @@ pub(crate) struct Trust {
 pub(crate) struct Connector(pub(crate) Arc<ClientConfig>);
 
 impl Trust {
-    /// Trusts some certificates besides the system's.
+    /// Trusts `certificates` in addition to the system's authorities. Certificates with the fixed name of a module or
+    /// provider are pinned, and the others become authorities.
     pub(crate) fn new(certificates: Vec<CertificateDer<'static>>) -> Self {
         let (pinned, authorities): (Vec<_>, Vec<_>) = certificates.into_iter().partition(|certificate| {
             let name = ServerName::try_from(SERVER_NAME).ok().zip(ParsedCertificate::try_from(certificate).ok());
             name.is_some_and(|(name, parsed)| verify_server_name(&parsed, &name).is_ok())
         });
+
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(base::pem::system_authorities());
         roots.add_parsable_certificates(authorities);
@@ -50,7 +54,7 @@ impl Trust {
         Self { pinned: vec![certificate.to_vec().into()], roots: RootCertStore::empty(), algorithms }
     }
 
-    /// Reads the files of `--trust`.
+    /// Trusts the certificates in the files of `--trust`, in addition to the system's authorities.
     pub(crate) fn read(files: &[PathBuf]) -> Result<Self, Error> {
         let certificates: Result<Vec<_>, _> = files.iter().map(|file| read_certificates(file)).collect();
         Ok(Self::new(certificates?.concat()))
@@ -104,6 +108,7 @@ impl ServerCertVerifier for Trust {
 }
 
 impl Connector {
+    /// Performs the TLS handshake with `host` on an open connection.
     pub(crate) async fn encrypt(&self, host: &str, stream: TcpStream) -> io::Result<Box<dyn Stream>> {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         Ok(Box::new(TlsConnector::from(Arc::clone(&self.0)).connect(name, stream).await?))

@@ -1,4 +1,8 @@
-//! `/health` says whether commands would work. `/ready` says whether this process should get requests.
+//! The health routes of a process of the smart home's provider.
+//!
+//! `/health` says whether commands to homes would work. `/ready` says whether a load balancer should send requests to
+//! this process. A process has some of the provider's roles, such as gateway or commander, and depends on *engines*:
+//! the database, the message bus and the cache.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,20 +22,25 @@ use super::{Role, activity};
 use crate::api::web::{Reply, json};
 use crate::clock;
 
+/// The route at which a gateway asks a commander in another process for its health.
 const INTERNAL: &str = "/internal/health";
 
-/// Stands for the home in a probe that tests health.
+/// The placeholder for the home's name in a probe on the bus that only tests health.
 pub(super) const NO_HOME: &str = "_";
 
-/// Time for which one test of the database serves. It writes, and anybody can ask for it.
+/// How long the result of a database test is reused. The test writes, and anybody can trigger it without a key.
 const VERDICT_LIFETIME: Duration = Duration::from_millis(500);
 
-/// Longest time for which a new process is not ready because it has not met the bus or the other processes.
+/// The longest time for which a new process reports that it is not ready while it looks for the bus and the other
+/// roles.
 const WARM_UP: Duration = Duration::from_secs(10);
 
+/// The state that the health routes keep between requests.
 pub(super) struct Health {
     started: Instant,
+    /// True once `/ready` has found the start complete. It never becomes false again.
     is_warm: AtomicBool,
+    /// The time and the result of the last database test.
     database: Mutex<Option<(Instant, Result<(), Problem>)>>,
 }
 
@@ -54,7 +63,8 @@ fn unavailable(detail: impl std::fmt::Display) -> Problem {
     Problem::new(503, "part unavailable", detail)
 }
 
-/// Fails while the collector of this process cannot reach modules.
+/// Fails while the collector of this process has no connection to the external MQTT broker, and so cannot reach
+/// modules.
 pub(super) fn check_broker(context: &Context) -> Result<(), Problem> {
     if context.totals.lacks_broker.load(Ordering::Relaxed) {
         return Err(unavailable("the broker is not available: the collector's log has the reason"));
@@ -62,35 +72,44 @@ pub(super) fn check_broker(context: &Context) -> Result<(), Problem> {
     Ok(())
 }
 
+/// Tests that the database accepts writes, or returns the result of a recent test.
 async fn check_database(context: &Context) -> Result<(), Problem> {
     let mut last = context.health.database.lock().await;
     if let Some((_, verdict)) = last.as_ref().filter(|(at, _)| at.elapsed() < VERDICT_LIFETIME) {
         return verdict.clone();
     }
+
     let test = async {
         context.reserve.check_full()?;
         context.database.test_write(clock::now().wall).await?;
-        // A stray process must not take those on NATS out of service.
+        // This check finds modules that are connected to a process on another bus. Only a process without NATS runs it,
+        // so that a stray process cannot take the processes on NATS out of service.
         if matches!(context.bus, Bus::Channels(_)) { activity::check_bus(context).await } else { Ok(()) }
     };
+
     let verdict = test.await.map_err(|problem| unavailable(problem.detail));
     last.insert((Instant::now(), verdict)).1.clone()
 }
 
+/// Checks the database and the bus. A commander also checks the cache, and that a collector answers a probe.
 async fn check_engines(context: &Context, is_commander: bool) -> Result<(), Problem> {
     check_database(context).await?;
     context.bus.check()?;
+
     if is_commander {
         context.cache.check().await?;
         context.bus.request(Subject::Probe, NO_HOME, &Probe {}).await?;
     }
+
     Ok(())
 }
 
-/// History is left out: the loss of a region must not take a site away.
+/// Handles `/health`. The history stores are not checked, because the loss of one region's store must not take a whole
+/// site out of service.
 async fn health(State(gateway): State<Gateway>) -> Reply {
     let (context, has) = (&gateway.context, |role| gateway.roles.contains(&role));
     let response = describe(&gateway)?;
+
     check_broker(context)?;
     if *gateway.roles != [Role::Gateway] {
         check_engines(context, has(Role::Commander)).await?;
@@ -98,22 +117,27 @@ async fn health(State(gateway): State<Gateway>) -> Reply {
     if has(Role::Gateway) && !has(Role::Commander) {
         gateway.ask(Role::Commander, INTERNAL).await.map_err(|problem| unavailable(problem.detail))?;
     }
+
     Ok(response)
 }
 
-/// Shared engines are left out: all replicas would fail together, and take away what still works.
+/// Handles `/ready`. The shared engines are not checked, because all replicas would then fail together, and the
+/// features that still work would become unreachable too.
 async fn ready(State(gateway): State<Gateway>) -> Reply {
     let Context { health: Health { started, is_warm, .. }, bus, .. } = &*gateway.context;
     let knows = |role| gateway.roles.contains(&role) || gateway.peers.borrow().iter().any(|peer| peer.has(role));
     let has_peers = *gateway.roles == [Role::Collector]
         || [Role::Gateway, Role::Registry, Role::Commander, Role::Telemetry].into_iter().all(knows);
+
     if !(is_warm.load(Ordering::Relaxed) || started.elapsed() >= WARM_UP || (has_peers && bus.is_connected())) {
         return Err(Problem::new(503, "starting", "this process is still looking for the bus and the other roles"));
     }
+
     is_warm.store(true, Ordering::Relaxed);
     describe(&gateway)
 }
 
+/// Returns the site and the roles of this process as JSON, or fails if the process is shutting down.
 fn describe(Gateway { context, roles, .. }: &Gateway) -> Reply {
     if context.drain.has_begun() {
         return Err(Problem::new(503, "stopping", "this process is draining"));

@@ -1,4 +1,5 @@
-//! The metrics of one process. They name no home.
+//! Serves `/metrics` for one process of the smart home's provider, in the text format of Prometheus. The metrics are
+//! totals, and never name a home.
 
 use std::sync::atomic::Ordering;
 
@@ -24,14 +25,17 @@ async fn metrics(State(Gateway { context, roles, peers, .. }): State<Gateway>) -
         "Modules that are connected here.",
         [("", totals.modules.load(Ordering::Relaxed))],
     );
+
     let count = |role| usize::from(roles.contains(&role)) + peers.borrow().iter().filter(|peer| peer.has(role)).count();
     let replicas = Role::ALL.map(|role| (format!("role=\"{}\"", role.name()), count(role)));
     gauge(&mut text, "home_replicas", "Live processes that this one knows, with itself.", replicas);
+
     let totals = [
         ("messages", "Messages from modules.", &totals.messages),
         ("readings", "Readings committed, with repeats.", &totals.readings),
         ("commands", "Commands forwarded to modules.", &totals.commands),
     ];
     context.limits.write_metrics(&mut text, &totals.map(|(name, about, it)| (name, about, it.load(Ordering::Relaxed))));
+
     web::metrics(text)
 }

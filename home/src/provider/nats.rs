@@ -1,4 +1,5 @@
-//! From the URL of NATS to a client that outlasts the loss of a server.
+//! Connects the smart home's provider to NATS, the message bus between its processes. It turns the URL of `--nats` into
+//! a client that survives the loss of a server, and repeats requests that such a loss leaves unanswered.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -15,19 +16,23 @@ use tokio::time::timeout;
 use crate::limits::Limits;
 use crate::lock;
 
-/// A server is left after three of these without a message.
+/// The interval between pings. The client leaves a server that has sent nothing for three intervals.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time for the handshake. The server that was left may be tried first, by its name and by its address.
+/// The timeout for a handshake. After a loss, the client may first retry the server that it has just left, both by name
+/// and by address, so a failover can spend this time twice.
 const HANDSHAKE: Duration = Duration::from_secs(2);
 
-/// Time between the repeats of a request. Two of three may be lost, so it needs dozens within its 4 s.
+/// The interval between the repeats of a request. Two of three copies may be lost, so a request needs dozens of repeats
+/// within its timeout of 4 s.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Connects in the background, and again after each loss. Also returns the last reason why it is not connected.
+/// Returns a client that connects in the background, and reconnects after each loss. The shared string holds the latest
+/// reason why the client was not connected.
 pub(super) async fn connect(url: &str, limits: &Limits) -> Result<(Client, Arc<Mutex<String>>), String> {
     let address = parse(url)?;
     let servers: Result<Vec<ServerAddr>, _> = address.servers.iter().map(|server| server.parse()).collect();
+
     let (trouble, is_tls) = (Arc::new(Mutex::new("no connection".to_owned())), address.is_tls);
     let (counters, last) = (limits.clone(), Arc::clone(&trouble));
     let mut options = login(&address)?
@@ -47,19 +52,25 @@ pub(super) async fn connect(url: &str, limits: &Limits) -> Result<(Client, Arc<M
     if let Some(config) = tls::config(&address)? {
         options = options.require_tls(true).tls_client_config(Arc::unwrap_or_clone(config));
     }
+
     let client = options.connect(servers.map_err(|error| error.to_string())?).await;
     Ok((client.map_err(|error| error.to_string())?, trouble))
 }
 
-/// Repeats a request after a delay, until any copy has a response. A cluster keeps giving a share of a group's messages
-/// to the former clients of a silent server. The semaphore keeps repeats from multiplying an overload.
+/// Sends a request, and repeats it until any copy gets a response. The repeats are needed because a NATS cluster keeps
+/// delivering a share of a queue group's messages to the former clients of an unresponsive server.
+///
+/// `repeats` holds the delay before the first repeat, and a semaphore that limits how many requests are repeated at a
+/// time, so that repeats do not multiply an overload. With `None`, the request is sent only once.
 pub(super) async fn hedge<F: Future>(repeats: Option<(Duration, &Semaphore)>, send: impl Fn() -> F) -> F::Output {
     let Some((mut delay, room)) = repeats else { return send().await };
+
     let (mut copies, mut permit) = (FuturesUnordered::from_iter([send()]), None);
     loop {
         if let Ok(Some(response)) = timeout(delay, copies.next()).await {
             return response;
         }
+
         delay = delay.min(REPEAT_INTERVAL);
         permit = permit.or_else(|| room.try_acquire().ok());
         if permit.is_some() {
@@ -68,26 +79,31 @@ pub(super) async fn hedge<F: Future>(repeats: Option<(Duration, &Semaphore)>, se
     }
 }
 
-/// NATS calls its scheme for TLS `tls`, and takes a login without a colon for a token.
+/// Parses a list of NATS URLs, after rewriting two conventions of NATS for the common address parser: the scheme for
+/// TLS is `tls`, and a login without a colon is a token.
 fn parse(list: &str) -> Result<Address, String> {
     let usual = |url: &str| {
         let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
         let scheme = if scheme.eq_ignore_ascii_case("tls") { "natss" } else { scheme };
+        // The list may repeat the login before each host.
         let single = rest.split_once('@').map(|(login, _)| rest.replace(&format!(",{login}@"), ","));
         let rest = single.as_deref().unwrap_or(rest);
         let is_token = rest.rsplit_once('@').is_some_and(|(login, _)| !login.contains(':'));
         format!("{scheme}://{}{rest}", if is_token { ":" } else { "" })
     };
+
     let list = Vec::from_iter(address::split(list).into_iter().map(usual)).join(",");
     Address::parse(&list, "nats", [4222; 2], &["ca", "cert", "key", "creds"]).map_err(|it| it.replace("natss:", "tls:"))
 }
 
+/// Returns the options that authenticate with a token, a password or a credentials file, as the address specifies.
 fn login(address: &Address) -> Result<ConnectOptions, String> {
     Ok(match (address.login.clone(), address.options.get("creds").cloned()) {
         (Some(_), Some(_)) => return Err("give either a login or creds=FILE".to_owned()),
         (Some((user, token)), None) if user.is_empty() => ConnectOptions::with_token(token),
         (Some((user, password)), None) => ConnectOptions::with_user_and_password(user, password),
         (None, Some(file)) => {
+            // A trial signature reports an unusable file now, before the first connection.
             sign(&file, &[])?;
             ConnectOptions::with_auth_callback(move |nonce| {
                 std::future::ready(sign(&file, &nonce).map_err(AuthError::new))
@@ -97,22 +113,26 @@ fn login(address: &Address) -> Result<ConnectOptions, String> {
     })
 }
 
-/// Answers a server's challenge. The file is read each time, since a JWT expires and is renewed.
+/// Signs a server's challenge with the seed in a credentials file. The file is read each time, because the JWT in it
+/// expires and is renewed.
 fn sign(file: &str, nonce: &[u8]) -> Result<Auth, String> {
     let wrong = |problem: String| format!("creds={file}: {problem}. Name a credentials file, or one with an NKey seed");
     let text = std::fs::read_to_string(file).map_err(|error| wrong(error.to_string()))?;
     let line = |start| text.trim_start_matches('\u{feff}').lines().map(str::trim).find(|line| line.starts_with(start));
+    // The NKey seed of a user starts with `SU`.
     let key = line("SU").and_then(|seed| KeyPair::from_seed(seed).ok());
     let key = key.ok_or_else(|| wrong("it has no valid seed of a user".to_owned()))?;
+
     let mut auth = Auth::new();
     auth.signature = Some(key.sign(nonce).map_err(|error| wrong(error.to_string()))?);
-    // In Base64, a JSON object begins like this.
+    // A JWT starts with `eyJ`, which is the start of a JSON object in Base64.
     auth.jwt = line("eyJ").map(str::to_owned);
     auth.nkey = auth.jwt.is_none().then(|| key.public_key());
     Ok(auth)
 }
 
-/// The client reports a refused connection and a certificate that is not trusted alike.
+/// Describes an event of the client for the operator. The client reports both a refused connection and an untrusted
+/// certificate as "IO error".
 fn explain(event: &Event, is_tls: bool) -> String {
     match event.to_string().trim_start_matches("client error: ").trim_start_matches("nats: ") {
         "IO error" if is_tls => "no connection, or its certificate is not trusted (?ca=FILE)".to_owned(),
@@ -138,6 +158,7 @@ mod tests {
             assert_eq!(address.servers, ["a:4222", "b:4222"], "{url}");
             assert_eq!(address.login.map(|(user, secret)| format!("{user}:{secret}")).as_deref(), login, "{url}");
         }
+
         assert!(parse("a:4222").err().unwrap().ends_with("tls://"));
     }
 
@@ -149,8 +170,10 @@ mod tests {
                 std::future::pending::<()>().await;
             }
         };
+
         assert!(timeout(20 * interval, hedge(Some((interval, &Semaphore::new(0))), send)).await.is_err());
         assert_eq!(sent.get(), 1);
+
         hedge(Some((interval, &Semaphore::new(1))), send).await;
         assert_eq!(sent.get(), 4);
     }
@@ -162,10 +185,13 @@ mod tests {
             std::fs::write(&file, text).unwrap();
             sign(file.path().to_str().unwrap(), b"nonce")
         };
+
         let auth = answer(&format!("---\r\neyJ.a.b\r\n---\r\n{}\r\n", key.seed().unwrap())).unwrap();
         key.verify(b"nonce", &auth.signature.unwrap()).unwrap();
         assert_eq!((auth.jwt.as_deref(), auth.nkey), (Some("eyJ.a.b"), None));
+
         assert_eq!(answer(&key.seed().unwrap()).unwrap().nkey, Some(key.public_key()));
+
         for damaged in ["", "SU", "SUAA", &key.seed().unwrap()[..40]] {
             assert!(answer(damaged).err().unwrap().contains("no valid seed"));
         }

@@ -1,4 +1,5 @@
-//! The command line of a provider, and the engines that it names.
+//! The command line of the smart home's provider. This file also builds the clients for the *engines* that the flags
+//! name: the database, the history stores, the cache and the message bus.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -24,6 +25,7 @@ use crate::server::Apis;
 use crate::store::PROVIDER_FILE;
 use crate::{DEFAULT_DATA, usage_error};
 
+/// The names of the counters of exceeded limits and failures that appear in the metrics from the start.
 const LIMITS: &[&str] = &[
     "all_streams",
     "body_size",
@@ -109,15 +111,18 @@ pub(crate) struct Options {
     pub(super) keyring: Option<PathBuf>,
 }
 
+/// Parses the name of a site or a region.
 fn name(text: &str) -> Result<String, String> {
     check_id("", text.trim()).map(|()| text.trim().to_owned()).map_err(|problem| problem.detail)
 }
 
+/// Parses the value of `--drain-delay`.
 fn delay(text: &str) -> Result<Duration, &'static str> {
     let delay = humantime::parse_duration(text.trim()).ok().filter(|delay| delay.as_secs() <= 3600);
     delay.ok_or("write a time of at most an hour, such as 5s")
 }
 
+/// Parses one address of `--join`.
 fn seed(text: &str) -> Result<String, &'static str> {
     let has_port = text.trim().rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
     if has_port {
@@ -127,6 +132,7 @@ fn seed(text: &str) -> Result<String, &'static str> {
     }
 }
 
+/// Parses one address of `--uplink`.
 fn uplink(text: &str) -> Result<String, &'static str> {
     let url: BrokerUrl = text.parse()?;
     if url.host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified()) {
@@ -135,35 +141,41 @@ fn uplink(text: &str) -> Result<String, &'static str> {
     if url.user.is_some() { Err("omit user and password: each token has its own") } else { Ok(url.to_string()) }
 }
 
+/// Returns the parsed value of a flag, or exits with a usage error.
 fn valid<T>(flag: &str, result: Result<T, String>) -> T {
     result.unwrap_or_else(|reason| usage_error(&format!("invalid {flag}: {reason}")))
 }
 
 impl Options {
-    /// Returns the roles of this process. Exits if they lack a flag.
+    /// Returns the roles of this process. Exits with a usage error if a flag that these roles need is missing.
     pub(super) fn roles(&self) -> Vec<Role> {
         let roles: Vec<_> =
             Role::ALL.into_iter().filter(|it| self.roles.is_empty() || self.roles.contains(it)).collect();
+
         if roles != Role::ALL && self.nats.is_none() {
             usage_error("--roles needs --database, --nats and --cache, which the processes share");
         }
         if roles != Role::ALL && roles != [Role::Collector] && self.internal.is_none() {
             usage_error("--roles needs --internal and --keyring, so that gateways find the other roles");
         }
+
         let knows_uplink = !self.uplink.is_empty() || self.broker.is_some() || roles.contains(&Role::Collector);
         if roles.contains(&Role::Registry) && !knows_uplink {
             usage_error("a registry without a collector needs --uplink for its tokens");
         }
+
         roles
     }
 
-    /// Returns the engines, which connect when they are used. Exits if a URL is not valid.
+    /// Builds the state that the roles of this process share. Its clients do not wait for a connection here. Exits with
+    /// a usage error if a URL is not valid.
     pub(super) async fn context(&self) -> Context {
         let limits = Limits::new(LIMITS);
         let sql = match &self.database {
             Some(url) => valid("--database", Sql::postgres(url.trim(), "the database", limits.clone())),
             None => Sql::sqlite(&self.data.join(PROVIDER_FILE), "the database", limits.clone()),
         };
+
         let (mut shards, mut displaced, database) = (BTreeMap::new(), None, Database(sql));
         let own = || Arc::new(SqlStore::new(&database.0));
         for text in self.series.iter().map(|text| text.trim()).filter(|text| !text.is_empty()) {
@@ -171,6 +183,9 @@ impl Options {
             let url = text.split_once('=').map(|(_, url)| url);
             let is_database = region == DEFAULT_REGION && url == self.database.as_deref().map(str::trim);
             let place = (!is_database).then(|| Place::new(Use::Series(&region), address));
+
+            // The database may still hold earlier history of the default region, which must still be pruned and
+            // deleted.
             if region == DEFAULT_REGION && !is_database {
                 displaced = Some(own() as Arc<dyn Store>);
             }
@@ -179,13 +194,16 @@ impl Options {
             }
         }
         shards.entry(DEFAULT_REGION.to_owned()).or_insert_with(|| Shard::start(own(), None, &database));
+
         let cache = self.cache.as_ref().map(|url| Box::new(valid("--cache", Valkey::new(url, limits.clone()))));
         let cache_place = cache.as_ref().map(|valkey| Place::new(Use::Cache(&self.site), valkey.location()));
         let cache = cache.map_or_else(|| Cache::Memory(std::sync::Mutex::default()), Cache::Valkey);
+
         let bus = match &self.nats {
             Some(url) => valid("--nats", Bus::nats(url, limits.clone()).await),
             None => Bus::Channels(std::sync::Mutex::default()),
         };
+
         let (hub, totals, health, drain, company) = Default::default();
         Context {
             site: self.site.clone(),
@@ -208,16 +226,18 @@ impl Options {
     }
 }
 
-/// Returns the region, its store, and the address of that.
+/// Parses one `REGION=URL` of `--series`. Returns the region, its history store, and the store's address.
 fn store(text: &str, limits: &Limits) -> Result<(String, Arc<dyn Store>, String), String> {
     let parts = text.split_once('=').and_then(|(region, url)| Some((name(region).ok()?, url)));
     let (region, url) = parts.ok_or("write REGION=URL, with a region of the characters a-z, 0-9, _ and -")?;
     let name = format!("the history store of the region {region}");
+
     if url.to_lowercase().starts_with("http") {
         let influx = Influx::new(url, &name, limits.clone())?;
         let address = influx.location();
         return Ok((region, Arc::new(influx), address));
     }
+
     let sql = Sql::postgres(url, &name, limits.clone())?;
     Ok((region, Arc::new(SqlStore::new(&sql)), sql.location().unwrap_or_default()))
 }

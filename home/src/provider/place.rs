@@ -1,4 +1,6 @@
-//! Servers outside the database that have had data of homes. A deletion is unfinished until it has reached them all.
+//! Identifies the *places* of the smart home's provider: the history stores, caches and sites outside its database that
+//! have held data of homes. Places are recorded in the database, because the deletion of a home is unfinished until it
+//! has reached all of them.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -10,17 +12,23 @@ use super::database::Database;
 /// The kind of a place, with the region or the site that uses it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Use<'a> {
+    /// A history store, with the name of its region.
     Series(&'a str),
+    /// A cache, with the name of its site.
     Cache(&'a str),
+    /// A whole site, with its name.
     Site(&'a str),
 }
 
+/// A history store, cache or site that may hold data of homes.
 #[derive(Debug)]
 pub(super) struct Place {
-    /// `series:REGION:HASH`, `cache:SITE:HASH` or `site:SITE`. The hash is the address's, so a query needs no escapes.
+    /// `series:REGION:HASH`, `cache:SITE:HASH` or `site:SITE`. The name has a hash in place of the address, so that it
+    /// needs no escaping in the query string of a URL.
     pub(super) name: String,
-    /// Server and database, without the login.
+    /// The servers and the database, without the login.
     pub(super) address: String,
+    /// True once this process has recorded the place in the database.
     is_recorded: AtomicBool,
 }
 
@@ -38,6 +46,7 @@ impl Place {
         Self { name, address, is_recorded: AtomicBool::new(false) }
     }
 
+    /// Returns the kind of the place as its name encodes it, or `None` if the kind is unknown.
     pub(super) fn usage(&self) -> Option<Use<'_>> {
         let mut parts = self.name.split(':');
         match (parts.next()?, parts.next()?) {
@@ -52,7 +61,10 @@ impl Place {
         self.is_recorded.load(Ordering::Relaxed)
     }
 
-    /// Belongs between a server's first response and the first write, so that a mistyped address is never recorded.
+    /// Records the place in the database, unless this process has already done so.
+    ///
+    /// Call this after the server's first response, so that a mistyped address is never recorded, and before the first
+    /// write to the server.
     pub(super) async fn record(&self, database: &Database) -> Result<(), Problem> {
         if !self.is_recorded() {
             database.add_place(self).await?;
@@ -62,7 +74,8 @@ impl Place {
     }
 }
 
-/// Returns whether two addresses lead to one database, also through recorded ones: a URL may gain and lose hosts.
+/// Returns whether two addresses lead to the same database. A URL may gain and lose hosts over time, so the addresses
+/// may also be linked through a chain of `recorded` addresses.
 pub(super) fn is_linked(one: &str, other: &str, recorded: &[Place]) -> bool {
     let (mut reached, mut rest) = (vec![one], Vec::from_iter(recorded.iter().map(|place| place.address.as_str())));
     while let Some(address) = reached.pop() {
@@ -74,12 +87,14 @@ pub(super) fn is_linked(one: &str, other: &str, recorded: &[Place]) -> bool {
     false
 }
 
+/// Returns whether two addresses are equal, or name the same database and have a host in common.
 fn overlap(one: &str, other: &str) -> bool {
     let has_common = |ours: &str, theirs: &str| ours.split(',').any(|host| theirs.split(',').any(|it| it == host));
     one == other || split(one).zip(split(other)).is_some_and(|(a, b)| a.1 == b.1 && has_common(a.0, b.0))
 }
 
-/// Splits `HOST:PORT,HOST:PORT/DATABASE` after its last port. The host of a Unix socket has slashes too.
+/// Splits `HOST:PORT,HOST:PORT/DATABASE` after its last port. The first slash will not do, because the path of a Unix
+/// socket can take the place of a host.
 fn split(address: &str) -> Option<(&str, &str)> {
     let mut parts = address.match_indices('/').map(|(index, _)| address.split_at(index));
     parts.find(|(hosts, _)| hosts.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok()))

@@ -1,4 +1,8 @@
-//! The registry: the settings and the described points of homes.
+//! The registry, the role of the smart home's provider that keeps each home's settings and its *catalog*. The catalog
+//! holds the descriptions of the home's points, which are the values that its devices report or accept.
+//!
+//! Users change the settings through the REST routes here. A home's module sends its descriptions and its own copy of
+//! the settings in *live messages*, which a collector passes on to `take`.
 
 use std::sync::Arc;
 
@@ -21,10 +25,10 @@ use crate::model::reconcile::{Replaced, reconcile};
 use crate::model::settings::{Key, NewKey, Relabel, Role, Settings};
 use crate::uplink::{Down, Live, TIME_MAX};
 
-/// Largest catalog of a home, in bytes of JSON.
+/// The maximum size of a home's catalog, in bytes of JSON.
 const CATALOG_MAX: usize = 16 << 20;
 
-/// Milliseconds for which a change is tried again while others come first.
+/// The milliseconds for which a change of the settings is retried while it conflicts with concurrent changes.
 const CONFLICT_TIMEOUT: i64 = 5000;
 
 pub(super) fn router(context: Arc<Context>) -> Router {
@@ -38,7 +42,10 @@ pub(super) fn router(context: Arc<Context>) -> Router {
         .with_state(context)
 }
 
-/// Commits a change of the settings. A module that misses the message gets them with its next response.
+/// Applies `change` to the home's settings, commits them, and sends them to the module. After a conflict, `change` runs
+/// again on the newer settings.
+///
+/// A module that misses the message gets the settings with the response to its next live message.
 pub(super) async fn configure<T>(
     caller: &mut Caller,
     change: impl Fn(&mut Settings) -> Result<T, Problem>,
@@ -46,11 +53,14 @@ pub(super) async fn configure<T>(
     let (context, end) = (Arc::clone(&caller.context), clock::now().ticks + CONFLICT_TIMEOUT);
     loop {
         caller.key.require(Role::Owner)?;
+        // A module of release 0.1.2 does not understand the extended settings, so they may change only for a newer
+        // module.
         let extended = caller.settings.extended.clone();
         let result = caller.settings.edit(clock::now().wall, &change)?;
         if caller.settings.extended != extended {
             caller.require_level()?;
         }
+
         let (home, settings) = (&caller.home, &caller.settings);
         match context.database.save_settings(home, settings, &settings.json()?, None).await {
             Ok(()) => {
@@ -68,20 +78,25 @@ pub(super) async fn configure<T>(
     }
 }
 
+/// Changes the settings of one device, such as its name and room, and returns the device. The body is checked only
+/// after the caller's rights.
 async fn relabel(mut caller: Caller, Segment(id): Segment, change: Later<Body<Relabel>>) -> Reply {
     caller.key.require_owner_of(&id)?;
     let (change, context) = (change?.0, Arc::clone(&caller.context));
+
     let (_, catalog) = context.database.catalog(&caller.home.name).await?;
     let values = context.cache.values(&caller.home.name).await?;
     let find = |caller: &Caller| {
         let mut devices = catalog.devices(&values, &caller.settings, &caller.key, clock::now().wall).into_iter();
         devices.find(|device| device.id == id).ok_or_else(|| no_device(&id))
     };
+
     find(&caller)?;
     configure(&mut caller, |settings| settings.relabel(&id, change.clone(), &catalog)).await?;
     json(find(&caller))
 }
 
+/// Refuses to delete a device, which is possible only at the module.
 async fn forget(caller: Caller, Segment(id): Segment) -> Reply {
     caller.key.require_owner_of(&id)?;
     Err(Problem::new(409, "only at the module", "delete the device at home, in the module's web UI or API"))
@@ -98,30 +113,37 @@ async fn delete_key(mut caller: Caller, Segment(name): Segment) -> Reply {
     configure(&mut caller, |settings| settings.remove_key(&name)).await.map(deleted)
 }
 
+/// Lists the entries of the settings that were lost when the module's later copy replaced the provider's.
 async fn replaced(caller: Caller) -> Reply {
     caller.key.require(Role::Owner)?;
     json(caller.context.database.replaced(&caller.home).await)
 }
 
+/// Puts lost entries back into the settings.
 async fn recover(mut caller: Caller, replaced: Later<Body<Replaced>>) -> Reply {
     caller.key.require(Role::Owner)?;
     let replaced = replaced?.0;
     configure(&mut caller, |settings| settings.recover(replaced.clone(), clock::now().wall)).await.map(deleted)
 }
 
-/// Takes the settings and descriptions of a live message. Returns the reason if it refuses them.
+/// Saves the settings and the descriptions in a module's live message. Returns `Some` with the reason if the registry
+/// refuses either.
 pub(super) async fn take(context: Arc<Context>, home: String, mut live: Live) -> Result<Option<String>, Problem> {
     let mut refusal = None;
     if let Some(settings) = live.settings.take() {
         refusal = take_settings(&context, &home, settings).await?.map(|it| format!("it refuses the settings: {it}"));
     }
+
     if !live.changes_points() {
         return Ok(refusal);
     }
+
     let (old, mut catalog) = context.database.catalog(&home).await?;
+    // Changes apply only in order. A repeat is ignored, and after a gap the collector asks the module for everything.
     if old.place(&live, live.catalog) != Place::Next {
         return Ok(refusal);
     }
+
     let (new, before) = (Marker::of(&live), serde_json::json!(catalog).to_string());
     catalog.apply(live);
     let mut json = serde_json::json!(catalog).to_string();
@@ -129,20 +151,26 @@ pub(super) async fn take(context: Arc<Context>, home: String, mut live: Live) ->
         context.limits.exceed("catalog_size", format_args!("the points of the home {home} have over 16 MiB"));
         (json, refusal) = (before, Some("it lacks some points: their descriptions have over 16 MiB".to_owned()));
     }
+
     context.database.save_catalog(&home, &old, &new, &json).await.map(|()| refusal)
 }
 
+/// Reconciles the settings that a module has offered with the provider's copy, and saves the result. Returns `Some`
+/// with the reason if it refuses them.
 async fn take_settings(context: &Context, name: &str, offered: Settings) -> Result<Option<String>, Problem> {
     let Some(home) = context.database.home(name).await? else { return Ok(None) };
     let own = context.database.settings(name).await?.unwrap_or_default();
     if offered.version <= own.version && !own.yields_to(&offered) {
         return Ok(None);
     }
+
     let settings = reconcile(&offered, &own, home.level);
     // Settings that cannot be read back would lock the home out.
     let json = settings.json().ok().filter(|json| serde_json::from_str::<Settings>(json).is_ok());
+    // Keys are stored as hashes of 64 hexadecimal digits.
     let is_valid = settings.version < TIME_MAX && settings.keys.keys().all(|hash| hash.len() == 64);
     let Some(json) = json.filter(|_| is_valid) else { return Ok(Some("they are not valid".to_owned())) };
+
     let lost = own.lost_to(&settings);
     match context.database.save_settings(&home, &settings, &json, lost.as_ref()).await {
         Ok(()) => {
@@ -155,6 +183,7 @@ async fn take_settings(context: &Context, name: &str, offered: Settings) -> Resu
             context.bus.publish(Subject::Changed, name, &Changed::default()).await;
             Ok(None)
         }
+
         Err(Failure::Taken) => {
             let holder = context.database.home_of_key(settings.owner().map_or("", String::as_str)).await?;
             let other = holder.map(|(home, _)| home.name).filter(|other| other != name);

@@ -1,4 +1,5 @@
-//! Restores the backup of a provider's SQLite database into PostgreSQL, in one transaction.
+//! Implements `hearsay-home restore --database`, which copies the backup of a provider's SQLite database into an empty
+//! PostgreSQL database, in one transaction.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -13,23 +14,24 @@ use crate::store::PROVIDER_FILE;
 use crate::store::backup::open_backup;
 use crate::{Error, usage_error};
 
-/// Time for a statement, such as the count of all readings.
+/// The timeout for one statement. Some take long, such as the count of all readings.
 const TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// Bytes of rows that are in memory at a time.
+/// The approximate number of bytes of rows that are held in memory at a time.
 const BATCH: usize = 2 << 20;
 
-/// The parts with their schemas and tables. A table follows those that it refers to.
+/// The separately versioned parts of the database, each with its name, schema and tables. A table comes after the
+/// tables that it refers to.
 const PARTS: [(&str, &str, &[&str]); 3] = [
     ("registry", include_str!("database/schema.sql"), &["home_secrets", "home_homes", "home_keys", "home_commands"]),
     ("series", include_str!("series/schema.sql"), &["home_cursors", "home_series", "home_readings"]),
     ("summaries", include_str!("series/summaries.sql"), &["home_summaries", "home_progress"]),
 ];
 
-/// The part that collectors fill again.
+/// The part that is not restored, because the provider's collectors fill it again.
 const DISPOSABLE: &str = "activity";
 
-/// Counts the tables of [`PARTS`], in their order.
+/// The query that counts the rows of each table in [`PARTS`], in the same order.
 const COUNTS: &str = "SELECT
     (SELECT count(*) FROM home_secrets), (SELECT count(*) FROM home_homes), (SELECT count(*) FROM home_keys),
     (SELECT count(*) FROM home_commands), (SELECT count(*) FROM home_cursors), (SELECT count(*) FROM home_series),
@@ -38,12 +40,14 @@ const COUNTS: &str = "SELECT
 pub(crate) async fn restore(file: &Path, url: &str) -> Result<(), Error> {
     let sql = Sql::postgres(url.trim(), "the database", Limits::new(&[]));
     let sql = sql.unwrap_or_else(|reason| usage_error(&format!("invalid --database: {reason}")));
+
     let failed = |Error(reason)| Error(format!("cannot restore {}: {reason}. Nothing was changed", file.display()));
     let (source, name, _) = open_backup(file)?;
     if name != PROVIDER_FILE {
         return Err(failed(Error("it is a module's backup, so use --data in place of --database".to_owned())));
     }
     let counts = survey(&source).map_err(failed)?;
+
     let mut target = sql.with_timeout(TIMEOUT).begin().await.map_err(|failure| failed(failure.into()))?;
     fill(&source, &counts, &mut target).await.map_err(failed)?;
     target.commit().await.map_err(|failure| {
@@ -52,6 +56,7 @@ pub(crate) async fn restore(file: &Path, url: &str) -> Result<(), Error> {
             Error::from(failure)
         ))
     })?;
+
     let shown = Vec::from_iter(counts.iter().map(|(table, count)| format!("{} {count}", &table["home_".len()..])));
     info!("restored and counted the rows: {}. Start the provider with this --database", shown.join(", "));
     Ok(())
@@ -67,7 +72,8 @@ fn unreadable(error: impl Display) -> Error {
     Error(format!("it is damaged ({error})"))
 }
 
-/// Returns the number of rows for each table. Fails if the backup has a part that would be lost.
+/// Returns the number of rows in each table of the backup. Fails if the backup has an unknown part or version, whose
+/// data would be lost.
 fn survey(source: &Connection) -> Result<Vec<(&'static str, i64)>, Error> {
     let read =
         || source.prepare("SELECT part, version FROM home_versions")?.query_map([], |row| row.try_into())?.collect();
@@ -78,6 +84,7 @@ fn survey(source: &Connection) -> Result<Vec<(&'static str, i64)>, Error> {
             return Err(Error(format!("it has version {version} of the part {part:?}, so use a newer hearsay-home")));
         }
     }
+
     let mut counts = Vec::new();
     for (part, _, tables) in PARTS {
         for &table in tables {
@@ -89,8 +96,10 @@ fn survey(source: &Connection) -> Result<Vec<(&'static str, i64)>, Error> {
     Ok(counts)
 }
 
+/// Creates the tables in an empty database, copies all rows, and checks their numbers against `counts`.
 async fn fill(source: &Connection, counts: &[(&'static str, i64)], target: &mut Transaction) -> Result<(), Error> {
-    // This takes the lock under which processes create tables, so none can do so after the check.
+    // Any `Schema` statement takes the lock under which processes create tables, so no process can create one after the
+    // check below.
     target.execute(Statement::Schema("SET LOCAL idle_in_transaction_session_timeout = '10min'")).await?;
     let tables =
         "SELECT tablename::text FROM pg_tables WHERE schemaname = ANY (current_schemas(false)) ORDER BY 1 LIMIT 1";
@@ -98,15 +107,18 @@ async fn fill(source: &Connection, counts: &[(&'static str, i64)], target: &mut 
         let remedy = "Create a new one, and restore before a provider starts on it";
         return Err(Error(format!("the database is not empty: it has the table {}. {remedy}", row.text(0))));
     }
+
     target.execute(Statement::Schema(VERSIONS)).await?;
     for (part, schema, _) in PARTS {
         target.execute(Statement::Schema(schema)).await?;
         target.execute(Statement::One("INSERT INTO home_versions VALUES (?1, 1)", cells![part])).await?;
     }
+
     for &(table, _) in counts.iter().filter(|&&(_, count)| count > 0) {
         copy(source, table, target).await.map_err(|error| Error(format!("in {table}, {error}")))?;
     }
-    // The id of a deleted series is never used again, since readings may be left of it.
+
+    // The id of a deleted series must never be used again, because some of its readings may remain.
     if source.table_exists(None, "sqlite_sequence").map_err(unreadable)? {
         let select = "SELECT coalesce(max(seq), 1) FROM sqlite_sequence WHERE name = 'home_series'";
         let last: i64 = source.query_row(select, [], |row| row.get(0)).map_err(unreadable)?;
@@ -114,6 +126,7 @@ async fn fill(source: &Connection, counts: &[(&'static str, i64)], target: &mut 
             "SELECT setval(pg_get_serial_sequence('home_series', 'id'), greatest(?1, max(id), 1)) FROM home_series";
         target.execute(Statement::One(set, cells![last])).await?;
     }
+
     let found = target.execute(Statement::One(COUNTS, cells![])).await?;
     for (column, (table, count)) in counts.iter().enumerate() {
         let found = found.first().map_or(0, |row| row.int(column));
@@ -121,15 +134,18 @@ async fn fill(source: &Connection, counts: &[(&'static str, i64)], target: &mut 
             return Err(Error(format!("{table} got {found} of {count} rows")));
         }
     }
+
     target.execute(Statement::Schema("ANALYZE home_homes, home_series, home_readings, home_summaries")).await?;
     Ok(())
 }
 
+/// Copies all rows of one table in batches.
 async fn copy(source: &Connection, table: &'static str, target: &mut Transaction) -> Result<(), Error> {
     let read =
         || source.prepare("SELECT type FROM pragma_table_info(?1)")?.query_map([table], |row| row.get(0))?.collect();
     let kinds: rusqlite::Result<Vec<String>> = read();
     let kinds = kinds.map_err(unreadable)?;
+
     let mut select = source.prepare(&format!("SELECT * FROM {table}")).map_err(unreadable)?;
     let mut rows = select.query([]).map_err(unreadable)?;
     loop {
@@ -141,6 +157,7 @@ async fn copy(source: &Connection, table: &'static str, target: &mut Transaction
     }
 }
 
+/// Reads about `BATCH` bytes of rows. `kinds` are the declared types of the columns. An empty batch marks the end.
 fn next_batch(rows: &mut rusqlite::Rows<'_>, kinds: &[String]) -> rusqlite::Result<Vec<Vec<Cell>>> {
     let (mut batch, mut size) = (Vec::new(), 0);
     while size < BATCH

@@ -1,4 +1,5 @@
-//! Telemetry's background work: summaries of history, and its deletion by age.
+//! The background task of the provider's telemetry role. It keeps the hourly summaries of the homes' readings up to
+//! date, deletes history and commands by age, and cleans up after deleted homes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,15 +16,19 @@ use super::sql::Rewrite;
 use crate::clock;
 use crate::keep::Keep;
 
-/// Keeps the summaries, and deletes old history and commands. Failures are logged where they occur.
+/// Periodically updates the summaries, and deletes old history and commands. Errors are ignored here, because they are
+/// logged where they occur.
 pub(super) async fn prune(context: Arc<Context>, keep: Keep) {
     let interval = Duration::from_millis(keep.readings().clamp(1000, 3_600_000) as u64);
-    // The first pass comes early, since a process may not live for a whole interval.
+    // The first pass runs within a minute, because a process may not live for a whole interval.
     let mut passes = interval_at(Instant::now() + interval.min(Duration::from_secs(60)), interval);
     passes.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     let shards = context.shards.values().map(|shard| (shard.keeper.clone(), shard.place.as_deref()));
+    // The database's own history is `displaced` if `--series` names another store for the default region.
     let displaced = context.displaced.iter().map(|store| (Keeper::new(Arc::clone(store), &context.database), None));
     let stores: Vec<_> = displaced.chain(shards).collect();
+
     for (keeper, place) in &stores {
         let strangers = sweep(&context, &*keeper.store, *place).await.unwrap_or_default();
         if !strangers.is_empty() {
@@ -35,6 +40,7 @@ pub(super) async fn prune(context: Arc<Context>, keep: Keep) {
             );
         }
     }
+
     loop {
         passes.tick().await;
         let now = clock::now().wall;
@@ -45,6 +51,7 @@ pub(super) async fn prune(context: Arc<Context>, keep: Keep) {
                 let _ = keeper.pass(Pass { store, now, readings, summaries }).await;
             }
         }
+
         let _ = context.database.sweep_notes().await;
         for home in context.database.homes().await.unwrap_or_default() {
             let _ = context.database.prune_commands(&home.name, now).await;
@@ -52,21 +59,27 @@ pub(super) async fn prune(context: Arc<Context>, keep: Keep) {
     }
 }
 
-/// Deletes what is certainly left of deleted homes. Returns the ids of the other homes that the database lacks.
+/// Deletes from a store the history that certainly belongs to deleted homes. Returns the ids of the
+/// remaining *strangers*: homes that have history in the store but are not in the database.
+///
+/// `place` is `None` if the store is the provider's own database.
 async fn sweep(context: &Context, store: &dyn Store, place: Option<&Place>) -> Result<BTreeSet<String>, Problem> {
-    // Its failure must not stop the deletion by age.
+    // A failure of this cleanup must not stop the deletion by age.
     let _ = store.sweep().await;
-    // In this order, a new home is not taken for a deleted one.
+
+    // The store is read before the database, so that a home created in between is not mistaken for a deleted one.
     let mut strangers = store.homes().await?;
     let all = strangers.len();
     for home in context.database.homes().await? {
         strangers.remove(&home.id);
     }
-    // An earlier release may have filled the store.
+
+    // Record a store that has history of our homes, because an earlier release may have filled it without doing so.
     if let Some(place) = place.filter(|_| strangers.len() < all) {
         place.record(&context.database).await?;
     }
-    // A database in PostgreSQL may also be another provider's --series.
+
+    // Strangers are deleted only from SQLite, because a PostgreSQL database may also be another provider's `--series`.
     if place.is_none() && context.database.0.is_sqlite() && !strangers.is_empty() {
         for id in std::mem::take(&mut strangers) {
             store.erase(&id).await?;
@@ -74,5 +87,6 @@ async fn sweep(context: &Context, store: &dyn Store, place: Option<&Place>) -> R
         }
         context.database.0.scrub(Rewrite::IfSmall).await?;
     }
+
     Ok(strangers)
 }

@@ -1,4 +1,8 @@
-//! The provider's secrets. Its processes share them through the database, and each has copies in its folder.
+//! Sets up the secrets of the smart home's provider at the start of a process: the operator's key, and the TLS identity
+//! whose certificate the modules' tokens pin.
+//!
+//! The processes share the secrets through the database. Each process keeps a copy of the operator's key and of the
+//! certificate in its data folder.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -15,19 +19,24 @@ use crate::Error;
 use crate::folder::{CERTIFICATE, MIN_KEY_LENGTH, random_text, read_or_create};
 use crate::store::PROVIDER_FILE;
 
+/// The name of the operator's key, both as a file in the data folder and as a secret in the database.
 pub(crate) const OPERATOR_KEY: &str = "operator-key";
+/// The name of the secret that holds the private key and the certificate.
 const IDENTITY: &str = "identity";
 
-/// The name of SQLite's file after PostgreSQL has taken over.
+/// The name that SQLite's file gets once PostgreSQL has taken over.
 const FORMER_FILE: &str = "provider.db.replaced";
 
-/// Prepares the database. Returns the identity, and writes the certificate and the operator's key to the folder.
+/// Creates the database's tables if needed, writes the certificate and the operator's key to the folder `data`, and
+/// returns the identity. `shares` is true if the database is PostgreSQL, which other processes may share.
 ///
-/// The key's file counts if it was deleted, or if no other process `shares` the database: otherwise it may be outdated.
+/// Deleting the key's file replaces the operator's key with a new one. An existing file overrides the database only in
+/// a new folder or if the database is not shared, because otherwise the file may be outdated.
 pub(super) async fn open(data: &Path, database: &Database, shares: bool) -> Result<Identity, Error> {
     let (certificate, key_file) = (data.join(CERTIFICATE), data.join(OPERATOR_KEY));
     let (is_new, has_sqlite, folder) =
         (is_missing(&certificate), !is_missing(&data.join(PROVIDER_FILE)), data.display());
+
     if shares && has_sqlite {
         leave_sqlite(data, database).await.map_err(|reason| {
             let remedy = "Move them with `backup` and `restore --database`, or name a new folder with --data";
@@ -40,6 +49,7 @@ pub(super) async fn open(data: &Path, database: &Database, shares: bool) -> Resu
             Delete it, or rename it to {PROVIDER_FILE} to return to that state"
         );
     }
+
     let empty = || {
         Error(format!(
             "the database is empty, but a provider has run in {folder}, and a new identity would void all its tokens: \
@@ -48,17 +58,19 @@ pub(super) async fn open(data: &Path, database: &Database, shares: bool) -> Resu
     };
     let remedy = if shares { "Check it and --database" } else { "Check --data" };
     let unavailable = |problem: Problem| Error(format!("{}. {remedy}", problem.detail));
-    // Empty tables would block a restore.
+    // This check comes before the tables are created, because even empty tables would block a restore.
     if !(is_new || has_sqlite || (shares && database.exists_in_postgres().await.map_err(unavailable)?)) {
         return Err(empty());
     }
     database.prepare().await.map_err(unavailable)?;
+
     let pem = match database.secret(IDENTITY).await? {
         Some(pem) => pem,
         None if is_new => database.save_secret(IDENTITY, &Identity::generate(Some("localhost"))?.pem, false).await?,
         None => return Err(empty()),
     };
     let identity = Identity::from_pem(pem)?;
+
     let has_file = !is_missing(&key_file);
     let replaces = if has_file { is_new || !shares } else { !is_new };
     let key = if has_file { read_or_create(&key_file, MIN_KEY_LENGTH)? } else { random_text()? };
@@ -66,6 +78,7 @@ pub(super) async fn open(data: &Path, database: &Database, shares: bool) -> Resu
     if has_file && in_force != key {
         warn!("the database has another operator's key, which replaces the one in {}", key_file.display());
     }
+
     if !has_file || in_force != key {
         write_secret(&key_file, &format!("{in_force}\n"))?;
     }
@@ -73,37 +86,43 @@ pub(super) async fn open(data: &Path, database: &Database, shares: bool) -> Resu
     Ok(identity)
 }
 
-/// Renames the folder's database if PostgreSQL has its identity and the same homes. Otherwise a start or backup without
-/// `--database` would use outdated data.
+/// Renames the folder's SQLite database, provided that PostgreSQL has the same identity and the same homes. Without the
+/// rename, a later start or backup without `--database` would use outdated data.
 async fn leave_sqlite(data: &Path, database: &Database) -> Result<(), Error> {
     let (file, former) = (data.join(PROVIDER_FILE), data.join(FORMER_FILE));
     if !database.exists_in_postgres().await? {
         return Err(Error("PostgreSQL is empty".to_owned()));
     }
+
     let (identity, homes) =
         read_sqlite(&file).map_err(|error| Error(format!("cannot read {PROVIDER_FILE}: {error}")))?;
     if identity != database.secret(IDENTITY).await? {
         return Err(Error("PostgreSQL has another provider".to_owned()));
     }
+
     let state = |home: Home| (home.name, home.password_hash, home.region, home.version, home.is_suspended);
     let restored: Homes = database.homes().await?.into_iter().map(state).collect();
     if let Some((name, ..)) = homes.symmetric_difference(&restored).next() {
         let changes = "added, deleted, moved, suspended, resumed, or given other settings or a new token";
         return Err(Error(format!("the home {name} was {changes} after the backup")));
     }
-    // The last connection deletes the log when it closes.
+
+    // The last connection deletes the write-ahead log when it closes, so a remaining log means that another is open.
     if !is_missing(&data.join("provider.db-wal")) {
         return Err(Error(format!("another program has {PROVIDER_FILE} open")));
     }
     if !is_missing(&former) {
         return Err(Error(format!("an earlier {FORMER_FILE} is in the way")));
     }
+
     std::fs::rename(file, former).map_err(|error| Error(format!("cannot rename {PROVIDER_FILE}: {error}")))
 }
 
-/// Name, hash of the password, region, version of the settings, and suspension.
+/// For each home: its name, the hash of its password, its region, the version of its settings, and whether it is
+/// suspended.
 type Homes = BTreeSet<(String, String, String, i64, bool)>;
 
+/// Reads the identity, if there is one, and the homes from an SQLite file.
 fn read_sqlite(file: &Path) -> rusqlite::Result<(Option<String>, Homes)> {
     let connection = Connection::open(file)?;
     let identity =

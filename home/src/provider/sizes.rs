@@ -1,4 +1,5 @@
-//! Counts the history of homes in the background, so that their list needs no store.
+//! Counts the stored history of each home in the background, in the provider's telemetry role. The sizes are saved in
+//! the database, so that the operator's list of homes needs no query of a history store.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,13 +15,15 @@ use crate::keep::Keep;
 use crate::model::DAY;
 use crate::model::summary::HOUR;
 
-/// Time after which a round starts no further count.
+/// The time after which a round starts no further count.
 const ROUND: Duration = Duration::from_secs(1);
 
-/// A pause is this many times as long as its round, within the limits below.
+/// The pause after a round is this many times as long as the round, within the bounds of `PAUSES`.
 const REST: u32 = 20;
+/// The shortest and the longest pause between two rounds.
 const PAUSES: [Duration; 2] = [Duration::from_secs(3), Duration::from_secs(300)];
 
+/// Keeps the sizes of the homes in one region up to date, for as long as the process runs.
 pub(super) async fn run(context: Arc<Context>, keep: Keep, region: String) {
     let mut spent = Duration::ZERO;
     loop {
@@ -30,13 +33,15 @@ pub(super) async fn run(context: Arc<Context>, keep: Keep, region: String) {
     }
 }
 
-/// Counts the homes whose sizes are most outdated. That of a silent home holds for a `lifetime`.
-/// Returns the time that it has spent on reading.
+/// Counts the history of the homes whose sizes are most outdated, and returns the time spent on reading. The size of a
+/// home without new readings stays valid for `lifetime` milliseconds.
 async fn round(context: &Context, region: &str, lifetime: i64) -> Result<Duration, Problem> {
     let start = Instant::now();
     let (database, store, now) = (&context.database, &context.shard(region)?.store, clock::now().wall);
     let (mut homes, sizes, mut due) = (database.homes().await?, database.notes::<Size>().await?, Vec::new());
+    // An empty password hash marks a home that is being deleted.
     homes.retain(|home| home.region == region && !home.password_hash.is_empty());
+
     for group in homes.chunks(200) {
         let cursors = store.cursors(&Vec::from_iter(group.iter().map(|home| home.id.as_str()))).await?;
         for (home, cursor) in group.iter().zip(cursors) {
@@ -47,6 +52,7 @@ async fn round(context: &Context, region: &str, lifetime: i64) -> Result<Duratio
         }
     }
     due.sort_by(|one, other| one.0.total_cmp(&other.0));
+
     let (end, mut notes) = (Instant::now() + ROUND, Vec::new());
     while let Some((_, home, cursor)) = due.pop().filter(|_| notes.len() < 500 && Instant::now() < end) {
         let at = clock::now().wall;
@@ -55,12 +61,14 @@ async fn round(context: &Context, region: &str, lifetime: i64) -> Result<Duratio
         }
     }
     let spent = start.elapsed();
-    // Replicas must lock rows in one order.
+
+    // All replicas must lock the rows in the same order, or they could deadlock.
     notes.sort_by_key(|&(id, _)| id);
     database.0.for_history().write(notes.into_iter().map(|(_, note)| note).collect()).await.map(|_| spent)
 }
 
-/// A history that has doubled is as urgent as one that was counted a day ago.
+/// Returns a score for how outdated a size is. A history that has doubled since its count scores about as high as one
+/// that was counted a day ago.
 fn urgency(size: &Size, cursor: Option<&Cursor>, now: i64) -> f64 {
     let [before, after] = [size.cursor.as_ref(), cursor].map(|cursor| cursor.map_or(0, |(_, last)| *last));
     after.abs_diff(before) as f64 / (size.readings + 1000) as f64 + now.abs_diff(size.at) as f64 / DAY as f64

@@ -1,4 +1,5 @@
-//! Telemetry: queries of history.
+//! The REST routes of the provider's telemetry role, which answer users' queries about the history of a point (one
+//! value of a device): its readings, charts and consumption.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,11 +18,12 @@ use crate::model::rule::Points as _;
 use crate::model::settings::Role;
 use crate::model::summary::consumption::{self, Consumption};
 
-/// By region.
+/// The scheduler of queries for each region (a named history store), by the region's name.
 type Regions = Extension<Arc<BTreeMap<String, Turns>>>;
 
 pub(super) fn router(context: Arc<Context>) -> Router {
     let regions = context.shards.keys().map(|region| (region.clone(), Turns::default())).collect();
+
     let history = async |caller: Caller, regions: Regions, query: Later<Parameters<Query>>| {
         json(
             turns(&regions, &caller)?
@@ -36,11 +38,12 @@ pub(super) fn router(context: Arc<Context>) -> Router {
                 .await,
         )
     };
+
     let routes = Router::new().route("/api/history", get(history)).route("/api/consumption", get(consumption));
     routes.layer::<Regions>(Extension(Arc::new(regions))).with_state(context)
 }
 
-/// Checks the role of a caller, and returns the turns of its region.
+/// Checks that the caller has at least a member's rights, and returns the scheduler of the caller's region.
 fn turns<'a>(regions: &'a Regions, caller: &Caller) -> Result<&'a Turns, Problem> {
     caller.key.require(Role::Member)?;
     caller.context.shard(&caller.home.region).map(|_| &regions[&caller.home.region])
@@ -50,6 +53,8 @@ async fn history(Caller { context, home, .. }: &Caller, query: Query) -> Result<
     let (period, name) = (query.period(clock::now().wall + 1)?, (query.device, query.point));
     let reader = Reader { store: &*context.shard(&home.region)?.store, home: &home.id, name: &name };
     let history = reader.history(period).await?;
+
+    // An empty result is an error if the point has neither any history nor a description.
     if history.is_empty() && !reader.exists().await? {
         context.database.catalog(&home.name).await?.1.description(&name.0, &name.1)?;
     }
@@ -61,8 +66,10 @@ async fn consumption(caller: &Caller, query: consumption::Query) -> Result<Consu
     let (_, catalog) = context.database.catalog(&home.name).await?;
     let description = catalog.description(&query.device, &query.point);
     let periods = query.prepare(description.clone().ok(), caller.settings.extended.place.zone(), clock::now().wall)?;
+
     let name = (query.device, query.point);
     let reader = Reader { store: &*context.shard(&home.region)?.store, home: &home.id, name: &name };
+    // A point that is no longer described can still be queried if it has history.
     match description {
         Err(unknown) if !reader.exists().await? => Err(unknown),
         _ => reader.consumption(periods).await,

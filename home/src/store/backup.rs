@@ -1,5 +1,7 @@
-//! A backup is a copy of the database with one more table, `files`, which holds the secrets of a module's
-//! folder. Those of a provider are in its database.
+//! Implements `hearsay-home backup` and `restore` for the SQLite database of a module or a provider.
+//!
+//! A backup is a copy of the database with one more table, `files`, which holds the secret files of a module's data
+//! folder. A provider's secrets are in its database already.
 
 use std::fmt::Display;
 use std::fs::{self, File, OpenOptions};
@@ -25,6 +27,7 @@ pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
     if !is_missing(file) {
         return Err(failed(&"the file exists. Name another, or delete it"));
     }
+
     let unreadable = |error: &dyn Display| {
         let remedy = "Name the server's folder with --data. For PostgreSQL, use pg_dump";
         Error(format!("cannot read {}: {error}. {remedy}", database.display()))
@@ -34,6 +37,7 @@ pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
     if database_name(&source, &database)?.is_none() {
         return Err(unreadable(&"it is empty"));
     }
+
     let mut secrets = Vec::new();
     for name in SECRETS {
         match read_text(&data.join(name)) {
@@ -42,6 +46,7 @@ pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
             Err(error) => return Err(Error(format!("cannot read {}: {error}", data.join(name).display()))),
         }
     }
+
     let draft = Draft::copy(&source, file).map_err(|error| failed(&error))?;
     let add_secrets = || {
         let copy = Connection::open(&draft.0)?;
@@ -51,6 +56,7 @@ pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
             .try_for_each(|(name, text)| copy.execute("INSERT INTO files VALUES (?1, ?2)", (name, text)).map(drop))
     };
     add_secrets().map_err(|error| failed(&error))?;
+
     draft.publish(file).map_err(|error| failed(&error))
 }
 
@@ -60,51 +66,61 @@ pub(crate) fn restore(file: &Path, data: &Path) -> Result<(), Error> {
     if name == PROVIDER_FILE && std::env::var_os(DATABASE_VARIABLE).is_some() {
         warn!("restoring to SQLite in {}: {DATABASE_VARIABLE} counts only with --database", data.display());
     }
+
     let _lock = lock(data)?;
     let database = data.join(name);
     let failed = |error: &dyn Display| Error(format!("cannot restore into {}: {error}", data.display()));
-    // SQLite would apply a log that is left over to the restored file.
+
+    // A leftover write-ahead log counts too, because SQLite would apply it to the restored file.
     if let Some(name) =
         [FILE, "home.db-wal", PROVIDER_FILE, "provider.db-wal"].into_iter().find(|name| !is_missing(&data.join(name)))
     {
         return Err(failed(&format!("it has a database ({name}). Move the folder away, or name another with --data")));
     }
+
     let draft = Draft::copy(&source, &database).map_err(|error| failed(&error))?;
     let clean = || {
         let copy = Connection::open(&draft.0)?;
-        // New readings get numbers that a provider has seen before, so they need a new journal.
+        // New readings will reuse numbers that a provider has already seen, so they need a new journal, which is the id
+        // of their numbering.
         if copy.table_exists(None, "journal")? {
             copy.execute_batch("DELETE FROM journal")?;
         }
-        // Devices have moved on, so goals must be reached again.
+        // The devices' states have changed since the backup, so rules must reach their goals again.
         if copy.table_exists(None, "states")? {
             copy.execute_batch("UPDATE states SET json = json_remove(json, '$.episode')")?;
         }
         copy.execute_batch("DROP TABLE files")
     };
     clean().map_err(|error| failed(&error))?;
+
     secrets.iter().try_for_each(|(name, text)| restore_secret(data, name, text))?;
     draft.publish(&database).map_err(|error| failed(&error))
 }
 
-/// A folder that has lost its database may have newer secrets than the backup, or those of another home.
+/// Writes one secret file of the backup into the data folder. An existing file with other content is kept under a new
+/// name, because a folder that has lost its database may have newer secrets than the backup, or those of another home.
 fn restore_secret(data: &Path, name: &str, text: &str) -> Result<(), Error> {
     let path = data.join(name);
     if !is_missing(&path) {
         let unreadable = |error| Error(format!("cannot read {}: {error}. Move it away", path.display()));
         let present = read_text(&path).map_err(unreadable)?;
-        // Earlier releases stored a secret with its byte order mark and its line ends.
+        // The text is decoded for the comparison, because earlier releases stored a secret with its byte order mark and
+        // its original line endings.
         if base::text::decode(text.as_bytes()).as_ref() != Ok(&present) {
             let kept = keep_replaced(data, name, &present)?;
             warn!("the backup has another {name}: the folder's own is now {}", kept.display());
         }
     }
+
     Ok(write_secret(&path, text)?)
 }
 
+/// The name and the content of each secret file.
 type Secrets = Vec<(&'static str, String)>;
 
-/// Returns the name that a database has in its folder, or nothing if it is empty.
+/// Returns the file name that the database has in a data folder, which differs between module and provider. Returns
+/// `None` if the database is empty.
 fn database_name(database: &Connection, path: &Path) -> Result<Option<&'static str>, Error> {
     if database.table_exists(None, "home_versions").unwrap_or_default() {
         return Ok(Some(PROVIDER_FILE));
@@ -112,19 +128,22 @@ fn database_name(database: &Connection, path: &Path) -> Result<Option<&'static s
     Ok((version(database, path)? > 0).then_some(FILE))
 }
 
-/// Opens and checks a backup. Returns it with the name of its database and its secrets.
+/// Opens a backup and checks its integrity. Returns the connection, the file name of its database, and its secrets.
 pub(crate) fn open_backup(file: &Path) -> Result<(Connection, &'static str, Secrets), Error> {
     let invalid = |error: &dyn Display| {
         Error(format!("cannot restore {}: {error}. Name a file that `hearsay-home backup` wrote", file.display()))
     };
+
     File::open(file).map_err(|error| invalid(&error))?;
     let source = open_reader(file).map_err(|error| invalid(&error))?;
     let check = source.query_row("PRAGMA integrity_check(1)", [], |row| row.get::<_, String>(0));
     if check.map_err(|error| invalid(&error))? != "ok" {
         return Err(invalid(&"it is damaged"));
     }
+
     let has_files = source.table_exists(None, "files").map_err(|error| invalid(&error))?;
     let name = database_name(&source, file)?.filter(|_| has_files).ok_or_else(|| invalid(&"it is not a backup"))?;
+
     let mut secrets = Vec::new();
     for name in SECRETS {
         let text = source.query_row("SELECT text FROM files WHERE name = ?1", [name], |row| row.get(0)).optional();
@@ -133,18 +152,20 @@ pub(crate) fn open_backup(file: &Path) -> Result<(Connection, &'static str, Secr
     Ok((source, name, secrets))
 }
 
-/// An unfinished copy beside its final place. It is deleted unless it is published.
+/// A temporary file in the folder of its final path. It is deleted when dropped, so its content survives only if it was
+/// published.
 pub(crate) struct Draft(PathBuf);
 
 impl Draft {
     pub(crate) fn create(target: &Path) -> io::Result<(Self, File)> {
-        // A relative name could be taken for a URI.
+        // The path is made absolute, because SQLite could mistake a relative name for a URI.
         let mut path = std::path::absolute(target)?.into_os_string();
         path.push(format!(".{}.new", std::process::id()));
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
         Ok((Self(path.into()), file))
     }
 
+    /// Creates a draft that holds a consistent copy of a database.
     fn copy(source: &Connection, target: &Path) -> io::Result<Self> {
         let (draft, _) = Self::create(target)?;
         let name = draft.0.to_str().ok_or_else(|| io::Error::other("its path is not UTF-8"))?;
@@ -152,9 +173,11 @@ impl Draft {
         Ok(draft)
     }
 
+    /// Gives the file its final name, durably. Fails if `target` exists.
     pub(crate) fn publish(self, target: &Path) -> io::Result<()> {
         File::open(&self.0)?.sync_all()?;
-        // Unlike a rename, a link never replaces a file that appeared meanwhile. Some file systems have no links.
+        // Unlike a rename, a hard link never replaces a file that has appeared meanwhile. The rename is the fallback
+        // for file systems without links.
         fs::hard_link(&self.0, target)
             .or_else(|error| if is_missing(target) { fs::rename(&self.0, target) } else { Err(error) })?;
         sync_folder(folder_of(target))

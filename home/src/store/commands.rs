@@ -1,4 +1,5 @@
-//! Commands in the database.
+//! Saves and reads commands in the SQLite database of the smart home's module. A command is a request to set one point
+//! of a device to a value, and its row records the outcome.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -16,11 +17,12 @@ impl Store {
         self.connection.prepare_cached(&format!("{SELECT} WHERE id = ?1"))?.query_row([id], read).optional()
     }
 
-    /// Returns the latest commands, newest first, for all devices or for some.
+    /// Returns the latest commands, newest first, for the given devices or, with `None`, for all devices.
     pub(crate) fn recent_commands(&self, devices: Option<&BTreeSet<String>>) -> Result<Vec<Command>> {
         let Some(devices) = devices else {
             return self.all(&format!("{SELECT} ORDER BY n DESC LIMIT {RECENT}"), read);
         };
+
         let mut select =
             self.connection.prepare(&format!("{SELECT} WHERE device = ?1 ORDER BY n DESC LIMIT {RECENT}"))?;
         let mut found: Vec<(i64, Command)> = Vec::new();
@@ -31,10 +33,12 @@ impl Store {
             found.sort_by_key(|(n, _)| Reverse(*n));
             found.truncate(RECENT);
         }
+
         Ok(found.into_iter().map(|(_, command)| command).collect())
     }
 }
 
+/// Inserts a command, or updates the state and the reason of a command that is already stored.
 pub(super) fn save(connection: &Connection, command: &Command) -> Result<()> {
     let Command { id, device, point, value, at, expires_at, state, by, reason, .. } = command;
     let mut save = connection.prepare_cached(

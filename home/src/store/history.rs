@@ -1,4 +1,5 @@
-//! Reads history on a connection of its own, so that a long query delays no command.
+//! Answers queries about the history of one point (one value of a device) from the database of the smart home's module.
+//! Each query opens a connection of its own, so that a long query delays no command.
 
 use std::path::PathBuf;
 
@@ -11,16 +12,18 @@ use crate::model::summary::{Chart, Totals};
 
 const SELECT: &str = "SELECT at, value FROM readings WHERE point = ?1 AND at >= ?2 AND at < ?3 ORDER BY at";
 
-/// Reads one series. Its methods block.
+/// Reads the history of one point. Its methods block.
 pub(crate) struct Reader {
     file: PathBuf,
+    /// The point's id in the database.
     point: i64,
     /// All readings before this time are in the summaries.
     summarised: i64,
 }
 
 impl Store {
-    /// A point that has never reported has no series.
+    /// Returns a reader for the point with the id `series`. A point that has never reported has no id, and its reader
+    /// finds nothing.
     pub(crate) fn reader(&self, series: Option<i64>) -> Reader {
         Reader { file: self.folder.join(FILE), point: series.unwrap_or(-1), summarised: self.backlog.since }
     }
@@ -34,7 +37,8 @@ impl Reader {
         connection.execute_batch("PRAGMA cache_size = 32; BEGIN").map(|()| connection)
     }
 
-    /// Returns the readings, or their buckets.
+    /// Returns a page of raw readings or, if the period has a step, a chart. The chart is built from the hourly
+    /// summaries where possible, and from readings elsewhere.
     pub(crate) fn history(&self, Period { from, to, step }: Period) -> Result<History> {
         let (connection, point) = (self.open()?, self.point);
         let Some(step) = step else {
@@ -42,33 +46,38 @@ impl Reader {
             let readings = select.query_map((point, from, to), |row| Ok((row.get(0)?, row.get(1)?)))?;
             return readings.take(PAGE_MAX + 1).collect::<Result<_>>().map(History::page);
         };
+
         let mut chart = Chart::new(from..to, step);
         let mut ranges = vec![chart.range.clone()];
         if let Some(days) = chart.days() {
             let mut summaries = summaries::load(&connection, point, Some(days), usize::MAX)?;
+            // The readings that are not summarised yet are added in memory.
             let backlog = "SELECT at, value FROM readings
                 WHERE point = ?1 AND at >= ?2 AND at < ?3 AND +n > (SELECT n FROM summarised)";
             numbers(&connection, backlog, (point, from.max(self.summarised), to), |at, it| summaries.add(at, it))?;
             let oldest = connection.query_row("SELECT min(at) FROM readings WHERE point = ?1", [point], |it| it.get(0));
             ranges = chart.add_summaries(&summaries, oldest?);
         }
+
         for range in ranges {
             numbers(&connection, SELECT, (point, range.start, range.end), |at, it| chart.add(at, Totals::of(it)))?;
         }
         Ok(chart.finish())
     }
 
+    /// Fills in a meter's consumption for each period, from the summaries and from the readings that are not yet
+    /// summarised.
     pub(crate) fn consumption(&self, periods: Consumption) -> Result<Consumption> {
         let connection = self.open()?;
         let mut summaries = summaries::load(&connection, self.point, Some(periods.days()), usize::MAX)?;
-        // The plus avoids the index, which would need a sort in memory.
+        // The unary plus keeps SQLite from using the index on `point`, which would need a sort in memory.
         let backlog = "SELECT at, value FROM readings WHERE +point = ?1 AND n > (SELECT n FROM summarised) ORDER BY n";
         numbers(&connection, backlog, [self.point], |at, number| summaries.add(at, number))?;
         Ok(periods.fill(&summaries))
     }
 }
 
-/// Passes on the time and the number of each selected reading that is no text.
+/// Runs a query for the times and values of readings, and passes each reading that is not a text to `take`.
 pub(super) fn numbers(
     connection: &Connection,
     sql: &str,

@@ -1,4 +1,8 @@
-//! The table of readings as the uplink's queue.
+//! Lets the table of readings serve as the queue of the *uplink*, the connection from the smart home's module to its
+//! provider.
+//!
+//! Readings are numbered in the order of their arrival. The *journal* is a random id for that numbering, and
+//! the *position* is the number of the last reading that the provider has stored.
 
 use rusqlite::Result;
 
@@ -6,25 +10,26 @@ use super::Store;
 use crate::uplink::sender::Batch;
 
 impl Store {
-    /// Returns the id of the journal, and the number of the last reading that a provider has.
+    /// Returns the id of the journal and the position. Creates the journal if there is none.
     pub(crate) fn journal(&self) -> Result<(String, i64)> {
         self.connection.execute("INSERT OR IGNORE INTO journal VALUES (1, lower(hex(randomblob(16))), 0)", [])?;
         self.connection.query_row("SELECT id, position FROM journal", [], |row| Ok((row.get(0)?, row.get(1)?)))
     }
 
-    /// Notes a position for the next transaction. Losing it only repeats some readings.
+    /// Sets the position that the next transaction saves. If it is lost in a crash, some readings are merely sent
+    /// again.
     pub(crate) fn set_position(&mut self, position: i64) {
         self.position = Some(position);
     }
 
-    /// Returns how many readings follow a number. Deleted ones between them count too.
+    /// Returns how many readings follow the number `n`. Deleted readings between the remaining ones are counted too.
     pub(crate) fn readings_after(&self, n: i64) -> Result<i64> {
         let select =
             "SELECT coalesce((SELECT max(n) FROM readings) - (SELECT min(n) FROM readings WHERE n > ?1) + 1, 0)";
         self.connection.prepare_cached(select)?.query_row([n], |row| row.get(0))
     }
 
-    /// Adds the committed readings that follow a batch to it, until it is full.
+    /// Appends the committed readings that follow the batch's last reading, until the batch is full.
     pub(crate) fn fill(&self, batch: &mut Batch) -> Result<()> {
         let mut select = self.connection.prepare_cached(
             "SELECT n, device, points.point, readings.at, readings.value

@@ -1,4 +1,8 @@
-//! The module's SQLite database. A change is durable when its transaction commits.
+//! The SQLite database of the smart home's module, the process that runs one household.
+//!
+//! It holds the settings, readings, commands and MQTT messages that must survive a restart. The module's logic,
+//! the *house*, starts from a `Saved` and hands its changes over as an `Unsaved`. A change is durable once its
+//! transaction commits.
 
 pub(crate) mod backup;
 mod commands;
@@ -29,27 +33,30 @@ pub(crate) const FILE: &str = "home.db";
 /// Name of a provider's SQLite database in its data folder.
 pub(crate) const PROVIDER_FILE: &str = "provider.db";
 
-/// Version of the tables, in `PRAGMA user_version`.
+/// The current schema version, which the database stores in `PRAGMA user_version`.
 const VERSION: i64 = MIGRATIONS.len() as i64;
 
-/// The statements that lead to each version from the one before.
+/// The statements that upgrade the schema to each version from the previous one.
 const MIGRATIONS: [&str; 3] = [include_str!("0001.sql"), include_str!("0002.sql"), include_str!("0003.sql")];
 
-/// Time for which a statement waits for another process. The whole home waits with it.
+/// How long a statement waits for a lock that another process holds. The whole home is blocked meanwhile.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The only connection that writes.
+/// The module's database, with the only connection that writes to it.
 pub(crate) struct Store {
     connection: Connection,
     folder: PathBuf,
-    /// A new position of the uplink, which the next transaction saves.
+    /// The number of the last reading that the provider has stored, if it has changed. The next transaction saves it.
     position: Option<i64>,
+    /// The readings that are not in the hourly summaries yet.
     backlog: Backlog,
+    /// The MQTT properties of the retained messages that the next transaction saves.
     properties: retained::Pending,
 }
 
 impl Store {
-    /// Opens the database of a folder. It is created only if the folder `is_new`.
+    /// Opens the database in a data folder, and upgrades its schema. A missing or empty database is an error unless the
+    /// folder `is_new`.
     pub(crate) fn open(folder: &Path, is_new: bool) -> Result<Self, Error> {
         let path = folder.join(FILE);
         let failed = |error| unusable(&path, &error);
@@ -57,15 +64,18 @@ impl Store {
             let path = path.display();
             Error(format!("{path} is missing or empty: restore a backup, or name a new folder with --data"))
         };
+
         if !is_new && !path.exists() {
             return Err(lost());
         }
+
         let connection = Connection::open(&path).map_err(failed)?;
         connection.busy_timeout(BUSY_TIMEOUT).map_err(failed)?;
         let version = version(&connection, &path)?;
         if version == 0 && !is_new {
             return Err(lost());
         }
+
         let pragmas = "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA journal_size_limit = 8388608;
             PRAGMA temp_store = MEMORY; PRAGMA cache_size = -8192;";
         connection.execute_batch(pragmas).map_err(failed)?;
@@ -74,6 +84,7 @@ impl Store {
             let schema = format!("BEGIN; {statements} PRAGMA user_version = {VERSION}; COMMIT;");
             connection.execute_batch(&schema).map_err(failed)?;
         }
+
         connection.set_prepared_statement_cache_capacity(32);
         Ok(Self {
             connection,
@@ -84,11 +95,11 @@ impl Store {
         })
     }
 
-    /// Ends what the last process left open, and reads what a house starts with. Retained messages are read only for
-    /// the `embedded` broker.
+    /// Settles the commands and MQTT wills that the previous process left open, and reads the initial state of the
+    /// house. Retained messages are read only if the module uses its `embedded` broker.
     pub(crate) fn load(&self, embedded: bool) -> Result<Saved, Error> {
         let load = || {
-            // Every client lost its connection with the last process, so its will is due.
+            // Every MQTT client lost its connection when the previous process ended, so its will is due.
             self.connection.execute_batch(
                 "BEGIN IMMEDIATE;
                 UPDATE commands SET state = 'unconfirmed',
@@ -100,6 +111,7 @@ impl Store {
                 COMMIT;",
             )?;
             retained::expire(&self.connection, crate::clock::now().wall)?;
+
             let message = |row: &Row<'_>| Ok((row.get(0)?, Bytes::from(row.get::<_, Vec<u8>>(1)?)));
             let settings = self.connection.query_row("SELECT json FROM settings", [], |row| {
                 serde_json::from_str(row.get_ref(0)?.as_str()?)
@@ -114,9 +126,11 @@ impl Store {
                 retained: if embedded { self.all("SELECT topic, payload FROM retained", message)? } else { Vec::new() },
             })
         };
+
         load().map_err(|error| unusable(&self.folder.join(FILE), &error))
     }
 
+    /// Runs a query without parameters, and converts each row with `read`.
     fn all<T>(&self, sql: &str, read: impl Fn(&Row<'_>) -> Result<T>) -> Result<Vec<T>> {
         self.connection.prepare(sql)?.query_map([], read)?.collect()
     }
@@ -130,10 +144,11 @@ impl Store {
         self.connection.pragma_update(None, "user_version", VERSION)
     }
 
-    /// Commits changes. Returns whether old readings had to make room for them.
+    /// Commits changes in one transaction. Returns whether old readings were deleted to make room on the disk.
     pub(crate) fn save(&mut self, unsaved: &Unsaved) -> Result<bool> {
         let transaction = self.connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
         let made_room = prune::make_room(&transaction, &self.folder, unsaved.readings.len())?;
+
         save_readings(&transaction, unsaved)?;
         save_messages(&transaction, unsaved)?;
         save_states(&transaction, unsaved)?;
@@ -142,10 +157,12 @@ impl Store {
         if let Some(position) = self.position.take() {
             transaction.prepare_cached("UPDATE journal SET position = ?1")?.execute([position])?;
         }
+
         let mut backlog = unsaved.readings.iter().fold(self.backlog, |backlog, &(_, at, _)| backlog.with(at));
         if backlog.count >= summaries::BATCH {
             backlog = backlog.reduce(&transaction)?;
         }
+
         transaction.commit()?;
         self.backlog = backlog;
         self.properties.clear();
@@ -164,6 +181,7 @@ fn save_readings(connection: &Connection, unsaved: &Unsaved) -> Result<()> {
     readings::insert(connection, &unsaved.readings)
 }
 
+/// Saves the devices' descriptions and the clients' wills. An empty description or an absent will deletes its row.
 fn save_messages(connection: &Connection, unsaved: &Unsaved) -> Result<()> {
     for (topic, payload) in &unsaved.descriptions {
         if payload.is_empty() {
@@ -173,6 +191,7 @@ fn save_messages(connection: &Connection, unsaved: &Unsaved) -> Result<()> {
             connection.prepare_cached(sql)?.execute(params![topic, payload])?;
         }
     }
+
     for (client, will) in &unsaved.wills {
         match will {
             None => connection.prepare_cached("DELETE FROM wills WHERE client = ?1")?.execute([client])?,
@@ -184,6 +203,7 @@ fn save_messages(connection: &Connection, unsaved: &Unsaved) -> Result<()> {
     Ok(())
 }
 
+/// Saves the progress of rules and notification channels. `None` deletes a row.
 fn save_states(connection: &Connection, unsaved: &Unsaved) -> Result<()> {
     for (name, json) in &unsaved.states {
         let sql = "INSERT INTO states VALUES (?1, ?2) ON CONFLICT (name) DO UPDATE SET json = ?2";
@@ -213,12 +233,14 @@ fn open_reader(path: &Path) -> Result<Connection> {
     Ok(connection)
 }
 
-/// Returns the version of a database, which is 0 if it is empty. Fails if this release cannot use it.
+/// Returns the schema version of a database, which is 0 if the database is empty. Fails if this release cannot use the
+/// database.
 fn version(connection: &Connection, path: &Path) -> Result<i64, Error> {
     let sql = "SELECT user_version, (SELECT count(*) FROM sqlite_schema),
         EXISTS (SELECT 1 FROM sqlite_schema WHERE name = 'readings') FROM pragma_user_version";
     let found = connection.query_row(sql, [], |row| Ok((row.get(0)?, row.get::<_, i64>(1)?, row.get(2)?)));
     let (found, path) = (found.map_err(|error| unusable(path, &error))?, path.display());
+
     match found {
         (0, 0, _) => Ok(0),
         (version @ 1..=VERSION, _, true) => Ok(version),

@@ -1,4 +1,5 @@
-//! Deletes old readings, summaries and commands. A reading goes only when it is in the summaries.
+//! Deletes old readings, hourly summaries and commands from the database of the smart home's module, by age or when the
+//! disk is almost full. A reading is deleted only once it is in the summaries.
 
 use std::path::Path;
 
@@ -11,26 +12,27 @@ use crate::model::summary::HOUR;
 use crate::model::summary::ahead::Ahead;
 use crate::model::{DAY, Now};
 
-/// Most rows that one transaction deletes, since commands wait for it.
+/// The maximum number of rows that one deletion removes. It is small because commands wait for the transaction.
 const BATCH: usize = 2000;
 
-/// Free bytes on the disk below which the database stops growing.
+/// The free bytes on the disk below which the database stops growing.
 const DISK_RESERVE: u64 = 100_000_000;
 
-/// Readings that stay even on a full disk.
+/// The number of latest readings that are kept even on a full disk.
 const MIN_READINGS: i64 = 10_000;
 
-/// Free pages in the database that are enough for the next transactions.
+/// The number of free pages in the database that is enough for the next transactions.
 const SPARE_PAGES: i64 = 64;
 
-/// Progress of the deletion by age.
+/// The state of the deletion by age.
 ///
-/// Each hour deletes at most a day of the oldest rows, so a clock that jumps ahead does not erase everything.
+/// At most the oldest day of rows is deleted per hour, so that a clock that jumps ahead does not erase everything.
+/// A *ceiling* for each kind of row enforces this.
 pub(crate) struct Retention {
     keep: Keep,
-    /// Ticks at which the ceilings were set.
+    /// When the ceilings were set, in milliseconds of the monotonic clock.
     since: Option<i64>,
-    /// Readings from this time on are safe during this hour.
+    /// Readings from this time on are not deleted during the current hour.
     readings_ceiling: i64,
     summaries_ceiling: i64,
     commands_ceiling: i64,
@@ -48,22 +50,26 @@ impl Retention {
 }
 
 impl Store {
-    /// Adds a batch of readings to the summaries, and after the last deletes old rows. Returns whether more are due.
+    /// Adds one batch of readings to the summaries. Once all readings are summarised, it also deletes a batch of old
+    /// rows. Returns whether more work is due.
     pub(crate) fn prune(&mut self, retention: &mut Retention, now: Now) -> Result<bool> {
         if !self.backlog.is_empty() {
             let transaction = self.connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
             let backlog = self.backlog.reduce(&transaction)?;
-            // Filling in the summaries of months must not fill the disk.
+            // Catching up on months of summaries must not fill the disk.
             make_room(&transaction, &self.folder, if backlog.is_empty() { 0 } else { summaries::BATCH / 4 })?;
             transaction.commit()?;
             self.backlog = backlog;
         }
+
         if self.backlog.is_empty() { self.delete_old(retention, now) } else { Ok(true) }
     }
 
+    /// Deletes one batch of old rows of each kind. Returns whether more are due.
     fn delete_old(&mut self, retention: &mut Retention, now: Now) -> Result<bool> {
         let transaction = self.connection.transaction()?;
         summaries::repair(&transaction)?;
+
         if retention.since.is_none_or(|since| now.ticks - since >= HOUR) {
             let ceiling = |sql| {
                 let oldest = transaction.query_row(sql, [], |row| row.get::<_, Option<i64>>(0));
@@ -75,6 +81,7 @@ impl Store {
             retention.commands_ceiling = ceiling("SELECT min(at) FROM commands")?;
             retention.since = Some(now.ticks);
         }
+
         retained::expire(&transaction, now.wall)?;
         let mut deleted = transaction.execute(
             &format!("DELETE FROM commands WHERE n IN (SELECT n FROM commands WHERE at < ?1 LIMIT {BATCH})"),
@@ -86,25 +93,31 @@ impl Store {
                 WHERE readings.at < ?1 LIMIT ?2)",
             (retention.readings_ceiling.min(now.wall.saturating_sub(retention.keep.readings())), BATCH as i64),
         )?;
+
         let before = retention.summaries_ceiling.min(now.wall.saturating_sub(retention.keep.summaries()));
         deleted += summaries::expire(&transaction, before, BATCH)?;
         let has_more = expire_ahead(&transaction, retention.keep, now.wall)?;
+
         transaction.commit().map(|()| has_more || deleted >= BATCH)
     }
 }
 
-/// Deletes some of the history that has been far ahead for as long as it is kept. Returns whether more is due.
+/// Deletes a batch of the history that a wrong clock has dated far ahead, once it has been seen for as long as history
+/// is kept. Returns whether more is due.
 fn expire_ahead(connection: &Connection, keep: Keep, now: i64) -> Result<bool> {
     let int = |sql| connection.query_row(sql, [], |row| row.get::<_, Option<i64>>(0)).map(Option::unwrap_or_default);
     let stored =
         connection.query_row("SELECT json FROM states WHERE name = 'ahead'", [], |row| row.get(0)).optional()?;
     let mut ahead: Ahead = stored.and_then(|json: String| serde_json::from_str(&json).ok()).unwrap_or_default();
+
     let end = int("SELECT max((SELECT max(at) FROM readings WHERE point = points.id)) + 1 FROM points")?;
     ahead.look(now, end, int("SELECT max(json ->> 'until') FROM progress")?);
+
     let within = "SELECT n FROM points CROSS JOIN readings ON readings.point = points.id
         WHERE readings.at >= ?1 AND readings.at < ?2";
     let mut has_more = false;
     if let Some(watch) = &mut ahead.readings {
+        // Readings that arrived after the watch began have higher numbers, and are spared.
         let last = *watch.tally.get_or_insert(int("SELECT n FROM summarised")?);
         if watch.age >= keep.readings() {
             let delete = format!("DELETE FROM readings WHERE n IN ({within} AND +n <= ?3 LIMIT {BATCH})");
@@ -112,12 +125,14 @@ fn expire_ahead(connection: &Connection, keep: Keep, now: i64) -> Result<bool> {
             ahead.readings.take_if(|_| !has_more);
         }
     }
+
     if let Some(watch) = ahead.summaries.as_ref().filter(|watch| watch.age >= keep.summaries())
         && !connection.prepare(within)?.exists((watch.range.start, watch.range.end))?
     {
         has_more |= !summaries::discard(connection, &watch.range, BATCH)?;
         ahead.summaries.take_if(|_| !has_more);
     }
+
     if ahead == Ahead::default() {
         connection.execute("DELETE FROM states WHERE name = 'ahead'", [])?;
     } else {
@@ -126,7 +141,8 @@ fn expire_ahead(connection: &Connection, keep: Keep, now: i64) -> Result<bool> {
     Ok(has_more)
 }
 
-/// Deletes the oldest readings if the disk is almost full and `new` ones need their pages. Returns whether it did.
+/// Deletes the oldest readings if the disk is almost full and the database has no free pages for `new` further
+/// readings. Returns whether it deleted any.
 pub(super) fn make_room(connection: &Connection, folder: &Path, new: usize) -> Result<bool> {
     let is_low = || rustix::fs::statvfs(folder).is_ok_and(|disk| disk.f_bavail * disk.f_frsize < DISK_RESERVE);
     if new == 0 || !is_low() {
@@ -135,6 +151,7 @@ pub(super) fn make_room(connection: &Connection, folder: &Path, new: usize) -> R
     if connection.pragma_query_value(None, "freelist_count", |row| row.get::<_, i64>(0))? >= SPARE_PAGES {
         return Ok(false);
     }
+
     let mut select = connection.prepare_cached(
         "SELECT max(n), (SELECT n FROM summarised) FROM (
             SELECT n FROM readings WHERE n <= (SELECT max(n) FROM readings) - ?1 ORDER BY n LIMIT ?2)",
@@ -142,6 +159,8 @@ pub(super) fn make_room(connection: &Connection, folder: &Path, new: usize) -> R
     let found: (Option<i64>, i64) =
         select.query_row((MIN_READINGS, 2 * new as i64), |row| Ok((row.get(0)?, row.get(1)?)))?;
     let (Some(last), summarised) = found else { return Ok(false) };
+
+    // Readings must be in the summaries before they are deleted.
     if summarised < last {
         summaries::add_batch(connection, summaries::BATCH.max(2 * new))?;
     }

@@ -1,30 +1,33 @@
-//! Appends readings.
+//! Appends readings to the SQLite database of the smart home's module, in groups for speed.
 
 use rusqlite::{Connection, ErrorCode, Result, ToSql, params_from_iter};
 
 use crate::model::point::Value;
 
-/// Readings in one statement. Starting a statement costs much of the time of a single insert.
+/// The number of readings in one statement. Much of the time of a single insert goes into starting the statement.
 const GROUP: usize = 32;
 
-/// Series, time and value.
+/// The id of the reading's point, its time in Unix milliseconds, and its value.
 type Reading = (i64, i64, Value);
 
-/// A time can be taken after the clock has stepped back. Its reading then gets the next free millisecond.
+/// Inserts readings in order. After the clock has stepped back, a point may already have a reading at the same time.
+/// The new reading then gets the next free millisecond.
 pub(super) fn insert(connection: &Connection, readings: &[Reading]) -> Result<()> {
     let mut single = connection.prepare_cached("INSERT OR IGNORE INTO readings (point, at, value) VALUES (?, ?, ?)")?;
     let rows = ["(?, ?, ?)"; GROUP].join(", ");
     let mut many =
         connection.prepare_cached(&format!("INSERT OR FAIL INTO readings (point, at, value) VALUES {rows}"))?;
+
     for mut group in readings.chunks(GROUP) {
         if group.len() == GROUP {
             let cells = group.iter().flat_map(|(series, at, value)| [series as &dyn ToSql, at, value]);
             match many.execute(params_from_iter(cells)) {
                 Err(error) if error.sqlite_error_code() != Some(ErrorCode::ConstraintViolation) => return Err(error),
-                // OR FAIL keeps the rows before the first whose time is taken.
+                // OR FAIL keeps the rows before the first duplicate time. The rest are inserted one by one below.
                 _ => group = &group[connection.changes() as usize..],
             }
         }
+
         for &(series, mut at, ref value) in group {
             while single.execute((series, at, value))? == 0 {
                 at += 1;
@@ -41,7 +44,9 @@ fn a_taken_time_neither_loses_nor_repeats_a_reading() {
         connection.execute_batch(&format!("BEGIN; {}", super::MIGRATIONS[0])).unwrap();
         let readings =
             |at| Vec::from_iter((0..70).map(|n| (1, if n == taken { at } else { 2 * n }, Value::Number(n as f64))));
+
         insert(&connection, &readings(0)).unwrap();
+
         let mut select = connection.prepare("SELECT point, at, value FROM readings ORDER BY n").unwrap();
         let stored: Result<Vec<Reading>> = select.query_map([], |row| row.try_into()).unwrap().collect();
         assert_eq!(stored.unwrap(), readings(1));

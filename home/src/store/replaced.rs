@@ -1,4 +1,5 @@
-//! Settings that a provider's have replaced, as files in the module's folder. Nothing deletes them.
+//! Keeps the entries that a module's settings lose when the provider's copy of the settings replaces them. Each loss is
+//! a file `settings.replaced-N` in the module's data folder, and nothing deletes these files.
 
 use std::cmp::Reverse;
 use std::path::PathBuf;
@@ -9,12 +10,12 @@ use crate::model::reconcile::{REPLACED_MAX, Replaced};
 use crate::{Error, folder};
 
 impl Store {
-    /// Returns the file.
+    /// Saves lost entries in a file, and returns its path.
     pub(crate) fn save_replaced(&self, replaced: &Replaced) -> Result<PathBuf, Error> {
         folder::keep_replaced(&self.folder, "settings", &format!("{:#}\n", serde_json::json!(replaced)))
     }
 
-    /// Returns the latest ones, newest first.
+    /// Returns the latest losses, newest first.
     pub(crate) fn replaced(&self) -> io::Result<Vec<Replaced>> {
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.folder)? {
@@ -23,6 +24,7 @@ impl Store {
             files.extend(number.map(|number| (Reverse(number), path)));
         }
         files.sort();
+
         let read = |(_, path): &(_, PathBuf)| {
             let parsed = fs::read(path).and_then(|json| Ok(serde_json::from_slice(&json)?));
             parsed.map_err(|error| io::Error::other(format!("{}: {error}", path.display())))

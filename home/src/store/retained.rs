@@ -1,4 +1,5 @@
-//! The embedded broker's retained messages, with their properties.
+//! Saves the retained messages of the module's embedded MQTT broker in its SQLite database, together with their MQTT 5
+//! properties.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ impl Store {
         };
     }
 
-    /// Returns stored messages together with their properties.
+    /// Pairs each of the given messages (topic and payload) with its stored properties, if it has any.
     pub(crate) fn with_properties(&self, messages: &[(String, Bytes)]) -> Result<Vec<(String, Kept)>, Error> {
         let read = |row: &Row<'_>| {
             let properties = serde_json::from_str(row.get_ref(1)?.as_str()?)
@@ -32,6 +33,7 @@ impl Store {
         };
         let rows = self.all("SELECT topic, properties FROM retained WHERE properties IS NOT NULL", read);
         let mut all = Pending::from_iter(rows.map_err(|error| unusable(&self.folder.join(FILE), &error))?);
+
         let complete = |(topic, payload): &(String, Bytes)| {
             (topic.clone(), Kept { payload: payload.clone(), properties: all.remove(topic) })
         };
@@ -39,7 +41,7 @@ impl Store {
     }
 }
 
-/// An empty payload deletes a message.
+/// Saves retained messages by topic. An empty payload deletes the topic's message.
 pub(super) fn save(connection: &Connection, messages: &BTreeMap<String, Bytes>, properties: &Pending) -> Result<()> {
     for (topic, payload) in messages {
         if payload.is_empty() {
@@ -54,6 +56,7 @@ pub(super) fn save(connection: &Connection, messages: &BTreeMap<String, Bytes>, 
     Ok(())
 }
 
+/// Deletes the messages whose expiry time has passed.
 pub(super) fn expire(connection: &Connection, now: i64) -> Result<()> {
     connection.execute("DELETE FROM retained WHERE properties ->> 'expires_at' <= ?1", [now]).map(drop)
 }

@@ -1,4 +1,8 @@
-//! Adds readings to the hourly summaries, in the order of their arrival.
+//! Maintains the hourly summaries in the database of the smart home's module, adding readings in the order of their
+//! arrival.
+//!
+//! Each point (one value of a device) has a row of summaries per day, and a *progress*: the JSON state from which its
+//! summaries continue.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -15,22 +19,25 @@ use crate::folder::keep_replaced;
 use crate::model::DAY;
 use crate::model::summary::{DAYS_MAX, Progress, Summaries, day_of, spans};
 
-/// Most readings that one transaction adds, since commands wait for it.
+/// The number of readings that one transaction adds to the summaries. It is limited because commands wait for the
+/// transaction.
 pub(super) const BATCH: usize = 50_000;
 
 /// The readings that are in no summary yet.
 #[derive(Clone, Copy)]
 pub(super) struct Backlog {
-    /// Those that were saved since the last batch.
+    /// The number of readings that were saved since the last batch was summarised.
     pub(super) count: usize,
-    /// None has an earlier time.
+    /// A lower bound for the times of all readings in the backlog.
     pub(super) since: i64,
 }
 
 impl Backlog {
+    /// The state after a start, when any reading may still be missing from the summaries.
     pub(super) const UNKNOWN: Self = Self { count: 0, since: i64::MIN };
     const EMPTY: Self = Self { count: 0, since: i64::MAX };
 
+    /// Returns the backlog with one more reading, which has the time `at`.
     pub(super) fn with(self, at: i64) -> Self {
         Self { count: self.count + 1, since: self.since.min(at) }
     }
@@ -39,15 +46,16 @@ impl Backlog {
         self.since == Self::EMPTY.since
     }
 
-    /// Adds a batch to the summaries. Returns what is left once that is committed.
+    /// Adds one batch of readings to the summaries. Returns the backlog that remains once the transaction is committed.
     pub(super) fn reduce(self, connection: &Connection) -> Result<Self> {
-        // The readings of the last commit must not stay behind a full batch each time.
+        // The batch is larger than the count, because otherwise the readings of the last commit would be left over
+        // behind a full batch each time.
         let has_more = add_batch(connection, BATCH.max(self.count + 1))?;
         Ok(if has_more { Self { count: 0, ..self } } else { Self::EMPTY })
     }
 }
 
-/// Adds some of the readings that are in no summary. Returns whether there may be more.
+/// Adds up to `most` readings that are not summarised yet. Returns whether there may be more.
 pub(super) fn add_batch(connection: &Connection, most: usize) -> Result<bool> {
     let mut select = connection.prepare_cached(
         "SELECT n, point, at, value FROM readings WHERE n > (SELECT n FROM summarised) ORDER BY n LIMIT ?1",
@@ -60,22 +68,27 @@ pub(super) fn add_batch(connection: &Connection, most: usize) -> Result<bool> {
             points.entry(row.get(1)?).or_default().push((row.get(2)?, number));
         }
     }
+
     for (point, numbers) in points {
         let mut summaries = load(connection, point, spans(numbers.iter().map(|&(at, _)| at), DAY), usize::MAX)?;
         numbers.into_iter().for_each(|(at, number)| summaries.add(at, number));
         save(connection, point, &summaries)?;
     }
+
     connection.execute("UPDATE summarised SET n = ?1 WHERE n < ?1", [last])?;
     Ok(count == most)
 }
 
-/// Deletes the summaries that have readings before a time, for some points. Returns their number.
+/// Deletes the summaries that contain readings before a time, for up to `most` points. Returns the number of these
+/// points.
 pub(super) fn expire(connection: &Connection, before: i64, most: usize) -> Result<usize> {
     let mut select = connection.prepare("SELECT point FROM progress WHERE json ->> 'oldest' < ?1 LIMIT ?2")?;
     let points: Vec<i64> = select.query_map((before, most as i64), |row| row.get(0))?.collect::<Result<_>>()?;
+
     let mut delete = connection.prepare("DELETE FROM summaries WHERE point = ?1 AND day < ?2")?;
     for &point in &points {
         delete.execute((point, day_of(before)))?;
+        // Two days are loaded: the day that loses hours, and the next, which may hold the new oldest hour.
         let mut summaries = load(connection, point, Some(day_of(before)..i64::MAX), 2)?;
         summaries.expire(before);
         save(connection, point, &summaries)?;
@@ -83,13 +96,14 @@ pub(super) fn expire(connection: &Connection, before: i64, most: usize) -> Resul
     Ok(points.len())
 }
 
-/// Deletes summaries within a range, for about `most` days. Returns whether that was all.
+/// Deletes the summaries within a range of time, but stops after about `most` days. Returns whether it has finished.
 pub(super) fn discard(connection: &Connection, range: &Range<i64>, mut most: usize) -> Result<bool> {
     let mut select = connection.prepare("SELECT point FROM progress WHERE json ->> 'until' > ?1")?;
     for point in select.query_map([range.start], |row| row.get(0))?.collect::<Result<Vec<i64>>>()? {
         let mut summaries = load(connection, point, Some(range.clone()), DAYS_MAX)?;
         let is_done = summaries.discard(range);
         save(connection, point, &summaries)?;
+
         most = most.saturating_sub(summaries.rows().filter(|(_, row)| row.is_empty()).count());
         if !is_done || most == 0 {
             return Ok(false);
@@ -98,7 +112,7 @@ pub(super) fn discard(connection: &Connection, range: &Range<i64>, mut most: usi
     Ok(true)
 }
 
-/// Replaces each progress that statements cannot read.
+/// Replaces each progress whose JSON is so damaged that SQL statements cannot read it.
 pub(super) fn repair(connection: &Connection) -> Result<()> {
     let mut select = connection.prepare_cached(
         "SELECT point FROM progress WHERE CASE WHEN json_valid(json)
@@ -109,7 +123,8 @@ pub(super) fn repair(connection: &Connection) -> Result<()> {
     points.into_iter().try_for_each(|point| save(connection, point, &load(connection, point, None, 0)?))
 }
 
-/// Returns the summaries of a point, with the first days of each range.
+/// Loads the summaries of a point for the first `most` stored days in each range. A damaged day is recomputed from its
+/// remaining readings.
 pub(super) fn load(
     connection: &Connection,
     point: i64,
@@ -120,8 +135,10 @@ pub(super) fn load(
     let progress =
         select.query_row([point], |row| Ok(Progress::parse(&String::from_utf8_lossy(bytes(row.get_ref(0)?)))));
     let mut summaries = Summaries::new(progress.optional()?.unwrap_or_default());
+
     let mut select = connection
         .prepare_cached("SELECT day, hours FROM summaries WHERE point = ?1 AND day >= ?2 AND day < ?3 ORDER BY day")?;
+    // If the progress is damaged, the first stored day is loaded too, which restores the time of the oldest reading.
     let first = summaries.progress.damaged.as_ref().map(|_| (0..i64::MAX, 1));
     for (Range { start, end }, most) in first.into_iter().chain(ranges.into_iter().map(|range| (range, most))) {
         let rows = select.query((point, start, end))?.mapped(|row| {
@@ -133,15 +150,17 @@ pub(super) fn load(
         });
         rows.take(most).collect::<Result<()>>()?;
     }
+
     Ok(summaries)
 }
 
-/// A value of another type reads as damaged.
+/// Returns the bytes of a text or a blob. A value of any other type yields bytes that are treated as damaged.
 fn bytes(value: ValueRef<'_>) -> &[u8] {
     value.as_bytes().unwrap_or(b"?")
 }
 
-/// Summarises a day again. The day before gives the meter its start.
+/// Recomputes the summaries of a day from its readings. The previous day is read too, because a meter's consumption
+/// needs the value that it started from.
 fn recompute(connection: &Connection, point: i64, day: i64) -> Result<Summaries> {
     warn!(point, day, "the hourly summaries of a day are damaged: its remaining readings take their place");
     let select = "SELECT at, value FROM readings
@@ -150,7 +169,8 @@ fn recompute(connection: &Connection, point: i64, day: i64) -> Result<Summaries>
     numbers(connection, select, (point, day - DAY, day + DAY), |at, number| new.add(at, number)).map(|()| new)
 }
 
-/// Keeps damaged rows in a file beside the database. A full disk must not stop the deletion that frees it.
+/// Saves damaged rows in a file beside the database. A failure is only logged, because a full disk must not stop the
+/// deletion that frees space.
 fn set_aside(connection: &Connection, point: i64, summaries: &Summaries) {
     let Some(folder) = connection.path().and_then(|file| Path::new(file).parent()) else { return };
     let text = serde_json::json!({ "point": point, "rows": summaries.damaged }).to_string();
@@ -160,10 +180,12 @@ fn set_aside(connection: &Connection, point: i64, summaries: &Summaries) {
     }
 }
 
+/// Saves the loaded days and the progress of a point. A day without summaries is deleted.
 fn save(connection: &Connection, point: i64, summaries: &Summaries) -> Result<()> {
     if !summaries.damaged.is_empty() {
         set_aside(connection, point, summaries);
     }
+
     for (day, hours) in summaries.rows() {
         if hours.is_empty() {
             connection.prepare_cached("DELETE FROM summaries WHERE point = ?1 AND day = ?2")?.execute((point, day))?;
@@ -172,11 +194,12 @@ fn save(connection: &Connection, point: i64, summaries: &Summaries) -> Result<()
             connection.prepare_cached(sql)?.execute((point, day, hours))?;
         }
     }
+
     let mut save = connection.prepare_cached("INSERT OR REPLACE INTO progress VALUES (?1, ?2)")?;
     save.execute((point, summaries.progress.json())).map(drop)
 }
 
-/// Returns a stored number, or a bool as 0 or 1.
+/// Returns a stored value as a number, with a boolean as 0 or 1. Returns `None` for a text.
 pub(super) fn number(value: ValueRef<'_>) -> Option<f64> {
     match value {
         ValueRef::Integer(flag) => Some(flag as f64),

@@ -1,4 +1,5 @@
-//! Keeps a module connected to one of its provider's sites.
+//! Keeps a smart home's module connected to its provider over MQTT, and fails over between the provider's sites. The
+//! task here only carries messages: it reports to the module through `Event`s, and publishes what the module queues.
 
 use std::convert::Infallible;
 use std::io::{self, ErrorKind};
@@ -17,41 +18,48 @@ use crate::mqtt::connection::{Connection, Incoming, Target};
 use crate::mqtt::packet;
 use crate::mqtt::url::BrokerUrl;
 
-/// Time without a response to a live message after which the next site is tried.
+/// How long the provider may go without acknowledging a live message (the module's report of its state) before the next
+/// site is tried.
 const SILENCE_MAX: Duration = Duration::from_millis(HEARTBEAT as u64 + 12_000);
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time for TCP's handshake early in an outage, so that a silent site does not keep a module from the others.
+/// The timeout for the TCP handshake early in an outage. It is short, so that an unresponsive site does not keep the
+/// module from trying the others.
 const REACH_TIMEOUT: Duration = Duration::from_millis(2500);
 
-/// Length of an outage after which the cause may be a slow line.
+/// The length of an outage after which `REACH_TIMEOUT` no longer applies, because the cause may be a slow line.
 const FAILOVER_MAX: Duration = Duration::from_secs(90);
 
-/// Shortest and longest pause after all uplinks have failed. A random part spreads the modules of a provider.
+/// The shortest and the longest pause after all addresses have failed. The pause is then shortened at random by up to
+/// half, so that the modules of a provider do not all reconnect at once.
 const PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(8)];
 
-/// The pause is this fraction of the outage so far, so that a module is back soon after a failover.
+/// The pause is the length of the outage so far divided by this number, so that a module is back soon after a failover.
 const PAUSE_DIVISOR: u32 = 16;
 
 /// A notification from the connection.
 pub(crate) enum Event {
-    /// There is a new connection to a URL, with an empty queue of its own.
+    /// A connection to the URL has been opened. The sender feeds a new, empty queue of messages to publish on it.
     Connected(String, mpsc::UnboundedSender<Up>),
+    /// The provider has sent a message.
     Message(Box<Down>),
-    /// A connection has ended or could not be opened: the reason, and a remedy.
+    /// A connection has ended or could not be opened. The fields are the reason and a remedy for the log.
     Failed(String, &'static str),
 }
 
-/// Tries each address of each uplink in turn, starting with the first.
+/// Connects to each address of each URL in the token in turn, starting with the first, and moves on whenever a
+/// connection fails. It never returns.
 pub(crate) async fn run<T: From<Event>>(token: Token, events: mpsc::Sender<T>) {
+    // `lost` is the start of the current outage.
     let mut lost = Instant::now();
     loop {
         for url in token.urls() {
             let tell = async |error: io::Error| {
                 drop(events.send(Event::Failed(format!("{url}: {error}"), remedy(&error)).into()).await);
             };
+
             let addresses = match resolve(&url).await {
                 Ok(addresses) => addresses,
                 Err(error) => {
@@ -59,23 +67,27 @@ pub(crate) async fn run<T: From<Event>>(token: Token, events: mpsc::Sender<T>) {
                     continue;
                 }
             };
+
             let has_choice = token.uplinks.len() > 1 || addresses.len() > 1;
             for address in addresses {
                 let reach_timeout = (has_choice && lost.elapsed() < FAILOVER_MAX).then_some(REACH_TIMEOUT);
                 let started = Instant::now();
                 let Err(error) = serve(&token, &url, address, reach_timeout, &events).await;
+                // An attempt that lasted this long counts as a working connection, so a new outage begins.
                 if started.elapsed() > SILENCE_MAX {
                     lost = Instant::now();
                 }
                 tell(error).await;
             }
         }
+
         let random = secret::draw().map_or(0, |bytes| bytes[0]);
         let pause = (lost.elapsed() / PAUSE_DIVISOR).clamp(PAUSES[0], PAUSES[1]);
         sleep(pause.mul_f64(0.5 + f64::from(random) / 510.0)).await;
     }
 }
 
+/// Returns the advice that accompanies a connection error in the log.
 fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
         _ if error.raw_os_error().is_some() => "Check the network and --provider",
@@ -90,6 +102,7 @@ async fn resolve(url: &BrokerUrl) -> io::Result<Vec<SocketAddr>> {
     Ok(addresses.map_err(|_| io::Error::other("the name server does not respond"))??.collect())
 }
 
+/// Opens a connection to one address, and passes messages in both directions until the connection fails.
 async fn serve<T: From<Event>>(
     token: &Token,
     url: &BrokerUrl,
@@ -101,9 +114,11 @@ async fn serve<T: From<Event>>(
     let (filters, address, write_timeout) = (vec![down_topic(home)], Some(address), WRITE_TIMEOUT);
     let target = Target { url, client_id: home, filters, address, reach_timeout, pinned, write_timeout };
     let mut connection = Connection::open(&target).await?;
+
     let tell = async |event: Event| events.send(event.into()).await.map_err(|_| io::Error::other("it is stopping"));
     let (sender, mut outbox) = mpsc::unbounded_channel();
     tell(Event::Connected(url.to_string(), sender)).await?;
+
     let mut seen = Instant::now();
     loop {
         tokio::select! {
@@ -116,7 +131,7 @@ async fn serve<T: From<Event>>(
                 connection.publish(packet(&topic.of(home), payload, false)).await?;
             }
             incoming = connection.receive() => match incoming? {
-                // A broker's retained message is old.
+                // Retained messages are ignored, because they are out of date.
                 Incoming::Message(publish) if !publish.retain => {
                     let unreadable = |error| Down::error(format!("it sent a message that cannot be read: {error}"));
                     let down = decode(&publish.payload).unwrap_or_else(unreadable);

@@ -1,4 +1,9 @@
-//! The protocol between a module and its provider: MessagePack maps over MQTT. `api/asyncapi.json` describes it.
+//! The messages of the *uplink*, the connection from a smart home's module to its provider. They are MessagePack maps
+//! over MQTT, and `api/asyncapi.json` describes them.
+//!
+//! A module publishes `Readings` with its history, and `Live` messages with the current state of its points (the values
+//! of its devices). The provider sends `Down` messages. *Ticks* are the milliseconds since the module's machine booted,
+//! and a *boot* is one run of the module's process.
 
 pub(crate) mod dial;
 pub(crate) mod question;
@@ -16,22 +21,24 @@ use crate::model::point::{Description, TEXT_MAX, Value};
 use crate::model::settings::Settings;
 use question::{Answer, Question};
 
-/// Largest message, in bytes.
+/// The maximum size of a message, in bytes.
 pub(crate) const MESSAGE_MAX: usize = 512 << 10;
 
-/// Most readings in a batch.
+/// The maximum number of readings in a batch.
 pub(crate) const BATCH_MAX: usize = 5000;
 
-/// Start of the year 2251. InfluxDB cannot store much later times.
+/// The upper limit for the time of a reading: the start of the year 2251, in Unix milliseconds. InfluxDB cannot store
+/// much later times.
 pub(crate) const TIME_MAX: i64 = 8_867_491_200_000;
 
-/// Deepest nesting of a message.
+/// The maximum nesting depth of a message.
 const DEPTH_MAX: usize = 16;
 
-/// Device, point, time and value.
+/// A stored value: its device, its point, its time in Unix milliseconds, and the value.
 pub(crate) type Reading = (String, String, i64, Value);
 
-/// Device, point, value, time of the last fresh report, and availability.
+/// The current state of a point: its device, the point, its value, the time of the last fresh report, and whether the
+/// point is available.
 pub(crate) type Sample = (String, String, Option<Value>, Option<i64>, bool);
 
 /// A topic on which a module publishes.
@@ -42,6 +49,7 @@ pub(crate) enum Topic {
 }
 
 impl Topic {
+    /// Returns the name of this topic for a home.
     pub(crate) fn of(self, home: &str) -> String {
         format!("hearsay/{home}/{}", if self == Self::Live { "live" } else { "readings" })
     }
@@ -56,34 +64,38 @@ impl Topic {
     }
 }
 
+/// Returns the topic on which the provider publishes to a home's module.
 pub(crate) fn down_topic(home: &str) -> String {
     format!("hearsay/{home}/down")
 }
 
-/// The readings of a journal with numbers in `after + 1..=last`, as far as the module still has them.
+/// A batch of history: the readings with the numbers `after + 1..=last`, except for any that the module has already
+/// deleted.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Readings {
+    /// The id of the module's numbering of its readings. It changes when the module is restored from a backup.
     pub(crate) journal: String,
     pub(crate) after: i64,
     pub(crate) last: i64,
     pub(crate) readings: Vec<Reading>,
 }
 
-/// The changes of a home since the message before.
+/// A live message: the changes in a home since the previous live message.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Live {
-    /// Differs at each start of the module.
+    /// An id that differs at each start of the module.
     pub(crate) boot: String,
-    /// Counts the messages of a boot. A repeat has the same number.
+    /// The sequence number of the message within its boot. A repeated message keeps its number.
     pub(crate) n: i64,
-    /// The module's time since the boot of its machine.
+    /// The milliseconds since the module's machine booted.
     pub(crate) ticks: i64,
+    /// The module's feature level, which says which kinds of settings it understands.
     #[serde(default = "first_level")]
     pub(crate) level: u32,
     /// Version of the module's program.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) program: Option<String>,
-    /// Readings that the module has and the provider lacks.
+    /// The number of readings that the module has and the provider lacks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) backlog: Option<i64>,
     /// Version of the module's settings.
@@ -94,31 +106,35 @@ pub(crate) struct Live {
     pub(crate) writable: bool,
     /// True if the message replaces all points and values.
     pub(crate) full: bool,
-    /// Number of the last earlier message that changed the points.
+    /// The sequence number of the last earlier message that changed the descriptions of points.
     pub(crate) catalog: i64,
-    /// Removals apply before `points`.
+    /// The points that were removed, each as device and point. Removals apply before `points`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) removed: Vec<(String, String)>,
+    /// The descriptions of new or changed points.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) points: Vec<Description>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) values: Vec<Sample>,
+    /// The commands that are new or whose state has changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) commands: Vec<Command>,
+    /// The answers to the provider's questions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) answers: Vec<Answer>,
+    /// The module's settings, which it offers when their version is newer than the provider's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) settings: Option<Settings>,
 }
 
-/// A message for a module. Each part is optional.
+/// A message from the provider to a module. Each part is optional.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Down {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) stored: Option<Stored>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) seen: Option<Seen>,
-    /// Asks for a full message.
+    /// If true, the module is asked for a full live message, with all points and values.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) resend: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -132,7 +148,8 @@ pub(crate) struct Down {
     pub(crate) error: Option<String>,
 }
 
-/// The response to the batch that follows `after`: the readings up to `last` are durable at the provider.
+/// The provider's response to a batch of readings. `journal` and `after` identify the batch, and the readings up to
+/// `last` are durable at the provider.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Stored {
     pub(crate) journal: String,
@@ -140,15 +157,16 @@ pub(crate) struct Stored {
     pub(crate) last: i64,
 }
 
-/// The response to a live message.
+/// The provider's response to a live message, which `boot` and `n` identify.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Seen {
     pub(crate) boot: String,
     pub(crate) n: i64,
     /// Version of the provider's settings.
     pub(crate) version: i64,
-    /// The provider's time.
+    /// The provider's clock, in Unix milliseconds.
     pub(crate) now: Option<i64>,
+    /// The provider's feature level, which says which kinds of settings it understands.
     #[serde(default = "first_level")]
     pub(crate) level: u32,
 }
@@ -160,14 +178,17 @@ pub(crate) struct Remote {
     pub(crate) device: String,
     pub(crate) point: String,
     pub(crate) value: Value,
+    /// The name of the command's issuer.
     pub(crate) by: String,
+    /// The boot of the module to which `deadline` and `issued` refer.
     pub(crate) boot: String,
-    /// In the ticks of that boot. With 0 it only asks for the command's state.
+    /// The deadline, in the ticks of that boot. With 0, the message only asks for the command's state.
     pub(crate) deadline: i64,
-    /// The ticks of that boot at which the provider took it. Delays make them earlier.
+    /// The time at which the provider accepted the command, in the ticks of that boot. It is an estimate, which network
+    /// delays make too early.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) issued: Option<i64>,
-    /// The provider's time at that moment.
+    /// The time at which the provider accepted the command, in Unix milliseconds of its own clock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) at: Option<i64>,
 }
@@ -181,7 +202,7 @@ impl Down {
         Self { error: Some(error), ..Self::default() }
     }
 
-    /// `issued` and `deadline` are in the ticks of the module's boot.
+    /// Returns the message that carries a command. `issued` and `deadline` are in the ticks of the module's boot.
     pub(crate) fn command(command: Command, boot: String, issued: i64, deadline: i64) -> Self {
         let Command { id, device, point, value, by, at, .. } = command;
         let remote = Remote { id, device, point, value, by, boot, deadline, issued: Some(issued), at: Some(at) };
@@ -190,19 +211,23 @@ impl Down {
 }
 
 impl Readings {
-    /// Returns the response of a provider whose cursor is at `last` in `journal`. It must save the batch first if the
-    /// response covers it.
+    /// Returns the provider's response to this batch. `cursor` is the journal and the number of the last reading that
+    /// the provider has stored.
+    ///
+    /// If there is a gap before the batch, the response points back to the cursor. Otherwise it covers the batch, which
+    /// the provider must then save before it responds.
     pub(crate) fn response(&self, cursor: Option<&(String, i64)>) -> Stored {
         let have = cursor.filter(|(journal, _)| *journal == self.journal).map_or(0, |(_, last)| *last);
         let last = if self.after <= have { self.last } else { have };
         Stored { journal: self.journal.clone(), after: self.after, last }
     }
 
-    /// Checks the batch of a module that is not trusted.
+    /// Validates a batch at the provider, which does not trust modules.
     pub(crate) fn check(&self) -> Result<(), &'static str> {
         let is_valid = |(device, point, _, value): &Reading| are_short(&[device, point]) && is_valid(value);
         let is_journal =
             (1..=64).contains(&self.journal.len()) && self.journal.bytes().all(|it| it.is_ascii_hexdigit());
+
         if !is_journal || !(0..=self.last).contains(&self.after) {
             return Err("`journal`, `after` or `last` is not valid");
         }
@@ -216,18 +241,20 @@ impl Readings {
 }
 
 impl Live {
+    /// Returns whether the message changes the descriptions of points.
     pub(crate) fn changes_points(&self) -> bool {
         self.full || !self.points.is_empty() || !self.removed.is_empty()
     }
 
-    /// Checks the message of a module that is not trusted.
+    /// Validates a live message at the provider, which does not trust modules.
     pub(crate) fn check(&self) -> Result<(), &'static str> {
-        // Valkey's scripts compute with floats.
+        // The numbers are limited because the scripts in the provider's cache, Valkey, compute with floats.
         if !(1..=64).contains(&self.boot.len())
             || [self.n, self.ticks, self.catalog].iter().any(|it| !(0..1 << 50).contains(it))
         {
             return Err("`boot`, `n`, `ticks` or `catalog` is not valid");
         }
+
         let is_point = |it: &Description| {
             are_short(&[&it.device, &it.point]) && [it.min, it.max, it.step].iter().flatten().all(|it| it.is_finite())
         };
@@ -237,6 +264,7 @@ impl Live {
                 && is_valid(&it.value)
                 && !matches!(it.state, State::Accepted | State::Unknown)
         };
+
         if self.points.iter().all(is_point) && self.values.iter().all(is_sample) && self.commands.iter().all(is_command)
         {
             return Ok(());
@@ -245,11 +273,12 @@ impl Live {
     }
 }
 
-/// The level of a side that announces none.
+/// Returns the feature level of a side that announces none, as release 0.1.2 does.
 pub(crate) fn first_level() -> u32 {
     1
 }
 
+/// Returns whether each text has between 1 and `TEXT_MAX` bytes.
 fn are_short(texts: &[&String]) -> bool {
     texts.iter().all(|text| (1..=TEXT_MAX).contains(&text.len()))
 }

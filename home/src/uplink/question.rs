@@ -1,4 +1,6 @@
-//! Requests that a provider passes on to a module, and their responses.
+//! Questions are API requests that only a home's module can answer, such as requests for the status of its rules. The
+//! provider passes them to the module over MQTT, and the module returns each answer in a live message, its regular
+//! report.
 
 use gossip_node::http::Problem;
 use serde::{Deserialize, Serialize};
@@ -6,7 +8,7 @@ use serde_json::Value;
 
 use crate::model::status::Inquiry;
 
-/// Largest body of an answer, in bytes. It must fit into a message that is almost full.
+/// The maximum size of an answer's body, in bytes. An answer must still fit into a message that is almost full.
 const BODY_MAX: usize = 240 << 10;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,9 +20,11 @@ pub(crate) struct Question {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Answer {
+    /// The id of the question.
     pub(crate) id: String,
+    /// The HTTP status.
     status: u16,
-    /// JSON with the status 200, and otherwise the detail of the error.
+    /// The JSON result if the status is 200, and otherwise the detail of the error.
     body: String,
 }
 
@@ -34,7 +38,8 @@ impl Answer {
         Self { id, status, body }
     }
 
-    /// Reads the answer of a module that is not trusted.
+    /// Converts the answer into the provider's response. The module is not trusted, so any error status other than 404
+    /// becomes 409.
     pub(crate) fn result(&self) -> Result<Value, Problem> {
         match self.status {
             200 => serde_json::from_str(&self.body).map_err(|error| Problem::new(502, "no response", error)),

@@ -1,6 +1,10 @@
-//! The module's side of the uplink. It has no IO and reads no clock: times are ticks.
+//! Decides what a smart home's module sends to its provider, and when. It sends *live messages* with the changes of the
+//! home's state, and *batches* of stored readings, on one MQTT topic each.
 //!
-//! At most one message per topic awaits its response, so nothing queues up between a module and the databases.
+//! This state machine does no IO and reads no clock. All times are milliseconds of a monotonic clock.
+//!
+//! At most one message per topic awaits its response, so nothing queues up between a module and the provider's
+//! databases.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -12,32 +16,36 @@ use crate::model::extended::LEVEL;
 use crate::model::point::{Description, Value};
 use crate::model::settings::Settings;
 
-/// Time after which a message without a response is sent again.
+/// The time after which a message without a response is sent again.
 const RETRY: i64 = 5000;
 
-/// Longest time between two live messages.
+/// The longest time between two live messages.
 pub(crate) const HEARTBEAT: i64 = 10_000;
 
-/// Shortest time between two live messages without commands.
+/// The shortest time between two live messages with changes, unless the changes include commands or answers.
 const LIVE_INTERVAL: i64 = 250;
 
-/// Shortest time between two full messages, and between two batches without a backlog.
+/// The shortest time between two full live messages, and between two batches while there is no backlog of readings.
 const INTERVAL: i64 = 1000;
 
-/// Time after which an idle module checks that the provider still has its readings, and offers refused settings again.
+/// The time after which an idle module checks that the provider still has its readings, and after which it offers
+/// refused settings again.
 const RECHECK: i64 = 60_000;
 
-/// Bytes at which a message is full: at least, at first and at most. With one more item it still fits.
+/// The minimum, initial and maximum *budget*: the size in bytes at which a message takes no further item. A message
+/// that exceeds the budget by one item still fits the protocol's limit.
 const BUDGETS: [usize; 3] = [4 << 10, 64 << 10, 240 << 10];
 
-/// Time for the response to a batch beyond which messages get smaller. A slow line must not hold a command's result.
+/// If the response to a batch takes this long, messages get smaller, so that a large message on a slow line does not
+/// delay the result of a command.
 const SLOW: i64 = 2000;
 
 /// A time long before any other.
 const NEVER: i64 = i64::MIN / 2;
 
-/// A change for a live message.
+/// One change that a live message reports.
 pub(crate) enum Item {
+    /// The device and the id of a point that was removed.
     Removed(String, String),
     Described(Box<Description>),
     Value(Sample),
@@ -45,35 +53,46 @@ pub(crate) enum Item {
     Answer(Answer),
 }
 
-/// The parts of a live message that each one has.
+/// The fields that every live message carries.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Status {
+    /// The version of the module's settings.
     pub(crate) version: i64,
+    /// True if the module is connected to its MQTT broker.
     pub(crate) connected: bool,
+    /// True if the module's database accepts writes.
     pub(crate) writable: bool,
 }
 
-/// The home that a sender reports.
+/// The sender's view of the home whose state and readings it reports.
 pub(crate) trait Source {
     fn status(&self) -> Status;
+
     fn settings(&self) -> Settings;
-    /// Returns whether the changes include commands or answers.
+
+    /// Returns whether the pending changes include commands or answers.
     fn is_urgent(&self) -> bool;
-    /// Returns the changes since the last call, or everything. Each point and each command is in it at most once.
+
+    /// Returns the changes since the last call or, with `full`, the whole state. Each point and each command appears at
+    /// most once.
     fn changes(&mut self, full: bool) -> Vec<Item>;
-    /// Returns how many readings follow the one with a number, if that is known.
+
+    /// Returns how many readings follow the reading with the number `after`, or `None` if that is unknown.
     fn backlog(&self, after: i64) -> Option<i64>;
-    /// Adds the readings that follow a batch to it, until it is full.
+
+    /// Appends the readings that follow the batch's last reading, until the batch is full.
     fn fill(&mut self, batch: &mut Batch);
 }
 
-/// Readings that are being collected.
+/// A batch of readings that is being filled.
 pub(crate) struct Batch {
     message: Readings,
+    /// The bytes that are left of the budget.
     room: usize,
 }
 
 impl Batch {
+    /// Returns the number of the last reading in the batch or, if it is empty, of the reading that it follows.
     pub(crate) fn last(&self) -> i64 {
         self.message.last
     }
@@ -85,6 +104,7 @@ impl Batch {
     /// Adds the reading with the number `n`.
     pub(crate) fn push(&mut self, n: i64, reading: Reading) {
         let text = if let Value::Text(text) = &reading.3 { text.len() } else { 0 };
+        // The 24 bytes are an allowance for the time, a number and the framing.
         self.room = self.room.saturating_sub(reading.0.len() + reading.1.len() + text + 24);
         self.message.last = n;
         self.message.readings.push(reading);
@@ -98,35 +118,47 @@ pub(crate) enum Up {
     Readings(Readings),
 }
 
-/// The state of an uplink.
+/// The sending state of a module's connection to its provider. It outlasts reconnections.
 pub(crate) struct Sender {
+    /// An id that differs at each start of the module.
     boot: String,
+    /// The current size, in bytes, at which a message is full.
     budget: usize,
 
+    /// The sequence number of the last live message.
     n: i64,
+    /// The sequence number of the last live message that changed the descriptions of points.
     catalog: i64,
     /// Changes that did not fit into the last message.
     queue: VecDeque<Item>,
     /// The live message that awaits its response.
     unseen: Option<Live>,
+    /// The status in the last live message.
     status: Status,
+    /// True if a full live message, with all points and values, is due.
     wants_full: bool,
+    /// True if the module's settings should be offered, because the provider's are older.
     wants_settings: bool,
+    /// The time at which a live message was last sent.
     live_sent: i64,
+    /// The time at which the last full live message was composed.
     full_sent: i64,
-    /// Time and version of the settings that were last offered.
+    /// The time of the last offer of the settings, and the version that was offered.
     settings_sent: (i64, i64),
 
+    /// The id of the module's numbering of its readings.
     journal: String,
-    /// Number of the last reading that the provider has.
+    /// The number of the last reading that the provider has stored.
     position: i64,
-    /// Number of the last reading in the batch that awaits its response.
+    /// The number of the last reading in the batch that awaits its response, if there is such a batch.
     unstored: Option<i64>,
-    /// Repeats of that batch.
+    /// How often the unanswered batch has been repeated.
     repeats: u32,
+    /// True if more readings may be waiting, so that the next batch follows without a pause.
     has_backlog: bool,
+    /// The time at which a batch was last sent.
     batch_sent: i64,
-    /// Time of the last search for new readings.
+    /// The time of the last check for new readings.
     searched: i64,
 }
 
@@ -164,13 +196,14 @@ impl Sender {
         self.unstored.is_some() && self.repeats >= 6
     }
 
-    /// Notes a new connection. The messages of the last one may be lost.
+    /// Records that a new connection is open. Messages on the previous connection may have been lost, so they are sent
+    /// again at once.
     pub(crate) fn connected(&mut self) {
         (self.live_sent, self.batch_sent, self.searched, self.unstored) = (NEVER, NEVER, NEVER, None);
         self.settings_sent.0 = NEVER;
     }
 
-    /// Takes the responses in a message.
+    /// Processes the acknowledgements in a message from the provider, and any request to resend everything.
     pub(crate) fn receive(&mut self, down: &Down, now: i64) {
         if let Some(Seen { boot, n, version, .. }) = &down.seen
             && self.unseen.take_if(|live| (&live.boot, live.n) == (boot, *n)).is_some()
@@ -179,23 +212,28 @@ impl Sender {
             self.wants_settings =
                 *version < self.status.version && (offered != self.status.version || now - at >= RECHECK);
         }
+
         if down.resend && !self.unseen.as_ref().is_some_and(|live| live.full) {
             self.wants_full = true;
         }
-        // The provider may lack readings too.
+        // A provider that has lost the home's state may lack readings too, so the next batch is sent even if it is
+        // empty.
         if down.resend && self.unstored.is_none() {
             self.batch_sent = NEVER;
         }
+
         if let Some(Stored { journal, after, last }) = &down.stored
             && (journal, *after) == (&self.journal, self.position)
             && let Some(sent) = self.unstored.take()
         {
+            // The position moves back if the provider lacks earlier readings, but never beyond what was sent.
             self.position = (*last).clamp(0, sent);
             self.has_backlog |= self.position < sent;
             self.adapt(now - self.batch_sent);
         }
     }
 
+    /// Halves the budget after a slow response, and doubles it after a fast one while there is a backlog.
     fn adapt(&mut self, delay: i64) {
         let [least, _, most] = BUDGETS;
         if delay >= SLOW {
@@ -219,6 +257,8 @@ impl Sender {
         paused.fold(batch.min(live), i64::min)
     }
 
+    /// Returns the live message to send now, if any. In order of priority, that is a full message, the repeat of an
+    /// unanswered message, an offer of the settings, or the latest changes or a heartbeat.
     fn live(&mut self, source: &mut impl Source, now: i64) -> Option<Live> {
         let waited = now - self.live_sent;
         if self.wants_full && now - self.full_sent >= INTERVAL {
@@ -242,18 +282,21 @@ impl Sender {
             }
             self.unseen = Some(self.compose(false, None));
         }
+
         (self.live_sent, self.status) = (now, source.status());
         let Status { version, connected, writable } = self.status;
         let (program, backlog) = (Some(env!("CARGO_PKG_VERSION").to_owned()), source.backlog(self.position));
         Some(Live { ticks: now, level: LEVEL, program, backlog, version, connected, writable, ..self.unseen.clone()? })
     }
 
-    /// Returns the next message. Settings fill one alone.
+    /// Builds the next live message from as many queued changes as the budget allows. A message with settings takes no
+    /// changes.
     fn compose(&mut self, full: bool, settings: Option<Settings>) -> Live {
         self.n += 1;
         let mut size = if settings.is_some() { self.budget } else { 0 };
         let mut live =
             Live { boot: self.boot.clone(), n: self.n, full, catalog: self.catalog, settings, ..Live::default() };
+
         while size < self.budget
             && let Some(item) = self.queue.pop_front()
         {
@@ -265,36 +308,43 @@ impl Sender {
                 Item::Answer(answer) => add(&mut live.answers, answer),
             };
         }
+
         if live.changes_points() {
             self.catalog = self.n;
         }
         live
     }
 
+    /// Returns the batch of readings to send now, if any.
     fn batch(&mut self, source: &mut impl Source, now: i64) -> Option<Readings> {
         let waited = now - self.batch_sent;
         let is_retry = self.unstored.is_some();
         if if is_retry { waited < RETRY } else { !self.has_backlog && now - self.searched < INTERVAL } {
             return None;
         }
+
         self.repeats = if is_retry { self.repeats.saturating_add(1) } else { 0 };
         if is_retry {
             self.adapt(waited);
         }
+
         let (journal, after) = (self.journal.clone(), self.position);
         let mut batch =
             Batch { message: Readings { journal, after, last: after, readings: Vec::new() }, room: self.budget };
         source.fill(&mut batch);
         (self.searched, self.has_backlog) = (now, batch.is_full());
+
+        // An occasional empty batch checks that the provider still has the readings up to the position.
         if batch.message.readings.is_empty() && !is_retry && waited < RECHECK {
             return None;
         }
+
         (self.batch_sent, self.unstored) = (now, Some(batch.last()));
         Some(batch.message)
     }
 }
 
-/// Adds an item to a list, and returns its size.
+/// Adds an item to a list, and returns the item's encoded size in bytes.
 fn add<T: serde::Serialize>(list: &mut Vec<T>, item: T) -> usize {
     let size = encode(&item).len();
     list.push(item);

@@ -1,6 +1,9 @@
-//! Moves the history of a home to another region. A note has the state, so any registry takes the next step.
+//! Moves the history of a home to another region, which is a named history store of the smart home's provider. The
+//! state of a move is a *note*, a JSON record in the shared database, so any process with the registry role can take
+//! the next step.
 //!
-//! The history is copied while it cannot change; the module keeps new readings. Then the region changes.
+//! A move first copies the history. The history cannot change meanwhile, and the home's module keeps its new readings.
+//! Then the home's region changes, and the history is deleted from the former store.
 
 #[cfg(test)]
 mod tests;
@@ -22,23 +25,24 @@ use super::series::{Cursor, Position, is_same, no_cursor};
 use super::sql::{Rewrite, Statement};
 use super::{DEFAULT_REGION, deletion};
 
-/// Time between two searches for moves that have failed, or whose process has ended.
+/// The interval between two searches for moves to resume, whose last step has failed or whose process has exited.
 const INTERVAL: Duration = Duration::from_secs(3);
 
-/// Most steps that a process takes at a time.
+/// The maximum number of steps, of different moves, that one process runs at a time.
 const STEPS_MAX: usize = 2;
 
+/// The body of the operator's request to move a home.
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Request {
     pub(super) region: String,
-    /// Changes only the region: nothing is copied or deleted.
+    /// If true, only the home's region changes, and no history is copied or deleted.
     #[serde(default)]
     pub(super) without_history: bool,
-    /// Deletes earlier history of the home in the new region.
+    /// If true, any earlier history of the home in the new region is deleted.
     #[serde(default)]
     pub(super) overwrite: bool,
-    /// Goes on although a former store of the present region may have history too.
+    /// If true, the move goes ahead even if a former store of the present region may hold part of the history.
     #[serde(default)]
     pub(super) partial: bool,
 }
@@ -48,7 +52,7 @@ impl Move {
         Self { from: from.to_owned(), to: to.to_owned(), phase, position: Position::default(), error: None }
     }
 
-    /// Returns the error for a request that must wait for its end.
+    /// Returns the error for a request that must wait until this move has finished.
     pub(super) fn conflict(&self) -> Problem {
         let Self { from, to, .. } = self;
         let or = if self.phase == Phase::Clean { String::new() } else { format!(", or move it to {from} to cancel") };
@@ -56,7 +60,7 @@ impl Move {
     }
 }
 
-/// Runs `work` while no process takes a step of a home's move.
+/// Runs `work` under a lock that keeps all processes from taking a step of the home's move.
 pub(super) async fn between_steps<T>(
     context: &Context,
     home: &Home,
@@ -65,7 +69,8 @@ pub(super) async fn between_steps<T>(
     context.shard(DEFAULT_REGION)?.keeper.locking(&format!("move/{}", home.id), work).await
 }
 
-/// Starts a move, unless it is done or under way. A move to the home's own region cancels another.
+/// Starts a move, unless the same move is already done or under way. A move to the home's present region cancels an
+/// unfinished move.
 pub(super) async fn start(context: &Context, home: &Home, request: &Request) -> Result<(), Problem> {
     let (database, &Request { ref region, without_history, overwrite, .. }) = (&context.database, request);
     match database.note::<Move>(home).await? {
@@ -73,6 +78,8 @@ pub(super) async fn start(context: &Context, home: &Home, request: &Request) -> 
         None if home.region != *region && !without_history => check(context, home, request).await?,
         _ => {}
     }
+
+    // The note is read again under the lock, because another process may have changed it.
     let decide = async {
         let mut statements = match database.note::<Move>(home).await? {
             None if home.region == *region => return Ok(()),
@@ -84,12 +91,16 @@ pub(super) async fn start(context: &Context, home: &Home, request: &Request) -> 
             None => vec![put(home, &Move::new(&home.region, region, Phase::Start { overwrite }))],
             Some(current) if current.to == *region => return Ok(()),
             Some(current) if home.region != *region => return Err(current.conflict()),
+            // The remaining cases cancel a move. Once it may have written to its target, that store must be emptied.
             Some(Move { phase: Phase::Start { overwrite: false }, .. }) => vec![clear::<Move>(home)],
             Some(current) => vec![put(home, &Move::new(&current.to, region, Phase::Clean))],
         };
+
+        // Even without a change of region, this fails the transaction if the home has been moved or deleted meanwhile.
         statements.push(set_region(home, if without_history { region } else { &home.region }));
         database.commit(statements).await
     };
+
     between_steps(context, home, decide).await
 }
 
@@ -103,13 +114,17 @@ async fn check(context: &Context, home: &Home, request: &Request) -> Result<(), 
             format!("--series lacks the region {}: {remedy}", home.region),
         ));
     };
+
     if context.bus.has_old_collector(&home.name).await? {
         let detail = "a collector of an earlier release runs, and could lose readings after a move: upgrade it first";
         return Err(Problem::new(409, "upgrade needed", detail));
     }
+
     if !request.partial {
         deletion::require_whole(context, home).await?;
     }
+
+    // This query only tests that the source store responds.
     source.store.cursor(&home.id).await?;
     let target = &*context.shard(&request.region)?.store;
     if target.names(&home.id).await?.is_empty()
@@ -118,28 +133,34 @@ async fn check(context: &Context, home: &Home, request: &Request) -> Result<(), 
     {
         return Ok(());
     }
+
     Err(occupied(&request.region))
 }
 
+/// Returns the error for a target region that already has history of the home.
 fn occupied(region: &str) -> Problem {
     let remedy = "return to it with without_history, or delete and replace it with overwrite";
     Problem::new(409, "history exists", format!("the region {region} has earlier history of the home: {remedy}"))
 }
 
-/// Gives each move a task, so that a silent store does not hold up moves between others.
+/// Finds unfinished moves and carries them out, for as long as the process runs. `started` signals a new move.
+///
+/// Each move has a task of its own, so that an unresponsive store does not delay moves between other stores.
 pub(super) async fn run(context: Arc<Context>, started: Arc<Notify>) {
     let (mut tasks, room) = (HashMap::<_, JoinHandle<_>>::new(), Arc::new(Semaphore::new(STEPS_MAX)));
     loop {
         tasks.retain(|_, task| !task.is_finished());
         for id in context.database.notes::<Move>().await.unwrap_or_default().into_keys() {
+            // A home's id is its name, a dot and a random suffix.
             let name = id.split('.').next().unwrap_or_default().to_owned();
             tasks.entry(id).or_insert_with(|| tokio::spawn(drive(Arc::clone(&context), name, Arc::clone(&room))));
         }
+
         let _ = timeout(INTERVAL, started.notified()).await;
     }
 }
 
-/// Takes steps until the end or a failure, which is logged where it occurs.
+/// Takes steps of one home's move until the move ends or a step fails. Failures are logged where they occur.
 async fn drive(context: Arc<Context>, name: String, room: Arc<Semaphore>) {
     let Ok(Some(home)) = context.database.home(&name).await else { return };
     loop {
@@ -150,24 +171,29 @@ async fn drive(context: Arc<Context>, name: String, room: Arc<Semaphore>) {
     }
 }
 
-/// Returns whether the move has advanced.
+/// Takes the next step of a move, and commits its result. Returns whether the move has advanced.
 async fn step(context: &Context, home: &Home) -> Result<bool, Problem> {
     let database = &context.database;
+    // An empty password hash marks a home that is being deleted.
     let home = database.home(&home.name).await?.filter(|it| it.id == home.id && !it.password_hash.is_empty());
     let Some(home) = &home else { return Ok(false) };
     let Some(before) = database.note::<Move>(home).await? else { return Ok(false) };
+
     let state = Move { error: None, ..before.clone() };
     let result = match &before.phase {
         Phase::Start { overwrite } => prepare(context, home, state, *overwrite).await,
         Phase::Copy { cursor } => copy(context, home, state, cursor).await,
         Phase::Clean => clean(context, home, state).await,
     };
-    // A lock ends with its connection, so another process may have gone on.
+
+    // The lock is lost with its database connection, so another process may have advanced the move meanwhile.
     if database.note(home).await?.as_ref() != Some(&before) {
         return Ok(true);
     }
+
     match result {
         Ok(statements) => database.commit(statements).await.map(|()| true),
+        // An error that is the same as the last one is neither logged nor saved again.
         Err(Problem { detail, .. }) if before.error.as_ref() == Some(&detail) => Ok(false),
         Err(Problem { detail, .. }) => {
             warn!("the move of the home {} to {} waits: {detail}", home.name, before.to);
@@ -176,47 +202,57 @@ async fn step(context: &Context, home: &Home) -> Result<bool, Problem> {
     }
 }
 
-/// The statements that complete a step.
+/// The result of a step: the statements that record the step in the database.
 type Outcome = Result<Vec<Statement>, Problem>;
 
+/// Takes the first step: waits for writes in progress, empties the target store, and gives it the home's cursor (the
+/// position of the last stored reading). If both regions name the same store, the move finishes at once.
 async fn prepare(context: &Context, home: &Home, state: Move, overwrite: bool) -> Outcome {
     let (source, target) = (context.shard(&state.from)?, context.shard(&state.to)?);
     source.keeper.await_writers(&home.id).await?;
+
     let has_history = !target.store.names(&home.id).await?.is_empty();
     if let Some(place) = &target.place {
         place.record(&context.database).await?;
     }
+
     if is_same(&home.id, &*target.store, &*source.store).await? {
         return finish(context, home, &state).await;
     }
     if has_history && !overwrite {
         return Err(occupied(&state.to));
     }
+
     target.keeper.erase(&home.id).await?;
-    // The module sends again whatever a collector of the release 0.1.2 saves after this cursor.
+    // A collector of release 0.1.2 does not pause during a move. The module sends again any readings that such a
+    // collector saves beyond this cursor.
     let cursor = source.store.cursor(&home.id).await?.unwrap_or_else(no_cursor);
     target.store.set_cursor(&home.id, &cursor).await?;
     Ok(vec![put(home, &Move { phase: Phase::Copy { cursor }, ..state })])
 }
 
+/// Copies the next part of the history. After the last part, it verifies the copy and changes the home's region.
 async fn copy(context: &Context, home: &Home, mut state: Move, cursor: &Cursor) -> Outcome {
     let (source, target) = (context.shard(&state.from)?, context.shard(&state.to)?);
     context.reserve.check(context, target).await?;
     if !state.position.advance(&home.id, &*source.store, &*target.store).await? {
         return Ok(vec![put(home, &state)]);
     }
+
     if !state.position.is_in(&home.id, &*target.store).await? {
         let error = format!("the region {} lacks a part of the copy, so the move starts again", state.to);
         let again = Move::new(&state.from, &state.to, Phase::Start { overwrite: true });
         warn!(home = home.name, "{error}");
         return Ok(vec![put(home, &Move { error: Some(error), ..again })]);
     }
+
     target.store.set_cursor(&home.id, cursor).await?;
     Ok(vec![set_region(home, &state.to), put(home, &Move { phase: Phase::Clean, ..state })])
 }
 
+/// Takes the last step, which deletes the home's history from the former store.
 async fn clean(context: &Context, home: &Home, state: Move) -> Outcome {
-    // This process may have other flags than the one that made the copy.
+    // The stores are compared again, because this process may have other flags than the process that made the copy.
     if let Some(former) = context.shards.get(&state.from)
         && !is_same(&home.id, &*former.store, &*context.shard(&state.to)?.store).await?
     {
@@ -225,10 +261,12 @@ async fn clean(context: &Context, home: &Home, state: Move) -> Outcome {
             context.database.0.scrub(Rewrite::IfSmall).await?;
         }
     }
+
     finish(context, home, &state).await
 }
 
-/// Ends a move. The former region stays noted if it has a store that was not emptied.
+/// Returns the statements that end a move. If the former region has a store that was not emptied, the region is listed
+/// in the note `Left`, so that a later deletion of the home covers it.
 async fn finish(context: &Context, home: &Home, Move { from, to, .. }: &Move) -> Outcome {
     let (Left(mut left), places) =
         (context.database.note(home).await?.unwrap_or_default(), context.database.places().await?);
@@ -237,6 +275,7 @@ async fn finish(context: &Context, home: &Home, Move { from, to, .. }: &Move) ->
     } else {
         left.insert(from.clone());
     }
+
     info!("the home {} is in the region {to}", home.name);
     Ok(vec![set_region(home, to), put(home, &Left(left)), clear::<Move>(home), clear::<Size>(home)])
 }

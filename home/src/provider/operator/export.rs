@@ -1,4 +1,5 @@
-//! Streams the data of a home as JSON Lines. `docs/home/homes.md` has the format.
+//! Streams all data of one home as JSON Lines, for the operator of the smart home's provider. `docs/home/homes.md`
+//! describes the format.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -21,23 +22,28 @@ use crate::provider::context::Context;
 use crate::provider::database::Home;
 use crate::provider::series::Name;
 
-/// Days of summaries in a line.
+/// The maximum number of days of hourly summaries in one line.
 const DAYS: usize = 31;
 
+/// An export in progress.
 struct Export {
     context: Arc<Context>,
     home: Home,
-    /// All exports together run one query at a time, which leaves connections for charts.
+    /// A lock shared by all exports, so that they run one history query at a time and leave connections free for
+    /// charts.
     turn: Arc<Mutex<()>>,
+    /// The queue of lines for the body of the response.
     lines: mpsc::Sender<io::Result<String>>,
 }
 
+/// Starts an export in a background task, and returns the response that streams it.
 pub(super) async fn start(context: Arc<Context>, home: Home, turn: Arc<Mutex<()>>) -> Reply {
     let names = context.shard(&home.region)?.store.names(&home.id).await?;
     let headers = [
         (header::CONTENT_TYPE, "application/x-ndjson".to_owned()),
         (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{}.jsonl\"", home.name)),
     ];
+
     let (lines, mut queue) = mpsc::channel(2);
     let export = Export { context, home, turn, lines };
     tokio::spawn(async move {
@@ -45,46 +51,54 @@ pub(super) async fn start(context: Arc<Context>, home: Home, turn: Arc<Mutex<()>
             Ok(()) => info!("exported the home {}", export.home.name),
             Err(Problem { detail, .. }) => {
                 warn!("the export of the home {} is incomplete: {detail}", export.home.name);
-                // An error breaks the response off, so that no client takes it for a whole one.
+                // An error aborts the response, so that no client mistakes it for a complete export.
                 let _ = export.lines.send(Err(io::Error::other(detail))).await;
             }
         }
     });
+
     Ok((headers, Body::from_stream(stream::poll_fn(move |task| queue.poll_recv(task)))).into_response())
 }
 
 impl Export {
+    /// Sends one line to the client, and waits if the client is slow.
     async fn line(&self, line: Value) -> Result<(), Problem> {
         self.lines.send(Ok(format!("{line}\n"))).await.map_err(|_| Problem::new(503, "closed", "the client has left"))
     }
 
+    /// Runs a query while no other export runs one.
     async fn in_turn<T>(&self, query: impl Future<Output = T>) -> T {
         let _turn = self.turn.lock().await;
         query.await
     }
 
+    /// Writes all lines of the export. `names` are the points that have history, each as device and point.
     async fn write(&self, names: BTreeSet<Name>) -> Result<(), Problem> {
         let (database, Home { name, region, .. }, now) = (&self.context.database, &self.home, clock::now().wall);
         self.line(json!({ "type": "home", "version": 1, "name": name, "region": region, "at": now })).await?;
         self.line(without_secrets(database.settings(name).await?.unwrap_or_default())).await?;
         let (_, catalog) = database.catalog(name).await?;
         self.line(json!({ "type": "descriptions", "devices": catalog })).await?;
+
         let (mut after, mut commands, mut readings, mut hours) = (String::new(), 0, 0, 0);
         while let page @ [.., last] = &database.commands_after(name, &after, now).await?[..] {
             (after, commands) = (last.id.clone(), commands + page.len());
             self.line(json!({ "type": "commands", "commands": page })).await?;
         }
+
         for name in &names {
-            // In this order, a reading that expires meanwhile is in the summaries.
+            // Readings come first, so that a reading that expires meanwhile is still covered by the summaries.
             readings += self.readings(name).await?;
             hours += self.summaries(name).await?;
             self.check().await?;
         }
+
         self.check().await?;
         self.line(json!({ "type": "end", "commands": commands, "readings": readings, "hours": hours })).await
     }
 
-    /// Fails if the store may have been emptied.
+    /// Fails if the home has been moved or is being deleted, because its store may then have been emptied during the
+    /// export.
     async fn check(&self) -> Result<(), Problem> {
         let Home { name, id, region, .. } = &self.home;
         match self.context.database.home(name).await? {
@@ -93,6 +107,7 @@ impl Export {
         }
     }
 
+    /// Writes the readings of one point, a page per line, and returns their number.
     async fn readings(&self, name: &Name) -> Result<usize, Problem> {
         let (store, mut from, mut count) = (&self.context.shard(&self.home.region)?.store, 0, 0);
         loop {
@@ -103,6 +118,7 @@ impl Export {
         }
     }
 
+    /// Writes the hourly summaries of one point, and returns the number of hours.
     async fn summaries(&self, name: &Name) -> Result<usize, Problem> {
         let reader = self.context.shard(&self.home.region)?.keeper.reader(&self.home, name);
         let (mut from, mut count) = (0, 0);
@@ -115,7 +131,8 @@ impl Export {
     }
 }
 
-/// Leaves out the hashes of keys, and the addresses and tokens of channels.
+/// Returns the line with the home's settings. It omits the hashes of keys, and the addresses and tokens of notification
+/// channels.
 fn without_secrets(Settings { labels, mut rules, keys, extended, .. }: Settings) -> Value {
     rules.extend(extended.rules);
     let channels = extended.channels.into_iter().map(|(name, channel)| {

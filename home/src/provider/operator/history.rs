@@ -1,4 +1,6 @@
-//! The operator's routes for the history of a home.
+//! The REST routes with which the operator of the smart home's provider manages the history of a home. They export it,
+//! request it again from the home's module, move it to another region (a named history store), and delete the history
+//! of one device.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,24 +25,29 @@ use crate::provider::sql::Rewrite;
 use crate::provider::{deletion, moving};
 use crate::uplink::Down;
 
-/// Time for which a request awaits the end of its move.
+/// How long a request waits for its move to finish before it responds with the progress so far.
 const MOVE_WAIT: Duration = Duration::from_secs(5);
 
+/// The query parameters of a request to delete the history of one device.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Selection {
     device: String,
+    /// The former stores that are gone and that deletions should stop waiting for, separated by commas.
     retire: Option<String>,
 }
 
+/// The query parameters of an export.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Extent {
+    /// If true, the export goes ahead even if a former store of the home's region may hold part of the history.
     #[serde(default)]
     partial: bool,
 }
 
 pub(super) fn router() -> Router<Operator> {
+    // All exports share this lock, and so take turns at their queries.
     let turn = Arc::default();
     let export = move |operator: Operator, Segment(name): Segment, Parameters(extent): Parameters<Extent>| async move {
         let home = operator.living(&name).await?;
@@ -49,6 +56,7 @@ pub(super) fn router() -> Router<Operator> {
         }
         export::start(operator.context, home, turn).await
     };
+
     Router::new()
         .route("/api/homes/{name}/export", get(export))
         .route("/api/homes/{name}/resync", post(resync))
@@ -57,40 +65,47 @@ pub(super) fn router() -> Router<Operator> {
 }
 
 impl Operator {
-    /// Returns a home that is not being deleted.
+    /// Looks up a home, and fails if it is being deleted. An empty password hash marks such a home.
     async fn living(&self, name: &str) -> Result<Home, Problem> {
         let deleting = || Problem::new(409, "being deleted", "the home is being deleted: repeat its deletion");
         Some(self.home(name).await?).filter(|home| !home.password_hash.is_empty()).ok_or_else(deleting)
     }
 
-    /// Returns a home that is neither being deleted nor moving.
+    /// Looks up a home, and fails if it is being deleted or moved.
     async fn settled(&self, name: &str) -> Result<Home, Problem> {
         let home = self.living(name).await?;
         self.context.database.note::<Move>(&home).await?.map_or(Ok(home), |current| Err(current.conflict()))
     }
 }
 
+/// Asks the home's module to send all its readings, descriptions and values again.
 async fn resync(operator: Operator, Segment(name): Segment) -> Reply {
     let (home, context) = (operator.settled(&name).await?, &operator.context);
     context.shard(&home.region)?.keeper.rewind(&home).await?;
     context.database.commit(vec![clear::<Size>(&home)]).await?;
     context.database.outdate_catalog(&home).await?;
+
     context.bus.publish(Subject::Down, &name, &Down::resend()).await;
     info!("asked the module of the home {name} for all that it has");
     Ok(deleted(()))
 }
 
+/// Starts a move and waits for its end. If the move takes longer than `MOVE_WAIT`, the response is 202, or 503 if its
+/// last step has failed.
 async fn relocate(operator: Operator, Segment(name): Segment, Body(request): Body<moving::Request>) -> Reply {
     let (home, context, end) = (operator.living(&name).await?, &operator.context, Instant::now() + MOVE_WAIT);
     operator.check_region(&request.region)?;
     if request.without_history && request.overwrite {
         return Err(invalid("overwrite", "nothing is copied with without_history: omit one of them"));
     }
+
     Box::pin(moving::start(context, &home, &request)).await?;
     operator.moves.notify_one();
     if request.without_history {
+        // This prompts the module to refill the new store.
         context.bus.publish(Subject::Down, &name, &Down::resend()).await;
     }
+
     while let Some(current) = context.database.note::<Move>(&home).await?.filter(|it| it.to == request.region) {
         if Instant::now() >= end {
             if let Some(error) = current.error {
@@ -100,45 +115,57 @@ async fn relocate(operator: Operator, Segment(name): Segment, Body(request): Bod
                     format!("the move waits, and goes on later: {error}"),
                 ));
             }
+
             let progress = json!({ "region": current.to, "readings": current.position.readings });
             return Ok((StatusCode::ACCEPTED, Json(progress)).into_response());
         }
         sleep(Duration::from_millis(100)).await;
     }
+
     if operator.living(&name).await?.region != request.region {
         return Err(Problem::new(409, "cancelled", "another request has cancelled the move"));
     }
     Ok(deleted(()))
 }
 
+/// Deletes the readings and summaries of one device from every store that may have history of the home.
 async fn erase(operator: Operator, Segment(name): Segment, Parameters(query): Parameters<Selection>) -> Reply {
     let (home, context, device) = (operator.settled(&name).await?, &operator.context, &query.device);
     if device.is_empty() {
         return Err(invalid("device", "name the id of a device"));
     }
     check_text("device", device)?;
+
     if let Some(places) = &query.retire {
         deletion::retire(context, places).await?;
     }
+
     let (mut keepers, mut is_found) = (Vec::new(), false);
     for region in deletion::regions(context, &home).await? {
         let (more, reach) = deletion::stores(context, &region).await?;
+        // `reach` is an error if a former store of the region is out of reach.
         keepers.extend(reach.map(|()| more)?);
     }
+
     for keeper in keepers {
         is_found |= keeper.store.names(&home.id).await?.iter().any(|(its, _)| its == device);
-        // Most of it goes without the lock, for which batches would wait.
+        // The first call deletes most of the history without the home's lock, for which incoming batches would have to
+        // wait. The second call deletes the rest under the lock.
         keeper.store.erase_device(&home.id, device).await?;
         keeper.change(&home, keeper.store.erase_device(&home.id, device)).await?;
     }
+
+    // Damaged summaries that were set aside in the database are history of the device too.
     let SetAside(mut damaged) = context.database.note(&home).await?.unwrap_or_default();
     damaged.retain(|((its, _), ..)| its != device);
     context.database.commit(vec![put(&home, &SetAside(damaged)), clear::<Size>(&home)]).await?;
     context.database.0.scrub(Rewrite::IfSmall).await?;
+
     if !is_found {
         let detail = format!("the home has no history of a device {device:?}: its export has the ids");
         return Err(Problem::new(404, "no such device", detail).at("device"));
     }
+
     info!("deleted the history of the device {device:?} of the home {name}");
     Ok(deleted(()))
 }

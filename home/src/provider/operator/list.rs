@@ -1,4 +1,4 @@
-//! The operator's list of homes.
+//! Serves `GET /api/homes`, where the operator of the smart home's provider sees each home with its state and activity.
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::json;
@@ -10,15 +10,17 @@ use crate::provider::cache::Presence;
 use crate::provider::database::Home;
 use crate::provider::database::notes::{Move, Size};
 
-/// Most homes that a listing looks up in the cache at a time.
+/// The maximum number of concurrent cache lookups for one listing.
 const LOOKUPS_MAX: usize = 64;
 
-/// Without the cache, `connected` is null.
+/// Returns all homes as JSON. If the cache is unavailable, the field `connected` is null for every home.
 pub(super) async fn list(Operator { context, .. }: Operator) -> Reply {
     let (homes, mut reports) = (context.database.homes().await?, activity::reports(&context.database).await?);
     let (sizes, moves) = (context.database.notes::<Size>().await?, context.database.notes::<Move>().await?);
+
     let lookups: Vec<_> = homes.iter().map(|home| context.cache.presence(&home.name)).collect();
     let found: Vec<_> = stream::iter(lookups).buffered(LOOKUPS_MAX).try_collect().await.unwrap_or_default();
+
     let show = |(index, home): (usize, &Home)| {
         let Report { at, program, backlog, rate, held } = reports.remove(&home.name).unwrap_or_default();
         json!({

@@ -1,4 +1,6 @@
-//! The operator's part of the registry: homes and their tokens.
+//! The REST routes with which the operator of the smart home's provider creates, suspends and deletes homes, and
+//! replaces their tokens. A token is the secret with which a home's module connects. Processes with the registry role
+//! serve these routes.
 
 mod export;
 mod history;
@@ -30,11 +32,14 @@ use crate::model::{check_id, invalid};
 use crate::uplink::Down;
 use crate::uplink::token::Token;
 
-/// The operator, with the parts that all tokens share.
+/// The state of the operator's routes. As an argument of a handler, it also checks that the request has the operator's
+/// key.
 #[derive(Clone)]
 pub(super) struct Operator {
     pub(super) context: Arc<Context>,
+    /// The addresses at which modules connect, which every token lists.
     pub(super) uplinks: Vec<String>,
+    /// The self-signed certificate that every token pins. It is absent if modules connect to an external broker.
     pub(super) certificate: Option<Bytes>,
     /// Wakes the task that moves homes.
     pub(super) moves: Arc<Notify>,
@@ -47,12 +52,16 @@ struct NewHome {
     region: Option<String>,
 }
 
+/// The query parameters of a request to delete a home.
 #[derive(Deserialize)]
 struct Removal {
+    /// The sites, stores or caches that are gone and that deletions should stop waiting for, separated by commas.
     retire: Option<String>,
+    /// If true, SQLite's file is rewritten even if it is large, so that no fragments of the home remain.
     #[serde(default)]
     rewrite: bool,
-    /// These suggest less than the deletion of a whole home, so they are not ignored like other unknown ones.
+    /// Catches the parameters that suggest deleting only a part of a home. Other unknown parameters are ignored, but
+    /// these make the request fail.
     #[serde(alias = "point", alias = "from", alias = "to", alias = "dry_run")]
     device: Option<String>,
 }
@@ -93,6 +102,7 @@ impl Operator {
         Err(invalid("region", format!("use one of {:?}, or add it with --series", Vec::from_iter(shards.keys()))))
     }
 
+    /// Returns the JSON response with a home's token, and with the parts that the token contains.
     fn credentials(self, Home { name, region, .. }: Home, password: &str) -> Value {
         let Self { uplinks, certificate, .. } = self;
         let token = Token { home: name, password: password.to_owned(), uplinks, certificate };
@@ -100,7 +110,8 @@ impl Operator {
         json!({ "name": name, "region": region, "token": text, "password": password, "uplinks": uplinks })
     }
 
-    /// Replaces a password. A collector checks its module's password before it forwards any message.
+    /// Replaces the hash of a home's password, which disconnects its module. Publishing a notice is enough for that,
+    /// because a collector checks the module's password before it forwards any message.
     async fn lock_out(&self, home: &Home, hash: &str) -> Result<(), Problem> {
         self.context.database.set_password(home, hash).await?;
         let notice = Down::error("the operator has withdrawn the home's token".to_owned());
@@ -121,7 +132,7 @@ async fn suspend(operator: Operator, Segment(name): Segment) -> Reply {
 
 async fn resume(operator: Operator, Segment(name): Segment) -> Reply {
     operator.context.database.set_suspended(&operator.home(&name).await?, false).await?;
-    // The module would otherwise wait for its next repeat.
+    // Without this message, the module would wait until its next retry.
     operator.context.bus.publish(Subject::Down, &name, &Down::resend()).await;
     info!("resumed the home {name}");
     Ok(deleted(()))
@@ -131,6 +142,8 @@ async fn add(operator: Operator, Body(NewHome { name, region }): Body<NewHome>) 
     check_id("name", &name)?;
     let region = region.unwrap_or_else(|| DEFAULT_REGION.to_owned());
     operator.check_region(&region)?;
+
+    // The random suffix keeps the history apart from that of an earlier home with the same name.
     let (id, password) = (format!("{name}.{:.12}", random_text()?), random_text()?);
     let password_hash = secret::hash(&password);
     let home =
@@ -138,10 +151,12 @@ async fn add(operator: Operator, Body(NewHome { name, region }): Body<NewHome>) 
     if !operator.context.database.add_home(&home).await? {
         return Err(Problem::new(409, "name taken", "a home has this name: use another").at("name"));
     }
+
     info!("created the home {}", home.name);
     Ok(created((operator.credentials(home, &password), true)))
 }
 
+/// Replaces the token of a home, and returns the new token.
 async fn renew(operator: Operator, Segment(name): Segment) -> Reply {
     let (home, password) = (operator.home(&name).await?, random_text()?);
     operator.lock_out(&home, &secret::hash(&password)).await?;
@@ -149,18 +164,21 @@ async fn renew(operator: Operator, Segment(name): Segment) -> Reply {
     Ok(created((operator.credentials(home, &password), true)))
 }
 
+/// Deletes a home, or finishes an earlier deletion of it. `name` can also be the id of history that belongs to no home.
 async fn remove(operator: Operator, Segment(name): Segment, Parameters(query): Parameters<Removal>) -> Reply {
     let context = &*operator.context;
     if query.device.is_some() {
         let remedy = "omit the parameter, or use DELETE /api/homes/NAME/history?device=ID";
         return Err(Problem::new(400, "not valid", format!("this route always deletes the whole home: {remedy}")));
     }
+
     let rewrite = if query.rewrite { Rewrite::Always } else { Rewrite::IfSmall };
     let result = match operator.home(&name).await {
         Ok(home) => {
             if let Some(places) = query.retire {
                 deletion::retire(context, &places).await?;
             }
+            // No password matches an empty hash, which also marks the home as being deleted.
             operator.lock_out(&home, "").await?;
             deletion::delete(context, &home, rewrite).await
         }
@@ -171,11 +189,13 @@ async fn remove(operator: Operator, Segment(name): Segment, Parameters(query): P
         Err(_) if deletion::delete_stranger(context, &name).await? => Ok(()),
         Err(missing) => return Err(missing),
     };
+
     result.map_err(|problem| {
         let detail =
             format!("the home's token is void, but some data remain until you repeat this: {}", problem.detail);
         Problem::new(503, problem.title, detail)
     })?;
+
     info!("deleted the home {name}");
     Ok(deleted(()))
 }

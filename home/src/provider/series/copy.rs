@@ -1,4 +1,5 @@
-//! Copies the history of a home between two stores, in steps that tolerate a repeat.
+//! Copies the history of a home from one store to another, when the provider's operator moves the home to another
+//! region. The copy proceeds in steps, each of which can safely be repeated.
 
 use gossip_node::http::Problem;
 use serde::{Deserialize, Serialize};
@@ -11,17 +12,20 @@ use crate::model::summary::DAYS_MAX;
 /// The progress of a copy.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(in crate::provider) struct Position {
-    /// Earlier points are complete.
+    /// The device and point being copied. All points that sort before it are complete.
     point: Name,
+    /// The time from which this point's readings remain to be copied.
     next_reading: i64,
+    /// The time from which this point's days of summaries remain to be copied.
     next_day: i64,
     /// The number of readings that have been copied.
     pub(in crate::provider) readings: i64,
+    /// The number of rows of summaries that have been copied. A row covers one day of one point.
     days: i64,
 }
 
 impl Position {
-    /// Copies the next rows. Returns whether they were the last.
+    /// Copies the next rows, and advances the position. Returns whether the copy is complete.
     pub(in crate::provider) async fn advance(
         &mut self,
         home: &str,
@@ -29,6 +33,7 @@ impl Position {
         to: &dyn Store,
     ) -> Result<bool, Problem> {
         let mut names = from.names(home).await?.split_off(&self.point);
+        // `room` holds how many more readings and days this step may copy.
         let (mut updates, mut room) = (Vec::new(), (GROUP_READINGS, DAYS_MAX));
         while let Some(name) = names.first().cloned() {
             if name != self.point {
@@ -37,14 +42,18 @@ impl Position {
             if room.0 == 0 || room.1 == 0 || updates.len() == POINTS_MAX {
                 break;
             }
+
             let progress = from.progress(home, Some(&name)).await?.remove(&name).unwrap_or_default();
             let readings = from.readings(home, &name, self.next_reading..i64::MAX, room.0).await?;
             let days = from.days(home, &name, self.next_day..i64::MAX, room.1).await?;
+
             self.next_reading = readings.last().map_or(self.next_reading, |(at, _)| at + 1);
             self.next_day = days.last().map_or(self.next_day, |(day, _)| day + 1);
             self.readings += readings.len() as i64;
             self.days += days.iter().filter(|(_, row)| !row.is_empty()).count() as i64;
             room = (room.0.saturating_sub(readings.len()), room.1.saturating_sub(days.len()));
+
+            // If neither query has reached its limit, the point is complete.
             if room.0 > 0 && room.1 > 0 {
                 names.pop_first();
             }
@@ -52,23 +61,28 @@ impl Position {
                 updates.push(Update { name, progress, days, readings, ..Update::default() });
             }
         }
+
         to.update(home, &updates).await.map(|()| names.is_empty())
     }
 
-    /// Returns whether a store has as many rows as were copied.
+    /// Returns whether a store has at least as many readings and days of the home as were copied.
     pub(in crate::provider) async fn is_in(&self, home: &str, store: &dyn Store) -> Result<bool, Problem> {
         let count = store.count(home, 0..i64::MAX).await?;
         Ok(count.readings >= self.readings && count.days >= self.days)
     }
 }
 
-/// Returns whether two stores are one, which their addresses cannot tell. It briefly changes the cursor in the first.
+/// Returns whether two stores are the same database, which their addresses cannot show reliably.
+///
+/// It writes a random cursor for the home into `one`, looks for that cursor in `other`, and restores the original.
 pub(in crate::provider) async fn is_same(home: &str, one: &dyn Store, other: &dyn Store) -> Result<bool, Problem> {
     let (cursor, mark) = (one.cursor(home).await?, (random_text()?, 0));
     one.set_cursor(home, &mark).await?;
+
     let (seen, kept) = (other.cursor(home).await?, one.cursor(home).await?);
     if kept != Some(mark) {
         return Err(Problem::new(503, "busy", "another task changed the history at the same time"));
     }
+
     one.set_cursor(home, &cursor.unwrap_or_else(no_cursor)).await.map(|()| seen == kept)
 }

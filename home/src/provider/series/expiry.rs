@@ -1,4 +1,8 @@
-//! A keeper's pass over its store, which deletes history by age.
+//! The periodic pass over one history store of the smart home's provider. A pass updates the hourly summaries, and
+//! deletes readings and summaries by age.
+//!
+//! History that a wrong clock has dated *far ahead* would not become old in time. It is therefore watched, and is
+//! deleted once it has been seen for as long as history is kept.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -17,32 +21,41 @@ use crate::provider::database::notes::{Watches, put};
 /// The inputs of a pass.
 #[derive(Clone, Copy)]
 pub(in crate::provider) struct Pass<'a> {
-    /// The address of the store, which is empty for the database.
+    /// The address of the store, or an empty string if the store is the provider's own database.
     pub(in crate::provider) store: &'a str,
     pub(in crate::provider) now: i64,
-    /// Readings before this time are due.
+    /// Readings before this time are due for deletion.
     pub(in crate::provider) readings: i64,
+    /// Summaries before this time are due for deletion.
     pub(in crate::provider) summaries: i64,
 }
 
 impl Keeper {
-    /// Brings the summaries up to date, then deletes what is due. Homes that the database lacks are spared.
+    /// Brings the summaries up to date, then deletes the history that is due. The history of homes that are not in the
+    /// database is left alone.
     pub(in crate::provider) async fn pass(&self, pass: Pass<'_>) -> Result<(), Problem> {
         let (present, mut homes) = (self.store.homes().await?, self.database.homes().await?);
         homes.retain(|home| present.contains(&home.id));
+
+        // The old readings of the homes in `ready` may be deleted. The homes in `behind` have only readings that are
+        // due.
         let (mut ready, mut behind, mut failures) = (BTreeSet::new(), Vec::new(), Vec::new());
         for home in &homes {
             let cursor = self.store.cursor(&home.id).await?;
             let ends = self.store.ends(&home.id).await?;
-            // The last hour stays open, so that a small step of a clock needs no collector to notice it.
+
+            // The last hour is not summarised yet, so that a small backward step of a module's clock does no harm even
+            // if no collector notices it.
             let summarised = self.summarise(home, &ends, pass.readings.max(pass.now - HOUR)).await;
-            // A full disk must not stop the deletion of readings that earlier passes have added.
+            // The second attempt needs only the readings that are due. A full disk must not stop the deletion of
+            // readings that earlier passes have already summarised.
             if summarised.is_err()
                 && let Err(problem) = self.summarise(home, &ends, pass.readings).await
             {
                 failures.push((&home.name, problem));
                 continue;
             }
+
             failures.extend(self.expire(home, pass).await.err().map(|problem| (&home.name, problem)));
             if ends.values().any(|end| *end > pass.readings) {
                 ready.insert(home.id.clone());
@@ -50,47 +63,60 @@ impl Keeper {
                 behind.push((home.id.as_str(), cursor));
             }
         }
+
         if let Some((home, Problem { detail, .. })) = failures.first() {
             warn!("old history of {} homes stays until the next pass, such as of {home}: {detail}", failures.len());
         }
-        // A module that is catching up may have sent more readings that are already due.
+
+        // A module that is catching up may meanwhile have sent more readings that are already due but not summarised.
+        // Its home is therefore ready only if its cursor has not moved.
         for group in behind.chunks(GROUP_BATCHES) {
             let cursors = self.store.cursors(&Vec::from_iter(group.iter().map(|(id, _)| *id))).await?;
             ready.extend(group.iter().zip(cursors).filter(|(old, new)| old.1 == *new).map(|(old, _)| old.0.to_owned()));
         }
+
         self.store.prune(pass.readings, &(&self.store.homes().await? - &ready)).await
     }
 
+    /// Repairs the summaries of points whose progress is damaged, then deletes one home's old summaries and its expired
+    /// history that is dated far ahead.
     async fn expire(&self, home: &Home, pass: Pass<'_>) -> Result<(), Problem> {
         let all = self.store.progress(&home.id, None).await?;
         for (name, base) in all.iter().filter(|(_, it)| it.damaged.is_some()) {
             let summaries = self.reader(home, name).load(base.clone(), Vec::new(), 0).await?;
             self.commit(home, &[Update::new(name, base.clone(), summaries, Vec::new())]).await?;
         }
+
         let summarised = all.values().map(|it| it.until).max().unwrap_or(0);
         self.expire_summaries(home, all, pass.summaries).await?;
+
         let mut watches: Watches = self.database.note(home).await?.unwrap_or_default();
         let ahead = watches.0.entry(pass.store.to_owned()).or_default();
         let before = ahead.clone();
         ahead.look(pass.now, self.store.end(&home.id, horizon(pass.now)).await?.unwrap_or(0), summarised);
         self.expire_ahead(home, ahead, pass).await?;
+
         if *ahead == before { Ok(()) } else { self.database.commit(vec![put(home, &watches)]).await }
     }
 
-    /// Deletes summaries before a time, but at most a day of the oldest, in case the clock has jumped.
+    /// Deletes the summaries before a time. One call deletes at most the oldest day, in case the clock has jumped
+    /// ahead.
     async fn expire_summaries(&self, home: &Home, all: BTreeMap<Name, Progress>, before: i64) -> Result<(), Problem> {
         let Some(oldest) = all.values().filter_map(|it| it.oldest).min().filter(|&oldest| oldest < before) else {
             return Ok(());
         };
+
         let before = before.min(oldest + DAY);
         if oldest < day_of(before) {
             self.store.delete_days(&home.id, day_of(before)).await?;
         }
+
         let due = Vec::from_iter(all.into_iter().filter(|(_, it)| it.oldest.is_some_and(|oldest| oldest < before)));
         for group in due.chunks(POINTS_MAX) {
             let mut updates = Vec::new();
             for (name, base) in group {
                 let days = day_of(before)..i64::MAX;
+                // Two days are loaded: the day that loses hours, and the next, which may hold the new oldest hour.
                 let mut summaries = self.reader(home, name).load(base.clone(), vec![days], 2).await?;
                 summaries.expire(before);
                 updates.push(Update::new(name, base.clone(), summaries, Vec::new()));
@@ -100,13 +126,14 @@ impl Keeper {
         Ok(())
     }
 
-    /// Deletes the history that has been far ahead for as long as it is kept.
+    /// Deletes the readings and summaries that have been dated far ahead for as long as such history is kept.
     async fn expire_ahead(&self, home: &Home, ahead: &mut Ahead, pass: Pass<'_>) -> Result<(), Problem> {
         if let Some(watch) = ahead.readings.as_mut().filter(|it| it.tally.is_none()) {
             watch.tally = Some(self.store.count(&home.id, watch.range.clone()).await?.readings);
         }
+
         if let Some(watch) = ahead.readings.take_if(|it| it.age >= pass.now - pass.readings) {
-            // With new readings in the range, its time starts again.
+            // If new readings have arrived in the range, nothing is deleted, and the next pass starts a new watch.
             let count = self.store.count(&home.id, watch.range.clone()).await?.readings;
             if Some(count) <= watch.tally {
                 let mut ends = self.store.ends(&home.id).await?;
@@ -116,6 +143,7 @@ impl Keeper {
                 info!("deleted {count} readings of the home {} that were dated far ahead", home.name);
             }
         }
+
         if let Some(watch) = ahead.summaries.as_ref().filter(|it| it.age >= pass.now - pass.summaries)
             && self.store.count(&home.id, watch.range.clone()).await?.readings == 0
         {
@@ -125,6 +153,7 @@ impl Keeper {
         Ok(())
     }
 
+    /// Deletes the summaries of all points of a home within a range of time.
     async fn discard(&self, home: &Home, range: &Range<i64>) -> Result<(), Problem> {
         for (name, base) in self.store.progress(&home.id, None).await? {
             let mut is_done = base.until <= range.start;

@@ -1,9 +1,12 @@
-//! Readings and summaries in InfluxDB 1.
+//! The history store of the smart home's provider for InfluxDB 1. It holds the readings of homes, their hourly
+//! summaries, and each home's *cursor*, which says up to which reading the store is complete.
 //!
-//! A reading has the field `text`, or `number` and for a bool also `flag`. Tags and texts are percent-encoded, since
-//! the line protocol cannot carry every character. Cursors have the time 0, so that each replaces the one before.
+//! A reading has either the field `text` or the field `number`, and a boolean also has `flag`. Tags and texts are
+//! percent-encoded, because the line protocol cannot carry every character. All cursors are written with the time 0, so
+//! that each replaces the previous cursor of its home.
 //!
-//! In the measurement `summaries`, the field `progress` has the time 0 too, and `hours` is 1 ms after its day's start.
+//! In the measurement `summaries`, the field `progress` also has the time 0. The field `hours` holds the summaries of
+//! one day, and its time is 1 ms after the start of that day.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::{Display, Write as _};
@@ -34,16 +37,19 @@ use crate::uplink::{Readings, TIME_MAX};
 
 const TIMEOUT: Duration = Duration::from_secs(50);
 
-/// Settings that make InfluxDB refuse new series, whichever home has used them up.
+/// The settings of InfluxDB that make it refuse new series for all homes, whichever home has reached the limit.
 const INDEX_LIMITS: [&str; 2] = ["max-values-per-tag", "max-series-per-database"];
 
+/// The characters that are percent-encoded.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'-');
 
+/// One chunk of the response to a query.
 #[derive(Deserialize)]
 struct Response {
     results: Vec<Outcome>,
 }
 
+/// The result of one statement within a chunk.
 #[derive(Deserialize)]
 struct Outcome {
     error: Option<String>,
@@ -66,9 +72,11 @@ struct Series {
 
 pub(in crate::provider) struct Influx {
     http: Http,
+    /// The scheme, host and port of the server.
     origin: String,
     database: String,
     authorization: Option<String>,
+    /// The name of the store in error messages.
     name: String,
     limits: Limits,
 }
@@ -82,6 +90,7 @@ impl Influx {
         else {
             return Err("use http://HOST:PORT/DATABASE, with a name of letters, digits, _ and -".to_owned());
         };
+
         let http = Http::new(tls::config(&address)?.map(Connector));
         let origin = format!("{}://{server}", if address.is_tls { "https" } else { "http" });
         let login = address.login.map(|(user, password)| STANDARD.encode(format!("{user}:{password}")));
@@ -89,10 +98,13 @@ impl Influx {
         Ok(Self { http, origin, database, authorization, name: format!("{name} (InfluxDB)"), limits })
     }
 
+    /// Returns `HOST:PORT/DATABASE`, by which the provider recognises this store.
     pub(in crate::provider) fn location(&self) -> String {
         format!("{}/{}", self.origin.rsplit('/').next().unwrap_or_default().to_lowercase(), self.database)
     }
 
+    /// Sends a request, and returns the body of the response or the reason for a failure. `path` must end with a query
+    /// string.
     async fn post(&self, path: &str, body: String) -> Result<bytes::Bytes, String> {
         let mut request = Request::post(format!("{}/{path}&db={}", self.origin, self.database));
         if path.starts_with("query") {
@@ -102,11 +114,13 @@ impl Influx {
             request = request.header(header::AUTHORIZATION, authorization);
         }
         let request = request.body(Body::from(body)).map_err(|error| error.to_string())?;
+
         let response = self.http.fetch(request, TIMEOUT).await.map_err(|failure| failure.reason)?;
         if response.status().is_success() {
             return Ok(response.into_body());
         }
-        // The rest of an error can quote another home's readings.
+
+        // Only the start of an error is passed on, because the rest can quote another home's readings.
         let text = String::from_utf8_lossy(response.body());
         if let Some(limit) = INDEX_LIMITS.iter().find(|&limit| text.contains(limit)) {
             return Err(format!(
@@ -123,7 +137,8 @@ impl Influx {
         rows(&self.post("query?epoch=ms&chunked=true", format!("q={}", encode(query))).await?)
     }
 
-    /// Returns the rows of a query, each followed by the tags of its group. A missing database is created.
+    /// Runs a query, and returns its rows, each with the tag values of its group appended. Creates the database if it
+    /// is missing.
     async fn query(&self, query: &str) -> Result<Vec<Vec<Json>>, Problem> {
         let rows = match self.try_query(query).await {
             Err(reason) if reason.contains("database not found") => {
@@ -136,6 +151,7 @@ impl Influx {
         rows.map_err(|reason| self.problem(reason))
     }
 
+    /// Writes rows that are in InfluxDB's line protocol.
     async fn write(&self, lines: String) -> Result<(), Problem> {
         if lines.is_empty() {
             return Ok(());
@@ -143,11 +159,13 @@ impl Influx {
         self.post("write?precision=ms", lines).await.map(drop).map_err(|reason| self.problem(reason))
     }
 
+    /// Returns the ids of the homes that have rows in some measurements, whose names are separated by commas.
     async fn homes_in(&self, measurements: &str) -> Result<BTreeSet<String>, Problem> {
         let rows = self.query(&format!("SHOW TAG VALUES FROM {measurements} WITH KEY = home")).await?;
         Ok(rows.iter().filter_map(|row| Some(row.get(1)?.as_str()?.to_owned())).collect())
     }
 
+    /// Counts a failure, and returns the error that says that this store is unavailable.
     fn problem(&self, reason: String) -> Problem {
         unavailable(&self.limits, "database", &self.name, reason)
     }
@@ -161,18 +179,18 @@ fn decode(text: &Json) -> Option<String> {
     Some(percent_decode_str(text.as_str()?).decode_utf8_lossy().into_owned())
 }
 
-/// Returns the condition for the rows of a point within a range.
+/// Returns the `WHERE` condition for the rows of one point within a range of time.
 fn within(home: &str, (device, point): &Name, range: Range<i64>) -> String {
     format!("{} AND device = '{}' AND point = '{}'", during(home, range), encode(device), encode(point))
 }
 
-/// Returns the condition for the rows of a home within a range.
+/// Returns the `WHERE` condition for the rows of one home within a range of time.
 fn during(home: &str, range: Range<i64>) -> String {
     let [from, to] = [range.start, range.end].map(|time| time.clamp(0, TIME_MAX));
     format!("home = '{}' AND time >= {from}ms AND time < {to}ms", encode(home))
 }
 
-/// Reads the chunks of a response.
+/// Parses the chunks of a response into rows. Fails if the response reports an error or is incomplete.
 fn rows(body: &[u8]) -> Result<Vec<Vec<Json>>, String> {
     let chunks: Result<Vec<Response>, _> = serde_json::Deserializer::from_slice(body).into_iter().collect();
     let (mut rows, mut is_partial) = (Vec::new(), false);
@@ -184,10 +202,11 @@ fn rows(body: &[u8]) -> Result<Vec<Vec<Json>>, String> {
             rows.extend(values.into_iter().map(|row| row.into_iter().chain(tags.values().cloned()).collect()));
         }
     }
+
     if is_partial { Err("it sent only a part of a result: set its max-row-limit to 0".to_owned()) } else { Ok(rows) }
 }
 
-/// Returns the point of a row that has one field, and is grouped by device and point.
+/// Returns the device and the point of a row with the columns time, one field, device and point.
 fn name(row: &[Json]) -> Option<Name> {
     decode(row.get(2)?).zip(decode(row.get(3)?))
 }
@@ -205,6 +224,7 @@ fn write_reading(lines: &mut String, [home, device, point]: [&str; 3], at: i64, 
     };
 }
 
+/// Parses a row with the columns time, `flag`, `number` and `text`.
 fn reading(row: &[Json]) -> Option<(i64, Value)> {
     let [at, flag, number, text] = row else { return None };
     let text = || decode(text).map(Value::Text);
@@ -237,6 +257,8 @@ impl Store for Influx {
             }
             cursors += &cursor_line(home, &batch.journal, batch.last);
         }
+
+        // The cursors are written last, so that they never cover a reading that is not stored.
         self.write(readings).await?;
         self.write(cursors).await
     }
@@ -247,7 +269,7 @@ impl Store for Influx {
     }
 
     async fn buckets(&self, home: &str, name: &Name, range: Range<i64>, chart: &Chart) -> Timed<Totals> {
-        // A longer step has one bucket as well, and would overflow.
+        // Any longer step would also give a single bucket, and would overflow in InfluxDB.
         let step = chart.step.min(TIME_MAX / 4);
         let query = format!(
             "SELECT count(number), min(number), max(number), sum(number) FROM readings WHERE {} \
@@ -255,6 +277,7 @@ impl Store for Influx {
             within(home, name, range),
             chart.range.start % step
         );
+
         let bucket = |row: &Vec<Json>| {
             let [start, count, min, max, sum] = &row[..] else { return None };
             let totals = Totals { count: count.as_u64()?, min: min.as_f64()?, max: max.as_f64()?, sum: sum.as_f64()? };
@@ -298,6 +321,7 @@ impl Store for Influx {
     }
 
     async fn days(&self, home: &str, name: &Name, range: Range<i64>, most: usize) -> Timed<String> {
+        // The row of a day is stored 1 ms after the day's start.
         let days = within(home, name, range.start + 1..range.end.saturating_add(1));
         let rows =
             self.query(&format!("SELECT hours FROM summaries WHERE {days} AND hours != '' LIMIT {most}")).await?;
@@ -305,24 +329,27 @@ impl Store for Influx {
         Ok(rows.iter().filter_map(read).collect())
     }
 
-    /// A day is in the same shard as its readings, so the two are written together.
+    /// The row of a day is in the same InfluxDB shard as the day's readings, so the two are written together. The
+    /// progress follows in a second request.
     async fn update(&self, home: &str, updates: &[Update]) -> Result<(), Problem> {
         let (mut lines, mut marks) = (String::new(), String::new());
         for Update { name: (device, point), progress, days, readings, .. } in updates {
             let series = format!("summaries,device={},home={},point={}", encode(device), encode(home), encode(point));
             readings.iter().for_each(|(at, value)| write_reading(&mut lines, [home, device, point], *at, value));
             for (day, hours) in days {
-                // A damaged row of another store can have any character.
+                // A damaged row that is copied from another store can contain any character.
                 let hours = hours.replace(['"', '\\', '\n'], "?");
                 let _ = writeln!(lines, "{series} hours=\"{hours}\" {}", day + 1);
             }
             let _ = writeln!(marks, "{series} progress=\"{}\" 0", encode(&progress.json()));
         }
+
         self.write(lines).await?;
         self.write(marks).await
     }
 
     async fn delete_days(&self, home: &str, before: i64) -> Result<(), Problem> {
+        // The rows at the time 0 hold the progress, and must stay.
         let delete =
             format!("DELETE FROM summaries WHERE home = '{}' AND time > 0 AND time < {before}ms", encode(home));
         self.query(&delete).await.map(drop)
@@ -337,7 +364,7 @@ impl Store for Influx {
         self.query(&format!("DELETE FROM readings, summaries WHERE {rows}")).await.map(drop)
     }
 
-    /// InfluxDB 2 has no `DROP SERIES`. A series leaves the index with its last row.
+    /// Uses `DELETE`, because InfluxDB 2 has no `DROP SERIES`. A series leaves the index when its last row is deleted.
     async fn erase(&self, home: &str) -> Result<(), Problem> {
         let erase = format!("DELETE FROM cursors, readings, summaries WHERE home = '{}'", encode(home));
         self.query(&erase).await.map(drop)
@@ -347,7 +374,7 @@ impl Store for Influx {
         self.homes_in("cursors, readings, summaries").await
     }
 
-    /// The release 0.1.2 erases a home without its summaries.
+    /// Deletes the summaries that release 0.1.2 leaves behind when it erases a home.
     async fn sweep(&self) -> Result<(), Problem> {
         for home in &self.homes_in("summaries").await? - &self.homes_in("cursors, readings").await? {
             self.query(&format!("DELETE FROM summaries WHERE home = '{}'", encode(&home))).await?;
@@ -355,15 +382,19 @@ impl Store for Influx {
         Ok(())
     }
 
-    /// The day starts after the last deletion, so that a module whose clock is far behind does not hold up its region.
+    /// The one day that a call may delete starts at the oldest reading after the previous deletion, whose end the
+    /// measurement `pruned` records. A module whose clock is far behind therefore does not delay the deletion for its
+    /// whole region.
     async fn prune(&self, before: i64, spared: &BTreeSet<String>) -> Result<(), Problem> {
         let ours = spared.iter().map(|home| format!(" AND home != '{}'", encode(home))).collect::<Vec<_>>().concat();
         let earlier = self.query("SELECT until FROM pruned").await?.first().and_then(|row| row.get(1)?.as_i64());
         let (earlier, before) = (earlier.unwrap_or(0), before.max(0));
+
         let due =
             format!("SELECT number, text FROM readings WHERE time >= {earlier}ms AND time < {before}ms{ours} LIMIT 1");
         let oldest = self.query(&due).await?.first().and_then(|row| row.first()?.as_i64());
         let until = before.min(oldest.map_or(earlier, |oldest| oldest + DAY));
+
         self.query(&format!("DELETE FROM readings WHERE time < {until}ms{ours}")).await?;
         self.write(format!("pruned until={until}i 0")).await
     }

@@ -1,7 +1,9 @@
-//! Keeps the hourly summaries of a store.
+//! Maintains the hourly summaries in one history store of the smart home's provider, and holds the locks under which a
+//! home's history changes. Each point (one value of a device) has a row of summaries per day, and a *progress* that
+//! says how far its readings have been summarised.
 //!
-//! A pass adds each point's readings in the order of time, whichever process saved them. Those that arrive out of that
-//! order are added by their collector: see [`super::late`].
+//! A periodic pass adds each point's readings in order of time, whichever process saved them. Readings that arrive out
+//! of order are added by the collector that receives them: see [`super::late`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,24 +24,25 @@ use crate::provider::database::notes::{Resync, SetAside, put};
 use crate::provider::database::{Database, Home};
 use crate::provider::sql::Lock;
 
-/// Most points whose summaries change in one transaction.
+/// The maximum number of points whose summaries change in one transaction.
 pub(super) const POINTS_MAX: usize = 100;
 
-/// Most damaged rows that are kept of a home.
+/// The maximum number of damaged rows that are kept for one home after they have been replaced.
 const DAMAGED_MAX: usize = 20;
 
 /// A change of the summaries of a point.
 #[derive(Default)]
 pub(in crate::provider) struct Update {
     pub(super) name: Name,
-    /// The progress that it starts from.
+    /// The stored progress from which the update was computed.
     pub(super) base: Progress,
+    /// The progress after the update.
     pub(super) progress: Progress,
-    /// Rows in Base64. An empty one deletes its day.
+    /// The start of each changed day, with its row in Base64. An empty row deletes the day.
     pub(super) days: Vec<(i64, String)>,
     /// Readings that are saved together with their summaries.
     pub(super) readings: Vec<(i64, Value)>,
-    /// The damaged rows that it replaces.
+    /// The damaged rows that the update replaces, each with its day. The day is `None` for a damaged progress.
     pub(super) damaged: Vec<(Option<i64>, String)>,
 }
 
@@ -50,13 +53,16 @@ impl Update {
     }
 }
 
+/// A history store, with the locks that keep changes to a home's history apart.
 #[derive(Clone)]
 pub(in crate::provider) struct Keeper {
     pub(in crate::provider) store: Arc<dyn Store>,
     pub(super) database: Database,
-    /// Held from the check of a home until its batch or its summaries are saved.
+    /// One lock for each home. It is held from the check that the home's history may change until its batch or its
+    /// summaries are saved.
     pub(super) locks: Arc<Locks>,
-    /// Allows one change at a time besides the batches, since each holds a connection for its lock.
+    /// Allows only one change at a time, apart from the saving of batches, because each change holds a database
+    /// connection for its lock.
     turn: Arc<Mutex<()>>,
 }
 
@@ -69,10 +75,12 @@ impl Keeper {
         Reader { store: &*self.store, home: &home.id, name }
     }
 
-    /// Adds the readings before a time to the summaries of some points, given the [`Store::ends`] of those.
+    /// Adds the readings before `until` to the summaries of the points in `ends`, which comes from [`Store::ends`].
     pub(super) async fn summarise(&self, home: &Home, ends: &BTreeMap<Name, i64>, until: i64) -> Result<(), Problem> {
-        // InfluxDB can show the end of a batch before its start.
+        // This empty change waits for batches that are being written, because InfluxDB can show the end of a batch
+        // before its start.
         self.change(home, async { Ok(()) }).await?;
+
         loop {
             let (mut progress, mut updates) = (self.store.progress(&home.id, None).await?, Vec::new());
             for (name, &end) in ends {
@@ -81,16 +89,19 @@ impl Keeper {
                 if rest.is_empty() {
                     continue;
                 }
+
                 let numbers = reader.numbers(&mut rest).await?;
                 let days = spans(numbers.iter().map(|&(at, _)| at), DAY);
                 let mut summaries = reader.load(base.clone(), days, ALL_DAYS).await?;
                 numbers.into_iter().for_each(|(at, number)| summaries.append(at, number));
                 summaries.progress.until = rest.start;
+
                 updates.push(Update::new(name, base, summaries, Vec::new()));
                 if updates.len() == POINTS_MAX || updates.iter().map(|it| it.days.len()).sum::<usize>() >= DAYS_MAX {
                     break;
                 }
             }
+
             if updates.is_empty() {
                 return Ok(());
             }
@@ -98,12 +109,15 @@ impl Keeper {
         }
     }
 
-    /// Saves updates, unless the home is being deleted or moved, or another process has changed one of the points.
+    /// Saves updates. Fails if the home is being deleted or moved, or if another task has changed one of the points
+    /// since the update was computed.
     pub(super) async fn commit(&self, home: &Home, updates: &[Update]) -> Result<(), Problem> {
         let commit = async {
             let mut progress = self.store.progress(&home.id, None).await?;
             let mut is_stale = updates.iter().any(|it| progress.remove(&it.name).unwrap_or_default() != it.base);
-            // The deletion of a device does not show in a progress that was still empty.
+
+            // The progress cannot reveal that a device was deleted meanwhile if it was still empty. In that case, check
+            // that the point still exists.
             let is_first = |it: &Update| it.base == Progress::default() && it.readings.is_empty();
             if updates.iter().any(is_first) {
                 let names = self.store.names(&home.id).await?;
@@ -112,21 +126,26 @@ impl Keeper {
             if is_stale {
                 return Err(Problem::new(503, "busy", "another task changed the hourly summaries at the same time"));
             }
+
             self.set_aside(home, updates).await?;
             self.store.update(&home.id, updates).await
         };
+
         self.change(home, commit).await
     }
 
-    /// Makes the module of a home send its readings again from the first.
+    /// Resets the home's cursor, so that its module sends all readings again from the first.
     pub(in crate::provider) async fn rewind(&self, home: &Home) -> Result<(), Problem> {
         let Self { store, database, .. } = self;
         let rewind = async {
             let Some(cursor) = store.cursor(&home.id).await?.filter(|it| *it != no_cursor()) else { return Ok(()) };
-            // An earlier request may still be under way.
+
+            // The note `Resync` records up to which cursor the readings are resent. An earlier resynchronisation may
+            // still be under way, so a note that reaches further is kept.
             if database.note(home).await?.is_none_or(|Resync((journal, last))| journal != cursor.0 || last < cursor.1) {
                 database.commit(vec![put(home, &Resync(cursor))]).await?;
             }
+
             let mut points: BTreeMap<_, _> =
                 store.ends(&home.id).await?.into_keys().map(|name| (name, Progress::default())).collect();
             points.extend(store.progress(&home.id, None).await?);
@@ -134,11 +153,14 @@ impl Keeper {
             points.values_mut().for_each(Progress::expect_replay);
             let updates = points.into_iter().map(|(name, progress)| Update { name, progress, ..Update::default() });
             store.update(&home.id, &Vec::from_iter(updates)).await?;
+
             store.set_cursor(&home.id, &no_cursor()).await
         };
+
         self.change(home, rewind).await
     }
 
+    /// Saves the damaged rows that the updates replace in the provider's database, and logs a warning.
     async fn set_aside(&self, home: &Home, updates: &[Update]) -> Result<(), Problem> {
         for Update { name, damaged, .. } in updates.iter().filter(|it| !it.damaged.is_empty()) {
             let SetAside(earlier) = self.database.note(home).await?.unwrap_or_default();
@@ -150,7 +172,8 @@ impl Keeper {
         Ok(())
     }
 
-    /// Runs `work` while no process writes to the history of a home, unless the home is being deleted or moved.
+    /// Runs `work` while no other task or process writes to the history of a home. Fails if the home is being deleted
+    /// or moved.
     pub(in crate::provider) async fn change<T>(
         &self,
         home: &Home,
@@ -164,7 +187,8 @@ impl Keeper {
         self.locking(&home.id, checked).await
     }
 
-    /// Runs `work` under a lock that excludes the other tasks of this keeper, and other processes.
+    /// Runs `work` under the lock called `name`, which excludes both the other tasks of this keeper and other
+    /// processes.
     pub(in crate::provider) async fn locking<T>(
         &self,
         name: &str,
@@ -180,7 +204,8 @@ impl Keeper {
         self.database.0.await_sharers(id).await
     }
 
-    /// Deletes the history of a home for which this store takes no more batches.
+    /// Deletes the history of a home, once the writes in progress have finished. The caller must ensure that this store
+    /// accepts no further batches of the home.
     pub(in crate::provider) async fn erase(&self, id: &str) -> Result<(), Problem> {
         self.await_writers(id).await?;
         self.store.erase(id).await

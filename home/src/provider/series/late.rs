@@ -1,7 +1,8 @@
-//! Readings that are not the newest of their point: repeats, and those after a clock has stepped back.
+//! Handles *late* readings at the smart home's provider: readings that are not the newest of their point (one value of
+//! a device). They occur when a home's module repeats readings, or after its clock has stepped back.
 //!
-//! A store does not know the order of arrival, which consumption depends on. So new ones among these readings are added
-//! to the summaries when they arrive.
+//! The consumption of a meter depends on the order in which its readings arrived, and a store does not record that
+//! order. Late readings that are not repeats are therefore added to the hourly summaries as soon as they arrive.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, RandomState};
@@ -21,19 +22,20 @@ use crate::provider::database::Home;
 use crate::provider::database::notes::Resync;
 use crate::uplink::Readings;
 
-/// Time for which the ends of a home serve although other collectors save some of its batches.
+/// How long the cached `Ends` of a home stay in use although other collectors have saved some of its batches.
 const SHARED_LIFETIME: Duration = Duration::from_secs(60);
 
-/// The time after the newest reading of each point of a home.
+/// The cached time just after the newest reading of each point of a home.
 struct Ends {
-    /// By the hash of the point's name.
+    /// The times, keyed by the hash of device and point.
     times: HashMap<u64, i64>,
+    /// When the times were read from the store.
     loaded: Instant,
-    /// The end of the last batch that they include.
+    /// The journal and the number of the last reading in the last batch that the times include.
     cursor: Cursor,
 }
 
-/// Finds late readings, mostly without asking the store.
+/// Finds late readings with the help of a cache, so that most batches need no query of the store.
 #[derive(Default)]
 pub(super) struct Detector {
     homes: Mutex<HashMap<String, Ends>>,
@@ -60,6 +62,7 @@ impl Detector {
                 (ends.iter().map(|(name, &end)| (self.hasher.hash_one(name), end)).collect(), Instant::now())
             }
         };
+
         let mut late = BTreeSet::new();
         for (device, point, at, value) in &batch.readings {
             let end = times.entry(self.hasher.hash_one((device, point))).or_default();
@@ -68,6 +71,7 @@ impl Detector {
             }
             *end = (at + 1).max(*end);
         }
+
         let mut homes = lock(&self.homes);
         if homes.len() > HOMES_MAX {
             homes.clear();
@@ -79,7 +83,7 @@ impl Detector {
     }
 }
 
-/// Like [`Store::ends`], but includes the readings that are left only in summaries.
+/// Like [`Store::ends`], but also considers readings that have been deleted and survive only in the summaries.
 async fn ends(store: &dyn Store, home: &str) -> Result<BTreeMap<Name, i64>, Problem> {
     let mut ends = store.ends(home).await?;
     for (name, progress) in store.progress(home, None).await? {
@@ -89,25 +93,33 @@ async fn ends(store: &dyn Store, home: &str) -> Result<BTreeMap<Name, i64>, Prob
     Ok(ends)
 }
 
-/// Saves the new numbers that a batch has for some points, and adds them to the summaries after all earlier arrivals.
+/// Saves the readings that a batch has for the points in `names`, except for repeats. Their numeric values are added to
+/// the summaries after all readings that arrived earlier.
 pub(super) async fn save(keeper: &Keeper, home: &Home, batch: &Readings, names: BTreeSet<Name>) -> Result<(), Problem> {
+    // The readings that are already stored must enter the summaries first.
     let mut ends = keeper.store.ends(&home.id).await?;
     ends.retain(|name, _| names.contains(name));
     keeper.summarise(home, &ends, i64::MAX).await?;
+
+    // The batch is part of a resynchronisation if the operator has requested its readings again.
     let resync = keeper.database.note(home).await?;
     let is_resync = resync.is_some_and(|Resync((journal, last))| journal == batch.journal && batch.after < last);
+
     let mut points: BTreeMap<_, Vec<(i64, &Value)>> = BTreeMap::new();
     for (device, point, at, value) in &batch.readings {
         points.entry((device, point)).or_default().push((*at, value));
     }
+
     let (mut progress, mut updates) = (keeper.store.progress(&home.id, None).await?, Vec::new());
     for name in &names {
         let (reader, base) = (keeper.reader(home, name), progress.remove(name).unwrap_or_default());
         let readings = points.remove(&(&name.0, &name.1)).unwrap_or_default();
+
         let times = Vec::from_iter(readings.iter().map(|&(at, _)| at));
         let (stored, mut seen) = (stored_times(reader, &times).await?, BTreeSet::new());
         let mut summaries = reader.load(base.clone(), spans(times.iter().copied(), DAY), ALL_DAYS).await?;
         let repeats: BTreeSet<_> = times.into_iter().filter(|&at| summaries.has(at, &stored)).collect();
+
         let mut new = Vec::new();
         for (at, value) in readings {
             let is_repeat = repeats.contains(&at) || !seen.insert(at);
@@ -118,17 +130,19 @@ pub(super) async fn save(keeper: &Keeper, home: &Home, batch: &Readings, names: 
             }
             new.extend((!is_repeat).then(|| (at, value.clone())));
         }
+
         if !new.is_empty() || summaries.progress != base || !summaries.damaged.is_empty() {
             updates.push(Update::new(name, base, summaries, new));
         }
     }
+
     for group in updates.chunks(POINTS_MAX) {
         keeper.commit(home, group).await?;
     }
     Ok(())
 }
 
-/// Returns the times of the stored numbers in the hours that have some times.
+/// Returns the times of all stored numeric readings in the hours that contain any of `times`.
 async fn stored_times(reader: Reader<'_>, times: &[i64]) -> Result<Vec<i64>, Problem> {
     let mut stored = Vec::new();
     for mut rest in spans(times.iter().copied(), HOUR) {

@@ -1,4 +1,5 @@
-//! Locks by name within one process.
+//! Asynchronous locks that are identified by a name and created on demand. The provider uses them to keep the tasks of
+//! one process from changing a home's history at the same time.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -7,6 +8,7 @@ use crate::lock;
 
 pub(super) type Guard = tokio::sync::OwnedMutexGuard<()>;
 
+/// The locks by name. A lock exists only while a task holds it or waits for it.
 #[derive(Default)]
 pub(super) struct Locks(Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>);
 
@@ -15,11 +17,14 @@ impl Locks {
         self.find(name).lock_owned().await
     }
 
+    /// Returns the mutex for a name, and creates it if needed.
     fn find(&self, name: &str) -> Arc<tokio::sync::Mutex<()>> {
         let mut all = lock(&self.0);
+        // Unused entries are removed only when the map would otherwise have to grow.
         if all.len() == all.capacity() {
             all.retain(|_, mutex| mutex.strong_count() > 0);
         }
+
         let mutex = all.get(name).and_then(Weak::upgrade).unwrap_or_default();
         all.insert(name.to_owned(), Arc::downgrade(&mutex));
         mutex

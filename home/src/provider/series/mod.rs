@@ -1,4 +1,8 @@
-//! The history of the homes of one region. A reading is durable here before its cursor is.
+//! Stores the history of homes at the smart home's provider. Each *region* has one `Store`, and a `Shard` that saves
+//! the batches of readings which the homes' modules send.
+//!
+//! A *point* is one value of a device, and a *series* is the history of one point. A home's *cursor* says up to which
+//! of its module's readings the store is complete. A reading is always durable before the cursor that covers it.
 
 mod copy;
 mod expiry;
@@ -33,28 +37,29 @@ use keeper::Update;
 pub(super) use reader::Reader;
 pub(super) use sql::SqlStore;
 
-/// Readings from which a transaction takes no further batch. With SQLite, commands wait for it.
+/// The number of readings at which a transaction takes no further batch. With SQLite, commands wait for the
+/// transaction.
 const GROUP_READINGS: usize = 5000;
 
-/// Most batches in a transaction.
+/// The maximum number of batches in one transaction.
 const GROUP_BATCHES: usize = 200;
 
-/// Most bytes of messages that are decoded and wait for a store.
+/// The maximum total size, in bytes, of the messages that have been decoded and are waiting for one store.
 const ROOM: usize = 4 << 20;
 
-/// Most homes whose series a process remembers.
+/// The maximum number of homes whose series a process caches.
 const HOMES_MAX: usize = 20_000;
 
-/// Most series that it remembers of one home. A module has at most half as many points at a time.
+/// The maximum number of series that a process caches for one home. A module has at most half as many points at a time.
 const SERIES_MAX: usize = 20_000;
 
-/// Device and point.
+/// The name of a series: the ids of its device and its point.
 pub(super) type Name = (String, String);
 
-/// Rows with their times, oldest first.
+/// The result of a query: rows with their times in Unix milliseconds, oldest first.
 type Timed<T> = Result<Vec<(i64, T)>, Problem>;
 
-/// Journal, and number of the last reading.
+/// The id of a module's journal (one numbering of its readings), and the number of the last reading that is stored.
 pub(super) type Cursor = (String, i64);
 
 /// Returns the cursor that makes any module start from its first reading.
@@ -62,71 +67,103 @@ pub(super) fn no_cursor() -> Cursor {
     ("0".to_owned(), 0)
 }
 
-/// The amount of some history.
+/// The size of a home's history, or of a part of it.
 #[derive(Default)]
 pub(super) struct Count {
     pub(super) readings: i64,
-    /// Rows of summaries.
+    /// The number of rows of summaries. A row covers one day of one point.
     days: i64,
-    /// An estimate, if the store allows one.
+    /// An estimate of the space used, if the store can give one.
     pub(super) bytes: Option<i64>,
 }
 
-/// A database for readings. Homes are named by their ids.
+/// A database for readings and their hourly summaries. A `home` argument is always the home's id, not its name.
 #[async_trait]
 pub(super) trait Store: Send + Sync {
+    /// Returns the cursor of each home, in the same order, or `None` for a home that has no cursor.
     async fn cursors(&self, homes: &[&str]) -> Result<Vec<Option<Cursor>>, Problem>;
+
     async fn cursor(&self, home: &str) -> Result<Option<Cursor>, Problem> {
         Ok(self.cursors(&[home]).await?.pop().flatten())
     }
+
     async fn set_cursor(&self, home: &str, cursor: &Cursor) -> Result<(), Problem>;
-    /// Saves batches of different homes, and moves their cursors on from the given ones. A repeat changes nothing.
+
+    /// Saves batches of different homes, and advances each home's cursor. Each batch comes with the home's current
+    /// cursor. Saving a batch again changes nothing.
     async fn save(&self, batches: &[(&str, Option<Cursor>, &Readings)]) -> Result<(), Problem>;
+
+    /// Returns the first `most` readings of a point within a range of time.
     async fn readings(&self, home: &str, name: &Name, range: Range<i64>, most: usize) -> Timed<Value>;
-    /// Returns what the readings of a range add to the buckets of a chart.
+
+    /// Returns the totals of the readings within a range, grouped by the buckets of a chart.
     async fn buckets(&self, home: &str, name: &Name, range: Range<i64>, chart: &Chart) -> Timed<Totals>;
+
     /// Returns the points that have readings or summaries.
     async fn names(&self, home: &str) -> Result<BTreeSet<Name>, Problem>;
-    /// Returns the time after the newest reading of each point. A store may ignore texts.
+
+    /// Returns for each point the time just after its newest reading. A store may ignore readings that are texts.
     async fn ends(&self, home: &str) -> Result<BTreeMap<Name, i64>, Problem>;
-    /// Returns the time after the newest reading of any type, if there is one from a time on.
+
+    /// Returns the time just after the home's newest reading of any type, or `None` if it has no reading from `from`
+    /// on.
     async fn end(&self, home: &str, from: i64) -> Result<Option<i64>, Problem>;
+
+    /// Counts the home's readings and rows of summaries within a range of time.
     async fn count(&self, home: &str, range: Range<i64>) -> Result<Count, Problem>;
-    /// Returns the progress of the summaries of one point, or of all.
+
+    /// Returns how far the summaries have got, for the point `name` or, with `None`, for all points.
     async fn progress(&self, home: &str, name: Option<&Name>) -> Result<BTreeMap<Name, Progress>, Problem>;
-    /// Returns the rows of summaries whose days start in a range.
+
+    /// Returns the first `most` rows of a point's summaries whose days start within a range, in Base64.
     async fn days(&self, home: &str, name: &Name, range: Range<i64>, most: usize) -> Timed<String>;
-    /// After a failure, days may be ahead of their progress, but not behind it.
+
+    /// Saves changes to the summaries. After a failure, the stored days may be ahead of the stored progress, but never
+    /// behind it.
     async fn update(&self, home: &str, updates: &[Update]) -> Result<(), Problem>;
+
+    /// Deletes the rows of summaries whose days start before a time.
     async fn delete_days(&self, home: &str, before: i64) -> Result<(), Problem>;
+
     async fn delete_readings(&self, home: &str, range: Range<i64>) -> Result<(), Problem>;
+
+    /// Deletes the readings and summaries of one device.
     async fn erase_device(&self, home: &str, device: &str) -> Result<(), Problem>;
+
+    /// Deletes all history of a home, and its cursor.
     async fn erase(&self, home: &str) -> Result<(), Problem>;
-    /// Deletes readings before a time, but at most a day of the oldest, in case the clock has jumped.
+
+    /// Deletes the readings before a time, except those of the `spared` homes. One call deletes at most the oldest day
+    /// of readings, in case the clock has jumped ahead.
     async fn prune(&self, before: i64, spared: &BTreeSet<String>) -> Result<(), Problem>;
-    /// Returns the homes that have anything here.
+
+    /// Returns the ids of all homes that have any data in this store.
     async fn homes(&self) -> Result<BTreeSet<String>, Problem>;
-    /// Deletes the rows that no home can reach.
+
+    /// Deletes leftover rows that no longer belong to any home.
     async fn sweep(&self) -> Result<(), Problem>;
 }
 
+/// A batch that waits for the writing task.
 struct Job {
+    /// The home's name.
     name: String,
     /// The home's id.
     home: String,
     region: String,
-    /// Taken before the queue, so that a home whose history is busy holds up no other.
+    /// The home's lock. It is taken before the job is queued, so that a home whose history is busy delays no other
+    /// home.
     _guard: locks::Guard,
     batch: Readings,
     done: oneshot::Sender<Result<Stored, Problem>>,
 }
 
-/// A store, with the task that saves the batches of many homes in one transaction.
+/// The store of one region, with the task that saves the batches of many homes in one transaction.
 pub(super) struct Shard {
     pub(super) store: Arc<dyn Store>,
-    /// Absent if the store is the database.
+    /// The store's address as deletions record it, or `None` if the store is the provider's own database.
     pub(super) place: Option<Arc<Place>>,
-    /// Has a permit for each byte.
+    /// Limits the memory of the batches in progress. It has one permit for each byte.
     pub(super) room: Semaphore,
     jobs: mpsc::Sender<Job>,
     pub(super) keeper: Keeper,
@@ -141,27 +178,32 @@ impl Shard {
         Self { store, place, room: Semaphore::new(ROOM), jobs, keeper, late: late::Detector::default() }
     }
 
-    /// Returns the bytes of the batches in progress.
+    /// Returns the total size in bytes of the batches in progress.
     pub(super) fn waiting(&self) -> usize {
         ROOM - self.room.available_permits()
     }
 
-    /// Saves a batch unless it is beyond the home's cursor.
+    /// Saves a batch, unless there is a gap between the home's cursor and the batch. Returns the response for the
+    /// module.
     pub(super) async fn save(&self, home: Home, batch: Readings) -> Result<Stored, Problem> {
+        // Readings that are not the newest of their point must be added to the summaries as they arrive.
         let late = self.late.check(&*self.store, &home.id, &batch).await?;
         if !late.is_empty() {
             let response = batch.response(self.store.cursor(&home.id).await?.as_ref());
             if response.last <= batch.after {
                 return Ok(response);
             }
+
             if let Some(place) = &self.place {
                 place.record(&self.keeper.database).await?;
             }
             late::save(&self.keeper, &home, &batch, late).await?;
         }
+
         self.enqueue(home, batch).await
     }
 
+    /// Hands a batch to the writing task, and waits for the result.
     async fn enqueue(&self, home: Home, batch: Readings) -> Result<Stored, Problem> {
         let (done, result) = oneshot::channel();
         let guard = self.keeper.locks.take(&home.id).await;
@@ -171,7 +213,8 @@ impl Shard {
     }
 }
 
-/// Fails unless the history of a home may change, given [`Database::active`] and the region that the caller knows.
+/// Fails if a home is being deleted or moved, or is no longer in `region`, because its history must not change then.
+/// `active` is the result of [`Database::active`].
 fn admit(active: &HashMap<String, Option<String>>, id: &str, region: &str) -> Result<(), Problem> {
     match active.get(id) {
         None => Err(Problem::new(404, "no such home", "it has no such home")),
@@ -180,8 +223,10 @@ fn admit(active: &HashMap<String, Option<String>>, id: &str, region: &str) -> Re
     }
 }
 
+/// Runs the writing task of a shard, which saves the queued batches in groups, one transaction per group.
 async fn write(Keeper { store, database, .. }: Keeper, place: Option<Arc<Place>>, mut queue: mpsc::Receiver<Job>) {
-    // The homes of a transaction that the store rejected. Each gets one of its own next, so that only the cause fails.
+    // These are the homes whose last transaction the store rejected. The next batch of each gets a transaction of its
+    // own, so that only the home that caused the failure fails again.
     let mut suspects = HashSet::new();
     while let Some(first) = queue.recv().await {
         let (mut readings, mut group) = (first.batch.readings.len(), vec![first]);
@@ -192,12 +237,14 @@ async fn write(Keeper { store, database, .. }: Keeper, place: Option<Arc<Place>>
             readings += job.batch.readings.len();
             group.push(job);
         }
+
         let (alone, together): (Vec<_>, Vec<_>) = group.into_iter().partition(|job| suspects.remove(&job.home));
         let groups = std::iter::once(together).chain(alone.into_iter().map(|job| vec![job]));
         for group in groups.filter(|group| !group.is_empty()) {
             let ids: Vec<_> = group.iter().map(|job| job.home.as_str()).collect();
             let work = write_group(&*store, place.as_deref(), &database, &group, &mut suspects);
             let result = database.0.locking(Lock::Shared, &ids, work).await;
+
             for (index, job) in group.into_iter().enumerate() {
                 let _ = job.done.send(result.as_ref().map_err(Problem::clone).and_then(|all| all[index].clone()));
             }
@@ -205,6 +252,8 @@ async fn write(Keeper { store, database, .. }: Keeper, place: Option<Arc<Place>>
     }
 }
 
+/// Saves a group of batches together, and returns one result for each job. If the store fails, all homes of the group
+/// are added to `suspects`.
 async fn write_group(
     store: &dyn Store,
     place: Option<&Place>,
@@ -214,6 +263,7 @@ async fn write_group(
 ) -> Result<Vec<Result<Stored, Problem>>, Problem> {
     let names: Vec<_> = group.iter().map(|job| job.name.as_str()).collect();
     let active = database.active(&names).await?;
+
     let homes: Vec<_> = group.iter().map(|job| job.home.as_str()).collect();
     let (mut responses, mut batches) = (Vec::new(), Vec::new());
     for (Job { home, region, batch, .. }, cursor) in group.iter().zip(store.cursors(&homes).await?) {
@@ -221,17 +271,21 @@ async fn write_group(
             responses.push(Err(problem));
             continue;
         }
+
         let response = batch.response(cursor.as_ref());
+        // Otherwise the batch is empty or follows a gap, and the response tells the module where to continue.
         if response.last > batch.after {
             batches.push((home.as_str(), cursor, batch));
         }
         responses.push(Ok(response));
     }
+
     if !batches.is_empty() {
         if let Some(place) = place {
             place.record(database).await?;
         }
         store.save(&batches).await.inspect_err(|_| suspects.extend(group.iter().map(|job| job.home.clone())))?;
     }
+
     Ok(responses)
 }

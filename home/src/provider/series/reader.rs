@@ -1,4 +1,5 @@
-//! Answers queries about one point from any store.
+//! Reads the history of one point (one value of a device) from any of the provider's history stores. It answers users'
+//! queries for readings, charts and consumption, and loads hourly summaries for the code that maintains them.
 
 use std::ops::Range;
 
@@ -14,7 +15,7 @@ use crate::model::point::Value;
 use crate::model::summary::consumption::Consumption;
 use crate::model::summary::{Chart, Progress, Summaries};
 
-/// More days than a store can have.
+/// A limit on loaded days that is higher than any store can reach.
 pub(super) const ALL_DAYS: usize = 1 << 20;
 
 #[derive(Clone, Copy)]
@@ -22,6 +23,7 @@ pub(in crate::provider) struct Reader<'a> {
     pub(in crate::provider) store: &'a dyn Store,
     /// The home's id.
     pub(in crate::provider) home: &'a str,
+    /// The ids of the device and the point.
     pub(in crate::provider) name: &'a Name,
 }
 
@@ -31,32 +33,41 @@ impl Reader<'_> {
         Ok(self.progress().await?.is_some() || self.oldest().await?.is_some())
     }
 
+    /// Returns a page of raw readings or, if the period has a step, a chart. The chart is built from the summaries
+    /// where possible, and from readings elsewhere.
     pub(in crate::provider) async fn history(self, Period { from, to, step }: Period) -> Result<History, Problem> {
         let Self { store, home, name } = self;
         let Some(step) = step else {
             return store.readings(home, name, from..to, PAGE_MAX + 1).await.map(History::page);
         };
+
         let mut chart = Chart::new(from..to, step);
         let mut ranges = vec![chart.range.clone()];
         if let Some(days) = chart.days() {
             let summaries = self.load(self.progress().await?.unwrap_or_default(), vec![days], ALL_DAYS).await?;
             ranges = chart.add_summaries(&summaries, self.oldest().await?);
         }
+
         for range in ranges {
             for (start, totals) in store.buckets(home, name, range, &chart).await? {
                 chart.add(start, totals);
             }
         }
+
         Ok(chart.finish())
     }
 
+    /// Fills in a meter's consumption for each period, from the summaries and from the readings that are not yet
+    /// summarised.
     pub(in crate::provider) async fn consumption(self, periods: Consumption) -> Result<Consumption, Problem> {
         let progress = self.progress().await?.unwrap_or_default();
         let mut rest = progress.until..periods.days().end;
         let mut summaries = self.load(progress, vec![periods.days()], ALL_DAYS).await?;
+
         while !rest.is_empty() {
             self.numbers(&mut rest).await?.into_iter().for_each(|(at, number)| summaries.append(at, number));
         }
+
         Ok(periods.fill(&summaries))
     }
 
@@ -64,18 +75,21 @@ impl Reader<'_> {
         Ok(self.store.progress(self.home, Some(self.name)).await?.remove(self.name))
     }
 
+    /// Returns the time of the oldest stored reading.
     async fn oldest(self) -> Result<Option<i64>, Problem> {
         Ok(self.store.readings(self.home, self.name, 0..i64::MAX, 1).await?.first().map(|&(at, _)| at))
     }
 
-    /// Returns the numbers among the first readings of a range, and takes those readings off the range.
+    /// Reads one page from the start of `range`, and returns the times and values of its numeric readings. Moves the
+    /// start of `range` past that page.
     pub(super) async fn numbers(self, range: &mut Range<i64>) -> Result<Vec<(i64, f64)>, Problem> {
         let page = self.store.readings(self.home, self.name, range.clone(), PAGE_MAX).await?;
         range.start = page.get(PAGE_MAX - 1).map_or(range.end, |(at, _)| at + 1);
         Ok(page.iter().filter_map(|(at, value)| Some((*at, number(value)?))).collect())
     }
 
-    /// Returns summaries with the first days of each range.
+    /// Loads the summaries of the first `most` stored days in each range of `days`. A damaged day is recomputed from
+    /// its remaining readings.
     pub(super) async fn load(
         self,
         progress: Progress,
@@ -83,6 +97,8 @@ impl Reader<'_> {
         most: usize,
     ) -> Result<Summaries, Problem> {
         let mut summaries = Summaries::new(progress);
+        // If the progress is damaged, the first stored day is loaded too, which restores the time of the oldest
+        // reading.
         let first = summaries.progress.damaged.as_ref().map(|_| (0..i64::MAX, 1));
         for (range, most) in first.into_iter().chain(days.into_iter().zip(std::iter::repeat(most))) {
             for (day, row) in self.store.days(self.home, self.name, range, most).await? {
@@ -95,7 +111,8 @@ impl Reader<'_> {
         Ok(summaries)
     }
 
-    /// Summarises a day again. The day before gives the meter its start.
+    /// Recomputes the summaries of a day from its readings. The previous day is read too, because a meter's consumption
+    /// needs the value that it started from.
     async fn recompute(self, day: i64, until: i64) -> Result<Summaries, Problem> {
         let Self { home, name, .. } = self;
         warn!(home, ?name, day, "the hourly summaries of a day are damaged: its remaining readings take their place");
@@ -106,14 +123,14 @@ impl Reader<'_> {
         Ok(new)
     }
 
-    /// Returns the first stored summaries from a day on.
+    /// Returns the summaries of the first `most` stored days, starting at the time `from`.
     pub(in crate::provider) async fn summaries(self, from: i64, most: usize) -> Result<Summaries, Problem> {
         let (progress, days) = (self.progress().await?.filter(|it| it.damaged.is_none()), from..i64::MAX);
         self.load(progress.unwrap_or_default(), vec![days], most).await
     }
 }
 
-/// Returns a number, or a bool as 0 or 1.
+/// Returns a value as a number, with a boolean as 0 or 1. Returns `None` for a text.
 pub(super) fn number(value: &Value) -> Option<f64> {
     match value {
         Value::Bool(flag) => Some(f64::from(*flag)),

@@ -1,4 +1,7 @@
-//! Readings and summaries in SQLite or PostgreSQL.
+//! The history store of the smart home's provider for SQLite and PostgreSQL.
+//!
+//! Each point (one value of a device) is a *series* with a numeric id, to which its readings and hourly summaries
+//! refer. Each home also has a *cursor*, which says up to which of its module's readings the store is complete.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
@@ -18,22 +21,25 @@ use crate::model::summary::{Chart, DAYS_MAX, Progress, Totals};
 use crate::provider::sql::{Cell, Failure, Rewrite, Row, Sql, Statement, cells};
 use crate::uplink::Readings;
 
+/// The timeout for statements that may touch many rows, such as charts and deletions.
 const LONG_TIMEOUT: Duration = Duration::from_secs(50);
 
+/// The range that contains all times.
 const ALWAYS: Range<i64> = i64::MIN..i64::MAX;
 
 const SET_CURSORS: &str = "INSERT INTO home_cursors {rows}
     ON CONFLICT (home) DO UPDATE SET journal = excluded.journal, last = excluded.last";
 
-/// Bytes of a number with its index, in SQLite and in PostgreSQL.
+/// The bytes that a numeric reading takes with its index entry: first in SQLite, then in PostgreSQL.
 const READING_BYTES: [i64; 2] = [29, 90];
 
-/// A table whose rows are deleted in short transactions, since other homes and SQLite's log must bear them.
+/// The statements that delete a table's rows in short transactions. A long transaction would delay other homes and
+/// inflate SQLite's write-ahead log.
 struct Table {
-    /// Returns the number and the last time of the first rows of a series within a range.
+    /// The query for the count and the last time of the first rows of a series within a range.
     measure: &'static str,
     delete: &'static str,
-    /// Most rows in a transaction.
+    /// The maximum number of rows that one transaction deletes.
     most: i64,
 }
 
@@ -56,12 +62,16 @@ type Ids = HashMap<String, HashMap<String, i64>>;
 
 pub(in crate::provider) struct SqlStore {
     sql: Sql,
-    /// Selects the cursors of the homes in a JSON array. The engines differ in that.
+    /// The query for the cursors of the homes in a JSON array, each with the id of the home's first series. The two
+    /// databases need different SQL for the array.
     select_cursors: &'static str,
+    /// True if the tables are known to exist.
     is_prepared: AtomicBool,
-    /// The ids of a home hold while its cursor is the one that this process saved. A restore changes both.
+    /// The cached series ids of each home. They are valid only while the home's cursor is the one that this process
+    /// saved, because restoring a backup changes both the ids and the cursor.
     known: Mutex<HashMap<String, (Cursor, Ids)>>,
-    /// The id of each home's first series. A home that has moved away and back has other ids under the same cursor.
+    /// The id of each home's first series. A change invalidates the cached ids, because a home that has moved to
+    /// another region and back has new ids under the same cursor.
     firsts: Mutex<HashMap<String, i64>>,
 }
 
@@ -76,16 +86,19 @@ impl SqlStore {
                 (SELECT id FROM home_series WHERE home = home_cursors.home ORDER BY device, point LIMIT 1)
             FROM home_cursors WHERE home = ANY (ARRAY(SELECT json_array_elements_text(?1::json)))"
         };
+
         let (is_prepared, known, firsts) = Default::default();
         Self { sql: sql.for_history(), select_cursors, is_prepared, known, firsts }
     }
 
-    /// Reads, after creating the tables at the start and after a failure: the store may have been replaced.
+    /// Runs a query. Before the first query and after any failure, it creates missing tables, because the store may
+    /// have been replaced.
     async fn read(&self, sql: &Sql, query: &'static str, cells: Vec<Cell>) -> Result<Vec<Row>, Problem> {
         if !self.is_prepared.load(Ordering::Relaxed) {
             self.sql.prepare("series", include_str!("schema.sql")).await?;
             self.sql.prepare("summaries", include_str!("summaries.sql")).await?;
         }
+
         let rows = sql.read(query, cells).await;
         self.is_prepared.store(rows.is_ok(), Ordering::Relaxed);
         rows
@@ -95,8 +108,9 @@ impl SqlStore {
         self.read(&self.sql.with_timeout(LONG_TIMEOUT), query, cells).await
     }
 
-    /// Deletes a range of each of some series.
+    /// Deletes the rows of a table within the given ranges of time, each of which comes with the id of its series.
     async fn delete(&self, table: &Table, ranges: Vec<(i64, Range<i64>)>) -> Result<(), Problem> {
+        // `room` is the number of rows that the current transaction may still delete.
         let (sql, mut statements, mut room) = (self.sql.with_timeout(LONG_TIMEOUT), Vec::new(), table.most);
         for (id, Range { mut start, end }) in ranges {
             while let Some(row) = self.read_long(table.measure, cells![id, start, end, room]).await?.pop()
@@ -107,18 +121,22 @@ impl SqlStore {
                 if room > 0 {
                     break;
                 }
+
                 sql.write(std::mem::take(&mut statements)).await?;
                 room = table.most;
             }
         }
+
         sql.write(statements).await.map(drop)
     }
 
+    /// Deletes the readings and summaries of some series, but not the series themselves. Each row of `ids` has one id.
     async fn empty_series(&self, ids: &[Row]) -> Result<(), Problem> {
         self.delete(&READINGS, each(ids, &ALWAYS)).await?;
         self.delete(&DAYS, each(ids, &ALWAYS)).await
     }
 
+    /// Deletes some series with all their history.
     async fn delete_series(&self, ids: &[Row]) -> Result<(), Problem> {
         self.empty_series(ids).await?;
         for chunk in ids.chunks(50) {
@@ -129,7 +147,7 @@ impl SqlStore {
         Ok(())
     }
 
-    /// Returns the ids of each batch's home. Missing series are created.
+    /// Returns for each batch the series ids of its home, and creates the series that are missing.
     async fn ids(&self, batches: &[(&str, Option<Cursor>, &Readings)]) -> Result<Vec<Ids>, Problem> {
         let (mut all, mut missing) = (Vec::new(), Vec::new());
         for (home, cursor, batch) in batches {
@@ -140,6 +158,7 @@ impl SqlStore {
             missing.extend(new.into_iter().map(|(device, point)| cells![*home, device, point]));
             all.push(ids);
         }
+
         // The update changes nothing, but makes the statement return existing rows too.
         let insert = "INSERT INTO home_series (home, device, point) {rows}
             ON CONFLICT (home, device, point) DO UPDATE SET point = excluded.point RETURNING home, device, point, id";
@@ -149,10 +168,12 @@ impl SqlStore {
                 all[index].entry(row.text(1)).or_default().insert(row.text(2), row.int(3));
             }
         }
+
         Ok(all)
     }
 }
 
+/// Pairs the series id in each row with the same range.
 fn each(ids: &[Row], range: &Range<i64>) -> Vec<(i64, Range<i64>)> {
     ids.iter().map(|row| (row.int(0), range.clone())).collect()
 }
@@ -161,6 +182,7 @@ fn find(ids: &Ids, device: &str, point: &str) -> Option<i64> {
     ids.get(device)?.get(point).copied()
 }
 
+/// Returns the row of `home_readings` for a reading.
 fn reading(series: i64, at: i64, value: &Value) -> Vec<Cell> {
     let (flag, number, text) = match value {
         Value::Bool(flag) => (Some(i64::from(*flag)), None, None),
@@ -170,10 +192,12 @@ fn reading(series: i64, at: i64, value: &Value) -> Vec<Cell> {
     cells![series, at, Cell::Int(flag), Cell::Float(number), Cell::Text(text)]
 }
 
+/// Reads the device and the point from the first two columns of a row.
 fn name(row: &Row) -> Name {
     (row.text(0), row.text(1))
 }
 
+/// Reads the value from a row with the columns `at`, `flag`, `number` and `text`.
 fn value(row: &Row) -> Value {
     let flag = row.maybe_int(1).map(|flag| Value::Bool(flag != 0));
     flag.or_else(|| row.maybe_float(2).map(Value::Number)).unwrap_or_else(|| Value::Text(row.text(3)))
@@ -184,15 +208,18 @@ impl Store for SqlStore {
     async fn cursors(&self, homes: &[&str]) -> Result<Vec<Option<Cursor>>, Problem> {
         let rows = self.read(&self.sql, self.select_cursors, cells![&serde_json::json!(homes).to_string()]).await?;
         let found: HashMap<_, _> = rows.iter().map(|row| (row.text(0), (row.text(1), row.int(2)))).collect();
+
         let mut firsts = lock(&self.firsts);
         if firsts.len() > HOMES_MAX {
             firsts.clear();
         }
+        // The cached ids of a home are dropped if its first series has changed or is gone.
         for row in &rows {
             if row.maybe_int(3).is_none_or(|first| firsts.insert(row.text(0), first) != Some(first)) {
                 lock(&self.known).remove(&row.text(0));
             }
         }
+
         Ok(homes.iter().map(|home| found.get(*home).cloned()).collect())
     }
 
@@ -213,7 +240,9 @@ impl Store for SqlStore {
             }
             Ok::<_, Problem>(vec![insert(readings), Statement::Many(SET_CURSORS, cursors)])
         };
-        // Readings that follow their cursor are new, unless the module has been restored.
+
+        // Readings that directly follow their cursor are new, unless the module has been restored from a backup. The
+        // faster append is therefore tried first, and an insert that skips duplicates is the fallback.
         let mut result = Err(Failure::Taken);
         if batches.iter().all(|(_, cursor, batch)| cursor.as_ref().is_none_or(|(_, last)| *last == batch.after)) {
             result = self.sql.try_write(transaction(|rows| Statement::Append("home_readings", rows))?).await;
@@ -223,6 +252,7 @@ impl Store for SqlStore {
             result = self.sql.try_write(transaction(insert)?).await;
         }
         result.map_err(|failure| self.sql.problem(failure))?;
+
         let mut known = lock(&self.known);
         if known.len() > HOMES_MAX {
             known.clear();
@@ -250,6 +280,7 @@ impl Store for SqlStore {
                 WHERE series = (SELECT id FROM home_series WHERE home = ?1 AND device = ?2 AND point = ?3)
                 AND at >= ?4 AND at < ?5 AND text IS NULL
             ) AS numbers GROUP BY start ORDER BY start";
+
         let bucket = |row: &Row| {
             let (min, max, sum) = (row.maybe_float(2)?, row.maybe_float(3)?, row.maybe_float(4)?);
             Some((row.int(0), Totals { count: row.int(1) as u64, min, max, sum }))
@@ -282,6 +313,7 @@ impl Store for SqlStore {
                 (SELECT count(*) FROM home_summaries WHERE series = id AND day >= ?4 AND day < ?5),
                 (SELECT sum(octet_length(hours)) FROM home_summaries WHERE series = id AND day >= ?4 AND day < ?5)
             FROM home_series WHERE home = ?1 AND (device, point) > (?2, ?3) ORDER BY device, point LIMIT 10";
+
         let (mut after, mut readings, mut days, mut bytes) = (Name::default(), 0, 0, 0);
         loop {
             let rows = self.read_long(select, cells![home, &after.0, &after.1, range.start, range.end]).await?;
@@ -291,6 +323,7 @@ impl Store for SqlStore {
                 (readings, days, bytes) = (readings + row.int(2), days + row.int(3), bytes + row.int(4));
             }
         }
+
         Ok(Count { readings, days, bytes: Some(bytes + readings * READING_BYTES[usize::from(!self.sql.is_sqlite())]) })
     }
 
@@ -313,7 +346,7 @@ impl Store for SqlStore {
     }
 
     async fn update(&self, home: &str, updates: &[Update]) -> Result<(), Problem> {
-        // A copy can have a point without readings.
+        // A copy from another store can bring a point that has summaries but no readings, and so has no series yet.
         let new = updates.iter().filter(|it| !it.readings.is_empty() || it.base == Progress::default());
         let new = new.map(|it| cells![home, &it.name.0, &it.name.1]);
         let find = vec![
@@ -324,6 +357,7 @@ impl Store for SqlStore {
             Statement::One("SELECT device, point, id FROM home_series WHERE home = ?1", cells![home]),
         ];
         let ids: HashMap<_, _> = self.sql.write(find).await?.iter().map(|row| (name(row), row.int(2))).collect();
+
         let (mut statements, mut readings, mut days, mut progress) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for update in updates {
             let id = *ids.get(&update.name).ok_or_else(|| self.sql.problem(Failure::Conflict))?;
@@ -338,6 +372,7 @@ impl Store for SqlStore {
                 }
             }
         }
+
         let replace =
             "INSERT INTO home_summaries {rows} ON CONFLICT (series, day) DO UPDATE SET hours = excluded.hours";
         let advance = "INSERT INTO home_progress {rows}
@@ -358,7 +393,7 @@ impl Store for SqlStore {
         self.delete(&READINGS, each(&series, &range)).await
     }
 
-    /// The empty series stay, since collectors remember their ids.
+    /// The emptied series stay, because collectors have cached their ids.
     async fn erase_device(&self, home: &str, device: &str) -> Result<(), Problem> {
         let select = "SELECT id FROM home_series WHERE home = ?1 AND device = ?2";
         let series = self.read_long(select, cells![home, device]).await?;
@@ -367,15 +402,16 @@ impl Store for SqlStore {
         self.sql.with_timeout(LONG_TIMEOUT).write(series.iter().map(delete).collect()).await.map(drop)
     }
 
-    /// The cursor goes first, so that a module refills what a failed attempt has deleted.
+    /// The cursor is deleted first, so that after a failed attempt the module sends the deleted readings again.
     async fn erase(&self, home: &str) -> Result<(), Problem> {
         let (sql, select) = (self.sql.with_timeout(LONG_TIMEOUT), "SELECT id FROM home_series WHERE home = ?1");
         let mut series = self.read(&self.sql, select, cells![home]).await?;
         lock(&self.known).remove(home);
+
         loop {
             sql.write(vec![Statement::One("DELETE FROM home_cursors WHERE home = ?1", cells![home])]).await?;
             self.delete_series(&series).await?;
-            // A statement that its collector gave up may have been committed meanwhile.
+            // A write that a collector has given up waiting for may have been committed meanwhile.
             series = self.read(&self.sql, select, cells![home]).await?;
             if series.is_empty() {
                 return Ok(());
@@ -389,9 +425,10 @@ impl Store for SqlStore {
         Ok(rows.iter().map(|row| row.text(0)).collect())
     }
 
-    /// A series is committed before its readings and its cursor, and its id is never used again.
+    /// Deletes the readings whose series no longer exists. This is safe because a series is committed before its
+    /// readings and its cursor, and its id is never reused.
     async fn sweep(&self) -> Result<(), Problem> {
-        // This takes one step in the index for each series, instead of reading the whole table.
+        // This query takes one step in the index for each series, instead of reading the whole table.
         let orphans = "WITH RECURSIVE used (id) AS (
                 SELECT min(series) FROM home_readings UNION ALL
                 SELECT (SELECT min(series) FROM home_readings WHERE series > used.id) FROM used WHERE id IS NOT NULL
@@ -399,11 +436,13 @@ impl Store for SqlStore {
             WHERE id IS NOT NULL AND NOT EXISTS (SELECT 1 FROM home_series WHERE home_series.id = used.id)";
         let cursors = "DELETE FROM home_cursors
             WHERE NOT EXISTS (SELECT 1 FROM home_series WHERE home_series.home = home_cursors.home)";
+
         let sql = self.sql.with_timeout(LONG_TIMEOUT);
         let orphans = self.read(&sql, orphans, cells![]).await?;
         if orphans.is_empty() {
             return Ok(());
         }
+
         sql.write(vec![Statement::One(cursors, cells![])]).await?;
         self.delete_series(&orphans).await?;
         info!("deleted the readings that were left of {} points of deleted homes", orphans.len());
@@ -418,7 +457,9 @@ impl Store for SqlStore {
             let rows = self.read(&self.sql, select, cells![after]).await?;
             let Some(last) = rows.last() else { return Ok(()) };
             after = last.int(0);
+
             let delete = |row: &Row| {
+                // Only readings that are already in the summaries may be deleted.
                 let before = before.min(row.maybe_int(3)?);
                 let end = before.min(row.maybe_int(1).filter(|&oldest| oldest < before)? + DAY);
                 Some((row.int(0), i64::MIN..end))

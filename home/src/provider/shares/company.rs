@@ -1,22 +1,26 @@
-//! Heavy work of a home pauses only while somebody of another home is using this process.
+//! Tracks which homes have recently sent requests to this process of the provider. A home's heavy work, such as a slow
+//! query or the saving of a backlog, is paused only while the home has *company*: while another home is using the
+//! process.
 
 use std::sync::Mutex;
 use std::time::Duration;
 
 use crate::lock;
 
-/// Milliseconds after a request for which further ones are expected.
+/// The milliseconds after a request for which its home counts as active, because further requests are likely.
 const VISIT: i64 = 10_000;
 
-/// A pause is this many times as long as the work before it, up to a limit.
+/// A pause is this many times as long as the work before it, up to `PAUSE_MAX`.
 const PAUSE_FACTOR: u32 = 3;
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 
-/// The last two different homes with a request, latest first, and the ticks until which they count.
+/// The last two distinct homes that sent a request, latest first. Each has the time until which it counts as active, in
+/// milliseconds of the monotonic clock.
 #[derive(Default)]
 pub(in crate::provider) struct Company(Mutex<[(String, i64); 2]>);
 
 impl Company {
+    /// Records a request of a home.
     pub(in crate::provider) fn note(&self, home: &str, now: i64) {
         let mut latest = lock(&self.0);
         if latest[0].0 != home {
@@ -26,11 +30,13 @@ impl Company {
         latest[0].1 = now + VISIT;
     }
 
+    /// Returns whether any home other than `home` is active.
     pub(in crate::provider) fn has_others(&self, home: &str, now: i64) -> bool {
         lock(&self.0).iter().any(|(name, end)| name != home && now < *end)
     }
 }
 
+/// Returns the length of the pause that follows work of the given duration.
 pub(super) fn pause_after(work: Duration) -> Duration {
     (work * PAUSE_FACTOR).min(PAUSE_MAX)
 }
@@ -40,6 +46,7 @@ fn a_home_is_no_company_for_itself() {
     let company = Company::default();
     company.note("a", 1);
     assert_eq!(["a", "b"].map(|home| company.has_others(home, 2)), [false, true]);
+
     (3..9).for_each(|now| company.note("b", now));
     assert_eq!([VISIT, VISIT + 1].map(|now| company.has_others("b", now)), [true, false]);
 }

@@ -1,4 +1,7 @@
-//! Keeps one home from taking what its neighbours need. A reading that is held back stays at its module.
+//! Fair shares at the smart home's provider: the options and mechanisms that keep one busy home from using up the
+//! resources that the other homes need.
+//!
+//! Readings that the provider holds back are not lost, because the home's module keeps them and sends them again.
 
 mod company;
 mod pace;
@@ -20,9 +23,10 @@ pub(super) use reserve::Reserve;
 pub(super) use slices::save;
 pub(super) use turns::Turns;
 
-/// Connections that a listener has for other requests when all streams are taken.
+/// The connections that a listener keeps for other requests when the limit of event streams is reached.
 const SPARE_CONNECTIONS: usize = 2048;
 
+/// The default of `--max-streams`.
 const DEFAULT_STREAMS: usize = 2048;
 
 #[derive(Clone, Copy, clap::Args)]
@@ -54,6 +58,7 @@ impl Shares {
         self.max_streams.map_or(DEFAULT_STREAMS, |count| count as usize)
     }
 
+    /// Returns the number of connections that an HTTP listener accepts.
     pub(super) fn connections(self) -> usize {
         self.stream_limit() + SPARE_CONNECTIONS
     }
@@ -70,18 +75,22 @@ pub(super) enum Protocol {
     Grpc,
 }
 
-/// The room for the event streams of a process.
+/// The limit on the number of event streams in one process.
 pub(super) struct Streams {
     room: Arc<Semaphore>,
-    /// These streams take no connection of the HTTP listener, and released providers have no total limit for them.
+    /// True if gRPC streams count towards the limit, which they do only with an explicit `--max-streams`. They use no
+    /// connection of the HTTP listener, and earlier releases have no total limit for them.
     counts_grpc: bool,
 }
 
 impl Streams {
+    /// Admits a new stream, or fails with 429. Returns a permit to hold while the stream is open, or `None` if the
+    /// stream does not count towards the limit.
     pub(super) fn admit(&self, protocol: Protocol, limits: &Limits) -> Result<Option<OwnedSemaphorePermit>, Problem> {
         if protocol == Protocol::Grpc && !self.counts_grpc {
             return Ok(None);
         }
+
         Arc::clone(&self.room).try_acquire_owned().map(Some).map_err(|_| {
             limits.exceed("all_streams", "refused a stream: raise --max-streams, or add a replica");
             Problem::new(429, "too many streams", "the provider has no room for another stream: try again later")
@@ -89,7 +98,7 @@ impl Streams {
     }
 }
 
-/// Explains to a module and to the operator why a batch is not taken.
+/// Reports to the operator that a batch of readings is held back, and returns the error that tells the module why.
 fn held(limits: &Limits, counter: &'static str, subject: &str, reason: &str) -> Problem {
     limits.exceed(counter, format_args!("the readings of {subject} are held back: {reason}"));
     Problem::new(503, "readings held back", format!("readings wait at the module: {reason}"))

@@ -1,38 +1,44 @@
-//! Spaces the batches of one home to a rate. It has no IO and reads no clock: times are microseconds.
+//! The rate limiter behind the provider's `--quota-rate`. It shortens and delays the batches of readings that one
+//! home's module sends. It does no IO and reads no clock, and all times are in microseconds.
 
 use crate::uplink::Readings;
 
 const SECOND: i64 = 1_000_000;
 
-/// Seconds of the rate that one batch may use. A module shrinks its batches when a response takes over two.
+/// The seconds' worth of the rate that one batch may use. A module shrinks its batches when a response takes over two
+/// seconds.
 const SLICE: i64 = 3;
 
-/// Unused time that a home can save up. It covers the pause after a refusal.
+/// The unused time that a home can save up for a burst. It covers the module's pause after a refused batch.
 const BURST: i64 = 5 * SECOND;
 
-/// Longest delay of a batch. A module repeats it after five seconds.
+/// The longest delay of a batch. It stays below the five seconds after which a module repeats the batch.
 const DELAY_MAX: i64 = 4 * SECOND;
 
-/// The time up to which a home has used its rate.
+/// The time up to which a home has used up its allowance of readings.
 #[derive(Clone, Copy)]
 pub(super) struct Pace(i64);
 
 impl Pace {
+    /// The state of a home that has its whole burst available.
     pub(super) const RESTED: Self = Self(i64::MIN);
 
     pub(super) fn is_rested(self, now: i64) -> bool {
         self.0 <= now - BURST
     }
 
-    /// Shortens a batch to its share, and returns its delay. Without one, the module must send it again.
+    /// Shortens a batch to what `rate` (readings per second) allows, and returns how long the batch must wait. Returns
+    /// `None` if the wait would be too long, in which case the module must send the batch again.
     pub(super) fn admit(&mut self, rate: i64, batch: &mut Readings, now: i64) -> Option<i64> {
         let mut count = batch.readings.len() as i64;
-        // The numbers of the readings are known only if none is missing. Otherwise the home goes into debt.
+        // A batch can be cut only if its readings are numbered without gaps, because otherwise the number of the last
+        // reading kept is unknown. A batch with gaps is taken whole, and later batches wait longer to make up for it.
         if batch.last - batch.after == count {
             count = count.min(SLICE * rate);
             batch.readings.truncate(count as usize);
             batch.last = batch.after + count;
         }
+
         let (start, cost) = (self.0.max(now - BURST), count * SECOND / rate);
         let delay = (start + cost.min(SLICE * SECOND) - now).max(0);
         (delay <= DELAY_MAX).then(|| {
@@ -47,7 +53,8 @@ mod tests {
     use super::*;
     use crate::model::point::Value;
 
-    /// Returns how many readings a module with an endless backlog gets through in 1,000 s.
+    /// Returns how many readings a module with an endless backlog gets accepted in 1,000 s. `gap` is how many reading
+    /// numbers are missing in each batch.
     fn taken(rate: i64, gap: i64) -> i64 {
         let (mut pace, mut now, mut taken) = (Pace::RESTED, 0, 0);
         let readings = vec![(String::new(), String::new(), 0, Value::Bool(true)); 500];
@@ -55,6 +62,7 @@ mod tests {
             let mut batch = Readings { journal: String::new(), after: 7, last: 507 + gap, readings: readings.clone() };
             let delay = pace.admit(rate, &mut batch, now);
             assert_eq!(batch.last, 7 + gap + batch.readings.len() as i64);
+
             now += delay.unwrap_or(5 * SECOND);
             if now > 1000 * SECOND {
                 return taken;

@@ -1,4 +1,5 @@
-//! Applies the optional quotas to the batches of each home.
+//! Applies the provider's optional quotas, `--quota-rate` and `--quota-points`, to the batches of readings that a
+//! collector receives from each home's module.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
@@ -15,15 +16,15 @@ use crate::provider::series::Store;
 use crate::uplink::Readings;
 use crate::{clock, lock};
 
-/// Homes beyond which a collector forgets what it can.
+/// The number of homes beyond which a collector drops the entries that it can do without.
 const HOMES_MAX: usize = 20_000;
 
 pub(in crate::provider) struct Quotas {
     shares: Shares,
     limits: Limits,
-    /// By the home's id.
+    /// The rate limiter of each home, by the home's id.
     paces: Mutex<HashMap<String, Pace>>,
-    /// The hashes of each home's admitted points.
+    /// The points (values of devices) that are known to be within each home's quota, as hashes, by the home's id.
     points: Mutex<HashMap<String, HashSet<u64>>>,
     hasher: RandomState,
 }
@@ -33,17 +34,20 @@ impl Quotas {
         Self { shares, limits, paces: Mutex::default(), points: Mutex::default(), hasher: RandomState::new() }
     }
 
-    /// Shortens a batch to the home's rate. Returns its delay with the reason, if it has one.
+    /// Shortens a batch to the home's rate. If the batch must wait, returns the delay and a reason to show. Fails if
+    /// the wait would be too long.
     pub(in crate::provider) fn pace(
         &self,
         home: &Home,
         batch: &mut Readings,
     ) -> Result<Option<(Duration, String)>, Problem> {
         let Some(rate) = self.shares.quota_rate else { return Ok(None) };
+
         let (mut paces, now) = (lock(&self.paces), clock::now().ticks * 1000);
         if paces.len() > HOMES_MAX {
             paces.retain(|_, pace| !pace.is_rested(now));
         }
+
         let reason = || self.hold(home, "quota_rate", &format!("it has over {rate} a second (--quota-rate)"));
         let delay = paces.entry(home.id.clone()).or_insert(Pace::RESTED).admit(rate.into(), batch, now);
         let delay = delay.ok_or_else(reason)?;
@@ -62,14 +66,17 @@ impl Quotas {
         if lock(&self.points).get(&home.id).is_some_and(|known| used().all(|hash| known.contains(&hash))) {
             return Ok(());
         }
+
         let mut all: HashSet<_> = store.names(&home.id).await?.iter().map(|name| self.hasher.hash_one(name)).collect();
         let stored = all.len();
         all.extend(used());
+        // A home that is already over the quota may still send readings of the points that it has.
         if all.len() > stored.max(most as usize) {
             let remedy = "The operator can raise that, or delete the history of former devices";
             let reason = format!("it would have history of over {most} points (--quota-points). {remedy}");
             return Err(self.hold(home, "quota_points", &reason));
         }
+
         let mut homes = lock(&self.points);
         if homes.len() > HOMES_MAX {
             homes.clear();
@@ -78,6 +85,7 @@ impl Quotas {
         Ok(())
     }
 
+    /// Reports that a home's readings are held back, and returns the error for its module.
     fn hold(&self, home: &Home, counter: &'static str, reason: &str) -> Problem {
         held(&self.limits, counter, &format!("the home {}", home.name), reason)
     }

@@ -1,4 +1,5 @@
-//! Stops readings before they fill the database's disk, so that commands and revocations keep working.
+//! Makes the smart home's provider refuse readings before they fill the database's disk, so that commands and the
+//! revocation of keys keep working. This implements `--disk-reserve` and `--max-database-size`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,29 +17,31 @@ use crate::store::PROVIDER_FILE;
 const MEGABYTE: u64 = 1_000_000;
 const DEFAULT_RESERVE: u64 = 100 * MEGABYTE;
 
-/// Free bytes that may not suffice for a command or for the settings of a home.
+/// The free bytes below which the disk counts as full, because a command or the settings of a home may not fit.
 const FULL: u64 = 512 << 10;
 
-/// Time for which one measurement of the database serves.
+/// How long a measurement of the database's size is reused.
 const SIZE_LIFETIME: Duration = Duration::from_millis(250);
 
 pub(in crate::provider) struct Reserve {
     shares: Shares,
-    /// SQLite's folder. PostgreSQL does not tell how much of its disk is free.
+    /// The folder of the SQLite database. It is `None` with PostgreSQL, which does not report its free disk space.
     folder: Option<PathBuf>,
+    /// The time and the result of the last measurement of the database's size.
     size: Mutex<Option<(Instant, u64)>>,
 }
 
-/// Bytes on SQLite's disk.
+/// The state of SQLite's disk, in bytes.
 struct Disk {
     free: u64,
     reserve: u64,
-    /// The size of the log, by which a checkpoint can grow the file.
+    /// The size of the write-ahead log. A checkpoint can grow the database file by this much.
     log: u64,
 }
 
 impl Disk {
-    /// Unused pages of the file count, since it does not shrink when history is deleted. The log cannot use them.
+    /// Returns whether more readings fit. The `unused` bytes inside the database file count as room, because the file
+    /// does not shrink when history is deleted. The log cannot use them, so half of the reserve must really be free.
     fn has_room(&self, unused: u64) -> bool {
         self.free + unused >= self.reserve + self.log && self.free >= self.reserve / 2
     }
@@ -49,6 +52,7 @@ impl Reserve {
         Self { shares, folder, size: Mutex::default() }
     }
 
+    /// Measures SQLite's disk. Returns `None` with PostgreSQL, or if the file system reports no size.
     fn disk(&self) -> Option<Disk> {
         let folder = self.folder.as_ref()?;
         let disk = rustix::fs::statvfs(folder).ok().filter(|disk| disk.f_blocks > 0)?;
@@ -60,7 +64,7 @@ impl Reserve {
         })
     }
 
-    /// Fails if even the reserve is gone.
+    /// Fails if the disk is so full that even the reserve is used up.
     pub(in crate::provider) fn check_full(&self) -> Result<(), Problem> {
         if self.disk().is_some_and(|disk| disk.free < FULL) {
             return Err(Problem::new(503, "part unavailable", "the disk of the database (SQLite) is full"));
@@ -68,12 +72,14 @@ impl Reserve {
         Ok(())
     }
 
-    /// Fails if more readings in a store would eat into the reserve.
+    /// Fails if more readings in the shard's store would use up the reserve or exceed the database's maximum size.
     pub(in crate::provider) async fn check(&self, context: &Context, shard: &Shard) -> Result<(), Problem> {
         let sql = &context.database.0;
+        // The limits do not apply to a store outside the provider's own database.
         if shard.place.as_ref().is_some_and(|place| sql.location().is_none_or(|own| own != place.address)) {
             return Ok(());
         }
+
         let hold = |reason: &str| Err(held(&context.limits, "disk", "all homes in the database", reason));
         let unused = "SELECT freelist_count * page_size FROM pragma_freelist_count, pragma_page_size";
         if let Some(disk) = self.disk().filter(|disk| !disk.has_room(0))
@@ -81,30 +87,36 @@ impl Reserve {
         {
             return hold("the provider's disk is nearly full (--disk-reserve). Its operator must make room");
         }
+
         if let Some(megabytes) = self.shares.max_database_size
             && self.size(sql).await? >= u64::from(megabytes) * MEGABYTE
         {
             return hold("the provider's database is at its limit (--max-database-size). Its operator must make room");
         }
+
         Ok(())
     }
 
+    /// Returns the size of the database in bytes, from a recent measurement if there is one.
     async fn size(&self, sql: &Sql) -> Result<u64, Problem> {
         let mut last = self.size.lock().await;
         if let Some((_, size)) = last.filter(|(at, _)| at.elapsed() < SIZE_LIFETIME) {
             return Ok(size);
         }
+
         let select = if sql.is_sqlite() {
             "SELECT (page_count - freelist_count) * page_size
             FROM pragma_page_count, pragma_freelist_count, pragma_page_size"
         } else {
             "SELECT pg_database_size(current_database())"
         };
+
         let size = bytes(sql, select).await?;
         Ok(last.insert((Instant::now(), size)).1)
     }
 }
 
+/// Runs a query whose result is one number of bytes.
 async fn bytes(sql: &Sql, select: &'static str) -> Result<u64, Problem> {
     Ok(sql.read(select, cells![]).await?.first().map_or(0, |row| row.int(0) as u64))
 }

@@ -1,5 +1,8 @@
-//! Saves the backlog of one home in short transactions, since commands wait for each. When several homes have a
-//! backlog, throughput comes first.
+//! Saves a large batch of one home's readings in slices with pauses between them, because commands at the provider wait
+//! for each transaction.
+//!
+//! Slicing applies only while another home is using the process. When several homes have a backlog of readings,
+//! throughput takes priority, and batches are saved whole.
 
 use std::time::Duration;
 
@@ -12,12 +15,13 @@ use crate::provider::database::Home;
 use crate::provider::series::Shard;
 use crate::uplink::{Readings, Stored};
 
+/// The number of readings in one slice.
 const SLICE: usize = 250;
 
-/// Time after which the rest of a batch is saved at once, well before its module repeats it.
+/// The time after which the rest of a batch is saved in one piece, well before the module would repeat the batch.
 const SLICING_MAX: Duration = Duration::from_secs(1);
 
-/// Saves a batch like [`Shard::save`]. `size` is the room that it holds.
+/// Saves a batch like [`Shard::save`]. `size` is the number of bytes that the batch has reserved in the shard.
 pub(in crate::provider) async fn save(
     company: &Company,
     shard: &Shard,
@@ -26,6 +30,7 @@ pub(in crate::provider) async fn save(
     size: usize,
 ) -> Result<Stored, Problem> {
     let (after, begun) = (rest.after, Instant::now());
+    // The first condition holds while other batches amount to less than half the size of this one.
     while shard.waiting() < size + size / 2
         && company.has_others(&home.name, clock::now().ticks)
         && begun.elapsed() < SLICING_MAX
@@ -33,15 +38,21 @@ pub(in crate::provider) async fn save(
     {
         let start = Instant::now();
         let stored = shard.save(home.clone(), slice).await?;
+        // The store has not accepted the slice, so the module must continue from the store's cursor.
         if stored.last != rest.after {
             return Ok(Stored { after, ..stored });
         }
+
         sleep(pause_after(start.elapsed()).min(SLICING_MAX)).await;
     }
+
     Ok(Stored { after, ..shard.save(home.clone(), rest).await? })
 }
 
-/// Takes the first readings off a longer batch. Their numbers reach at least as far as their count.
+/// Splits the first `count` readings off a batch, or returns `None` if the batch has no more than that.
+///
+/// The slice claims only the first `count` reading numbers. If the numbering has gaps, its real numbers reach further,
+/// so it never claims a reading that it lacks.
 fn split(batch: &mut Readings, count: usize) -> Option<Readings> {
     (batch.readings.len() > count && batch.last - batch.after > count as i64).then(|| {
         let (journal, after) = (batch.journal.clone(), batch.after);
@@ -55,6 +66,7 @@ fn slices_follow_each_other_and_claim_no_later_reading() {
     let readings =
         [11, 12, 40, 41, 90].map(|n| (String::new(), String::new(), n, crate::model::point::Value::Bool(true)));
     let mut rest = Readings { journal: String::new(), after: 10, last: 90, readings: readings.into() };
+
     let slices = Vec::from_iter(std::iter::from_fn(|| split(&mut rest, 2)));
     let shapes = slices.iter().chain([&rest]).map(|it| (it.after, it.last, it.readings[0].2, it.readings.len()));
     assert_eq!(Vec::from_iter(shapes), [(10, 12, 11, 2), (12, 14, 40, 2), (14, 90, 90, 1)]);

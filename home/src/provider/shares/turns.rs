@@ -1,4 +1,5 @@
-//! Homes take turns at the queries of one region.
+//! Schedules the history queries on one store of the smart home's provider, so that homes take turns and a flood of
+//! queries from one home does not delay the others.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -11,19 +12,22 @@ use tokio::time::{Instant, sleep};
 use super::company::{Company, pause_after};
 use crate::{clock, lock};
 
-/// Most queries at a time. The other connections stay free for readings and keys.
+/// The maximum number of queries that run at a time. The other database connections stay free for readings and keys.
 const QUERIES_MAX: usize = 3;
 
-/// Most queries of one home that run or wait. Each holds a connection of the listener.
+/// The maximum number of running and waiting queries of one home. Each holds a connection of the HTTP listener.
 const WAITING_MAX: usize = 128;
 
-/// After a query of this length, its home pauses.
+/// The duration from which a query counts as heavy. After a heavy query, its home pauses if other homes are active.
 const HEAVY: Duration = Duration::from_millis(100);
 
 pub(in crate::provider) struct Turns {
+    /// A mutex for each home, at which the home's queries queue up.
     lines: Mutex<HashMap<String, Weak<Line<()>>>>,
+    /// One permit for each query that may run.
     room: Semaphore,
-    /// The room for homes that send several queries at once. It leaves one place for the others.
+    /// The permits for homes that send several queries at once. There is one fewer than in `room`, which leaves a slot
+    /// for the other homes.
     eager: Semaphore,
 }
 
@@ -34,7 +38,7 @@ impl Default for Turns {
 }
 
 impl Turns {
-    /// Runs a query after the earlier ones of its home, and after at most one of each other home.
+    /// Runs a query after the earlier queries of its home, and after at most one query of each other home.
     pub(in crate::provider) async fn take<T>(
         &self,
         home: &str,
@@ -42,22 +46,29 @@ impl Turns {
         query: impl Future<Output = Result<T, Problem>>,
     ) -> Result<T, Problem> {
         let line = self.line(home);
+        // Each running or waiting query of the home holds one reference.
         let length = Arc::strong_count(&line);
         if length > WAITING_MAX {
             let detail = format!("this home has {WAITING_MAX} queries of history in progress: wait for them");
             return Err(Problem::new(429, "too many queries", detail));
         }
+
         let first = line.lock_owned().await;
         let _eager = if length > 1 { self.eager.acquire().await.ok() } else { None };
         let _place = self.room.acquire().await;
+
         let (start, result) = (Instant::now(), query.await);
         if start.elapsed() >= HEAVY && company.has_others(home, clock::now().ticks) {
             let pause = sleep(pause_after(start.elapsed()));
+            // The task holds the home's mutex during the pause, which delays the home's next query but not this
+            // response.
             tokio::spawn(async move { (pause.await, first).0 });
         }
+
         result
     }
 
+    /// Returns the mutex of a home, and creates it if needed.
     fn line(&self, home: &str) -> Arc<Line<()>> {
         let mut lines = lock(&self.lines);
         lines.get(home).and_then(Weak::upgrade).unwrap_or_else(|| {
@@ -77,12 +88,14 @@ mod tests {
 
     use super::*;
 
+    /// Starts a query that never finishes.
     fn endless<'a>(turns: &'a Turns, home: &'a str) -> impl Future + Unpin + 'a {
         let mut query = Box::pin(async move { turns.take::<()>(home, &Company::default(), pending()).await });
         assert!((&mut query).now_or_never().is_none());
         query
     }
 
+    /// Tries an instant query. Returns its HTTP status, or `None` if it would have to wait.
     fn at_once(turns: &Turns, home: &str) -> Option<u16> {
         turns
             .take(home, &Company::default(), ready(Ok(200)))
@@ -95,6 +108,7 @@ mod tests {
         let turns = Turns::default();
         let flood: Vec<_> = (0..WAITING_MAX).map(|_| endless(&turns, "noisy")).collect();
         assert_eq!(["quiet", "noisy"].map(|home| at_once(&turns, home)), [Some(200), Some(429)]);
+
         drop(flood);
         assert_eq!(at_once(&turns, "noisy"), Some(200));
     }
@@ -114,6 +128,7 @@ mod tests {
         let turns = Turns::default();
         let [first, mut second] = [0; 2].map(|_| ["a", "b", "c", "d"].map(|home| endless(&turns, home)));
         assert_eq!(at_once(&turns, "quiet"), None);
+
         drop(first);
         second.iter_mut().for_each(|query| assert!(query.now_or_never().is_none()));
         assert_eq!(at_once(&turns, "quiet"), Some(200));

@@ -1,4 +1,7 @@
-//! Checkpoints of SQLite's log. Its own would block commands, and let the log grow without end while charts overlap.
+//! Runs the checkpoints that copy the write-ahead log of the provider's SQLite database into the database file.
+//!
+//! SQLite's automatic checkpoints would block commands to homes, and would let the log grow without limit while long
+//! queries for charts overlap.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,24 +16,31 @@ use tokio::time::{Instant, sleep};
 
 use super::sqlite::Slots;
 
+/// The size of a database page in bytes.
 const PAGE: u64 = 4096;
 
-/// Pages in the log at which it starts again, unless that is over a sixteenth of the disk.
+/// The length of the log, in pages, at which a checkpoint is due. On a small disk, the limit is a sixteenth of the
+/// disk.
 const PAGES_MAX: u64 = 8192;
 
-/// A reader that takes this long is likely to be in the way of a checkpoint.
+/// The duration from which a read is likely to have blocked a checkpoint.
 pub(super) const LONG_READ: Duration = Duration::from_millis(50);
 
-/// Longest time for which such a reader waits for others. A backup can take much longer.
+/// The longest time for which a long read waits for other readers to let a checkpoint finish. The wait needs a limit
+/// because a backup can read for much longer.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub(super) struct Checkpoints {
     file: Arc<Path>,
+    /// The pool with the only connection that writes.
     writer: Slots,
+    /// The lock that all writes of history take. Holding it pauses them, but not commands.
     history: Arc<Mutex<()>>,
+    /// The length of the log, in pages, at which a checkpoint is due.
     limit: i64,
-    /// The length of the log, and its length at the last attempt.
+    /// The length of the log in pages after the last write.
     pages: AtomicI64,
+    /// The length of the log at the last attempt at a checkpoint.
     attempted: AtomicI64,
     is_scheduled: AtomicBool,
 }
@@ -43,12 +53,17 @@ impl Checkpoints {
         Self { file, writer, history, limit: limit as i64, pages, attempted, is_scheduled }
     }
 
-    /// Starts a checkpoint in the background if one is due. A write may have failed because the log cannot grow.
+    /// Starts a checkpoint in the background if one is due. A failed write also starts one, because the write may have
+    /// failed for lack of space for the log.
     pub(super) fn after_write(self: &Arc<Self>, writer: &Connection, has_failed: bool) {
+        // The mode NOOP only reports the length of the log.
         let Ok((pages, _)) = checkpoint(writer, "NOOP") else { return };
+        // A shorter log means that SQLite has restarted it.
         if self.pages.swap(pages, Ordering::Relaxed) > pages {
             self.attempted.store(0, Ordering::Relaxed);
         }
+
+        // After an attempt, the log must grow by a quarter of the limit before the next.
         let is_due = pages >= self.limit.max(self.attempted.load(Ordering::Relaxed) + self.limit / 4);
         if (is_due || has_failed) && !self.is_scheduled.swap(true, Ordering::Relaxed) {
             let this = Arc::clone(self);
@@ -59,7 +74,8 @@ impl Checkpoints {
         }
     }
 
-    /// Holds a long reader back until the log can start again, so that its next query is not in the way too.
+    /// Delays the caller of a long read until an overlong log has been checkpointed, so that the caller's next query
+    /// does not block the checkpoint too.
     pub(super) async fn after_long_read(self: &Arc<Self>) {
         let end = Instant::now() + WAIT_MAX;
         while self.pages.load(Ordering::Relaxed) >= self.limit && !self.attempt().await && Instant::now() < end {
@@ -67,15 +83,20 @@ impl Checkpoints {
         }
     }
 
-    /// Returns whether the file has the whole log. Commands wait only while the pages of the last moments are copied.
+    /// Attempts a checkpoint, and returns whether the whole log is now in the database file.
+    ///
+    /// A first round copies most pages while commands can still write. Commands wait only for the second round, which
+    /// copies the pages written in the meantime.
     async fn attempt(self: &Arc<Self>) -> bool {
         let (this, history) = (Arc::clone(self), Arc::clone(&self.history).lock_owned().await);
         let work = spawn_blocking(move || {
             let (_history, connection) = (history, Connection::open(&this.file).ok()?);
             connection.execute_batch("PRAGMA synchronous = FULL").ok()?;
+
             let before = this.pages.load(Ordering::Relaxed);
             this.attempted.store(before, Ordering::Relaxed);
             checkpoint(&connection, "PASSIVE").ok().filter(|&(pages, copied)| copied >= before.min(pages).max(0))?;
+
             let _writer = Handle::current().block_on(this.writer.get()).ok()?;
             checkpoint(&connection, "PASSIVE").ok().filter(|&(pages, copied)| copied >= pages.max(0))
         });
@@ -83,7 +104,8 @@ impl Checkpoints {
     }
 }
 
-/// Returns the pages in the log, and how many of them the file has.
+/// Runs a checkpoint. Returns the number of pages in the log, and how many of them have been copied to the database
+/// file.
 fn checkpoint(connection: &Connection, mode: &str) -> rusqlite::Result<(i64, i64)> {
     connection.query_row(&format!("PRAGMA wal_checkpoint({mode})"), [], |row| Ok((row.get(1)?, row.get(2)?)))
 }

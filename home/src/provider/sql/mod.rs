@@ -1,4 +1,5 @@
-//! SQLite or PostgreSQL behind one asynchronous interface. Statements have the parameters `?1`, `?2` and so on.
+//! One asynchronous interface to SQLite and PostgreSQL, which the smart home's provider uses for its database and its
+//! history stores. With both, statements write their parameters as `?1`, `?2` and so on.
 
 mod checkpoint;
 mod pool;
@@ -17,24 +18,25 @@ use gossip_node::http::Problem;
 use crate::limits::Limits;
 pub(super) use transaction::Transaction;
 
-/// Time for a statement, including the wait for a connection.
+/// The default timeout for a statement, including the wait for a connection.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Further time for a commit, so that few outcomes are unknown.
+/// The extra time that a commit gets after the timeout, so that its outcome is rarely unknown.
 const COMMIT_GRACE: Duration = Duration::from_secs(1);
 
-/// A kind of work with connections of its own. Only a holder of locks uses a second lane, so none waits for itself.
+/// A kind of work that has its own pool of connections. Only a task that holds locks uses a second lane at the same
+/// time, so no lane waits for its own connections.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Lane {
-    /// Keys, homes and commands.
+    /// Statements about keys, homes and commands.
     Control,
-    /// The short statements of history.
+    /// Short statements about history, such as saving readings.
     Ingest,
-    /// Its long ones: three charts, and work in the background.
+    /// Long statements about history: up to three charts, and background work.
     Bulk,
-    /// For [`Sql::locking`], which a region uses once or twice at a time.
+    /// The transactions that hold the locks of [`Sql::locking`]. Each history store uses one or two at a time.
     Holders,
-    /// For [`Sql::await_sharers`].
+    /// The transactions that wait for locks in [`Sql::await_sharers`].
     Waiters,
 }
 
@@ -50,6 +52,7 @@ impl Lane {
     }
 }
 
+/// Creates the table that records the schema version of each part of the database.
 pub(super) const VERSIONS: &str =
     "CREATE TABLE IF NOT EXISTS home_versions (part TEXT PRIMARY KEY, version BIGINT NOT NULL)";
 
@@ -61,7 +64,7 @@ pub(super) enum Cell {
     Text(Option<String>),
 }
 
-/// Returns the parameters of a statement.
+/// Builds the parameters of a statement, converting each value into a `Cell`.
 macro_rules! cells {
     ($($value:expr),*) => { vec![$($crate::provider::sql::Cell::from($value)),*] };
 }
@@ -126,15 +129,17 @@ impl Row {
 
 /// A statement of a transaction.
 pub(super) enum Statement {
+    /// A single statement with its parameters.
     One(&'static str, Vec<Cell>),
-    /// The transaction fails with [`Failure::Conflict`] unless this returns a row.
+    /// Like `One`, but the transaction fails with [`Failure::Conflict`] unless the statement returns a row.
     Required(&'static str, Vec<Cell>),
     /// An insert in which `{rows}` stands for any number of rows.
     Many(&'static str, Vec<Vec<Cell>>),
-    /// Rows for a table, with all its columns. Faster than an insert, but fails with [`Failure::Taken`] if one exists.
+    /// The name of a table, and rows with all its columns. This is faster than an insert, but fails with
+    /// [`Failure::Taken`] if one of the rows already exists.
     Append(&'static str, Vec<Vec<Cell>>),
-    /// Statements without parameters. `{serial}` is the type of a generated key, and `{clustered}` follows a table
-    /// that needs no other index than its key.
+    /// Statements without parameters. The placeholder `{serial}` stands for the type of a generated key. `{clustered}`
+    /// follows the definition of a table that needs no index besides its primary key.
     Schema(&'static str),
 }
 
@@ -144,15 +149,16 @@ impl Statement {
     }
 }
 
-/// Reason why a transaction failed. It has changed nothing, unless that is [`Self::Unknown`].
+/// The reason why a transaction failed. The transaction has changed nothing, unless the reason is [`Self::Unknown`].
 #[derive(Debug, Clone)]
 pub(super) enum Failure {
+    /// A `Required` statement returned no row.
     Conflict,
-    /// A unique value exists already.
+    /// A unique constraint was violated.
     Taken,
-    /// Another connection may succeed.
+    /// The connection was lost or could not be opened. A retry on another connection may succeed.
     Lost(String),
-    /// The commit has begun, and may take effect even later.
+    /// The commit was started, so it may have taken effect or may still do so.
     Unknown(String),
     Other(String),
 }
@@ -166,18 +172,19 @@ impl Failure {
     }
 }
 
+/// Returns the reason for a failure by timeout.
 fn late(limit: Duration) -> String {
     format!("no response within {} s", limit.as_secs())
 }
 
-/// When SQLite's file is rewritten after a deletion. All writes wait meanwhile.
+/// Selects when SQLite's file is rewritten (with `VACUUM`) after a deletion. All writes wait during a rewrite.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rewrite {
     IfSmall,
     Always,
 }
 
-/// Whether other processes may hold a lock on the same name.
+/// The mode of a lock, which decides whether other processes may hold a lock on the same name.
 #[derive(Clone, Copy)]
 pub(super) enum Lock {
     Shared,
@@ -189,13 +196,14 @@ enum Engine {
     Postgres(pool::Pool),
 }
 
-/// A database. Clones share its connections. A statement whose future is dropped is cancelled.
+/// A handle to a database. Clones share the connections. Dropping the future of a statement cancels the statement.
 #[derive(Clone)]
 pub(super) struct Sql {
     engine: Arc<Engine>,
-    /// Its name in errors, such as "the database".
+    /// The database's name in error messages, such as "the database".
     name: Arc<str>,
     timeout: Duration,
+    /// True if this handle uses the connections for history.
     is_history: bool,
     limits: Limits,
 }
@@ -216,17 +224,18 @@ impl Sql {
         matches!(*self.engine, Engine::Sqlite(_))
     }
 
-    /// Names the servers and the database of PostgreSQL.
+    /// Returns the servers and the database name for PostgreSQL, or `None` for SQLite.
     pub(super) fn location(&self) -> Option<String> {
         if let Engine::Postgres(pool) = &*self.engine { Some(pool.location()) } else { None }
     }
 
-    /// Returns the same database for history, which never takes the connections of keys and commands.
+    /// Returns a handle for work on history, which never takes the connections that keys and commands use.
     pub(super) fn for_history(&self) -> Self {
         Self { is_history: true, ..self.clone() }
     }
 
-    /// Returns the same database for long statements.
+    /// Returns a handle with another timeout. With a timeout above the default, it uses the connections for long
+    /// statements.
     pub(super) fn with_timeout(&self, timeout: Duration) -> Self {
         Self { timeout, ..self.clone() }
     }
@@ -235,12 +244,12 @@ impl Sql {
         self.run(vec![Statement::One(sql, parameters)], false).await.map_err(|failure| self.problem(failure))
     }
 
-    /// Commits statements together. Returns the rows of all of them.
+    /// Runs statements in one transaction, and returns the rows of all of them.
     pub(super) async fn write(&self, statements: Vec<Statement>) -> Result<Vec<Row>, Problem> {
         self.try_write(statements).await.map_err(|failure| self.problem(failure))
     }
 
-    /// Like [`Self::write`], for callers that expect conflicts.
+    /// Like [`Self::write`], but returns the `Failure` itself, for callers that expect conflicts.
     pub(super) async fn try_write(&self, statements: Vec<Statement>) -> Result<Vec<Row>, Failure> {
         self.run(statements, true).await
     }
@@ -250,7 +259,7 @@ impl Sql {
         match &*self.engine {
             _ if statements.is_empty() => Ok(Vec::new()),
             Engine::Sqlite(pool) => pool.run(self.lane(), self.timeout, statements, writes).await,
-            // Otherwise the future of each caller would have the size of this one.
+            // The future is boxed, because its size would otherwise be added to the future of every caller.
             Engine::Postgres(pool) => {
                 Box::pin(transaction::run(pool, self.lane(), self.timeout, &statements, writes)).await
             }
@@ -265,14 +274,16 @@ impl Sql {
         }
     }
 
-    /// Begins a transaction in PostgreSQL. Each of its statements has the whole timeout.
+    /// Begins a transaction in which each statement gets the whole timeout. Fails with SQLite.
     pub(super) async fn begin(&self) -> Result<Transaction, Failure> {
         let Engine::Postgres(pool) = &*self.engine else { return Err(Failure::Other("this needs PostgreSQL".into())) };
         Transaction::begin(pool, self.lane(), self.timeout).await
     }
 
-    /// Runs `work` under locks on some names. SQLite has none, since only one process uses it.
-    /// The work is dropped if the locks are lost. It must not call this function.
+    /// Runs `work` while holding PostgreSQL's advisory locks on `names`. SQLite needs no locks, because only one
+    /// process uses it.
+    ///
+    /// `work` is cancelled if the locks are lost. It must not call this function itself.
     pub(super) async fn locking<T>(
         &self,
         kind: Lock,
@@ -280,39 +291,44 @@ impl Sql {
         work: impl Future<Output = Result<T, Problem>>,
     ) -> Result<T, Problem> {
         let Engine::Postgres(pool) = &*self.engine else { return work.await };
+
         let holder = Transaction::begin(pool, Lane::Holders, TIMEOUT).await;
         let mut holder = holder.map_err(|failure| self.problem(failure))?;
         holder.execute(transaction::locks(kind, names)).await.map_err(|failure| self.problem(failure))?;
+
         let result = holder.lease.guard(Box::pin(work)).await;
-        // After a failure the connection is closed, which releases the locks too.
+        // A failed commit can be ignored, because it closes the connection, which also releases the locks.
         let _ = holder.commit().await;
         result.map_err(|lost| self.problem(Failure::Unknown(lost.reason())))?
     }
 
-    /// Waits until no process is [`Self::locking`] a name.
+    /// Waits until no process holds a lock on `name` through [`Self::locking`].
     pub(super) async fn await_sharers(&self, name: &str) -> Result<(), Problem> {
         let Engine::Postgres(pool) = &*self.engine else { return Ok(()) };
         let wait = [transaction::locks(Lock::Exclusive, &[name])];
         transaction::run(pool, Lane::Waiters, TIMEOUT, &wait, false).await.map(drop).map_err(|it| self.problem(it))
     }
 
-    /// Removes the remains of deleted rows from SQLite's files. Returns false if fragments may be left.
+    /// Removes the remains of deleted rows from SQLite's files. Returns false if fragments may be left because the file
+    /// was not rewritten. With PostgreSQL, it does nothing and returns true.
     pub(super) async fn scrub(&self, rewrite: Rewrite) -> Result<bool, Problem> {
         let Engine::Sqlite(pool) = &*self.engine else { return Ok(true) };
         pool.scrub(rewrite).await.map_err(|failure| self.problem(failure))
     }
 
-    /// Counts and explains a failure.
+    /// Counts a failure in the metrics, and turns it into an error for the API.
     pub(super) fn problem(&self, failure: Failure) -> Problem {
         let Failure::Unknown(reason) = failure else {
             return super::unavailable(&self.limits, "database", &self.name, failure.reason());
         };
+
         let detail = format!("{} may or may not have saved a change: {reason}. Check before you repeat it", self.name);
         self.limits.exceed("database", &detail);
         Problem::new(502, "outcome unknown", detail)
     }
 
-    /// Creates version 1 of the tables of a part, unless they exist. `schema` must tolerate a second run.
+    /// Creates the tables of one separately versioned part of the database, unless they exist. Fails if they have a
+    /// version other than 1. `schema` must be safe to run twice.
     pub(super) async fn prepare(&self, part: &str, schema: &'static str) -> Result<(), Problem> {
         let find = Statement::One("SELECT version FROM home_versions WHERE part = ?1", cells![part]);
         match self.run(vec![find], false).await.ok().and_then(|rows| rows.first()?.maybe_int(0)) {

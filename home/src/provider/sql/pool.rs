@@ -1,6 +1,8 @@
-//! The connections to PostgreSQL. They keep no state, so a pooler may be in between.
+//! The provider's pool of connections to PostgreSQL, with failover between the servers of a URL. The connections keep
+//! no session state, so a pooler such as PgBouncer may sit in between.
 //!
-//! A monitor finds the server and watches it. All connections belong to one [`Term`] of one server, and end together.
+//! A monitor task chooses a server and watches it. All connections belong to one [`Term`], the period in which that
+//! server is in use, and are closed together when the term ends.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -17,52 +19,62 @@ use tracing::{info, warn};
 
 use super::{Failure, Lane, TIMEOUT};
 
-/// Time between two probes, and for the response to one before the monitor looks for another server.
+/// The interval between two probes of the server. It is also how long the monitor waits for the response to a probe
+/// before it looks for another server.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time until a search starts again, while a silent server keeps an earlier one waiting.
+/// The interval at which further searches for a server start while an unresponsive server keeps the first search
+/// waiting.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Least time after a search that has failed.
+/// The minimum pause after a failed search.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Time after which an unused connection is closed.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// The result of the last search, if one has ended.
+/// The result of the last search for a server: the new term, or the reason for the failure. It is `None` until the
+/// first search has ended.
 type Found = Option<Result<Arc<Term>, String>>;
 
 pub(super) struct Pool {
     monitor: Arc<Monitor>,
-    /// Starts with the first statement.
+    /// The monitor's task, which starts with the first statement.
     task: OnceLock<JoinSet<()>>,
 }
 
+/// Chooses the server to use, and replaces it when it fails.
 struct Monitor {
     target: Arc<Target>,
+    /// The database's name in the log.
     name: Arc<str>,
     found: watch::Sender<Found>,
-    /// Tells that a statement waits for a server.
+    /// Signals that a statement is waiting for a server.
     demand: Notify,
 }
 
-/// The time for which a server is in use.
+/// The period in which one server is in use, with the connections to that server.
 struct Term {
-    /// By [`Lane`].
+    /// One pool for each [`Lane`], which is a kind of work with its own connections.
     pools: Vec<managed::Pool<Dialler>>,
+    /// The time that the monitor's own connection to this server took to open.
     handshake: Duration,
+    /// Cancelled when the term ends.
     end: CancellationToken,
 }
 
+/// Opens the connections of one term.
 #[derive(Clone)]
 struct Dialler {
     target: Arc<Target>,
     server: Server,
+    /// How well the server's role matched the URL when the term began.
     fit: Fit,
     end: CancellationToken,
 }
 
-/// A connection in use. Unless it is released, it is closed, and counts until the server has ended its statement.
+/// A connection in use. If the lease is dropped without `release`, the connection is closed, but it keeps its slot in
+/// the pool until the server has ended its statement.
 pub(super) struct Lease {
     place: Option<Object<Dialler>>,
     end: CancellationToken,
@@ -79,16 +91,19 @@ impl Pool {
         self.monitor.target.location()
     }
 
-    /// Waits for a connection. The deadline moves by the first search, and by the time that a handshake takes.
+    /// Waits for a connection. Extends `deadline` by the duration of the very first search for a server, and by the
+    /// wait for the connection, up to the time that a handshake with this server has taken.
     pub(super) async fn lease(&self, lane: Lane, deadline: &mut Instant) -> Result<Lease, Failure> {
         let term = self.term(deadline).await?;
         let (start, latest) = (Instant::now(), *deadline + term.handshake);
         let (pool, end) = (term.pools[lane as usize].clone(), term.end.clone());
         let limits = Timeouts { wait: Some(latest.saturating_duration_since(start)), ..Timeouts::new() };
-        // A handshake outlasts an impatient caller, and serves the next one.
+
+        // The handshake runs in its own task, so that it survives a caller that times out, and serves the next caller.
         let get = tokio::spawn(async move { end.run_until_cancelled(pool.timeout_get(&limits)).await });
         let got = timeout_at(latest, get).await;
         *deadline = latest.min(*deadline + start.elapsed());
+
         match got {
             Ok(Ok(Some(Ok(place)))) => Ok(Lease { place: Some(place), end: term.end.clone() }),
             Ok(Ok(Some(Err(PoolError::Backend(reason))))) => Err(Failure::Lost(reason.to_string())),
@@ -97,6 +112,7 @@ impl Pool {
         }
     }
 
+    /// Returns the current term. If there is none, it waits for the result of the monitor's next search.
     async fn term(&self, deadline: &mut Instant) -> Result<Arc<Term>, Failure> {
         let (start, mut found) = (Instant::now(), self.monitor.found.subscribe());
         let last = found.borrow_and_update().clone();
@@ -105,16 +121,19 @@ impl Pool {
             Some(last) => Some(last.err().unwrap_or_else(|| "none of its servers responds".to_owned())),
             None => None,
         };
+
         if let Some(reason) = reason {
             self.monitor.demand.notify_one();
             let _ = timeout_at((start + TIMEOUT).min(*deadline), found.changed())
                 .await
                 .map_err(|_| Failure::Other(reason))?;
         } else {
+            // No search has ended yet, so this may be the first statement.
             self.task.get_or_init(|| JoinSet::from_iter([Arc::clone(&self.monitor).run()]));
             let _ = found.changed().await;
             *deadline += start.elapsed();
         }
+
         found.borrow().clone().ok_or_else(lost)?.map_err(Failure::Other)
     }
 }
@@ -124,6 +143,7 @@ fn lost() -> Failure {
 }
 
 impl Monitor {
+    /// Begins a term with the best server, and a new term whenever that server is lost or a better one appears.
     async fn run(self: Arc<Self>) {
         let (mut next, mut is_first) = (self.find().await, true);
         loop {
@@ -131,19 +151,23 @@ impl Monitor {
             if !std::mem::take(&mut is_first) {
                 info!("{} uses the server {}", self.name, session.server());
             }
+
             let term = Arc::new(Term::new(&self.target, &session, fit));
             self.found.send_replace(Some(Ok(Arc::clone(&term))));
+
             let successor = tokio::select! {
                 successor = self.watch(&session, fit, &term) => successor,
                 better = self.find_at_least(Fit::Best), if fit < Fit::Best => Ok(better),
                 () = session.closed() => Err("the connection is lost".to_owned()),
                 () = term.end.cancelled() => Err("its role has changed".to_owned()),
             };
+
             term.end.cancel();
             term.pools.iter().for_each(managed::Pool::close);
             let reason = successor.as_ref().map_or_else(String::as_str, |_| "another connection serves better");
             warn!("{} leaves the server {}: {reason}", self.name, session.server());
             drop(session);
+
             next = match successor {
                 Ok(successor) => successor,
                 Err(_) => self.find().await,
@@ -151,7 +175,8 @@ impl Monitor {
         }
     }
 
-    /// Ends with a successor or a reason. A slow server is left only for one that responds sooner.
+    /// Probes the current server until it must be left. Returns a session that replaces the current one, or else the
+    /// reason for leaving. A slow server is left only if a search succeeds before the probe is answered.
     async fn watch(&self, session: &Session, fit: Fit, term: &Term) -> Result<(Session, Fit), String> {
         loop {
             sleep(PROBE_INTERVAL).await;
@@ -162,24 +187,28 @@ impl Monitor {
                 },
                 successor = self.find_at_least(fit) => return Ok(successor),
             }
+
             for pool in &term.pools {
                 pool.retain(|_, metrics| metrics.last_used() < IDLE_MAX);
             }
         }
     }
 
-    /// Searches whenever a statement waits, and tells it each failure.
+    /// Searches until it finds a server. Each failure is published to the waiting statements, and the next search
+    /// starts only when a statement needs a server.
     async fn find(&self) -> (Session, Fit) {
         loop {
             match self.search().await {
                 Ok(found) => return found,
                 Err(reason) => drop(self.found.send_replace(Some(Err(reason.to_string())))),
             }
+
             sleep(PAUSE).await;
             self.demand.notified().await;
         }
     }
 
+    /// Searches at intervals until it finds a server that matches the URL at least as well as `least`.
     async fn find_at_least(&self, least: Fit) -> (Session, Fit) {
         loop {
             sleep(PROBE_INTERVAL).await;
@@ -189,7 +218,8 @@ impl Monitor {
         }
     }
 
-    /// While one search waits for a silent server, short ones notice the promotion of a standby that it has passed.
+    /// Searches the servers of the URL. While the first search waits for an unresponsive server, further short searches
+    /// run, so that the promotion of a standby that the first search has already passed is noticed.
     async fn search(&self) -> Result<(Session, Fit), postgres::Failure> {
         let short = async {
             let mut end = Instant::now() + SEARCH_INTERVAL;
@@ -201,6 +231,7 @@ impl Monitor {
                 }
             }
         };
+
         tokio::select! {
             found = self.target.search() => found,
             found = short => found,
@@ -221,13 +252,14 @@ impl Term {
 }
 
 impl managed::Manager for Dialler {
-    /// Empty after a [`Lease`] has closed it.
+    /// The session is `None` after a dropped [`Lease`] has taken it to close it.
     type Type = Option<Session>;
     type Error = postgres::Failure;
 
     async fn create(&self) -> Result<Self::Type, Self::Error> {
         let (session, fit) = self.target.open(&self.server).await?;
-        // A proxy or a setting can give new connections another role than the monitor's has.
+        // A proxy or a setting can give new connections a worse role than the monitor's connection has, which ends the
+        // term.
         if !fit.as_ref().is_ok_and(|&fit| fit >= self.fit) {
             self.end.cancel();
         }
@@ -249,11 +281,12 @@ impl Lease {
         self.session().client()
     }
 
+    /// Fails if the connection is closed or its term has ended.
     pub(super) fn check(&self) -> Result<(), Failure> {
         if self.end.is_cancelled() || self.client().is_closed() { Err(lost()) } else { Ok(()) }
     }
 
-    /// Runs `work` until the connection is lost, or its server is left.
+    /// Runs `work`, but cancels it and fails if the connection is lost or the term ends.
     pub(super) async fn guard<T>(&self, work: impl Future<Output = T>) -> Result<T, Failure> {
         tokio::select! {
             biased;
@@ -262,17 +295,19 @@ impl Lease {
         }
     }
 
-    /// Returns a connection without a statement or a transaction to the pool.
+    /// Returns the connection to the pool. It must have no running statement and no open transaction.
     pub(super) fn release(mut self) {
         self.place = None;
     }
 }
 
 impl Drop for Lease {
-    /// The connection is not used again, since a late cancellation could hit its next statement.
+    /// Closes a connection that was not released. It cannot be reused, because a late cancellation of its statement
+    /// could hit the next statement.
     fn drop(&mut self) {
         let (Some(mut place), Ok(runtime)) = (self.place.take(), tokio::runtime::Handle::try_current()) else { return };
         let (Some(session), end) = (Option::take(&mut place), self.end.clone()) else { return };
+
         runtime.spawn(async move {
             let mut close = std::pin::pin!(session.close());
             if end.run_until_cancelled(&mut close).await.is_none() {

@@ -1,4 +1,5 @@
-//! Statements, values and errors in PostgreSQL's terms.
+//! Runs the provider's SQL statements on a PostgreSQL connection. It translates their placeholders, parameters, rows
+//! and errors between the form that is shared with SQLite and PostgreSQL's own.
 
 use std::pin::pin;
 
@@ -10,7 +11,8 @@ use tokio_postgres::types::{ToSql, Type};
 
 use super::{Cell, Failure, Row, Statement};
 
-/// PostgreSQL cannot store the character NUL. This one and `0` stand for it, and two of this for itself.
+/// The escape character for NUL, which PostgreSQL cannot store. This character followed by `0` stands for NUL, and the
+/// character doubled stands for itself.
 const ESCAPE: char = '\u{ffff}';
 
 /// Makes processes that start together create the tables in turn. The number has no meaning.
@@ -22,12 +24,14 @@ pub(super) async fn execute(client: &Client, statement: &Statement) -> Result<Ve
     if statement.is_empty() {
         return Ok(Vec::new());
     }
+
     let is_required = matches!(statement, Statement::Required(..));
     let (sql, parameters): (_, Vec<Parameter>) = match statement {
         Statement::One(sql, cells) | Statement::Required(sql, cells) => {
             (sql.replace('?', "$"), cells.iter().map(scalar).collect())
         }
         Statement::Many(sql, rows) => {
+            // Each column is passed as one array, which `unnest` turns back into rows.
             let columns: Vec<_> = (0..rows.first().map_or(0, Vec::len)).map(|column| array(rows, column)).collect();
             let marks: Vec<_> = (1..=columns.len()).map(|number| format!("${number}")).collect();
             (sql.replace("{rows}", &format!("SELECT * FROM unnest({})", marks.join(", "))), columns)
@@ -39,12 +43,14 @@ pub(super) async fn execute(client: &Client, statement: &Statement) -> Result<Ve
             return Ok(Vec::new());
         }
     };
+
     let typed: Vec<_> =
         parameters.iter().map(|(value, kind)| (&**value as &(dyn ToSql + Sync), kind.clone())).collect();
     let rows = client.query_typed(&sql, &typed).await?;
     if is_required && rows.is_empty() {
         return Err(Failure::Conflict);
     }
+
     let cell = |row: &tokio_postgres::Row, column: usize| match *row.columns()[column].type_() {
         Type::INT8 => row.try_get(column).map(Cell::Int),
         Type::FLOAT8 => row.try_get(column).map(Cell::Float),
@@ -54,10 +60,12 @@ pub(super) async fn execute(client: &Client, statement: &Statement) -> Result<Ve
     Ok(rows.iter().map(|it| row(it).map(Row)).collect::<Result<_, _>>()?)
 }
 
+/// Appends rows to a table with a binary `COPY`. The first row determines the types of the columns.
 async fn copy(client: &Client, table: &str, rows: &[Vec<Cell>]) -> Result<(), Failure> {
     let kinds: Vec<_> = rows.iter().take(1).flatten().map(|cell| scalar(cell).1).collect();
     let sink = client.copy_in(&format!("COPY {table} FROM STDIN (FORMAT binary)")).await?;
     let mut writer = pin!(BinaryCopyInWriter::new(sink, &kinds));
+
     let mut row = Vec::new();
     for original in rows {
         row.clone_from(original);
@@ -68,6 +76,7 @@ async fn copy(client: &Client, table: &str, rows: &[Vec<Cell>]) -> Result<(), Fa
         }
         writer.as_mut().write_raw(row.iter().map(as_sql)).await?;
     }
+
     Ok(writer.finish().await.map(drop)?)
 }
 
@@ -87,7 +96,7 @@ fn scalar(cell: &Cell) -> Parameter {
     }
 }
 
-/// Returns a column of rows. The first one gives its type.
+/// Returns one column of the rows as an array parameter. The first row determines its type.
 fn array(rows: &[Vec<Cell>], column: usize) -> Parameter {
     let cells = rows.iter().map(|row| &row[column]);
     match rows[0][column] {
@@ -115,11 +124,14 @@ impl From<tokio_postgres::Error> for Failure {
         if error.code() == Some(&SqlState::UNIQUE_VIOLATION) {
             return Self::Taken;
         }
+
         let Some(refusal) = error.as_db_error() else {
             return Self::Lost(postgres::Failure::from(error).to_string());
         };
-        // The details of an error can quote a row. Poolers report a lost server in the class 08.
+
+        // Only the message is kept, because the details of an error can quote a row.
         let message = refusal.message().to_owned();
+        // Poolers report a lost server as an ordinary error of the SQLSTATE class 08 (connection exception).
         let goes_on = refusal.parsed_severity() == Some(Severity::Error) && !refusal.code().code().starts_with("08");
         if goes_on { Self::Other(message) } else { Self::Lost(message) }
     }

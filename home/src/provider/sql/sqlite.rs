@@ -1,4 +1,7 @@
-//! One connection to SQLite that writes, and a few that read.
+//! Runs the provider's SQL statements on SQLite, on blocking threads. There is one connection that writes, and a few
+//! connections that read for each *lane*, which is a kind of work.
+//!
+//! This file also *scrubs* the database: it removes the remains of deleted rows from SQLite's files.
 
 use std::path::Path;
 use std::pin::pin;
@@ -16,51 +19,56 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::checkpoint::{Checkpoints, LONG_READ};
 use super::{COMMIT_GRACE, Cell, Failure, Lane, Rewrite, Row, Statement, TIMEOUT, late};
 
-/// Instructions of SQLite between two checks whether a statement is abandoned.
+/// The number of SQLite's virtual machine instructions between two checks whether the caller has abandoned a statement.
 const CHECK_INTERVAL: i32 = 1000;
 
-/// Most time between two rewrites, in which writes catch up and further deletions gather.
+/// The longest pause between two scrubs. During the pause, writes catch up and further deletions accumulate.
 const REST_MAX: Duration = Duration::from_secs(1);
 
-/// Most bytes in use for [`Rewrite::IfSmall`].
+/// The maximum number of bytes in use at which [`Rewrite::IfSmall`] still rewrites the file.
 const REWRITE_MAX: i64 = 32 << 20;
 
-/// Connections, which are opened at their first use.
+/// A pool of connections, each of which is opened at its first use.
 pub(super) type Slots = unmanaged::Pool<Option<Connection>>;
 
 pub(super) struct Pool {
     file: Arc<Path>,
     writer: Slots,
-    /// History waits here first, so at most one of its writes is ahead of a command.
+    /// Writes of history take this lock before they queue for the writer, so at most one of them is ahead of a command.
     history: Arc<Mutex<()>>,
     checkpoints: Arc<Checkpoints>,
-    /// By [`Lane`].
+    /// The connections that read, indexed by [`Lane`].
     readers: [Slots; 3],
     /// The number of scrubs that have begun.
     pub(super) scrubs: AtomicU64,
     last_scrub: Arc<Mutex<Option<Scrub>>>,
 }
 
-/// A connection in use. It is freed before the next write of history may ask for it.
+/// A connection in use. The order of the fields matters: the connection is freed before the next write of history may
+/// ask for it.
 struct Turn {
     slot: unmanaged::Object<Option<Connection>>,
     _history: Option<OwnedMutexGuard<()>>,
 }
 
+/// The record of a finished scrub.
 struct Scrub {
+    /// The value of `Pool::scrubs` once this scrub had begun.
     number: u64,
     result: Result<bool, Failure>,
+    /// The time before which no further scrub starts.
     rests_until: Instant,
 }
 
-/// The first of a caller and its thread decides.
+/// Settles the race between a caller that gives up and the blocking thread that commits. Whichever sets the value first
+/// decides.
 #[derive(PartialEq, Eq)]
 enum Fate {
     Abandoned,
     Committing,
 }
 
-/// Abandons a transaction when it is dropped.
+/// A guard that abandons the transaction when it is dropped, unless the commit has begun.
 struct Caller(Arc<OnceLock<Fate>>);
 
 impl Drop for Caller {
@@ -78,6 +86,7 @@ impl Pool {
         Self { file: file.into(), writer, history, checkpoints, readers, scrubs, last_scrub }
     }
 
+    /// Waits for the writer, or for a reader of the lane.
     async fn turn(&self, lane: Lane, writes: bool) -> Result<Turn, Failure> {
         let gives_way = writes && lane != Lane::Control;
         let history = if gives_way { Some(Arc::clone(&self.history).lock_owned().await) } else { None };
@@ -85,6 +94,7 @@ impl Pool {
         Ok(Turn { slot: slots.get().await.map_err(|error| Failure::Other(error.to_string()))?, _history: history })
     }
 
+    /// Runs statements with the timeout `limit`. With `writes`, they run in one transaction.
     pub(super) async fn run(
         &self,
         lane: Lane,
@@ -99,6 +109,7 @@ impl Pool {
             let work = spawn_blocking(move || turn.run(&file, &statements, writes, &fate, &checkpoints));
             work.await.map_err(|error| Failure::Other(error.to_string()))?
         });
+
         match timeout(limit, &mut work).await {
             Ok(result) => {
                 if lane == Lane::Bulk && !writes && start.elapsed() >= LONG_READ {
@@ -107,11 +118,13 @@ impl Pool {
                 result
             }
             Err(_) if caller.0.set(Fate::Abandoned).is_ok() => Err(Failure::Other(late(limit))),
+            // The commit has already begun, so it gets a little more time.
             Err(_) => timeout(COMMIT_GRACE, work).await.unwrap_or_else(|_| Err(Failure::Unknown(late(limit)))),
         }
     }
 
-    /// A scrub serves all who asked before it began.
+    /// Removes the remains of deleted rows, and returns whether the file was rewritten. All callers that asked before a
+    /// scrub began share its result, unless one needs a rewrite that the scrub has skipped.
     pub(super) async fn scrub(&self, rewrite: Rewrite) -> Result<bool, Failure> {
         let earlier = self.scrubs.load(Ordering::SeqCst);
         let mut last = Arc::clone(&self.last_scrub).lock_owned().await;
@@ -121,6 +134,7 @@ impl Pool {
             }
             sleep_until(*rests_until).await;
         }
+
         let (turn, file) = (self.turn(Lane::Bulk, true).await?, Arc::clone(&self.file));
         let (number, start) = (self.scrubs.fetch_add(1, Ordering::SeqCst) + 1, Instant::now());
         let work = spawn_blocking(move || {
@@ -143,17 +157,21 @@ impl Turn {
         checkpoints: &Arc<Checkpoints>,
     ) -> Result<Vec<Row>, Failure> {
         let mut connection = Option::take(&mut self.slot).map_or_else(|| open(file, writes), Ok)?;
-        // Unlike an interrupt, this also stops a statement that has not begun yet.
+
+        // Unlike an interrupt, a progress handler also stops a statement that has not begun yet.
         let shared = Arc::clone(fate);
         connection.progress_handler(CHECK_INTERVAL, Some(move || shared.get() == Some(&Fate::Abandoned)))?;
+
         let result = if writes { write(&connection, statements, fate) } else { run(&connection, statements) };
-        // Closing the connection would roll back too.
+
+        // If the rollback fails, the connection is dropped, which also rolls back.
         if connection.is_autocommit() || connection.execute_batch("ROLLBACK").is_ok() {
             if writes {
                 checkpoints.after_write(&connection, matches!(result, Err(Failure::Other(_))));
             }
             *self.slot = Some(connection);
         }
+
         result
     }
 }
@@ -161,18 +179,23 @@ impl Turn {
 fn write(connection: &Connection, statements: &[Statement], fate: &OnceLock<Fate>) -> Result<Vec<Row>, Failure> {
     connection.execute_batch("BEGIN IMMEDIATE")?;
     let rows = run(connection, statements)?;
+
     fate.set(Fate::Committing).map_err(|_| Failure::Other("the statement was abandoned".to_owned()))?;
     connection.execute_batch("COMMIT").map(|()| rows).map_err(|error| {
-        // The log has the whole transaction, so a recovery may find it.
+        // If only the fsync has failed, the log holds the whole transaction, so a recovery may still apply it.
         let is_written = error.sqlite_error().is_some_and(|it| it.extended_code.get() == ffi::SQLITE_IOERR_FSYNC);
         if is_written { Failure::Unknown(error.to_string()) } else { error.into() }
     })
 }
 
-/// `secure_delete` overwrites a row, but neither its copies in the log nor those that remain when rows change pages.
+/// Rewrites the file if `rewrite` allows it, and empties the write-ahead log. Returns whether the file was rewritten.
+///
+/// `secure_delete` is not enough: it overwrites a row, but neither its copies in the log nor the copies that remain
+/// when rows move between pages.
 fn scrub(file: &Path, rewrite: Rewrite) -> Result<bool, Failure> {
     let connection = open(file, true)?;
     connection.busy_timeout(TIMEOUT / 2)?;
+
     let used = "SELECT (page_count - freelist_count) * page_size
         FROM pragma_page_count, pragma_freelist_count, pragma_page_size";
     let is_small = connection.query_row(used, [], |row| row.get::<_, i64>(0))? <= REWRITE_MAX;
@@ -180,6 +203,8 @@ fn scrub(file: &Path, rewrite: Rewrite) -> Result<bool, Failure> {
     if rewrites {
         connection.execute_batch(if is_small { "VACUUM" } else { "PRAGMA temp_store = FILE; VACUUM" })?;
     }
+
+    // The first column is true if a reader has blocked the checkpoint.
     if connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0))? {
         return Err(Failure::Other("a backup or a long query still reads the deleted rows".to_owned()));
     }
@@ -224,12 +249,14 @@ fn run(connection: &Connection, statements: &[Statement]) -> Result<Vec<Row>, Fa
     Ok(found)
 }
 
+/// Runs an insert with the placeholder `{rows}` once for each row.
 fn insert(connection: &Connection, sql: &str, rows: &[Vec<Cell>], found: &mut Vec<Row>) -> rusqlite::Result<()> {
     let marks = vec!["?"; rows.first().map_or(0, Vec::len)].join(", ");
     let mut prepared = connection.prepare_cached(&sql.replace("{rows}", &format!("VALUES ({marks})")))?;
     rows.iter().try_for_each(|cells| query(&mut prepared, cells, found))
 }
 
+/// Runs a prepared statement, and appends its rows to `found`.
 fn query(statement: &mut rusqlite::Statement<'_>, cells: &[Cell], found: &mut Vec<Row>) -> rusqlite::Result<()> {
     let columns = statement.column_count();
     let mut rows = statement.query(params_from_iter(cells))?;

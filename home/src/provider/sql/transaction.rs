@@ -1,4 +1,6 @@
-//! Transactions in PostgreSQL. Each write has a `COMMIT` of its own, so any earlier failure has changed nothing.
+//! Runs the provider's transactions in PostgreSQL, with timeouts and one retry after a lost connection.
+//!
+//! Every write sends its `COMMIT` separately, so a failure before that point is known to have changed nothing.
 
 use std::time::Duration;
 
@@ -10,18 +12,20 @@ use super::pool::{Lease, Pool};
 use super::postgres::execute;
 use super::{COMMIT_GRACE, Failure, Lane, Lock, Row, Statement, cells, late};
 
-/// Most time between the statements of a transaction.
+/// The longest time for which the server lets a transaction sit idle between its statements.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
-/// The same while its holder does other work, such as three requests of 50 s to a store.
+/// The longest idle time for a transaction that stays open while its holder does other work, such as three requests of
+/// 50 s each to a history store.
 const HOLD_MAX: Duration = Duration::from_secs(180);
 
-/// Dropping it rolls it back.
+/// A transaction on a pooled connection. Dropping it rolls it back.
 pub(in crate::provider) struct Transaction {
     pub(super) lease: Lease,
-    /// Time for each step.
+    /// The timeout for each step.
     limit: Duration,
-    /// PostgreSQL would report a `COMMIT` as a success, although it rolls back.
+    /// True once a statement has failed. This is tracked because PostgreSQL would then report a `COMMIT` as a success,
+    /// although it rolls back.
     has_failed: bool,
 }
 
@@ -47,7 +51,8 @@ impl Transaction {
         self.commit_by(deadline).await
     }
 
-    /// A response after the deadline is never read: a cancelled wait for a synchronous standby reports a success.
+    /// Commits, and waits for the response until shortly after `deadline`. A later response is never read, because
+    /// PostgreSQL reports a success when a wait for a synchronous standby is cancelled.
     async fn commit_by(self, deadline: Instant) -> Result<(), Failure> {
         self.lease.check()?;
         match self.until(deadline + COMMIT_GRACE, async { Ok(self.send("COMMIT").await) }).await {
@@ -64,6 +69,7 @@ impl Transaction {
         self.lease.client().batch_execute(sql).err_into().await
     }
 
+    /// Runs `work`, but fails at the deadline or when the connection is lost.
     async fn until<T>(&self, deadline: Instant, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
         timeout_at(deadline, self.lease.guard(work)).await.map_err(|_| Failure::Other(late(self.limit)))??
     }
@@ -76,8 +82,10 @@ impl Transaction {
         Ok(found)
     }
 
+    /// Begins the transaction, runs the statements, and commits.
     async fn run(self, statements: &[Statement], deadline: Instant) -> Result<Vec<Row>, Failure> {
-        // Each is sent when it is polled first, so both take one round trip.
+        // Each request is sent when its future is first polled, so `BEGIN` and the first statement share one round
+        // trip.
         let begin = begin(self.limit, IDLE_MAX);
         match self.until(deadline, try_join(self.send(&begin), self.execute_all(statements))).await {
             Ok(((), rows)) => self.commit_by(deadline).await.map(|()| rows),
@@ -92,7 +100,8 @@ impl Transaction {
     }
 }
 
-/// Runs statements together. After a lost connection they get a second try, unless they may have been committed.
+/// Runs statements, in one transaction if they write. After a lost connection they are retried once, unless they may
+/// have been committed.
 pub(super) async fn run(
     pool: &Pool,
     lane: Lane,
@@ -116,19 +125,23 @@ async fn attempt(
     deadline: &mut Instant,
 ) -> Result<Vec<Row>, Failure> {
     let transaction = Transaction { lease: pool.lease(lane, deadline).await?, limit, has_failed: false };
-    // A long read needs the server's own time limit too.
+
+    // A long read also runs in a transaction, because it needs the server's own timeout too.
     if writes || lane == Lane::Bulk {
         return match transaction.run(statements, *deadline).await {
+            // A read changes nothing, so it can be retried even if the outcome of its commit is unknown.
             Err(Failure::Unknown(reason)) if !writes => Err(Failure::Lost(reason)),
             result => result,
         };
     }
+
     let rows = transaction.until(*deadline, transaction.execute_all(statements)).await?;
     transaction.lease.release();
     Ok(rows)
 }
 
-/// A process that vanishes must keep neither statements nor locks, since another site takes its homes over.
+/// Returns the SQL that begins a transaction with timeouts and keepalives on the server's side. A process that vanishes
+/// must leave neither statements nor locks behind, because another site takes over its homes.
 fn begin(limit: Duration, idle: Duration) -> String {
     let [limit, idle] = [limit + COMMIT_GRACE, idle].map(|time| i32::try_from(time.as_millis()).unwrap_or(i32::MAX));
     format!(
@@ -139,6 +152,7 @@ fn begin(limit: Duration, idle: Duration) -> String {
 
 /// Returns the statement that takes advisory locks until the end of its transaction.
 pub(super) fn locks(kind: Lock, names: &[&str]) -> Statement {
+    // The first key, 7490, is an arbitrary constant.
     let take = match kind {
         Lock::Shared => {
             "SELECT count(pg_advisory_xact_lock_shared(7490, hashtext(name)))
