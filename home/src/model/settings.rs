@@ -1,4 +1,7 @@
-//! The owner's settings: names, rooms, rules and keys. The database stores them as JSON.
+//! The settings that the owner of a home edits: the names and rooms of devices, rules and access keys.
+//!
+//! The module (the process in the household) and its provider each have a copy, which their databases store as JSON.
+//! Settings that release 0.1.2 does not know, such as scenes and channels, are grouped in the field `extended`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,24 +13,26 @@ use super::extended::{Customize, Extended, LEVEL, Patch, retext};
 use super::rule::{Points, Rule};
 use super::{Named, check_id, check_text, invalid, no_device};
 
-/// Name of the key that the data folder holds.
+/// The name of the key whose secret is in the file `owner-key` in the module's data folder.
 pub(super) const OWNER: &str = "owner";
 
-/// Largest size of the settings as JSON, in bytes.
+/// The maximum size of the settings as JSON, in bytes.
 const SIZE_MAX: usize = 256 << 10;
 
-/// Most revoked keys that are remembered.
+/// The maximum number of revoked keys that are remembered.
 const REVOKED_MAX: usize = 100;
 
 /// The settings of a home.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Settings {
-    /// Time of the last edit. It always increases.
+    /// The time of the last edit, in Unix milliseconds. It increases with every edit, even if the clock steps back.
     pub(crate) version: i64,
+    /// The names and rooms that the owner has given to devices, by device id.
     pub(crate) labels: BTreeMap<String, Label>,
-    /// The basic rules. No extended rule has one of their names.
+    /// The basic rules by name, which are the rules that release 0.1.2 understands. All other rules are in `extended`,
+    /// and no name occurs in both places.
     pub(crate) rules: BTreeMap<String, Rule>,
-    /// Keys by their hashes.
+    /// The access keys, by the hash of their secret.
     pub(crate) keys: BTreeMap<String, Key>,
     /// The hashes of the latest revoked keys, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -36,7 +41,7 @@ pub(crate) struct Settings {
     pub(crate) extended: Extended,
 }
 
-/// Name and room of a device.
+/// The name and room that the owner has given to a device.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Label {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -45,7 +50,8 @@ pub(crate) struct Label {
     pub(crate) room: Option<String>,
 }
 
-/// A change of a [`Label`]. A missing field stays, and an empty one is cleared.
+/// A request to change a device's [`Label`] and the owner's other overrides for it. A missing field keeps its value,
+/// and an empty or null field is cleared.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Relabel {
@@ -53,17 +59,20 @@ pub(crate) struct Relabel {
     name: Option<String>,
     #[serde(default, deserialize_with = "null_as_empty")]
     room: Option<String>,
+    /// The time that the device has to confirm a command, in milliseconds.
     #[serde(default)]
     confirm_within: Patch<i64>,
+    /// Changes to the names, types and units of the device's points, by point id.
     #[serde(default)]
     points: BTreeMap<String, Customize>,
 }
 
+/// Deserialises `null` as an empty string, so that it can be told apart from a missing field.
 pub(super) fn null_as_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
     Option::deserialize(deserializer).map(|text| Some(text.unwrap_or_default()))
 }
 
-/// Each role includes the rights of the lower ones.
+/// The role of a key. Each role includes the rights of the roles listed before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Role {
@@ -81,27 +90,29 @@ pub(crate) enum Role {
 pub(crate) struct Key {
     pub(crate) name: String,
     pub(crate) role: Role,
-    /// The devices of a guest.
+    /// The ids of the devices that a guest may use. Keys of other roles have no list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) devices: Option<BTreeSet<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) expires_at: Option<i64>,
 }
 
-/// A new key with its secret, which is not stored.
+/// The response to the creation of a key. It includes the secret, of which only a hash is stored.
 #[derive(Serialize)]
 pub(crate) struct NewKey {
+    /// The secret.
     pub(crate) key: String,
     #[serde(flatten)]
     pub(crate) rights: Key,
 }
 
 impl Key {
+    /// Returns whether the key gives access to `device`.
     pub(crate) fn sees(&self, device: &str) -> bool {
         self.role > Role::Guest || self.devices.as_ref().is_some_and(|devices| devices.contains(device))
     }
 
-    /// Fails unless the key has a role, or a higher one.
+    /// Fails unless the key has `role` or a higher role.
     pub(crate) fn require(&self, role: Role) -> Result<(), Problem> {
         if self.role >= role {
             return Ok(());
@@ -110,14 +121,15 @@ impl Key {
         Err(Problem::new(403, "not allowed", format!("this needs the key of {needed}")))
     }
 
-    /// Fails unless the key may change a device. A guest does not learn whether others exist.
+    /// Fails unless the key may change `device`. A guest gets the same error for an unlisted device as for a missing
+    /// one, and so cannot learn which devices exist.
     pub(crate) fn require_owner_of(&self, device: &str) -> Result<(), Problem> {
         if self.sees(device) { self.require(Role::Owner) } else { Err(no_device(device)) }
     }
 }
 
 impl Settings {
-    /// Returns the valid key with a hash.
+    /// Returns the key whose secret has `hash`. Fails if the key is unknown or has expired.
     pub(crate) fn admit(&self, hash: &str, now: i64) -> Result<&Key, Problem> {
         match self.keys.get(hash) {
             None => Err(unknown_key()),
@@ -129,13 +141,13 @@ impl Settings {
         }
     }
 
-    /// Makes the key with this hash the key `owner`, in place of any earlier one.
+    /// Installs the key with `hash` under the name `owner`, replacing any earlier key of that name.
     pub(crate) fn set_owner(&mut self, hash: String) {
         self.keys.retain(|_, key| key.name != OWNER);
         self.keys.insert(hash, Key { name: OWNER.to_owned(), role: Role::Owner, devices: None, expires_at: None });
     }
 
-    /// Returns the hash of the key `owner`.
+    /// Returns the hash of the key named `owner`.
     pub(crate) fn owner(&self) -> Option<&String> {
         self.keys.iter().find(|(_, key)| key.name == OWNER).map(|(hash, _)| hash)
     }
@@ -155,16 +167,19 @@ impl Settings {
         self.all_rules().into_iter().map(|(name, rule)| Named { name: name.clone(), entry: rule.clone() }).collect()
     }
 
-    /// Returns whether the name is new.
+    /// Validates a rule, and adds or replaces it. Returns whether its name is new.
     pub(crate) fn put_rule(&mut self, name: &str, rule: Rule, points: &dyn Points) -> Result<bool, Problem> {
-        // A rule can be paused while its devices are gone.
+        // A rule can be paused while its devices are gone, so a change that only pauses it is not checked against the
+        // home's points.
         let is_pause = self.all_rules().get(&name.to_owned()).is_some_and(|&old| {
             rule.paused && Rule { paused: true, ..old.clone() } == Rule { name: None, ..rule.clone() }
         });
         if is_pause { rule.check_form(name) } else { rule.check(name, &self.extended, points) }?;
+
         Ok(self.insert_rule(name, rule))
     }
 
+    /// Adds or replaces a rule without validating it. Returns whether its name is new.
     pub(crate) fn insert_rule(&mut self, name: &str, rule: Rule) -> bool {
         let is_new = self.remove_rule(name).is_err();
         let rules = if rule.is_basic() { &mut self.rules } else { &mut self.extended.rules };
@@ -176,12 +191,14 @@ impl Settings {
         self.rules.remove(name).or_else(|| self.extended.rules.remove(name)).map(drop).ok_or_else(no_rule)
     }
 
-    /// Returns the part that a side of a level gets.
+    /// Returns the part of the settings to send to a module or provider with the given protocol level. An older level
+    /// does not get the extended settings.
     pub(crate) fn for_level(self, level: u32) -> Self {
         if level >= LEVEL { self } else { Self { extended: Extended::default(), ..self } }
     }
 
-    /// Gives a command that awaits its result the time of a slow device.
+    /// Sets `confirm_by` on a command that awaits its result, if the owner has given its device a time to confirm that
+    /// ends after the command's deadline. Otherwise clears the field.
     pub(crate) fn timed(&self, command: Command) -> Command {
         let end = self.extended.confirm_within(&command.device).map(|time| command.at.saturating_add(time));
         Command { confirm_by: end.filter(|&end| end > command.expires_at && command.state.is_open()), ..command }
@@ -197,12 +214,14 @@ impl Settings {
             }
             (_, None) => {}
         }
+
         if key.expires_at.is_some_and(|end| end <= now) {
             return Err(invalid("expires_at", format!("it has passed: use Unix milliseconds after {now}")));
         }
         if self.keys.values().any(|other| other.name == key.name) {
             return Err(Problem::new(409, "name taken", "a key has this name: delete it, or use another").at("name"));
         }
+
         self.keys.insert(hash, key);
         Ok(())
     }
@@ -216,10 +235,11 @@ impl Settings {
         if is_found { Ok(()) } else { Err(Problem::new(404, "no such key", "no key has this name")) }
     }
 
-    /// Prepares these settings to replace others, whose revoked keys must not return.
+    /// Prepares these settings to replace `replaced`, by taking over its revocations. A revoked key thus stays revoked.
     pub(super) fn keep_revoked(&mut self, replaced: &Self) {
         let revoked: BTreeSet<_> = replaced.revoked.iter().collect();
         self.revoke(|hash, key| key.name != OWNER && revoked.contains(hash));
+
         for hash in replaced.revoked.iter().rev() {
             if self.revoked.len() < REVOKED_MAX && !self.revoked.contains(hash) {
                 self.revoked.insert(0, hash.clone());
@@ -227,7 +247,7 @@ impl Settings {
         }
     }
 
-    /// Returns whether any key was chosen.
+    /// Revokes the keys that `is_chosen` selects. Returns whether there were any.
     fn revoke(&mut self, is_chosen: impl Fn(&String, &Key) -> bool) -> bool {
         let before = self.keys.len();
         self.revoked.extend(self.keys.extract_if(.., |hash, key| is_chosen(hash, key)).map(|(hash, _)| hash));
@@ -235,13 +255,16 @@ impl Settings {
         self.keys.len() < before
     }
 
+    /// Applies a change to the name, the room and the other overrides of `device`.
     pub(crate) fn relabel(&mut self, device: &str, change: Relabel, points: &dyn Points) -> Result<(), Problem> {
         let mut label = self.labels.get(device).cloned().unwrap_or_default();
         for (field, old, new) in [("name", &mut label.name, change.name), ("room", &mut label.room, change.room)] {
             new.iter().try_for_each(|new| check_text(field, new))?;
             retext(old, new);
         }
+
         self.extended.tune(device, change.confirm_within, change.points, points)?;
+
         if label == Label::default() {
             self.labels.remove(device);
         } else {
@@ -250,18 +273,20 @@ impl Settings {
         Ok(())
     }
 
+    /// Removes the owner's name, room and other overrides for `device`.
     pub(crate) fn forget(&mut self, device: &str) {
         self.labels.remove(device);
         self.extended.devices.remove(device);
     }
 
-    /// Returns whether there is nothing but the key `owner`, and no trace of an edit.
+    /// Returns whether the settings look unedited: they have no labels, no basic rules, no revoked keys and no key
+    /// other than `owner`. The extended settings are not considered.
     pub(crate) fn is_blank(&self) -> bool {
         let has_keys = !self.revoked.is_empty() || self.keys.values().any(|key| key.name != OWNER);
         self.labels.is_empty() && self.rules.is_empty() && !has_keys
     }
 
-    /// Applies the owner's change. The version rises only if that makes a difference.
+    /// Applies a change by the owner, and returns its result. The version rises only if the settings differ afterwards.
     pub(crate) fn edit<T>(
         &mut self,
         now: i64,
@@ -269,20 +294,23 @@ impl Settings {
     ) -> Result<T, Problem> {
         let before = self.json().ok();
         let result = change(self)?;
+
         if before.is_none() || self.json().ok() != before {
             self.version = now.max(self.version.saturating_add(1));
             if !self.extended.is_unused() {
                 self.extended.origin.get_or_insert(self.version);
             }
             if self.is_blank() {
-                // The hash of no key tells emptied settings from unedited ones, in a field that every release keeps.
+                // Blank settings count as unedited, and can lose to the other side's copy whatever their version. A
+                // revoked hash that belongs to no key marks them as edited, in a field that every release preserves.
                 self.revoked.push("0".repeat(64));
             }
         }
+
         Ok(result)
     }
 
-    /// Returns the JSON to store.
+    /// Returns the JSON to store. Fails if it exceeds the size limit.
     pub(crate) fn json(&self) -> Result<String, Problem> {
         let json = serde_json::to_string(self).map_err(|error| Problem::new(500, "internal error", error))?;
         if json.len() > SIZE_MAX {

@@ -1,4 +1,7 @@
-//! Devices as the API shows them.
+//! The types in which the API of a module or provider shows devices, their points and the caller's session.
+//!
+//! A point is one value of a device, such as a lamp's brightness. Its view combines the device's description of it, its
+//! latest value and the owner's overrides.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +15,7 @@ use super::extended::Custom;
 use super::point::{Description, Group, Kind, Traits, Value};
 use super::settings::{Role, Settings};
 
-/// Most open streams of a home at one server.
+/// The maximum number of open event streams of one home at one server.
 pub(crate) const STREAMS_MAX: usize = 32;
 
 pub(crate) fn too_many_streams() -> Problem {
@@ -23,25 +26,27 @@ pub(crate) fn stream_too_slow() -> Problem {
     Problem::new(503, "stream too slow", "it missed changes: open it again")
 }
 
-/// A caller's own key, and the state of the home.
+/// The name and role of the caller's key, and the state of the home.
 #[derive(Serialize)]
 pub(crate) struct Session {
     pub(crate) name: String,
     pub(crate) role: Role,
     pub(crate) now: i64,
+    /// True if the module is connected to its broker, and at a provider also to the provider.
     pub(crate) connected: bool,
     /// True if the module's database can write.
     pub(crate) writable: bool,
-    /// `module` or `provider`.
+    /// The kind of server that responds: `module` or `provider`.
     pub(crate) server: &'static str,
-    /// True if module and provider are in contact. A module without a provider has none.
+    /// Whether module and provider are in contact, or `None` for a module without a provider.
     pub(crate) uplink: Option<bool>,
-    /// The other side, `module` or `provider`, while it is too old for the extended settings.
+    /// Names the other side, `module` or `provider`, while its release is too old for the extended settings, such as
+    /// scenes and channels.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) outdated: Option<&'static str>,
 }
 
-/// An item of a stream.
+/// An item of an event stream: the new state of a device or a command.
 pub(crate) enum Update {
     Device(Device),
     Command(Command),
@@ -57,14 +62,14 @@ pub(crate) struct DeviceList {
     pub(crate) skipped: Vec<Skipped>,
 }
 
-/// A description that is not used.
+/// A device's MQTT message that the module has ignored, with the reason.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Skipped {
     pub(crate) topic: String,
     pub(crate) reason: String,
 }
 
-/// A device. A removed one has no points.
+/// A device with its points. A removed device is shown without points.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Device {
     pub(crate) id: String,
@@ -72,8 +77,10 @@ pub(crate) struct Device {
     pub(crate) room: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) group: Option<Group>,
+    /// True if all the device's main points are unavailable, or if it is a battery sensor that has long been silent.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) dead: bool,
+    /// The time that the owner allows the device to confirm a command, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) confirm_within: Option<i64>,
     pub(crate) points: BTreeMap<String, Point>,
@@ -86,7 +93,7 @@ pub(crate) struct Point {
     #[serde(rename = "type")]
     pub(crate) kind: Kind,
     pub(crate) value: Option<Value>,
-    /// Time of the last fresh report.
+    /// The time of the last fresh report. A replayed value, such as a retained MQTT message, does not count.
     pub(crate) at: Option<i64>,
     pub(crate) available: bool,
     pub(crate) writable: bool,
@@ -104,15 +111,17 @@ pub(crate) struct Point {
     pub(crate) traits: Traits,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) alert: Option<Alert>,
-    /// False if it can confirm no command, and otherwise absent.
+    /// `Some(false)` if the point does not report its value, and so cannot confirm a command. Otherwise `None`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) reports: Option<bool>,
+    /// The owner's overrides of the point's name, type and unit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) custom: Option<Custom>,
 }
 
 impl Device {
-    /// Returns a device without points. `name` is the one that it gives itself.
+    /// Returns a device without points. `name` is the name that the device gives itself, which is used unless the owner
+    /// has set another.
     pub(crate) fn new(id: &str, name: Option<&String>, settings: &Settings) -> Self {
         let label = settings.labels.get(id).cloned().unwrap_or_default();
         let name = label.name.or_else(|| name.cloned()).unwrap_or_else(|| id.to_owned());
@@ -138,6 +147,7 @@ impl Point {
         let &Description { kind, writable, min, max, step, .. } = description;
         let custom = settings.extended.custom(&description.device, &description.point).cloned();
         let Custom { name, unit, .. } = custom.clone().unwrap_or_default();
+
         Self {
             name: name.unwrap_or_else(|| description.name.clone()),
             kind,
@@ -158,7 +168,7 @@ impl Point {
     }
 }
 
-/// Writes a whole number without a fraction.
+/// Serialises an optional number. A whole number is written without a fraction.
 pub(super) fn number<S: Serializer>(number: &Option<f64>, serializer: S) -> Result<S::Ok, S::Error> {
     number.map(Value::Number).serialize(serializer)
 }

@@ -1,4 +1,8 @@
-//! The thread that owns the house and the database. It commits, and only then acknowledges and publishes.
+//! The driver: the module's thread that owns the `House` (the state of devices, commands and rules) and the database.
+//!
+//! It takes device messages, events of the provider's uplink and API requests from one queue. It commits their effects
+//! first, and only then acknowledges messages and publishes commands. Its timers use *ticks*, which are milliseconds on
+//! a clock that never steps.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,35 +27,42 @@ use crate::store::{Retention, Store};
 use crate::uplink::dial;
 use crate::{Error, clock};
 
-/// Length of the driver's queue, and most inputs between two checks of its timers.
+/// The capacity of the driver's queue, and the maximum number of inputs handled between two checks of its timers.
 pub(super) const QUEUE: usize = 512;
 
 /// Milliseconds for which changes may stay uncommitted if nobody waits for them.
 const COMMIT_DELAY: i64 = 700;
 
-/// Readings that cause a commit at once. A command waits for the readings before it.
+/// The number of uncommitted readings that causes an immediate commit. It limits the delay of a command, which has to
+/// wait until the readings before it are committed.
 const COMMIT_READINGS: usize = 3000;
 
-/// Milliseconds after a commit in which commands wait for the next one, if this many readings do too.
-/// A commit costs as much as hundreds of readings, so in a flood they share it.
+/// The pair (milliseconds, readings). While at least this many readings are uncommitted, a command's commit waits until
+/// this long after the previous commit. A commit costs as much as hundreds of readings, so in a flood of messages,
+/// commands and readings share one.
 const COMMIT_SPACING: (i64, usize) = (40, 100);
 
-/// Uncommitted bytes that cause a commit at once.
+/// The number of uncommitted bytes that causes an immediate commit.
 const COMMIT_SIZE: usize = 1 << 20;
 
-/// Uncommitted bytes beyond which messages with QoS 0 are dropped. Only a failing database gets there.
+/// The number of uncommitted bytes beyond which messages with QoS 0 are dropped. It is reached only while the database
+/// fails.
 const BACKLOG_MAX: usize = 16 << 20;
 
 /// Milliseconds between checks for silent points, and between attempts to write to a failing database.
 const TICK: i64 = 1000;
 
-/// Time for which a steady flow of messages collects in the queue. Waking for each one costs more than handling it.
+/// The time for which a steady flow of messages is left to collect in the queue. Waking up for each message would cost
+/// more than handling it.
 const GATHER: Duration = Duration::from_millis(25);
 
 /// An input of the driver.
 pub(crate) enum Input {
+    /// An event from the link to the devices' MQTT broker.
     Link(Event),
+    /// An event from the connection to the provider.
     Uplink(dial::Event),
+    /// A function to run on the driver's thread.
     Request(Box<dyn FnOnce(&mut Driver) + Send>),
     Stop,
 }
@@ -66,31 +77,35 @@ impl From<dial::Event> for Input {
 #[derive(Clone)]
 pub(crate) struct Notices {
     pub(crate) settings: watch::Sender<Arc<Settings>>,
-    /// Changes with every device.
+    /// A counter that changes whenever a device changes.
     pub(crate) revision: watch::Sender<u64>,
+    /// Each new state of a command.
     pub(crate) commands: broadcast::Sender<Command>,
-    /// Tells a driver that gathers messages that a request is in its queue.
+    /// Wakes the driver while it lets messages collect, because a request is in its queue.
     pub(super) request: Arc<Notify>,
 }
 
-/// Drives a house.
+/// The state of the driver's thread.
 pub(crate) struct Driver {
     pub(crate) house: House,
     pub(crate) store: Store,
+    /// The number of MQTT messages received.
     pub(crate) messages: u64,
-    /// Committed readings.
+    /// The number of readings committed.
     pub(crate) readings: u64,
+    /// The state of the exchange with the provider, if the module has one.
     pub(super) joined: Option<Joined>,
     pub(super) limits: Limits,
     pub(super) notifier: Notifier,
     retention: Retention,
     notices: Notices,
+    /// The queue of messages to publish to devices, while the broker is connected.
     link: Option<mpsc::UnboundedSender<Outgoing>>,
-    /// Senders whose acknowledgements wait for the next commit.
+    /// One channel for each message whose acknowledgement waits for the next commit.
     waiting: Vec<oneshot::Sender<()>>,
     /// The error of the last write, if it failed.
     failure: Option<String>,
-    /// Commands of the unsaved ones that streams have been told about.
+    /// The number of uncommitted command states that have already been sent to the event streams.
     announced: usize,
     commit_due: Option<i64>,
     committed_at: i64,
@@ -127,7 +142,7 @@ impl Driver {
         }
     }
 
-    /// Makes the module report to a provider.
+    /// Sets up the state with which the module reports to a provider.
     pub(super) fn join(&mut self) -> Result<(), Problem> {
         let joined = Joined::new(&self.house, &self.store);
         self.joined = Some(self.check(joined)?);
@@ -146,11 +161,15 @@ impl Driver {
             if is_steady && inputs.is_empty() {
                 let _ = timeout_at(due.min(Instant::now() + GATHER), self.notices.request.notified()).await;
             }
+
             let start = Instant::now();
             let mut stop = timeout_at(due, inputs.recv_many(&mut batch, QUEUE)).await == Ok(0);
+
+            // The flow is steady if a small batch arrived promptly, and nobody waits for any input in it.
             let is_patient = |input: &Input| matches!(input, Input::Link(Event::Message(it)) if it.committed.is_none());
             is_steady =
                 start.elapsed() < GATHER && (1..QUEUE / 2).contains(&batch.len()) && batch.iter().all(is_patient);
+
             for input in batch.drain(..) {
                 match input {
                     Input::Link(event) => self.handle(event),
@@ -159,6 +178,7 @@ impl Driver {
                     Input::Stop => stop = true,
                 }
             }
+
             if stop {
                 self.house.set_connected(false);
                 return self
@@ -189,55 +209,67 @@ impl Driver {
         if committed.is_none() && self.failure.is_some() && self.house.pending().size() > BACKLOG_MAX {
             return self.limits.exceed("backlog", "dropped a message with QoS 0, because the database cannot write");
         }
+
         if let Some(Kept { payload, properties }) = retained {
             self.store.set_properties(&publish.topic, properties);
             self.house.pending().retain(publish.topic.to_string(), payload);
         }
+
         self.house.receive(&publish.topic, &publish.payload, fresh, arrival);
         self.waiting.extend(committed);
     }
 
-    /// Does what is due. Returns the milliseconds until more is.
+    /// Does the work that is due: timers, commits, notifications, pruning and messages to the provider. Returns the
+    /// milliseconds until more work is due.
     fn advance(&mut self, now: Now) -> i64 {
         self.house.advance(now);
         if now.ticks >= self.tick_due {
             self.tick(now);
         }
+
         let pending = self.house.pending();
         let is_large = pending.readings.len() >= COMMIT_READINGS || pending.size() >= COMMIT_SIZE;
         if !pending.commands.is_empty() {
             let (spacing, readings) = COMMIT_SPACING;
             self.commit_due = Some(self.committed_at + if pending.readings.len() >= readings { spacing } else { 0 });
         }
+
         let is_urgent = is_large || !self.waiting.is_empty() || self.house.channels.has_unsaved();
         if self.failure.is_some() {
             // The next tick tries again.
             self.commit_due = None;
             self.house.not_saved();
         } else if is_urgent || self.commit_due.is_some_and(|due| now.ticks >= due) {
+            // A failure is recorded in `self.failure`.
             let _ = self.commit();
         } else if self.house.has_unsaved() {
             self.commit_due.get_or_insert(now.ticks + COMMIT_DELAY);
         }
+
         if self.failure.is_some() || self.house.pending().commands.is_empty() {
             self.announce();
         }
+
         // An alarm is sent even if the database cannot write.
         self.send_notifications(now);
         self.house.warnings.drain(..).for_each(|warning| warn!("{}", printable(&warning)));
+
         if now.ticks >= self.prune_due {
             let pruned = self.store.prune(&mut self.retention, now);
             // A pause between batches leaves time for messages.
             self.prune_due = now.ticks + if self.check(pruned) == Ok(true) { 50 } else { self.retention.interval() };
         }
+
         let now = clock::now();
         let due = self.tick_due.min(self.prune_due).min(self.commit_due.unwrap_or(i64::MAX)).min(self.poll_uplink(now));
         (due - now.ticks).min(self.house.next_deadline(now))
     }
 
+    /// Does the periodic work: expires silent points, updates the counters of limits, and retries a failing database.
     fn tick(&mut self, now: Now) {
         self.tick_due = now.ticks + TICK;
         self.house.expire_points(now);
+
         for (limit, count) in self.house.exceeded() {
             self.limits.set(limit, count, "a limit was exceeded: see `skipped` in /api/devices, and the guide");
         }
@@ -248,13 +280,14 @@ impl Driver {
         );
         let (count, rule) = self.house.suppressed();
         self.limits.set("rule_rate", count, format_args!("the rule {rule} did not run: it runs at most once a second"));
+
         if self.failure.is_some() {
             let probed = self.store.probe();
             if self.check(probed).is_ok() && self.commit().is_ok() {
                 self.failure = None;
                 info!("the database can write again");
             }
-            // An attempt may have taken as long as the interval.
+            // The attempt may have taken as long as the interval, so the next tick is counted from its end.
             self.tick_due = clock::now().ticks + TICK;
         }
     }
@@ -267,11 +300,13 @@ impl Driver {
             if self.check(saved).inspect_err(|_| self.house.not_saved())? {
                 self.limits.exceed("disk", "the disk has under 100 MB free: deleting the oldest readings");
             }
+
             self.announce();
             self.announced = 0;
             self.readings += self.house.saved(clock::now()).readings.len() as u64;
             self.announce();
         }
+
         self.committed_at = clock::now().ticks;
         for sender in self.waiting.drain(..) {
             let _ = sender.send(());
@@ -279,21 +314,23 @@ impl Driver {
         Ok(())
     }
 
-    /// Publishes the outbox, and tells streams about changes.
+    /// Publishes the house's queued messages to devices, and notifies event streams and the provider of changes.
     fn announce(&mut self) {
         for outgoing in self.house.take_outbox() {
             self.link.iter().for_each(|link| drop(link.send(outgoing.clone())));
         }
+
         let commands = &self.house.pending().commands;
         for command in &commands[std::mem::replace(&mut self.announced, commands.len())..] {
             let _ = self.notices.commands.send(command.clone());
             self.joined.iter_mut().for_each(|joined| joined.report(command.clone()));
         }
+
         let revision = self.house.revision();
         self.notices.revision.send_if_modified(|old| std::mem::replace(old, revision) != revision);
     }
 
-    /// Notes the failure of a write.
+    /// Converts the result of a database write. An error is recorded, so that the database counts as failing.
     fn check<T>(&mut self, result: rusqlite::Result<T>) -> Result<T, Problem> {
         result.map_err(|error| {
             let failure = self.failure.insert(format!("the database cannot write: {error}. Check the module's disk"));
@@ -307,7 +344,7 @@ impl Driver {
         self.failure.as_ref().map_or(Ok(()), |failure| Err(Problem::new(503, "database failure", failure)))
     }
 
-    /// Returns the command with an id.
+    /// Returns the latest state of the command with `id`, whether or not that state is committed.
     pub(crate) fn command(&self, id: &str) -> Result<Option<Command>, Problem> {
         match self.house.unsaved_command(id) {
             Some(command) => Ok(Some(command.clone())),
@@ -315,25 +352,29 @@ impl Driver {
         }
     }
 
-    /// Handles a request for a command. Returns it, and whether it is new.
+    /// Handles a request for a command (an *order*). Returns the command, and whether this request created it.
     pub(crate) fn order(&mut self, id: &str, order: Order, key: &Key) -> Result<(Command, bool), Problem> {
         self.writable()?;
+
         let stored = self.store.command(id).map_err(unreadable)?;
         let is_new = self.house.order(id, order, key, stored.as_ref(), clock::now()).inspect_err(|problem| {
             if problem.status == 429 {
                 self.limits.exceed("open_commands", &problem.detail);
             }
         })?;
+
         let committed = self.commit();
         let command = self.command(id)?.ok_or_else(|| unreadable(rusqlite::Error::QueryReturnedNoRows))?;
-        // If only a later commit failed, the command has been published.
+        // A command that could not be saved is refused. If only a later transaction failed, the command has been
+        // published, and the error is not reported.
         if command.state == State::Refused {
             committed?;
         }
         Ok((command, is_new))
     }
 
-    /// Changes the settings, once the change is committed.
+    /// Applies `change` to the settings, which take effect once they are committed. Fails if the module has a provider,
+    /// because settings are then edited there.
     pub(crate) fn configure<T>(
         &mut self,
         change: impl FnOnce(&mut Settings, &dyn Points) -> Result<T, Problem>,
@@ -343,34 +384,39 @@ impl Driver {
             let age = joined.outdated().map(|side| format!("; {}", too_old(side).detail)).unwrap_or_default();
             return Err(Problem::new(409, "managed by the provider", format!("{detail}{age}")));
         }
+
         let mut settings = Settings::clone(self.house.settings());
         let result = settings.edit(clock::now().wall, |settings| change(settings, &self.house))?;
         self.install(settings).map(|()| result)
     }
 
-    /// Makes the key with a hash the key `owner`.
+    /// Installs the key with `hash` as the key named `owner`, unless it is that already.
     pub(super) fn set_owner(&mut self, hash: String) -> Result<(), Problem> {
         if self.house.settings().owner() == Some(&hash) {
             return Ok(());
         }
+
         let mut settings = Settings::clone(self.house.settings());
         settings.set_owner(hash);
-        // This is no edit. A provider gets the key when the two compare their settings.
+        // This does not count as an edit, so the version is not set to the current time. A provider gets the key when
+        // the two sides compare their settings.
         settings.version = settings.version.max(1);
         self.install(settings)
     }
 
-    /// Commits settings, and then uses them.
+    /// Commits the settings, and then puts them into effect.
     pub(super) fn install(&mut self, settings: Settings) -> Result<(), Problem> {
         let json = settings.json().inspect_err(|problem| self.limits.exceed("settings_size", &problem.detail))?;
         let saved = self.store.save_settings(&json);
         self.check(saved)?;
+
         self.house.set_settings(settings, clock::now());
         self.notices.settings.send_replace(Arc::clone(self.house.settings()));
         Ok(())
     }
 }
 
+/// Returns the API's error for a failed read of the database.
 pub(super) fn unreadable(error: impl std::fmt::Display) -> Problem {
     Problem::new(503, "database failure", format!("the database cannot be read: {error}. Check the module's disk"))
 }

@@ -1,4 +1,9 @@
-//! The part of the driver that serves a provider.
+//! The part of the module's driver thread that exchanges messages with a provider, over the connection called
+//! the *uplink*.
+//!
+//! It reports the home's state and readings, carries out the provider's commands, answers its questions and reconciles
+//! the two copies of the settings. Each side announces a *level*, which says which kinds of settings its release
+//! understands.
 
 use std::collections::VecDeque;
 
@@ -21,35 +26,39 @@ use crate::uplink::question::{Answer, Question};
 use crate::uplink::sender::{Batch, Item, Sender, Source, Status, Up};
 use crate::uplink::{Down, Remote, first_level};
 
-/// Most commands whose states wait for the provider. It asks for older ones that it cares about.
+/// The maximum number of commands whose states wait to be sent to the provider. The oldest is dropped beyond that,
+/// since the provider asks for the states that it still needs.
 const REPORTS_MAX: usize = 1000;
 
-/// Most answers that wait for the provider. Further questions get none.
+/// The maximum number of answers that wait to be sent to the provider. Further questions get no answer.
 const ANSWERS_MAX: usize = 32;
 
-/// Seconds by which the provider's time may differ. A message can take a good part of them.
+/// The seconds by which the provider's clock may differ without a warning. The delay of a message can account for a
+/// good part of this.
 const CLOCK_TOLERANCE: u64 = 60;
 
 /// The progress of reconciling the module's settings with the provider's.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Agreement {
-    /// The module reports the version 0, so that the provider sends its settings.
+    /// The settings have not been compared yet. The module reports version 0, so that the provider sends its settings.
     Unknown,
-    /// The module may have edits that the provider lacks.
+    /// The settings have been compared, but the module may have edits that the provider lacks.
     Compared,
-    /// On this connection, all further differences are edits at the provider.
+    /// Both sides have had the same version on this connection, so any further difference is an edit at the provider.
     Reached,
 }
 
 /// The state of a module that has a provider.
 pub(super) struct Joined {
     sender: Sender,
+    /// The provider's URL and the queue of outgoing messages, while the uplink is connected.
     link: Option<(String, mpsc::UnboundedSender<Up>)>,
     /// True if the provider has responded on this connection.
     is_heard: bool,
     agreement: Agreement,
+    /// The state of the points as it was last reported to the provider.
     mirror: Mirror,
-    /// The latest state of each command that the provider has not been told about.
+    /// The latest state of each command that has not been reported to the provider yet.
     reports: VecDeque<Command>,
     answers: Vec<Answer>,
     /// The level in the provider's last response.
@@ -64,15 +73,18 @@ impl Joined {
         Ok(Self { sender, link: None, is_heard: false, agreement: Agreement::Unknown, mirror, reports, answers, level })
     }
 
+    /// Returns whether the provider has responded on this connection.
     pub(super) fn is_heard(&self) -> bool {
         self.is_heard
     }
 
+    /// Returns `Some("provider")` if the provider's level is lower than this module's.
     pub(super) fn outdated(&self) -> Option<&'static str> {
         self.level.is_some_and(|level| level < LEVEL).then_some("provider")
     }
 
-    /// An upgraded provider lacks the extended settings and parts of the descriptions, although its versions are right.
+    /// Records the provider's level. If it has risen, the settings are compared again and everything is resent, because
+    /// an upgraded provider lacks the extended settings and parts of the descriptions although its versions match.
     fn set_level(&mut self, level: u32) {
         if self.level.replace(level).is_some_and(|old| old < level) {
             self.agreement = Agreement::Unknown;
@@ -80,10 +92,12 @@ impl Joined {
         }
     }
 
+    /// Returns the sequence number of the last reading that the provider has stored.
     pub(super) fn position(&self) -> i64 {
         self.sender.position()
     }
 
+    /// Queues a command's state for the provider, replacing any earlier state of that command.
     pub(super) fn report(&mut self, command: Command) {
         self.reports.retain(|earlier| earlier.id != command.id);
         if self.reports.len() == REPORTS_MAX {
@@ -94,7 +108,8 @@ impl Joined {
 }
 
 impl Driver {
-    /// Publishes what is due. Returns the ticks at which more is.
+    /// Sends the messages that are due to the provider. Returns the time of the next poll, on the clock of
+    /// `Now::ticks`.
     pub(super) fn poll_uplink(&mut self, now: Now) -> i64 {
         let writable = self.writable().is_ok();
         let Some(Joined { sender, link: Some((_, link)), agreement, mirror, reports, answers, level, .. }) =
@@ -102,16 +117,19 @@ impl Driver {
         else {
             return i64::MAX;
         };
+
         let version = if *agreement == Agreement::Unknown { 0 } else { self.house.settings().version };
         let status = Status { version, connected: self.house.is_connected(), writable };
         let (house, store, level) = (&self.house, &self.store, level.unwrap_or_else(first_level));
         let mut home = Home { house, store, mirror, reports, answers, level, status, now, failure: None };
+
         for up in sender.poll(&mut home, now.ticks) {
             if matches!(up, Up::Readings(_)) && sender.is_stuck() {
                 self.limits.exceed("uplink", "the provider does not store readings. They wait here: tell its operator");
             }
             let _ = link.send(up);
         }
+
         if let Some(error) = home.failure {
             self.limits.exceed("database", format_args!("the database cannot be read for the provider: {error}"));
         }
@@ -127,6 +145,7 @@ impl Driver {
                 // The provider may have been restored from a backup.
                 joined.agreement = joined.agreement.min(Agreement::Compared);
             }
+
             Event::Failed(reason, remedy) => {
                 joined.link = None;
                 if std::mem::take(&mut joined.is_heard) {
@@ -136,14 +155,17 @@ impl Driver {
                     self.limits.exceed("uplink", format_args!("no connection to the provider at {reason}. {remedy}"));
                 }
             }
+
             Event::Message(down) => {
                 joined.sender.receive(&down, clock::now().ticks);
                 down.seen.iter().for_each(|seen| joined.set_level(seen.level));
+
                 if let Some((url, _)) = joined.link.as_ref().filter(|_| down.seen.is_some() && !joined.is_heard) {
                     info!("connected to the provider at {url}");
                     joined.is_heard = true;
                     down.seen.iter().filter_map(|seen| seen.now).for_each(compare_clock);
                 }
+
                 if down.stored.is_some() {
                     self.store.set_position(joined.position());
                 }
@@ -152,11 +174,13 @@ impl Driver {
         }
     }
 
+    /// Acts on the parts of a message from the provider: an error, settings, a command and a question.
     fn obey(&mut self, Down { settings, seen, command, question, error, .. }: Down) {
         if let Some(error) = error {
             self.limits.exceed("provider", format_args!("the provider reports: {}", printable(&error)));
         }
-        // After a failure, the provider sends them again with its next response.
+
+        // If the settings cannot be adopted, the provider sends them again with its next response.
         let compared = settings.filter(|settings| self.adopt(settings).is_ok()).map(|settings| settings.version);
         if let Some(Joined { agreement, .. }) = &mut self.joined
             && let Some(theirs) = compared.or(seen.map(|seen| seen.version))
@@ -165,22 +189,26 @@ impl Driver {
             let is_same = theirs == self.house.settings().version;
             *agreement = (*agreement).max(if is_same { Agreement::Reached } else { Agreement::Compared });
         }
+
         if let Some(remote) = command {
             self.order_remote(remote);
         }
+
         let joined = self.joined.as_mut().filter(|joined| joined.answers.len() < ANSWERS_MAX);
         if let Some((joined, Question { id, inquiry })) = joined.zip(question) {
             joined.answers.push(Answer::new(id, self.house.inquire(&inquiry, clock::now())));
         }
     }
 
-    /// Takes the provider's settings if they win. Entries that the provider may never have had are kept in a file.
+    /// Reconciles the provider's settings with the module's, and installs the result. If that replaces entries that the
+    /// provider may never have had, they are first saved in a file.
     fn adopt(&mut self, theirs: &Settings) -> Result<(), Problem> {
         let own = self.house.settings();
         let next = reconcile(own, theirs, self.joined.as_ref().and_then(|it| it.level).unwrap_or(LEVEL));
         if next == **own {
             return Ok(());
         }
+
         let is_edit =
             self.joined.as_ref().is_some_and(|it| it.agreement == Agreement::Reached) && own.owner() == theirs.owner();
         if let Some(lost) = own.lost_to(&next).filter(|_| !is_edit) {
@@ -191,11 +219,13 @@ impl Driver {
                 file.display()
             );
         }
+
         self.install(next)
     }
 
+    /// Carries out a command from the provider. If its id is known already, reports that command's state instead.
     fn order_remote(&mut self, remote: Remote) {
-        // Without the stored command, a repeat could switch twice.
+        // If the database cannot be read, the command is ignored: it might be a repeat, and switch a device twice.
         let Ok(stored) = self.store.command(&remote.id) else { return };
         let known = self.house.order_remote(remote, stored.as_ref(), clock::now());
         if let Some((joined, known)) = self.joined.as_mut().zip(known) {
@@ -204,6 +234,7 @@ impl Driver {
     }
 }
 
+/// Logs a warning if the local clock is far from `provider`, the provider's time in Unix milliseconds.
 fn compare_clock(provider: i64) {
     let seconds = clock::now().wall.abs_diff(provider) / 1000;
     if seconds > CLOCK_TOLERANCE {
@@ -211,7 +242,7 @@ fn compare_clock(provider: i64) {
     }
 }
 
-/// The home as a sender sees it.
+/// The view of the home from which the uplink's `Sender` builds its messages.
 struct Home<'a> {
     house: &'a House,
     store: &'a Store,
@@ -221,6 +252,7 @@ struct Home<'a> {
     level: u32,
     status: Status,
     now: Now,
+    /// The error of the last attempt to load readings, if it failed.
     failure: Option<rusqlite::Error>,
 }
 
@@ -245,7 +277,8 @@ impl Source for Home<'_> {
             recent.retain(|stored| commands.iter().all(|newer| newer.id != stored.id));
             commands.extend(recent);
         }
-        // The value that confirms a command comes before its confirmation.
+
+        // Values go first, so that the value that confirms a command arrives before the confirmation.
         let mut items = self.house.differences(self.mirror, self.now);
         items.extend(commands.into_iter().map(|command| Item::Command(Box::new(command))));
         items.extend(self.answers.drain(..).map(Item::Answer));

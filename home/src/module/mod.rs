@@ -1,4 +1,7 @@
-//! The module: everything that one household needs, in one process.
+//! Implements `hearsay-home module`, the process that runs one household.
+//!
+//! This file opens the data folder and starts the parts: the *driver* (the thread that owns the home's state and
+//! database), the REST and gRPC servers, the link to the devices' MQTT broker, and the optional uplink to a provider.
 
 mod driver;
 mod joined;
@@ -37,10 +40,11 @@ pub(crate) use driver::Input;
 use notify::Notifier;
 pub(crate) use service::{Caller, Home};
 
-/// Time for which the start waits for an existing broker. The module runs without it as well.
+/// The time for which startup waits for an existing broker. After that, the module runs without it.
 const BROKER_WAIT: Duration = Duration::from_secs(5);
 
-/// The limits outside of the house.
+/// The names of the limits whose counters exist from the start. The driver adds those that the `House` counts itself,
+/// such as the limits on devices.
 const LIMITS: [&str; 16] = [
     "backlog",
     "body_size",
@@ -92,6 +96,7 @@ pub(crate) struct Options {
     demo: bool,
 }
 
+/// Parses a value of `--discovery-prefix`.
 fn prefix(text: &str) -> Result<String, &'static str> {
     let prefix = text.trim().trim_end_matches('/');
     let is_valid = (1..=100).contains(&prefix.len()) && !prefix.contains(['#', '+', '$']);
@@ -103,9 +108,11 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let broker = options.broker.as_deref().map(|url| crate::secret_flag::<BrokerUrl>("--broker", url));
     let token = options.provider.as_deref().map(|token| crate::secret_flag::<Token>("--provider", token));
     options.keep.check();
+
     let signalled = server::prepare()?;
     let _lock = lock(&options.data)?;
     folder::refuse_other(&options.data, PROVIDER_FILE, "provider")?;
+
     let limits = Limits::new(&LIMITS);
     let (sender, inputs) = mpsc::channel(driver::QUEUE);
     let notifier = Notifier { runtime: tokio::runtime::Handle::current(), driver: sender.downgrade() };
@@ -123,26 +130,35 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
             Some(url) => use_broker(url, &options, &home, &sender, &mut tasks).await?,
             None => embed_broker(&options, &secrets, retained, &home, &sender, &mut tasks).await?,
         };
+
         explain(&options, &secrets, &http, &mqtt);
         server::announce(&[("http", &http), ("grpc", &grpc), ("mqtt", &mqtt)]);
+
         if let Some(token) = token {
             tasks.spawn(dial::run(token.for_module(&secret::hash(&secrets.identity.public_pem())), sender.clone()));
         }
+
+        // The tasks run for as long as the module does, so the end of any of them is a failure.
         tasks.join_next().await;
         Err(Error("a listener failed: restart the module".to_owned()))
     };
+
     let result = tokio::select! {
         () = signalled => Ok(()),
         result = serve => result,
         _ = &mut stopped => return Err(Error("internal error: restart the module".to_owned())),
     };
+
+    // The driver commits its last changes before it stops.
     let _ = sender.send(Input::Stop).await;
     stopped.await.unwrap_or_else(|_| Err(Error("internal error while stopping".to_owned()))).and(result)
 }
 
+/// The embedded broker's saved retained messages, each with its topic.
 type RetainedMessages = Vec<(String, Kept)>;
 
-/// Reads the data folder.
+/// Opens the database and the secrets in the data folder, and builds the driver from them. Retained messages are loaded
+/// only if `embedded` says that the module runs its own broker.
 fn open(
     options: &Options,
     embedded: bool,
@@ -153,18 +169,21 @@ fn open(
     let secrets = Secrets::open(&options.data)?;
     let saved = Saved { prefixes: options.discovery_prefix.clone(), ..store.load(embedded)? };
     let retained = store.with_properties(&saved.retained)?;
+
     let mut house = House::new(saved, u128::from_le_bytes(secret::draw()?) as u64, clock::now());
     house.channels.set_ntfy_daily_limit(options.ntfy_daily_limit);
     let mut driver = Driver::new(house, store, Retention::new(options.keep), limits.clone(), notifier);
     if options.provider.is_some() {
         driver.join()?;
     }
+
     let set = driver.set_owner(secret::hash(&secrets.owner_key));
     set.map_err(|problem| Error(format!("cannot save the owner's key: {}", problem.detail)))?;
+
     Ok((driver, secrets, retained))
 }
 
-/// Starts the driver's thread. The receiver gets its result.
+/// Starts the driver's thread. The returned receiver gets the driver's result when it stops.
 fn spawn(driver: Driver, inputs: mpsc::Receiver<Input>) -> io::Result<oneshot::Receiver<Result<(), Error>>> {
     let (result, stopped) = oneshot::channel();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
@@ -173,7 +192,7 @@ fn spawn(driver: Driver, inputs: mpsc::Receiver<Input>) -> io::Result<oneshot::R
     Ok(stopped)
 }
 
-/// Tells people where the module listens.
+/// Logs where the web UI and the broker can be reached, and how to log in.
 fn explain(options: &Options, secrets: &Secrets, http: &Endpoint, mqtt: &Endpoint) {
     // Logs are kept and copied, so only a person at a terminal sees the key.
     let shows_key = io::stderr().is_terminal();
@@ -184,6 +203,7 @@ fn explain(options: &Options, secrets: &Secrets, http: &Endpoint, mqtt: &Endpoin
     if !shows_key {
         info!("KEY is in {}", options.data.join(OWNER_KEY).display());
     }
+
     options.apis.explain_certificate(http);
     if options.broker.is_none() {
         let (urls, file) = (mqtt.public().join(" or "), options.data.join(MQTT_PASSWORD));
@@ -191,6 +211,7 @@ fn explain(options: &Options, secrets: &Secrets, http: &Endpoint, mqtt: &Endpoin
     }
 }
 
+/// Starts the embedded broker, and the simulated devices of `--demo`. Returns the broker's endpoint.
 async fn embed_broker(
     options: &Options,
     secrets: &Secrets,
@@ -203,14 +224,17 @@ async fn embed_broker(
     let (address, broker) =
         embedded::start(address, password.clone(), retained, driver.clone(), home.limits.clone()).await?;
     tasks.spawn(broker);
+
     if options.demo {
         let (host, port) = (server::local(address).ip().to_string(), address.port());
         let (user, password) = (Some(embedded::USER.to_owned()), Some(password.into()));
         tasks.spawn(demo::run(BrokerUrl { tls: false, host, port, user, password }, true));
     }
+
     Ok(Endpoint::new("mqtt", address))
 }
 
+/// Starts the link to an existing broker, and the simulated devices of `--demo`. Returns the broker's endpoint.
 async fn use_broker(
     url: BrokerUrl,
     options: &Options,
@@ -221,14 +245,17 @@ async fn use_broker(
     // Brokers need not accept ids of over 23 characters.
     let client_id = format!("hearsayhome{}", &folder::random_text()?[..12]);
     tasks.spawn(external::run(url.clone(), client_id, driver.clone(), home.limits.clone()));
+
     let connected = async {
         while home.health().await != Ok(true) {
             sleep(Duration::from_millis(10)).await;
         }
     };
     let _ = timeout(BROKER_WAIT, connected).await;
+
     if options.demo {
         tasks.spawn(demo::run(url.clone(), false));
     }
+
     Ok(Endpoint::external(&url))
 }

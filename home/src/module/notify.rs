@@ -1,4 +1,6 @@
-//! Sends notifications to webhooks and to ntfy. No error names an address, since that is a secret.
+//! Sends a module's notifications over HTTP, to webhooks and to the push service ntfy.
+//!
+//! Error messages never include a channel's address, because the address is a secret.
 
 use std::time::Duration;
 
@@ -22,7 +24,7 @@ use crate::trust::Trust;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(12);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Milliseconds of delay from which a message for ntfy names its time.
+/// The delay, in milliseconds, from which a message for ntfy states the time of its event.
 const LATE: i64 = 60_000;
 
 /// Runs deliveries outside the driver's thread, and returns their results to it.
@@ -32,10 +34,12 @@ pub(super) struct Notifier {
 }
 
 impl Driver {
+    /// Starts a task for each delivery that is due. The task reports its result through the driver's queue.
     pub(super) fn send_notifications(&mut self, now: Now) {
         for delivery in self.house.channels.poll(now) {
             let (at, driver) = (delivery.notification.at, self.notifier.driver.upgrade());
             let time = (now.wall - at >= LATE).then(|| self.house.show_time(at));
+
             self.notifier.runtime.spawn(async move {
                 let result = send(&delivery, time).await;
                 let report = move |driver: &mut Self| {
@@ -49,14 +53,17 @@ impl Driver {
     }
 }
 
+/// Makes one attempt at a delivery. `time` is the formatted time of the event, if the delivery is late.
 async fn send(delivery: &Delivery, time: Option<String>) -> Result<(), Undelivered> {
     let request = request(delivery, time).map_err(Undelivered::NoResponse)?;
     let tls = (request.uri().scheme_str() == Some("https")).then(|| Trust::new(Vec::new()).connector()).transpose();
     let http = Http::with_timeout(tls.map_err(|error| Undelivered::NoResponse(error.to_string()))?, CONNECT_TIMEOUT);
+
     let response = http.open(request, RESPONSE_TIMEOUT).await.map_err(|it| Undelivered::NoResponse(it.reason))?;
     if response.status().is_success() {
         return Ok(());
     }
+
     let seconds = response.headers().get(header::RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse::<u32>().ok());
     Err(Undelivered::Status(response.status().as_u16(), seconds.map(|seconds| i64::from(seconds) * 1000)))
 }
@@ -65,25 +72,32 @@ fn request(Delivery { channel, notification, .. }: &Delivery, time: Option<Strin
     let url = channel.url().map_err(|problem| problem.detail)?;
     let authority = url.authority().map_or("", |it| it.as_str());
     let (login, host) = authority.rsplit_once('@').map_or((None, authority), |(login, host)| (Some(login), host));
-    // ntfy takes JSON only at its root. Its other form has the title in a header.
+
+    // ntfy accepts JSON only at its root path, so the topic moves into the body. Posting to the topic's own path would
+    // need the title in a header.
     let (path, body) = match url.path().trim_end_matches('/').rsplit_once('/').filter(|_| channel.ntfy.is_some()) {
         Some((root, topic)) => (format!("{root}/"), for_ntfy(notification, topic, time)),
         None => (url.path().to_owned(), json!(notification)),
     };
+
     let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
     let mut request = Request::post(format!("{}://{host}{path}{query}", url.scheme_str().unwrap_or_default()))
         .header(header::CONTENT_TYPE, "application/json")
         .header(header::USER_AGENT, "hearsay-home");
+
     let basic = login.map(|login| format!("Basic {}", STANDARD.encode(Vec::from_iter(percent_decode_str(login)))));
     if let Some(authorization) = channel.token.as_ref().map(|token| format!("Bearer {}", token.trim())).or(basic) {
         request = request.header(header::AUTHORIZATION, authorization);
     }
+
     request.body(Body::from(body.to_string())).map_err(|error| error.to_string())
 }
 
+/// Returns the JSON body of a message for ntfy.
 fn for_ntfy(Notification { kind, title, text, times, .. }: &Notification, topic: &str, time: Option<String>) -> Value {
     let notes = Vec::from_iter((*times > 1).then(|| format!("{times} times")).into_iter().chain(time));
     let message = if notes.is_empty() { text.clone() } else { format!("{text} ({})", notes.join(", last at ")) };
+    // In ntfy, 5 is the highest priority and 3 is the default.
     let priority = if *kind == Cause::Alert(Alert::Alarm) { 5 } else { 3 };
     json!({ "topic": topic, "title": title, "message": message, "priority": priority })
 }

@@ -1,4 +1,7 @@
-//! The operations of a home, with their checks of rights. REST and gRPC only translate to and from these.
+//! The operations of a module's API, with their checks of the caller's rights. The REST and gRPC servers only translate
+//! to and from these.
+//!
+//! Most operations run as a closure on the *driver*, the thread that owns the home's state and database.
 
 use std::sync::Arc;
 
@@ -24,16 +27,18 @@ use crate::model::view::{Device, DeviceList, STREAMS_MAX, Session};
 use crate::store::history::Reader;
 use crate::{clock, folder};
 
-/// Most queries of history that run at a time. Further ones wait.
+/// The maximum number of history queries that run at a time. Further queries wait.
 const READERS_MAX: usize = 2;
 
-/// A running home.
+/// A handle through which the API reaches the running home.
 #[derive(Clone)]
 pub(crate) struct Home {
     driver: mpsc::Sender<Input>,
     pub(super) notices: Notices,
     pub(crate) limits: Limits,
+    /// One permit for each event stream that may be open.
     pub(super) streams: Arc<Semaphore>,
+    /// One permit for each history query that may run.
     readers: Arc<Semaphore>,
 }
 
@@ -42,6 +47,7 @@ pub(crate) struct Home {
 pub(crate) struct Caller {
     pub(super) home: Home,
     pub(crate) key: Key,
+    /// The hash of the key's secret, with which the key is checked again later.
     hash: String,
 }
 
@@ -51,18 +57,19 @@ impl Home {
         Self { driver, notices, limits, streams, readers }
     }
 
-    /// Runs a function on the driver's thread.
+    /// Runs `work` on the driver's thread, and returns its result.
     pub(super) async fn ask<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Driver) -> Result<T, Problem> + Send + 'static,
     ) -> Result<T, Problem> {
         let (sender, response) = oneshot::channel();
+        // If the driver has stopped, `sender` is dropped, and waiting for the response fails below.
         let _ = self.driver.send(Input::Request(Box::new(|driver| drop(sender.send(work(driver)))))).await;
         self.notices.request.notify_one();
         response.await.map_err(|_| Problem::new(503, "stopping", "the module is stopping: try again later"))?
     }
 
-    /// Checks the value of the header `authorization`.
+    /// Authenticates a caller by the value of the `authorization` header.
     pub(crate) fn admit(&self, authorization: Option<&str>) -> Result<Caller, Problem> {
         let hash = key_hash(authorization);
         let key = self.notices.settings.borrow().admit(&hash, clock::now().wall)?.clone();
@@ -82,11 +89,13 @@ impl Home {
             gauge(&mut text, "home_points", "Described points.", [("", driver.house.point_count())]);
             gauge(&mut text, "home_connected", "Whether the broker is connected.", [("", connected.into())]);
             gauge(&mut text, "home_streams", "Open streams.", [("", streams)]);
+
             if let Some(joined) = &driver.joined {
                 let backlog = driver.store.readings_after(joined.position()).map_err(unreadable)? as usize;
                 gauge(&mut text, "home_uplink", "Whether the provider responds.", [("", joined.is_heard().into())]);
                 gauge(&mut text, "home_uplink_backlog", "Readings that the provider lacks.", [("", backlog)]);
             }
+
             let messages = ("messages", "MQTT messages received.", driver.messages);
             driver.limits.write_metrics(&mut text, &[messages, ("readings", "Readings committed.", driver.readings)]);
             Ok(text)
@@ -101,7 +110,7 @@ impl Caller {
         self.home.notices.settings.borrow().admit(&self.hash, clock::now().wall).map(drop)
     }
 
-    /// Runs a function on the driver's thread, if the key has a role and is still valid.
+    /// Runs `work` on the driver's thread, if the key has at least `role` and is still valid by then.
     pub(super) async fn ask<T: Send + 'static>(
         &self,
         role: Role,
@@ -130,8 +139,10 @@ impl Caller {
         self.ask(Role::Guest, move |driver, key| driver.house.device(&id, key, clock::now())).await
     }
 
+    /// Changes the name, room or other overrides of a device, and returns the changed device.
     pub(crate) async fn relabel(&self, id: String, change: Relabel) -> Result<Device, Problem> {
         self.ask(Role::Owner, move |driver, key| {
+            // This fails if the device does not exist.
             driver.house.device(&id, key, clock::now())?;
             driver.configure(|settings, points| settings.relabel(&id, change, points))?;
             driver.house.device(&id, key, clock::now())
@@ -139,11 +150,14 @@ impl Caller {
         .await
     }
 
+    /// Deletes a device.
     pub(crate) async fn forget(&self, id: String) -> Result<(), Problem> {
         self.ask(Role::Owner, move |driver, _| {
             driver.writable()?;
             driver.house.forget(&id, clock::now())?;
             driver.commit()?;
+
+            // A module with a provider cannot edit its settings, so the device's name and room stay.
             if driver.joined.is_some() {
                 return Ok(());
             }
@@ -155,7 +169,7 @@ impl Caller {
         .await
     }
 
-    /// Returns the command with an id, and whether this call created it.
+    /// Submits a command under `id`. Returns the command, and whether this call created it.
     pub(crate) async fn order(&self, id: String, order: Order) -> Result<(Command, bool), Problem> {
         self.ask(Role::Guest, move |driver, key| driver.order(&id, order, key)).await
     }
@@ -168,6 +182,7 @@ impl Caller {
         .await
     }
 
+    /// Returns the recent commands that the key may see, each in its latest state.
     pub(crate) async fn commands(&self) -> Result<Vec<Command>, Problem> {
         self.ask(Role::Guest, |driver, key| {
             let stored = driver.store.recent_commands(key.devices.as_ref()).map_err(unreadable)?.into_iter();
@@ -192,7 +207,8 @@ impl Caller {
         self.read(prepare, Reader::consumption).await
     }
 
-    /// Prepares a query and finds its series on the driver's thread, and runs it on another.
+    /// Runs a history query. `prepare` validates it on the driver's thread, and finds the database id of its point.
+    /// `run` then reads the database on a blocking thread.
     async fn read<Q: Send + 'static, T: Send + 'static>(
         &self,
         prepare: impl FnOnce(&House) -> Result<(Q, Option<i64>), Problem> + Send + 'static,
@@ -201,20 +217,25 @@ impl Caller {
         let (reader, query) = self
             .ask(Role::Member, move |driver, _| {
                 let (query, series) = prepare(&driver.house)?;
-                // A caller who has seen a value expects its reading. Older ones are readable even if this fails.
+                // Commit first, because a caller who has seen a value expects its reading in the history. A failure is
+                // ignored, since older readings can still be read.
                 let _ = driver.writable().and_then(|()| driver.commit());
                 Ok((driver.store.reader(series), query))
             })
             .await?;
+
         let permit = Arc::clone(&self.home.readers).acquire_owned().await;
+        // The permit moves into the closure, so that it is held until the query ends even if the caller leaves.
         let read = spawn_blocking(move || (run(&reader, query), permit).0);
         read.await.map_err(unreadable)?.map_err(unreadable)
     }
 
+    /// Returns the entries that this module has lost when the provider's settings replaced its own.
     pub(crate) async fn replaced(&self) -> Result<Vec<Replaced>, Problem> {
         self.ask(Role::Owner, |driver, _| driver.store.replaced().map_err(unreadable)).await
     }
 
+    /// Puts replaced entries back into the settings.
     pub(crate) async fn recover(&self, replaced: Replaced) -> Result<(), Problem> {
         self.ask(Role::Owner, |driver, _| driver.configure(|it, _| it.recover(replaced, clock::now().wall))).await
     }

@@ -1,4 +1,6 @@
-//! Streams of changes. Each checks its key again every second.
+//! The streams of a module's API: the changes of devices and commands, and the progress of a single command.
+//!
+//! Each stream checks its caller's key again every second, so that it ends when the key is revoked or expires.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -19,48 +21,59 @@ use crate::model::view::{Update, stream_too_slow, too_many_streams};
 
 const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Shortest time between two reports of changed devices.
+/// The minimum time between two reports of changed devices.
 const COALESCE: Duration = Duration::from_millis(50);
 
+/// The state of one stream of changes.
 struct Watcher {
     caller: Caller,
+    /// The changes of devices that the stream has already fetched.
     cursor: Cursor,
     revision: watch::Receiver<u64>,
     commands: broadcast::Receiver<Command>,
+    /// The updates that wait to be sent.
     ready: VecDeque<Update>,
+    /// The earliest time at which a change of devices causes the next fetch.
     not_before: Instant,
     _permit: OwnedSemaphorePermit,
 }
 
 impl Caller {
-    /// Returns all devices, then each change of a device or a command. An error ends the stream.
+    /// Returns a stream of all devices, followed by each change of a device or a command. An error ends the stream.
     pub(crate) fn watch(self) -> Result<impl Stream<Item = Result<Update, Problem>>, Problem> {
         let permit = Arc::clone(&self.home.streams).try_acquire_owned().map_err(|_| too_many_streams());
         let permit = permit.inspect_err(|problem| self.home.limits.exceed("streams", &problem.detail))?;
+
         let (mut revision, commands) = (self.home.notices.revision.subscribe(), self.home.notices.commands.subscribe());
+        // This makes the stream start with a fetch of all devices.
         revision.mark_changed();
         let (cursor, ready, not_before) = (Cursor::default(), VecDeque::new(), Instant::now());
         let watcher = Watcher { caller: self, cursor, revision, commands, ready, not_before, _permit: permit };
+
         Ok(stream::try_unfold(watcher, async |mut watcher| Ok(Some((watcher.next().await?, watcher)))))
     }
 
-    /// Issues a command. Returns its present state, then its final one if that differs.
+    /// Issues a command. Returns a stream of its present state, followed by its final state if that differs.
     pub(crate) async fn follow(
         self,
         id: String,
         order: Order,
     ) -> Result<impl Stream<Item = Result<Command, Problem>>, Problem> {
+        // Subscribe first, so that no change of the command is missed.
         let changes = self.home.notices.commands.subscribe();
         let (command, _) = self.order(id.clone(), order).await?;
+
         let outcome = (command.state == State::Sent).then_some(self.outcome(id, changes));
         let outcome = stream::iter(outcome).then(|outcome| outcome);
         Ok(stream::iter([Ok(command)]).chain(outcome))
     }
 
+    /// Waits until the command with `id` has left the state `Sent`, and returns it.
     async fn outcome(self, id: String, mut changes: broadcast::Receiver<Command>) -> Result<Command, Problem> {
         loop {
             let command = match timeout(KEY_CHECK_INTERVAL, changes.recv()).await {
                 Ok(Ok(command)) => self.recheck().map(|()| command)?,
+                // After a timeout or missed changes, ask for the command's state. That also checks the key.
                 _ => self.command(id.clone()).await?,
             };
             if command.id == id && command.state != State::Sent {
@@ -77,6 +90,7 @@ impl Watcher {
             if let Some(update) = self.ready.pop_front() {
                 return Ok(update);
             }
+
             let changed = async {
                 sleep_until(self.not_before).await;
                 self.revision.changed().await
@@ -86,7 +100,7 @@ impl Watcher {
                 command = self.commands.recv() => {
                     let command = command.map_err(|_| stream_too_slow())?;
                     if self.caller.key.sees(&command.device) {
-                        // The value that confirms a command comes before its confirmation.
+                        // Fetch devices first, so that the value that confirms a command comes before the confirmation.
                         self.fetch().await?;
                         self.ready.push_back(Update::Command(command));
                     }
@@ -96,12 +110,14 @@ impl Watcher {
         }
     }
 
+    /// Queues the devices that have changed since the last fetch.
     async fn fetch(&mut self) -> Result<(), Problem> {
         let mut cursor = mem::take(&mut self.cursor);
         let fetch = self
             .caller
             .ask(Role::Guest, move |driver, key| Ok((driver.house.changes(&mut cursor, key, clock::now()), cursor)));
         let (devices, cursor) = fetch.await?;
+
         (self.cursor, self.not_before) = (cursor, Instant::now() + COALESCE);
         self.ready.extend(devices.into_iter().map(Update::Device));
         Ok(())

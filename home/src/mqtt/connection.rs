@@ -1,7 +1,8 @@
-//! A client connection with MQTT 3.1.1 and QoS 0.
+//! A minimal MQTT 3.1.1 client that uses only QoS 0. The smart home uses it to reach an existing broker or a provider.
 //!
 //! It has no queue and never resends, so its owner can check a deadline right before a write. Unlike the usual client
-//! libraries, it skips an oversized packet instead of closing the connection, which a retained one would do forever.
+//! libraries, it skips an oversized packet instead of closing the connection. Otherwise an oversized retained message
+//! would close every new connection.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -25,7 +26,7 @@ use crate::trust::Trust;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time between pings. A broker that is silent for a whole interval after a ping counts as lost.
+/// The time between pings. A broker that is silent for a whole interval after a ping counts as lost.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Seconds of silence after which the broker may close the connection.
@@ -33,24 +34,24 @@ const KEEP_ALIVE: u16 = 60;
 
 const READ_SIZE: usize = 16 << 10;
 
-/// The way to a broker, and the topics to read there.
+/// The settings of a connection: how to reach the broker, and which topics to subscribe to.
 pub(crate) struct Target<'a> {
     pub(crate) url: &'a BrokerUrl,
     pub(crate) client_id: &'a str,
     pub(crate) filters: Vec<String>,
-    /// One of the addresses of the URL's host.
+    /// A resolved address of the URL's host to connect to. Without it, the host is resolved when connecting.
     pub(crate) address: Option<SocketAddr>,
-    /// A shorter time for TCP's handshake, if another address may serve better.
+    /// A shorter timeout for the TCP handshake with `address`, for callers that have another address to try.
     pub(crate) reach_timeout: Option<Duration>,
     /// The only certificate to trust, in place of the system's authorities.
     pub(crate) pinned: Option<&'a [u8]>,
-    /// Time for which the broker may leave a write unacknowledged. The kernel then drops it instead of delivering it
-    /// late.
+    /// The time for which the broker may leave a write unacknowledged. The kernel then drops the data instead of
+    /// delivering it late.
     pub(crate) write_timeout: Duration,
 }
 
 impl<'a> Target<'a> {
-    /// Returns a target with all topics on a local network.
+    /// Returns a target that subscribes to all topics, with a write timeout that suits a local network.
     pub(crate) fn new(url: &'a BrokerUrl, client_id: &'a str) -> Self {
         let write_timeout = Duration::from_secs(3);
         Self {
@@ -68,7 +69,7 @@ impl<'a> Target<'a> {
 /// An input from a connection.
 pub(crate) enum Incoming {
     Message(Box<Publish>),
-    /// A packet of this size was skipped.
+    /// A packet of this size in bytes exceeded the limit, and was skipped.
     Oversized(u32),
     /// The owner must call [`Connection::ping`].
     PingDue,
@@ -79,7 +80,7 @@ pub(crate) struct Connection {
     stream: Box<dyn Stream>,
     codec: Codec,
     input: BytesMut,
-    /// Remaining bytes of an oversized packet.
+    /// The number of bytes of an oversized packet that remain to be skipped.
     skip: usize,
     next_ping: Instant,
     /// True if anything arrived since the last ping.
@@ -103,6 +104,7 @@ impl Connection {
                 early: None,
                 write_timeout: target.write_timeout,
             };
+
             connection.log_in(target.url, target.client_id).await?;
             connection.subscribe(&target.filters).await.map(|()| connection)
         };
@@ -119,6 +121,7 @@ impl Connection {
             ..Connect::default()
         };
         self.send(connect.into()).await?;
+
         let Ok(Packet::ConnectAck(ack)) = self.read().await? else { return Err(io::Error::other("it is no broker")) };
         match ack.return_code {
             ConnectAckReason::ConnectionAccepted => Ok(()),
@@ -133,10 +136,12 @@ impl Connection {
         }
     }
 
-    /// Uses QoS 0, since brokers limit their queues for QoS 1 and would drop retained descriptions.
+    /// Subscribes to `filters`. It uses QoS 0, because brokers limit their queues for QoS 1, and would drop the
+    /// retained messages in which devices describe themselves.
     async fn subscribe(&mut self, filters: &[String]) -> io::Result<()> {
         let topic_filters = filters.iter().map(|filter| (filter.as_str().into(), QoS::AtMostOnce)).collect();
         self.send(Packet::Subscribe { packet_id: NonZeroU16::MIN, topic_filters }).await?;
+
         match self.read().await? {
             Ok(Packet::SubscribeAck { status, .. }) if !status.contains(&SubscribeReturnCode::Failure) => {}
             Ok(Packet::Publish(publish)) => self.early = Some(Incoming::Message(publish)),
@@ -156,11 +161,12 @@ impl Connection {
         self.send(Packet::Unsubscribe { packet_id: NonZeroU16::MAX, topic_filters }).await
     }
 
-    /// Waits for the next input. Cancelling it loses nothing.
+    /// Waits for the next input. It is cancel-safe: dropping the future loses nothing.
     pub(crate) async fn receive(&mut self) -> io::Result<Incoming> {
         if let Some(early) = self.early.take() {
             return Ok(early);
         }
+
         loop {
             if self.heard && Instant::now() >= self.next_ping {
                 return Ok(Incoming::PingDue);
@@ -177,22 +183,24 @@ impl Connection {
         }
     }
 
-    /// Returns the next packet, or the size of one that is skipped.
+    /// Returns the next packet as `Ok(Ok(packet))`, or the size of an oversized packet as `Ok(Err(size))`.
     async fn read(&mut self) -> io::Result<Result<Packet, u32>> {
         loop {
             let skipped = self.skip.min(self.input.len());
             self.input.advance(skipped);
             self.skip -= skipped;
+
             match self.codec.decode(&mut self.input) {
                 Ok(Some((packet, _))) => return Ok(Ok(packet)),
                 Ok(None) => {}
                 Err(DecodeError::MaxSizeExceeded { size, .. }) => {
-                    // The header has a type and a length of at least 2 MiB, which takes four bytes.
+                    // The fixed header has five bytes: one for the type, and four for a length of at least 2 MiB.
                     self.skip = 5 + size as usize;
                     return Ok(Err(size));
                 }
                 Err(error) => return Err(io::Error::other(format!("it does not speak MQTT 3.1.1: {error}"))),
             }
+
             self.input.reserve(READ_SIZE);
             match self.stream.read_buf(&mut self.input).await {
                 Ok(1..) => self.heard = true,
@@ -214,6 +222,7 @@ impl Connection {
     async fn send(&mut self, packet: Packet) -> io::Result<()> {
         let mut bytes = BytesMut::new();
         self.codec.encode(packet, &mut bytes).map_err(io::Error::other)?;
+
         let write = async {
             self.stream.write_all(&bytes).await?;
             self.stream.flush().await
@@ -222,6 +231,7 @@ impl Connection {
     }
 }
 
+/// Opens the TCP connection to the broker, with TLS if the URL asks for it.
 async fn connect(target: &Target<'_>) -> io::Result<Box<dyn Stream>> {
     let url = target.url;
     let stream = match target.address {
@@ -231,11 +241,13 @@ async fn connect(target: &Target<'_>) -> io::Result<Box<dyn Stream>> {
         }
         None => TcpStream::connect((url.host.as_str(), url.port)).await?,
     };
+
     stream.set_nodelay(true)?;
-    // A closed socket must not go on sending.
+    // Discard unsent data on close, so that a closed socket cannot deliver a message late.
     SockRef::from(&stream).set_linger(Some(Duration::ZERO))?;
     #[cfg(target_os = "linux")]
     SockRef::from(&stream).set_tcp_user_timeout(Some(target.write_timeout))?;
+
     if !url.tls {
         return Ok(Box::new(stream));
     }

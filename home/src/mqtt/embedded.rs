@@ -1,4 +1,7 @@
-//! The embedded broker: rmqtt, with hooks that hand every message to the driver.
+//! The MQTT broker that a module runs for its devices, unless it uses an existing one.
+//!
+//! It is built on rmqtt. Hooks authenticate clients, and hand every message to the *driver*, the thread that owns the
+//! home's state and database.
 
 use std::collections::HashMap;
 use std::future::pending;
@@ -30,25 +33,26 @@ use crate::limits::Limits;
 use crate::module::Input;
 use crate::{Error, clock, lock};
 
-/// The only user.
+/// The user name with which all clients log in.
 pub(crate) const USER: &str = "devices";
 
 const CONNECTIONS_MAX: usize = 1000;
 
-/// Most bytes of messages that wait for subscribers. rmqtt's queues only count messages, and while a write to a
-/// subscriber blocks, new ones wait in an unbounded channel.
+/// The maximum number of bytes in messages that wait for subscribers. This limit is needed because rmqtt's queues only
+/// count messages, and because new messages wait in an unbounded channel while a write to a subscriber blocks.
 const QUEUED_MAX: usize = 64 << 20;
 
-/// Estimated memory of a waiting message without its topic and payload.
+/// The estimated memory of a waiting message without its topic and payload, in bytes.
 const QUEUED_OVERHEAD: usize = 512;
 
-/// Time after which a subscriber that does not read is disconnected.
+/// The time after which a subscriber that does not read is disconnected.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Wildcards do not match this topic, so a message that is moved here reaches no subscriber.
+/// The topic to which discarded messages are redirected. Wildcards do not match it, so they reach no subscriber.
 const DISCARD: &str = "$hearsay/discard";
 
-/// Lifetime in seconds that a message with a deadline states. Its time of creation is shifted to fit.
+/// The expiry interval, in seconds, of every message that has a deadline. The message's creation time is shifted so
+/// that the interval ends at the deadline.
 const LIFETIME: NonZeroU32 = NonZeroU32::new(60).unwrap();
 
 const HOOKS: [Type; 7] = [
@@ -70,14 +74,16 @@ struct Shared {
     driver: mpsc::Sender<Input>,
     limits: Limits,
     retained: Mutex<Retained>,
-    /// The latest connection of each client.
+    /// The id of each client's latest connection, by client id.
     clients: Mutex<HashMap<String, Id>>,
+    /// One permit for each byte that may wait for subscribers.
     queued: Arc<Semaphore>,
-    /// The sender of retained messages and of the module's own.
+    /// The identity under which retained messages and the module's own messages are published.
     origin: From,
 }
 
-/// Listens at an address. Returns it with its port, and the task that serves it.
+/// Starts the broker at `address`, with the `saved` retained messages. Returns the bound address, including its port,
+/// and the future that serves clients.
 pub(crate) async fn start(
     address: SocketAddr,
     password: String,
@@ -92,10 +98,12 @@ pub(crate) async fn start(
     };
     let listener = listener(address).bind().map_err(failed)?;
     let address = listener.local_addr().map_err(failed)?;
+
     let mut retained = Retained::default();
     for (topic, message) in saved.into_iter().chain([(BIRTH.0.to_owned(), Kept::plain(BIRTH.1))]) {
         retained.set(&topic, message);
     }
+
     let (sender, outbox) = mpsc::unbounded_channel();
     let _ = driver.send(Input::Link(Event::Connected(sender))).await;
     let broker = Broker(Arc::new(Shared {
@@ -107,6 +115,7 @@ pub(crate) async fn start(
         queued: Arc::new(Semaphore::new(QUEUED_MAX)),
         origin: From::from_system(Id::new(0, 0, None, None, "hearsay-home".into(), None)),
     }));
+
     let context = ServerContext::new().busy_check_enable(false).build().await;
     *context.extends.retain_mut().await = Box::new(broker.clone());
     let register = context.extends.hook_mgr().register();
@@ -114,6 +123,7 @@ pub(crate) async fn start(
         register.add(hook, Box::new(broker.clone())).await;
     }
     register.start().await;
+
     let server = MqttServer::new(context.clone()).listener_by_id(listener, 1).build();
     Ok((address, async move {
         tokio::select! {
@@ -134,29 +144,32 @@ fn listener(address: SocketAddr) -> rmqtt::net::Builder {
         // A new subscriber must be able to get every retained message.
         .max_mqueue_len(COUNT_MAX)
         .send_timeout(SEND_TIMEOUT)
-        // The tree of subscriptions is recursive.
+        // Limit the depth of topics, because rmqtt's tree of subscriptions is recursive.
         .max_topic_levels(128)
-        // A kept session would deliver old commands. A second is the least that rmqtt announces, and a client of
-        // MQTT 5 takes silence for consent. A will's delay ends with its session.
+        // Sessions are not kept, because a kept session would deliver old commands. The maximum is one second, the
+        // least that rmqtt announces: without an announcement, an MQTT 5 client assumes that the expiry it asked for
+        // was granted. The delay of a will also ends with its session.
         .session_expiry_interval(Duration::ZERO)
         .max_session_expiry_interval(Duration::from_secs(1))
 }
 
 impl Shared {
-    /// Publishes the module's messages. They do not pass the hooks.
+    /// Publishes the module's own messages from `outbox`. They do not pass through the hooks.
     async fn publish(&self, context: &ServerContext, mut outbox: mpsc::UnboundedReceiver<Outgoing>) {
         while let Some(Outgoing { message, retain, deadline }) = outbox.recv().await {
             let mut publish = Publish::from(packet(&message.topic, message.payload.into(), retain));
             if retain {
                 lock(&self.retained).set(&message.topic, Kept::plain(publish.payload.clone()));
             }
+
             if let Some(deadline) = deadline {
-                // rmqtt checks this when the message leaves a subscriber's queue.
+                // rmqtt checks the expiry when the message leaves a subscriber's queue.
                 let now = clock::now();
                 publish.create_time = Some(now.wall + now.until(deadline) - i64::from(LIFETIME.get()) * 1000);
                 let message_expiry_interval = Some(LIFETIME);
                 publish.properties = Some(PublishProperties { message_expiry_interval, ..Default::default() });
             }
+
             let _ = SessionState::forwards(context, self.origin.clone(), publish, false, None).await;
         }
     }
@@ -169,23 +182,29 @@ impl Shared {
             self.limits.exceed("mqtt_login", format_args!("refused the MQTT client at {from}: {remedy}"));
             return AuthResult::BadUsernameOrPassword;
         }
+
         let clients = lock(&self.clients);
         if clients.len() >= CONNECTIONS_MAX && !clients.contains_key(&**client.client_id()) {
             self.limits.exceed("connections", format_args!("refused an MQTT client: {CONNECTIONS_MAX} are connected"));
             return AuthResult::NotAuthorized;
         }
+
+        // A client id that moves to another address is allowed but logged, since two devices may be sharing it.
         let addresses = clients.get(&**client.client_id()).and_then(|id| id.remote_addr).zip(client.ipaddress());
         if let Some((old, new)) = addresses.map(|(old, new)| (old.ip(), new.ip())).filter(|(old, new)| old != new) {
             let (id, remedy) = (&**client.client_id(), "if they are two devices, give each its own id");
             self.limits.exceed("client_id", format_args!("{new} took the MQTT client id {id:?} from {old}: {remedy}"));
         }
+
         AuthResult::Allow(false, None)
     }
 
-    /// Saves a client's will, so that a device that does not return after a restart becomes unavailable.
+    /// Records a new connection, and has the driver save its retained will. A device that does not return after a
+    /// restart of the module thus becomes unavailable.
     async fn connected(&self, session: &Session) {
         let client = session.id.client_id.to_string();
         lock(&self.clients).insert(client.clone(), session.id.clone());
+
         let will = will_of(session)
             .await
             .filter(|will| will.retain)
@@ -195,7 +214,8 @@ impl Shared {
 
     async fn disconnected(&self, session: &Session, reason: &Reason) {
         let (id, code) = (&session.id, session.disconnect().await.ok().flatten().and_then(|it| it.reason_code()));
-        // rmqtt discards the will after every DISCONNECT, but only a normal one asks for that.
+        // rmqtt discards the will after every DISCONNECT packet, but only a normal disconnection asks for that. For any
+        // other reason code, the will is published here.
         if code.is_some_and(|code| code != DisconnectReasonCode::NormalDisconnection)
             && let Some(will) = will_of(session).await
         {
@@ -203,52 +223,61 @@ impl Shared {
             let will = self.receive(&from, &will).await;
             let _ = SessionState::forwards(&session.scx, from, will, false, None).await;
         }
-        // rmqtt passes on only the text of the decoder's error.
+
+        // The text is matched because rmqtt passes on only the text of the decoder's error.
         if reason.to_string().replace(' ', "").to_lowercase().contains("maxsizeexceeded") {
             let client = &*id.client_id;
             self.limits.exceed("packet_size", format_args!("disconnected {client:?}: it sent a packet over 4 MiB"));
         }
+
         if !self.is_replaced(id) {
             lock(&self.clients).remove(&*id.client_id);
             let _ = self.driver.send(Input::Link(Event::Will { client: id.client_id.to_string(), will: None })).await;
         }
     }
 
+    /// Returns whether the client of the connection `id` has opened a newer connection.
     fn is_replaced(&self, id: &Id) -> bool {
         lock(&self.clients).get(&*id.client_id).is_some_and(|latest| latest != id)
     }
 
-    /// Hands a message to the driver, and delays its acknowledgement until its effects are committed. Returns what
-    /// subscribers get in its place.
+    /// Hands a message to the driver. Unless it is a will or a small message with QoS 0, waits until its effects are
+    /// committed, which delays its acknowledgement. Returns the message to forward to subscribers in its place.
     async fn receive(&self, from: &From, publish: &Publish) -> Publish {
         let is_will = matches!(from.typ(), FromType::LastWill);
         let Ok(slot) = self.driver.reserve().await else { return pending().await };
-        // A late will would mark a device as offline after it has returned.
+
+        // The will of a replaced connection would mark a device as offline after it has returned. MQTT forbids
+        // wildcards in the topic of a message.
         if (is_will && self.is_replaced(&from.id)) || publish.topic.contains(['+', '#']) {
             return discarded();
         }
+
         let size = size(publish);
         let waits = !is_will && (publish.qos != QoS::AtMostOnce || size >= LARGE);
         let (committed, done) = waits.then(oneshot::channel).unzip();
         let (retained, arrival) = (publish.retain.then(|| self.retain(publish)), clock::now());
         let message = Message { publish: publish.inner.clone(), fresh: true, arrival, retained, committed };
         slot.send(Input::Link(Event::Message(message)));
+
         if let Some(done) = done
             && done.await.is_err()
         {
             // The module is stopping. Returning would acknowledge the message.
             return pending().await;
         }
+
         self.count(publish, QUEUED_OVERHEAD + size)
     }
 
-    /// Retains a message. Returns the one that its topic has now.
+    /// Retains a message. Returns the message that its topic has now, which is empty if a limit was exceeded.
     fn retain(&self, publish: &Publish) -> Kept {
-        // A slice would keep the connection's whole buffer.
+        // The payload is copied, because a slice would keep the connection's whole buffer alive.
         let payload = Bytes::copy_from_slice(&publish.payload);
         let sent = publish.properties.as_ref().filter(|_| !payload.is_empty());
         let kept =
             Kept { payload, properties: sent.and_then(|it| Properties::of(it, clock::now().wall)).map(Arc::new) };
+
         if self.retained(clock::now().wall).set(&publish.topic, kept.clone()) {
             return kept;
         }
@@ -256,19 +285,21 @@ impl Shared {
         Kept::default()
     }
 
-    /// Returns the retained messages that have not expired.
+    /// Locks the retained messages, and removes the expired ones.
     fn retained(&self, now: i64) -> MutexGuard<'_, Retained> {
         let mut retained = lock(&self.retained);
         retained.expire(now);
         retained
     }
 
-    /// Returns a message that counts against [`QUEUED_MAX`] until every subscriber has it.
+    /// Returns a copy of the message that counts `size` bytes against [`QUEUED_MAX`] until every subscriber has it. If
+    /// the limit is reached, returns a discarded message instead.
     fn count(&self, publish: &Publish, size: usize) -> Publish {
         let Ok(permit) = Arc::clone(&self.queued).try_acquire_many_owned(size as u32) else {
             self.limits.exceed("subscriber_queue", "a message was not forwarded: 64 MiB wait for subscribers");
             return discarded();
         };
+
         let mut counted = publish.clone();
         counted.payload = Bytes::from_owner(Counted { payload: publish.payload.clone(), _permit: permit });
         counted
@@ -279,15 +310,17 @@ async fn will_of(session: &Session) -> Option<Publish> {
     Publish::try_from(session.connect_info().await.ok()?.last_will()?).ok()
 }
 
-/// The broker grants no topic aliases, but rmqtt would accept a message that has one.
+/// Returns whether a message uses a topic alias. The broker grants no aliases, but rmqtt would accept such a message.
 fn has_alias(publish: &Publish) -> bool {
     publish.properties.as_ref().is_some_and(|it| it.topic_alias.is_some())
 }
 
+/// Returns an empty message that reaches no subscriber.
 fn discarded() -> Publish {
     packet(DISCARD, Bytes::new(), false).into()
 }
 
+/// A payload that holds its share of `QUEUED_MAX` until its last clone is dropped.
 struct Counted {
     payload: Bytes,
     _permit: OwnedSemaphorePermit,
@@ -303,6 +336,7 @@ impl AsRef<[u8]> for Counted {
 impl Handler for Broker {
     #[allow(elided_lifetimes_in_paths, reason = "the signature must be that of the trait")]
     async fn hook(&self, parameter: &Parameter, _: Option<HookResult>) -> ReturnType {
+        // The first element of the result says whether rmqtt should go on to further handlers of the hook.
         match parameter {
             Parameter::ClientAuthenticate(client) => {
                 return (false, Some(HookResult::AuthResult(self.0.authenticate(client))));
@@ -338,7 +372,8 @@ impl RetainStorage for Broker {
         true
     }
 
-    /// The hook has retained the message already, in the order in which the driver saves it.
+    /// Does nothing, because the publish hook has retained the message already, in the order in which the driver saves
+    /// messages.
     async fn set(&self, _: &TopicName, _: Retain, _: Option<Duration>) -> rmqtt::Result<()> {
         Ok(())
     }

@@ -1,4 +1,7 @@
-//! The link through an existing broker.
+//! Links a module to its devices through an existing MQTT broker (`--broker`).
+//!
+//! It subscribes to all topics, passes their messages to the *driver* (the thread that owns the home's state), and
+//! publishes the driver's messages.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -20,13 +23,13 @@ use crate::module::Input;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time after which a failure that continues is logged again.
+/// The time after which a continuing failure is logged again.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Most published messages whose echo is awaited.
+/// The maximum number of published messages whose echo is awaited.
 const ECHOES_MAX: usize = 4096;
 
-/// Stays connected to a broker.
+/// Keeps a connection to the broker open, and reconnects after every failure. Never returns.
 pub(crate) async fn run(url: BrokerUrl, client_id: String, driver: mpsc::Sender<Input>, limits: Limits) {
     let mut logged: Option<Instant> = None;
     loop {
@@ -35,6 +38,8 @@ pub(crate) async fn run(url: BrokerUrl, client_id: String, driver: mpsc::Sender<
                 let (opened, mut link) = (Instant::now(), Link::new(connection, &driver, &limits));
                 info!("connected to the broker {url}");
                 let Err(error) = link.serve().await;
+
+                // The loss of a connection that lasted is a new failure, which is logged at once.
                 logged = logged.filter(|_| opened.elapsed() < RETRY_INTERVAL);
                 drop(link);
                 let _ = driver.send(Input::Link(Event::Disconnected)).await;
@@ -42,6 +47,7 @@ pub(crate) async fn run(url: BrokerUrl, client_id: String, driver: mpsc::Sender<
             }
             Err(error) => error,
         };
+
         if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
             logged = Some(Instant::now());
             warn!("no connection to the broker {url}: {error}. Check the broker and --broker; retrying every second");
@@ -50,13 +56,13 @@ pub(crate) async fn run(url: BrokerUrl, client_id: String, driver: mpsc::Sender<
     }
 }
 
-/// One connection.
+/// The state of one connection to the broker.
 struct Link<'a> {
     connection: Connection,
     driver: &'a mpsc::Sender<Input>,
     limits: &'a Limits,
-    /// The broker returns the module's own messages. If a device used one topic for commands and state, such an echo
-    /// would confirm its own command.
+    /// The published messages that the broker has not echoed back yet. Echoes must be ignored: if a device used one
+    /// topic for commands and state, the echo of a command would confirm that command.
     echoes: VecDeque<Box<Publish>>,
     /// True until the first echo or the first ping.
     awaits_echo: bool,
@@ -67,11 +73,13 @@ impl<'a> Link<'a> {
         Self { connection, driver, limits, echoes: VecDeque::new(), awaits_echo: true }
     }
 
+    /// Passes messages in both directions until the connection fails.
     async fn serve(&mut self) -> io::Result<Infallible> {
-        // Not retained: the broker outlives the module.
+        // Ask devices to describe themselves. The message is not retained, because the broker outlives the module.
         self.publish(packet(BIRTH.0, BIRTH.1.into(), false)).await?;
         let (sender, mut outbox) = mpsc::unbounded_channel();
         self.tell(Event::Connected(sender)).await?;
+
         loop {
             tokio::select! {
                 biased;
@@ -108,17 +116,21 @@ impl<'a> Link<'a> {
     }
 
     async fn receive(&mut self, publish: Box<Publish>) -> io::Result<()> {
-        // MQTT 3.1.1 sets the flag only on messages that a new subscription causes.
+        // MQTT 3.1.1 sets the retain flag only on stored messages that are sent because of a new subscription.
         let fresh = !publish.retain;
         let is_echo = |sent: &Publish| fresh && sent.topic == publish.topic && sent.payload == publish.payload;
+
         if let Some(index) = self.echoes.iter().position(|sent| is_echo(sent)) {
-            // The broker keeps their order, so it has dropped the earlier ones.
+            // The broker keeps messages in order, so it has dropped any earlier ones that are still awaited.
             self.echoes.drain(..=index);
+            // The first echo follows the retained messages of the new subscription, so it marks their end.
             if std::mem::take(&mut self.awaits_echo) {
                 self.tell(Event::Replayed).await?;
             }
             return Ok(());
         }
+
+        // Waiting until a large message is committed bounds the memory of the driver's queue.
         let (committed, done) = (size(&publish) >= LARGE).then(oneshot::channel).unzip();
         self.tell(Event::Message(Message { publish, fresh, arrival: clock::now(), retained: None, committed })).await?;
         if let Some(done) = done {
@@ -127,6 +139,7 @@ impl<'a> Link<'a> {
         Ok(())
     }
 
+    /// Sends an event to the driver.
     async fn tell(&mut self, event: Event) -> io::Result<()> {
         self.driver.send(Input::Link(event)).await.map_err(|_| io::Error::other("the module is stopping"))
     }

@@ -1,4 +1,6 @@
-//! The module's link to its devices: the embedded broker, or a connection to an existing one.
+//! The module's MQTT link to its devices: either the embedded broker, or a connection to an existing broker.
+//!
+//! Both kinds of link send the same `Event`s to the *driver*, the thread that owns the home's state and database.
 
 pub(crate) mod connection;
 pub(crate) mod embedded;
@@ -16,24 +18,28 @@ use crate::model::Now;
 pub(crate) use properties::Properties;
 pub(crate) use retained::Kept;
 
-/// Largest MQTT packet, in bytes.
+/// The maximum size of an MQTT packet, in bytes.
 const PACKET_MAX: u32 = 4 << 20;
 
-/// Size from which a sender waits until its message has been handled. This bounds the memory of the driver's queue.
+/// The size in bytes from which a message's sender waits until the driver has committed the message. This bounds the
+/// memory of the driver's queue.
 const LARGE: usize = 16 << 10;
 
-/// Devices that follow Home Assistant's convention describe themselves again when they see this message.
+/// The topic and payload of Home Assistant's birth message. Devices that follow its convention describe themselves
+/// again when they see it.
 const BIRTH: (&str, &str) = ("homeassistant/status", "online");
 
 /// A notification from a link to the driver.
 pub(crate) enum Event {
     Message(Message),
-    /// There is a new connection, with an empty queue of its own.
+    /// The link has a new connection. The driver publishes through this queue, which starts empty and belongs to that
+    /// connection alone.
     Connected(mpsc::UnboundedSender<Outgoing>),
     /// An existing broker has sent the retained messages for a new connection.
     Replayed,
     Disconnected,
-    /// A client of the embedded broker has a retained will with this topic and payload, or none.
+    /// The retained will of a client of the embedded broker has changed. `will` is its topic and payload, or `None` if
+    /// the client has no such will or has disconnected.
     Will {
         client: String,
         will: Option<(String, Bytes)>,
@@ -43,12 +49,12 @@ pub(crate) enum Event {
 /// A message from a device.
 pub(crate) struct Message {
     pub(crate) publish: Box<Publish>,
-    /// False for a replay.
+    /// False for a replay, such as a retained message that an existing broker sends for a new subscription.
     pub(crate) fresh: bool,
     pub(crate) arrival: Now,
-    /// The new retained message of its topic, for the database.
+    /// The new retained message of the topic, which the driver saves in the database.
     pub(crate) retained: Option<Kept>,
-    /// Gets a value when the message's effects are committed.
+    /// The channel on which the driver signals that the message's effects are committed, if the link waits for that.
     pub(crate) committed: Option<oneshot::Sender<()>>,
 }
 
@@ -58,7 +64,7 @@ pub(crate) fn packet(topic: &str, payload: Bytes, retain: bool) -> Box<Publish> 
     Box::new(Publish { dup: false, retain, qos, topic, packet_id: None, payload, properties: None })
 }
 
-/// Returns the bytes that a message holds.
+/// Returns the size of a message's topic, payload and properties, in bytes.
 fn size(publish: &Publish) -> usize {
     let properties = publish.properties.as_ref().map_or(0, |it| {
         let texts = [it.content_type.as_deref(), it.response_topic.as_deref()].into_iter().flatten().map(str::len);

@@ -1,11 +1,11 @@
-//! The properties of MQTT 5 that a retained message keeps.
+//! The MQTT 5 properties that the module's embedded broker keeps with a retained message.
 
 use std::num::NonZeroU32;
 
 use rmqtt::codec::v5::PublishProperties;
 use serde::{Deserialize, Serialize};
 
-/// The database has them as JSON.
+/// The properties of a retained message. The database stores them as JSON.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Properties {
     pub(super) expires_at: Option<i64>,
@@ -17,7 +17,7 @@ pub(crate) struct Properties {
 }
 
 impl Properties {
-    /// Returns those of a message that arrives `now`, unless it has none.
+    /// Returns the properties to keep of a message that arrives at `now`, or `None` if it has none.
     pub(super) fn of(sent: &PublishProperties, now: i64) -> Option<Self> {
         let kept = Self {
             expires_at: sent.message_expiry_interval.map(|seconds| now + i64::from(seconds.get()) * 1000),
@@ -30,7 +30,7 @@ impl Properties {
         (kept != Self::default()).then_some(kept)
     }
 
-    /// Returns what a subscriber gets `now`.
+    /// Returns the properties to send to a subscriber at `now`, with the remaining lifetime as the expiry interval.
     pub(super) fn at(&self, now: i64) -> PublishProperties {
         let seconds_left = |end: i64| NonZeroU32::new(u32::try_from((end - now + 999) / 1000).unwrap_or(u32::MAX));
         PublishProperties {
@@ -44,7 +44,7 @@ impl Properties {
         }
     }
 
-    /// Returns the bytes that they hold.
+    /// Returns the size of the properties' variable-length fields, in bytes.
     pub(super) fn size(&self) -> usize {
         let texts = self.content_type.iter().chain(&self.response_topic).map(String::len);
         let pairs = self.user.iter().map(|pair| size_of_val(pair) + pair.0.len() + pair.1.len());

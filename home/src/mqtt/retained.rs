@@ -1,4 +1,4 @@
-//! The embedded broker's retained messages.
+//! Keeps the retained MQTT messages of the module's embedded broker in memory, within limits on their number and size.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -9,12 +9,13 @@ use rmqtt::topic::Topic;
 
 use super::Properties;
 
+/// The maximum number of retained messages.
 pub(super) const COUNT_MAX: usize = 20_000;
 
-/// Most bytes of all topics, payloads and properties.
+/// The maximum total size of all topics, payloads and properties, in bytes.
 const SIZE_MAX: usize = 64 << 20;
 
-/// A retained message. Without a payload, it stands for none.
+/// A retained message. An empty payload means that the topic has no retained message.
 #[derive(Clone, Default)]
 pub(crate) struct Kept {
     pub(crate) payload: Bytes,
@@ -22,6 +23,7 @@ pub(crate) struct Kept {
 }
 
 impl Kept {
+    /// Returns a message without properties.
     pub(super) fn plain(payload: impl Into<Bytes>) -> Self {
         Self { payload: payload.into(), properties: None }
     }
@@ -30,22 +32,24 @@ impl Kept {
         topic.len() + self.payload.len() + self.properties.as_ref().map_or(0, |it| it.size())
     }
 
+    /// Returns the message's entry for `Retained::expiries`, or `None` if it never expires.
     fn expiry(&self, topic: &str) -> Option<(i64, String)> {
         Some((self.properties.as_ref()?.expires_at?, topic.to_owned()))
     }
 }
 
-/// Messages by topic, within limits.
+/// The retained messages, by topic.
 #[derive(Default)]
 pub(super) struct Retained {
     messages: BTreeMap<String, Kept>,
+    /// The expiry time and topic of each message that expires, earliest first.
     expiries: BTreeSet<(i64, String)>,
     size: usize,
 }
 
 impl Retained {
-    /// Replaces the message of a topic; an empty payload deletes it. Returns whether it is within the limits. If not,
-    /// the topic has no message, since the old one is out of date.
+    /// Replaces the message of a topic; an empty payload deletes it. Returns whether the new message is within the
+    /// limits. If it is not, the topic is left without a message, because the old one is out of date.
     pub(super) fn set(&mut self, topic: &str, message: Kept) -> bool {
         if let Some(old) = self.messages.remove(topic) {
             self.size -= old.size(topic);
@@ -53,9 +57,11 @@ impl Retained {
                 self.expiries.remove(&expiry);
             }
         }
+
         if message.payload.is_empty() {
             return true;
         }
+
         let size = self.size + message.size(topic);
         let fits = size <= SIZE_MAX && self.messages.len() < COUNT_MAX;
         if fits {
@@ -79,10 +85,13 @@ impl Retained {
     /// Returns the messages that match a topic filter.
     pub(super) fn matching(&self, filter: &str) -> Vec<(&str, &Kept)> {
         let Ok(parsed) = filter.parse::<Topic>() else { return Vec::new() };
+
+        // Only topics that start with the filter's literal prefix can match. The trailing slash is removed, because
         // `a/#` also matches `a`.
         let prefix = filter.split(['+', '#']).next().unwrap_or_default().trim_end_matches('/');
         let candidates = self.messages.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
         let candidates = candidates.take_while(|(topic, _)| topic.starts_with(prefix));
+
         candidates.filter(|(topic, _)| parsed.matches_str(topic)).map(|(topic, text)| (topic.as_str(), text)).collect()
     }
 }
@@ -97,6 +106,7 @@ mod tests {
         for topic in ["a", "a/b", "a/b/c", "ab", "/a", "$SYS/a", "a//c"] {
             assert!(retained.set(topic, Kept::plain("x")));
         }
+
         for (filter, expected) in [
             ("a", "a"),
             ("a/#", "a a//c a/b a/b/c"),
@@ -115,6 +125,7 @@ mod tests {
     fn a_message_beyond_a_limit_is_not_kept_and_removes_the_old_one() {
         let mut retained = Retained::default();
         assert!((0..COUNT_MAX).all(|n| retained.set(&n.to_string(), Kept::plain("x"))));
+
         assert!(!retained.set("more", Kept::plain("x")));
         assert!(retained.set("7", Kept::plain("y")));
         assert!(!retained.set("7", Kept::plain(vec![0; SIZE_MAX])));

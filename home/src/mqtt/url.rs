@@ -1,11 +1,12 @@
-//! The address of a broker.
+//! Parses and displays the URL of an MQTT broker, such as the value of `--broker`.
 
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
 
 use percent_encoding::percent_decode_str;
 
-/// `mqtt://USER:PASSWORD@HOST:PORT`, or the same with `mqtts`. It is displayed without user and password.
+/// A URL of the form `mqtt://USER:PASSWORD@HOST:PORT`, or with `mqtts` for TLS. It is displayed without user and
+/// password.
 #[derive(Clone)]
 pub(crate) struct BrokerUrl {
     pub(crate) tls: bool,
@@ -26,7 +27,9 @@ impl FromStr for BrokerUrl {
             _ => return Err("it must start with mqtt:// or mqtts://"),
         };
         let (login, address) = rest.rsplit_once('@').map_or((None, rest), |(login, rest)| (Some(login), rest));
+
         let address = address.trim_end_matches('/');
+        // A colon within the brackets of an IPv6 address does not start a port.
         let (host, port) = match address.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')) {
             Some((host, port)) => (host, port.parse().map_err(|_| "its port must be a number up to 65535")?),
             None => (address, if tls { 8883 } else { 1883 }),
@@ -35,9 +38,11 @@ impl FromStr for BrokerUrl {
         if host.is_empty() || (bracketed.is_none() && host.contains([':', '/', '?', '#', ' '])) {
             return Err("its host must be a name, an IPv4 address, or an IPv6 address in brackets");
         }
+
         let mut login = login.into_iter().flat_map(|login| login.splitn(2, ':')).map(percent_decode_str);
         let user = login.next().map(|user| user.decode_utf8_lossy().into_owned());
         let password = login.next().map(Iterator::collect);
+
         Ok(Self { tls, host: bracketed.unwrap_or(host).to_owned(), port, user, password })
     }
 }
@@ -65,6 +70,7 @@ mod tests {
             let url: BrokerUrl = text.parse().unwrap();
             assert_eq!((&*url.to_string(), url.user.as_deref(), url.password.as_deref()), (shown, user, password));
         }
+
         for text in ["hub:1883", "ws://hub", "mqtt://", "mqtt://hub:x", "mqtt://::1", "mqtt://hub/path", "mqtt://a:b@"]
         {
             assert!(text.parse::<BrokerUrl>().is_err(), "{text}");

@@ -1,4 +1,5 @@
-//! The web UI. Its files are a part of the program, and need no build step.
+//! The files of the smart home's web UI, and of the page for a provider's operator. They are embedded in the program,
+//! and need no build step.
 
 use axum::Router;
 use gossip_node::http::{PageFile, page_routes};
@@ -7,7 +8,7 @@ use gossip_node::http::{PageFile, page_routes};
 pub(crate) const FILES: &[PageFile] = &[
     ("/", "text/html", include_str!("index.html")),
     ("/home.css", "text/css", include_str!("home.css")),
-    // The content security policy admits images only as data URLs, so the icons are inside.
+    // The content security policy allows images only as data URLs, so the icons are embedded in the manifest.
     ("/manifest.json", "application/manifest+json", include_str!("manifest.json")),
     ("/activity.js", "text/javascript", include_str!("activity.js")),
     ("/api.js", "text/javascript", include_str!("api.js")),
@@ -74,6 +75,7 @@ mod tests {
     fn each_imported_file_is_served() {
         let files = [FILES, OPERATOR_FILES].concat();
         let served: Vec<_> = page_routes::<()>(&files).map(|(path, _)| path.to_owned()).collect();
+
         for (file, _, text) in &files {
             let folder = if file.starts_with("/operator") { "/operator" } else { "" };
             for (path, _) in text.split(" from '.").skip(1).filter_map(|rest| rest.split_once('\'')) {

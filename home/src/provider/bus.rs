@@ -1,4 +1,8 @@
-//! Messages between roles: channels in one process, or NATS. Neither keeps a message, since modules repeat theirs.
+//! The message bus between the roles of a provider: channels within one process, or NATS between several.
+//!
+//! Neither kind stores messages, because modules (the processes in households) repeat any message that gets no
+//! response. Messages on NATS carry a *mark*, a header with the provider's id, so that several providers can share one
+//! NATS.
 
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -22,25 +26,33 @@ use crate::model::command::Command;
 use crate::uplink::question::Answer;
 use crate::uplink::{decode, encode};
 
-/// Most requests that one subscriber handles at a time.
+/// The maximum number of requests that one subscriber handles at a time.
 const REQUESTS_MAX: usize = 64;
 
-/// A failure is reported after this time, so that the success of another site comes first.
+/// The time for which a failure response on NATS is held back, so that a success from another site arrives first. It
+/// also limits the waits for publishing and flushing.
 const FAILURE_DELAY: Duration = Duration::from_millis(500);
 
-/// The header that names the provider of a message. Providers on one NATS have the same subjects.
+/// The header that identifies the provider of a message. It is needed because providers on one NATS use the same
+/// subjects.
 const MARK: &str = "Hearsay-Provider";
 
-/// The second word of `hearsay.SUBJECT.HOME`.
+/// The kind of a message, which is the second word of its NATS subject `hearsay.SUBJECT.HOME`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Subject {
+    /// A module's changed descriptions or settings, for the registry.
     Devices,
+    /// A module's values and states of commands, for the commander.
     Live,
+    /// A message for a module, which a collector delivers.
     Down,
+    /// A `Changed` notice, for the commanders' event streams.
     Changed,
+    /// An `Erase` request, for telemetry.
     Erase,
-    /// Its last word is a site.
+    /// A `Forget` request, for a commander. The last word of this subject is a site instead of a home.
     Forget,
+    /// A `Probe` request, for the collectors.
     Probe,
 }
 
@@ -49,7 +61,8 @@ impl Subject {
         format!("hearsay.{}.{home}", format!("{self:?}").to_lowercase())
     }
 
-    /// Returns the time until a request that commands depend on is sent again, and the room for such requests.
+    /// Returns the delay after which an unanswered request is sent again, and the semaphore that limits such repeats.
+    /// Only the requests that commands depend on are repeated, so other subjects give `None`.
     fn hedging(self) -> Option<(Duration, &'static Semaphore)> {
         static PROBES: Semaphore = Semaphore::const_new(1024);
         static LIVE: Semaphore = Semaphore::const_new(16);
@@ -60,7 +73,7 @@ impl Subject {
         }
     }
 
-    /// Returns the role that responds, and the time that it has.
+    /// Returns the name of the role that responds to this subject, and the timeout for its response.
     fn responder(self) -> (&'static str, Duration) {
         match self {
             Self::Devices => ("the registry", Duration::from_secs(4)),
@@ -71,13 +84,14 @@ impl Subject {
     }
 }
 
-/// Tells streams to look at a home again.
+/// Notifies event streams that a home has changed, so that they read its state again.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Changed {
     /// The commands that have a new state.
     pub(super) commands: Vec<Command>,
     /// True if the home has been deleted.
     pub(super) deleted: bool,
+    /// The module's answers to forwarded questions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) answers: Vec<Answer>,
 }
@@ -102,37 +116,40 @@ pub(super) struct Probe {}
 /// The response to a request.
 #[derive(Default, Serialize, Deserialize)]
 struct Response {
-    /// The request should be repeated.
+    /// The reason why the request failed. The request should then be repeated.
     failure: Option<String>,
-    /// A part of it was left out for good.
+    /// The reason why a part of the request was refused for good.
     refusal: Option<String>,
 }
 
+/// A message received from the bus.
 pub(super) struct Message {
     pub(super) home: String,
     pub(super) payload: Bytes,
     reply: Option<Reply>,
 }
 
+/// The way to respond to a request.
 enum Reply {
     Channel(oneshot::Sender<Bytes>),
     Nats(Box<Client>, async_nats::Subject, HeaderMap),
 }
 
 pub(super) enum Bus {
+    /// The bus within one process, with the queue of each subscriber.
     Channels(Mutex<Vec<(Subject, mpsc::Sender<Message>)>>),
-    /// With the last reason why it is not connected, and the provider's id.
+    /// The NATS client, the counters of limits, the last reason why the client is not connected, and the provider's id.
     Nats(Client, Limits, Arc<Mutex<String>>, OnceLock<String>),
 }
 
 impl Bus {
-    /// Connects in the background, and again after each loss.
+    /// Returns a bus on NATS. It connects in the background, and reconnects after each loss.
     pub(super) async fn nats(url: &str, limits: Limits) -> Result<Self, String> {
         let (client, trouble) = super::nats::connect(url, &limits).await?;
         Ok(Self::Nats(client, limits, trouble, OnceLock::new()))
     }
 
-    /// Sets the provider's id, before any message or subscription.
+    /// Sets the provider's id. This must precede any message or subscription.
     pub(super) fn identify(&self, provider: String) {
         if let Self::Nats(.., id) = self {
             id.get_or_init(|| provider);
@@ -169,8 +186,10 @@ impl Bus {
         }
     }
 
-    /// Returns the messages of all homes, without those of other providers.
-    /// Of the subscribers in one group, only one gets each. After `stop`, only those on their way follow.
+    /// Subscribes to the messages of all homes on `subject`, ignoring those of other providers.
+    ///
+    /// Each message goes to only one of the subscribers in a `group`. Once `stop` completes, the stream yields the
+    /// messages that are already on their way, and then ends.
     pub(super) async fn subscribe(
         &self,
         subject: Subject,
@@ -192,10 +211,12 @@ impl Bus {
                 return Ok(messages.boxed());
             }
         };
+
         let messages = match group {
             Some(group) => client.queue_subscribe(subject.of("*"), format!("{group}-{id}")).await,
             None => client.subscribe(subject.of("*")).await,
         };
+
         let take = move |message: async_nats::Message| {
             if let Some(other) = sender(&message).filter(|other| *other != id) {
                 let remedy = "give each provider a NATS account of its own, or check --database";
@@ -205,12 +226,14 @@ impl Bus {
                 );
                 return None;
             }
+
             Some(Message {
                 home: message.subject.rsplit('.').next().unwrap_or_default().to_owned(),
                 payload: message.payload,
                 reply: message.reply.map(|subject| Reply::Nats(Box::new(client.clone()), subject, mark(&id))),
             })
         };
+
         let messages = drain_after(messages.map_err(|error| self.failure(error))?, stop);
         Ok(messages.map(take).filter_map(std::future::ready).boxed())
     }
@@ -219,7 +242,7 @@ impl Bus {
     pub(super) async fn publish(&self, subject: Subject, home: &str, message: &(impl Serialize + Sync)) {
         match self {
             Self::Channels(_) => self.deliver(subject, home, encode(message), None).await,
-            // The client would keep the message until the next connection.
+            // Drop the message while disconnected, because the client would keep it until the next connection.
             Self::Nats(..) if self.check().is_err() => {}
             Self::Nats(client, ..) => {
                 let sent = client.publish_with_headers(subject.of(home), mark(self.id()), encode(message));
@@ -228,16 +251,17 @@ impl Bus {
         }
     }
 
+    /// Passes a message to its subscriber within this process. Does nothing on NATS.
     async fn deliver(&self, subject: Subject, home: &str, payload: Bytes, reply: Option<Reply>) {
         let Self::Channels(subscribers) = self else { return };
-        // One process has each role once.
+        // A process has each role only once, so a subject has at most one subscriber.
         let subscriber = lock(subscribers).iter().find(|(its, _)| *its == subject).map(|(_, sender)| sender.clone());
         if let Some(subscriber) = subscriber {
             let _ = subscriber.send(Message { home: home.to_owned(), payload, reply }).await;
         }
     }
 
-    /// Sends a request. Returns the explanation of a refused part, if there is one.
+    /// Sends a request, and waits for its response. Returns the reason if the responder refused a part of the request.
     pub(super) async fn request(
         &self,
         subject: Subject,
@@ -247,14 +271,17 @@ impl Bus {
         self.exchange(subject, home, message).await.map(|(refusal, _)| refusal)
     }
 
-    /// Returns whether a collector of the release 0.1.2 responds. Its messages have no mark.
+    /// Returns whether a collector of release 0.1.2 responds to a probe. It is recognised by its response having no
+    /// mark.
     pub(super) async fn has_old_collector(&self, home: &str) -> Result<bool, Problem> {
         let Self::Nats(client, ..) = self else { return Ok(false) };
         self.check()?;
+
         let (inbox, subject) = (client.new_inbox(), Subject::Probe.of(home));
         let responses = client.subscribe(inbox.clone()).await.map_err(|error| self.failure(error))?;
         let sent = client.publish_with_reply_and_headers(subject, inbox, mark(self.id()), encode(&Probe {})).await;
         sent.map_err(|error| self.failure(error))?;
+
         let is_old = |it: async_nats::Message| std::future::ready(it.status.is_none() && sender(&it).is_none());
         Ok(responses.take_until(sleep(FAILURE_DELAY)).any(is_old).await)
     }
@@ -269,12 +296,14 @@ impl Bus {
         self.check()?;
         let (role, limit) = subject.responder();
         let absent = |state: &str| Problem::new(503, "part unavailable", format!("{role} {state}: try again later"));
+
         let exchange = async {
             let Self::Nats(client, limits, ..) = self else {
                 let (sender, response) = oneshot::channel();
                 self.deliver(subject, home, encode(message), Some(Reply::Channel(sender))).await;
                 return response.await.map(|payload| (true, payload)).map_err(|_| absent("is not running"));
             };
+
             let request = || Request::new().timeout(None).headers(mark(self.id())).payload(encode(message));
             let response = super::nats::hedge(subject.hedging(), || client.send_request(subject.of(home), request()));
             response.await.map(|it| (sender(&it) == Some(self.id()), it.payload)).map_err(|error| match error.kind() {
@@ -285,12 +314,15 @@ impl Bus {
                 _ => self.failure(error),
             })
         };
+
         let (is_ours, response) = timeout(limit, exchange).await.map_err(|_| absent("does not respond"))??;
         let Response { failure, refusal } = decode(&response).map_err(|error| self.failure(error))?;
         failure.map_or(Ok((refusal, is_ours)), |detail| Err(Problem::new(503, "part unavailable", detail)))
     }
 }
 
+/// Returns the subscriber's messages. Once `stop` completes, it unsubscribes, and yields only the messages that are
+/// already on their way.
 fn drain_after(subscriber: Subscriber, stop: impl Future<Output = ()>) -> impl Stream<Item = async_nats::Message> {
     stream::unfold((subscriber, Box::pin(stop.fuse())), |(mut subscriber, mut stop)| async move {
         loop {
@@ -302,17 +334,20 @@ fn drain_after(subscriber: Subscriber, stop: impl Future<Output = ()>) -> impl S
     })
 }
 
+/// Returns the headers that mark a message as sent by the provider `id`.
 fn mark(id: &str) -> HeaderMap {
     let mut headers = HeaderMap::new();
     headers.insert(MARK, id);
     headers
 }
 
+/// Returns the id of the provider that sent a message, or `None` if the message has no mark.
 fn sender(message: &async_nats::Message) -> Option<&str> {
     Some(message.headers.as_ref()?.get(MARK)?.as_str())
 }
 
-/// Responds to requests. `handle` gets the home and the message.
+/// Responds to `requests` until the stream ends, and then waits for those in progress. `handle` gets the home's name
+/// and the decoded message.
 pub(super) async fn serve<T, F>(mut requests: BoxStream<'static, Message>, handle: impl Fn(String, T) -> F)
 where
     T: DeserializeOwned,
@@ -322,6 +357,7 @@ where
     while let Some(Message { home, payload, reply }) = requests.next().await {
         let permit = Arc::clone(&room).acquire_owned().await;
         let work = decode(&payload).map(|message| handle(home, message));
+
         while tasks.try_join_next().is_some() {}
         tasks.spawn(async move {
             let result = match work {
@@ -329,6 +365,7 @@ where
                 Err(error) => Err(format!("a message between roles cannot be read: {error}")),
             };
             drop(permit);
+
             let response = Response { failure: result.clone().err(), refusal: result.unwrap_or_default() };
             match reply {
                 Some(Reply::Channel(sender)) => drop(sender.send(encode(&response))),
@@ -342,6 +379,7 @@ where
             }
         });
     }
+
     while tasks.join_next().await.is_some() {}
 }
 
@@ -353,6 +391,7 @@ async fn only_marks_of_other_providers_are_ignored() {
     let bus = Bus::nats(&format!("nats://{}", server.local_addr().unwrap()), Limits::new(&[])).await.unwrap();
     bus.identify("ours".to_owned());
     let messages = bus.subscribe(Subject::Down, Some("group".to_owned()), std::future::pending()).await.unwrap();
+
     let (reader, mut writer) = server.accept().await.unwrap().0.into_split();
     let mut lines = BufReader::new(reader).lines();
     let mut expect = async |start: &str| loop {
@@ -361,10 +400,12 @@ async fn only_marks_of_other_providers_are_ignored() {
             break line;
         }
     };
+
     writer.write_all(b"INFO {\"headers\":true,\"max_payload\":9999}\r\n").await.unwrap();
     expect("PING").await;
     writer.write_all(b"PONG\r\n").await.unwrap();
     assert_eq!(expect("SUB").await, "SUB hearsay.down.* group-ours 1");
+
     for id in ["theirs", "ours"] {
         let headers = format!("NATS/1.0\r\n{MARK}: {id}\r\n\r\n");
         let message = format!("HMSG hearsay.down.{id} 1 {0} {0}\r\n{headers}\r\n", headers.len());
@@ -372,6 +413,7 @@ async fn only_marks_of_other_providers_are_ignored() {
     }
     writer.write_all(b"MSG hearsay.down.unmarked 1 0\r\n\r\n").await.unwrap();
     assert_eq!(messages.take(2).map(|message| message.home).collect::<Vec<_>>().await, ["ours", "unmarked"]);
+
     bus.publish(Subject::Probe, "a", &Probe {}).await;
     assert_eq!(expect(MARK).await, format!("{MARK}: ours"));
 }

@@ -1,4 +1,8 @@
-//! The described points of a home, as its module has reported them. It has no IO.
+//! The provider's catalogue of a home: the descriptions of its points (the values of its devices), as its module has
+//! reported them.
+//!
+//! A module sends changes in numbered *live messages*, and a `Marker` detects repeats and gaps among them. This file
+//! does no IO.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -12,17 +16,21 @@ use crate::model::view::Device;
 use crate::model::{check_text, no_device, no_point};
 use crate::uplink::{Live, Sample};
 
-/// Names the last live message that a copy of a home's state has taken.
+/// Identifies the last live message that has been applied to a copy of a home's state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Marker {
+    /// An id that differs at each start of the module.
     pub(super) boot: String,
+    /// The message's sequence number since that start.
     pub(super) n: i64,
 }
 
-/// The place of a message relative to a marker.
+/// The position of a message relative to a marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Place {
+    /// The message has been applied already.
     Past,
+    /// The message can be applied next.
     Next,
     /// Messages are missing in between, so the module must send everything again.
     Gap,
@@ -33,7 +41,7 @@ impl Marker {
         Self { boot: live.boot.clone(), n: live.n }
     }
 
-    /// Places a message that follows the one with the number `previous`.
+    /// Returns the position of `live`. `previous` is the number of the message that must have been applied before it.
     pub(super) fn place(&self, live: &Live, previous: i64) -> Place {
         let is_same_boot = self.boot == live.boot;
         if is_same_boot && self.n >= live.n {
@@ -51,22 +59,27 @@ impl Marker {
 pub(super) struct Catalog(BTreeMap<String, BTreeMap<String, Description>>);
 
 impl Catalog {
+    /// Applies the removed and described points of a live message. A full message replaces the whole catalogue.
     pub(super) fn apply(&mut self, live: Live) {
         if live.full {
             self.0.clear();
         }
+
         for (device, point) in &live.removed {
             self.0.get_mut(device).and_then(|points| points.remove(point));
         }
         self.0.retain(|_, points| !points.is_empty());
+
         for description in live.points {
             self.0.entry(description.device.clone()).or_default().insert(description.point.clone(), description);
         }
     }
 
-    /// Returns the devices that a key sees. A point without a sample is unavailable.
+    /// Returns the devices that `key` may see, with the latest values in `samples`. A point without a sample is
+    /// unavailable.
     pub(super) fn devices(&self, samples: &[Sample], settings: &Settings, key: &Key, now: i64) -> Vec<Device> {
         let samples: HashMap<_, _> = samples.iter().map(|sample| ((&sample.0, &sample.1), sample)).collect();
+
         let device = |(id, points): (&String, &BTreeMap<String, Description>)| {
             let states = points.values().map(|it| match samples.get(&(&it.device, &it.point)) {
                 Some((.., value, at, available)) => (it, value.as_ref(), *at, *available),
@@ -74,9 +87,10 @@ impl Catalog {
             });
             let device = Device::new(id, points.values().find_map(|it| it.device_name.as_ref()), settings);
             let device = device.with_points(&Vec::from_iter(states), settings, now);
-            // An empty cache says nothing about devices.
+            // Without any samples the cache is empty, which is no evidence that a device is dead.
             Device { dead: device.dead && !samples.is_empty(), ..device }
         };
+
         self.0.iter().filter(|(id, _)| key.sees(id)).map(device).collect()
     }
 }

@@ -1,4 +1,7 @@
-//! Processes find each other by gossip. Each announces its roles and its site; REST has the port of its gossip.
+//! Lets the processes of a provider find each other by gossip, so that gateways know where to send requests.
+//!
+//! Each process announces its roles and its site in tags. It serves its internal REST routes on the same port number as
+//! its gossip.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -9,6 +12,7 @@ use tokio::sync::watch;
 use super::Role;
 use crate::Error;
 
+/// The tag of a process that is stopping.
 const DRAINING: &str = "draining";
 
 /// Another live process.
@@ -17,6 +21,7 @@ pub(super) struct Peer {
     pub(super) address: SocketAddr,
     pub(super) site: String,
     pub(super) is_draining: bool,
+    /// The names of its roles, separated by commas.
     roles: String,
 }
 
@@ -26,6 +31,7 @@ impl Peer {
     }
 }
 
+/// Starts this process's gossip agent, which joins the cluster through `seeds`.
 pub(super) async fn join(
     address: SocketAddr,
     seeds: &[String],
@@ -37,25 +43,27 @@ pub(super) async fn join(
     let builder = Agent::builder().network("hearsay-home").bind(address).keyring(keyring);
     let builder =
         seeds.iter().fold(builder.tag("roles", roles.join(",")).tag("site", site), |it, seed| it.join(seed.as_str()));
+
     builder
         .start()
         .await
         .map_err(|error| Error(format!("cannot gossip with --internal, --join and --keyring: {error}")))
 }
 
-/// Asks gateways to prefer other replicas.
+/// Tags this process as draining, so that gateways prefer other replicas.
 pub(super) async fn announce_drain(agent: &Agent) -> Result<(), gossip_node::Error> {
     let own = agent
         .members()
         .await?
         .into_iter()
         .find(|member| member.address == agent.address() && member.state == State::Alive);
+
     let mut tags = own.map(|member| member.tags).unwrap_or_default();
     tags.insert(DRAINING.to_owned(), "1".to_owned());
     agent.set_tags(tags).await
 }
 
-/// Keeps a list of the other live processes.
+/// Keeps `peers` up to date with the other live processes, until the agent stops.
 pub(super) async fn follow(agent: Agent, mut events: Events, peers: watch::Sender<Vec<Peer>>) {
     while let Ok(members) = agent.members().await {
         let others = members.into_iter().filter(|it| it.state == State::Alive && it.address != agent.address());
@@ -68,6 +76,7 @@ pub(super) async fn follow(agent: Agent, mut events: Events, peers: watch::Sende
             })
         };
         peers.send_replace(others.filter_map(peer).collect());
+
         if events.next().await.is_none() {
             return;
         }

@@ -1,4 +1,6 @@
-//! The engines that the roles of a process share, and the check of keys.
+//! The state that all roles of a provider process share, such as its database, message bus, cache and history stores.
+//!
+//! This file also authenticates the callers of the API by their keys.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,22 +37,25 @@ pub(super) struct Context {
     pub(super) site: String,
     pub(super) database: Database,
     pub(super) bus: Bus,
-    /// Only a commander runs it.
+    /// Distributes notices of changes to event streams. It runs only in a process with the commander role.
     pub(super) hub: Arc<Hub>,
     pub(super) cache: Cache,
-    /// Absent if the cache is in memory.
+    /// The identity under which the cache is recorded for deletions, or `None` if the cache is in memory.
     pub(super) cache_place: Option<Place>,
-    /// By region.
+    /// The history stores, by region.
     pub(super) shards: BTreeMap<String, Shard>,
-    /// The history in the database, if `--series` names another store for the default region.
+    /// The history that remains in the database, if `--series` names another store for the default region.
     pub(super) displaced: Option<Arc<dyn Store>>,
     pub(super) limits: Limits,
     pub(super) totals: Totals,
     pub(super) activity: Activity,
     pub(super) health: Health,
     pub(super) drain: Drain,
+    /// The homes that have recently made requests. Heavy work for one home pauses while others are active.
     pub(super) company: Company,
+    /// The guard that keeps a part of the database's space free of readings.
     pub(super) reserve: Reserve,
+    /// The limit on the event streams of this process.
     pub(super) streams: Streams,
 }
 
@@ -60,22 +65,25 @@ pub(super) struct Totals {
     pub(super) messages: AtomicU64,
     pub(super) readings: AtomicU64,
     pub(super) commands: AtomicU64,
+    /// The number of modules that are connected to this process's own MQTT server.
     pub(super) modules: AtomicUsize,
     /// True while the collector has no connection to `--broker`.
     pub(super) lacks_broker: AtomicBool,
 }
 
-/// The holder of a valid key. The key selects the home: no request names one.
+/// The holder of a valid key. The key determines the home, so requests do not name one.
 #[derive(Clone)]
 pub(super) struct Caller {
     pub(super) context: Arc<Context>,
     pub(super) home: Home,
     pub(super) settings: Settings,
     pub(super) key: Key,
+    /// The hash of the key's secret, with which the key is checked again later.
     hash: String,
 }
 
 impl Context {
+    /// Returns the history store of `region`.
     pub(super) fn shard(&self, region: &str) -> Result<&Shard, Problem> {
         self.shards.get(region).ok_or_else(|| {
             super::unavailable(
@@ -87,7 +95,8 @@ impl Context {
         })
     }
 
-    /// Reads the database each time, so that a revoked key is refused at once by every process.
+    /// Authenticates a caller by the hash of its key. It reads the database each time, so that every process refuses a
+    /// revoked key at once.
     async fn admit(self: &Arc<Self>, hash: String) -> Result<Caller, Problem> {
         let Some((home, settings)) = self.database.home_of_key(&hash).await? else {
             if self.is_operator(&hash).await? {
@@ -95,6 +104,7 @@ impl Context {
             }
             return Err(unknown_key());
         };
+
         let key = settings.admit(&hash, clock::now().wall)?.clone();
         home.check_active()?;
         Ok(Caller { context: Arc::clone(self), home, settings, key, hash })
@@ -104,23 +114,27 @@ impl Context {
         Ok(self.database.secret(OPERATOR_KEY).await?.is_some_and(|key| secret::hash(&key) == hash))
     }
 
+    /// Fails unless the request has the operator's key.
     pub(super) async fn admit_operator(self: &Arc<Self>, parts: &Parts) -> Result<(), Problem> {
         let hash = key_hash(web::authorization(&parts.headers));
         if self.is_operator(&hash).await? {
             return Ok(());
         }
+
+        // An invalid key gets its usual error, and only a home's valid key gets the one below.
         self.admit(hash).await?;
         Err(Problem::new(403, "not allowed", "this needs the operator's key"))
     }
 }
 
 impl Caller {
-    /// Fails if the home's module is of the level 1.
+    /// Fails if the home's module is too old for the extended settings and for inquiries (protocol level 1, release
+    /// 0.1.2).
     pub(super) fn require_level(&self) -> Result<(), Problem> {
         if self.home.level >= LEVEL { Ok(()) } else { Err(too_old("module")) }
     }
 
-    /// Reads the home again. Fails if the key has been revoked or has expired.
+    /// Reloads the home, its settings and the key. Fails if the key has been revoked or has expired.
     pub(super) async fn renew(&mut self) -> Result<(), Problem> {
         let renewed = self.context.admit(self.hash.clone()).await?;
         // The key may have moved to another home with its module.
@@ -155,6 +169,7 @@ impl Access for Caller {
         if is_extended {
             self.require_level()?;
         }
+
         let (_, catalog) = self.context.database.catalog(&self.home.name).await?;
         configure(&mut self, |settings| change(settings, &catalog)).await
     }

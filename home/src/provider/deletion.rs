@@ -1,4 +1,8 @@
-//! Deletes a home from every place that has its data. Each step tolerates a repeat.
+//! Deletes a home from everything at a provider that has its data. Each step can safely be repeated.
+//!
+//! The database records each *place* that has had data of homes: a site, a cache or the history store of a region. A
+//! deletion fails until it has reached them all, or the operator has *retired* those that are gone. A *shard* is a
+//! history store that this process is configured with.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,17 +19,20 @@ use super::series::{Keeper, Shard, SqlStore};
 use super::sql::Rewrite;
 use super::{Role, moving};
 
+/// The advice for a former history store that `--series` no longer names.
 const REMEDY: &str = "name it again, if need be as another region";
 
-/// Records the site of a starting process, and warns about history that its flags hide.
+/// Records the site of a starting process as a place, and warns about history that its flags hide.
 pub(super) async fn register(context: &Context, roles: &[Role]) -> Result<(), Problem> {
     let Context { database, displaced, bus, site, .. } = context;
     if roles.contains(&Role::Commander) && matches!(bus, Bus::Nats(..)) {
         Place::new(Use::Site(site), String::new()).record(database).await?;
     }
+
     if !roles.contains(&Role::Collector) && !roles.contains(&Role::Telemetry) {
         return Ok(());
     }
+
     if let Some(store) = displaced
         && !store.homes().await?.is_empty()
     {
@@ -34,6 +41,7 @@ pub(super) async fn register(context: &Context, roles: &[Role]) -> Result<(), Pr
             deleted, and modules refill the new store with those that they have"
         );
     }
+
     let places = database.places().await?;
     for place in &places {
         if let Some(Use::Series(region)) = place.usage()
@@ -46,21 +54,27 @@ pub(super) async fn register(context: &Context, roles: &[Role]) -> Result<(), Pr
     Ok(())
 }
 
-/// Deletes a home whose token is void. Its row goes last, so that it stays listed after a failure.
+/// Deletes a home whose token has already been invalidated. Its row is deleted last, so that the home stays listed
+/// after a failure.
 pub(super) async fn delete(context: &Context, home: &Home, rewrite: Rewrite) -> Result<(), Problem> {
     let Context { bus, cache, database, site, .. } = context;
-    // A move takes no further step, but its last one may have changed the region.
+
+    // Read the home again between the steps of any move. The move takes no further step, but its last one may have
+    // changed the region.
     let current = moving::between_steps(context, home, database.home(&home.name)).await?;
+
     let mut erased = Ok(());
     for region in regions(context, current.as_ref().filter(|it| it.id == home.id).unwrap_or(home)).await? {
         let request = Erase { id: home.id.clone(), region };
         erased = erased.and(match bus.exchange(Subject::Erase, &home.name, &request).await {
-            // A response without a mark may be another provider's.
+            // A response without this provider's id may come from another provider, so the history is also erased from
+            // here.
             Ok((_, false)) => erase_history(context, &request).await,
             other => other.map(drop),
         });
     }
     erased?;
+
     cache.erase(&home.name).await?;
     let places = database.places().await?;
     let is_remote = |other: &str| other != site && places.iter().any(|place| place.usage() == Some(Use::Site(other)));
@@ -77,17 +91,19 @@ pub(super) async fn delete(context: &Context, home: &Home, rewrite: Rewrite) -> 
             _ => {}
         }
     }
+
     database.delete_home(home).await?;
     bus.publish(Subject::Changed, &home.name, &Changed { deleted: true, ..Changed::default() }).await;
     database.finish_deletion(&home.name, rewrite).await
 }
 
-/// Deletes the history with an id that no home has. Returns whether there was one.
+/// Deletes the history that is stored under `id`, if no home has that id. Returns whether any was found.
 pub(super) async fn delete_stranger(context: &Context, id: &str) -> Result<bool, Problem> {
     let Some((name, _)) = id.split_once('.') else { return Ok(false) };
     if is_known(context, name, id).await? {
         return Ok(false);
     }
+
     let mut is_found = false;
     for shard in context.shards.values() {
         if shard.store.homes().await?.contains(id) {
@@ -101,11 +117,14 @@ pub(super) async fn delete_stranger(context: &Context, id: &str) -> Result<bool,
         store.erase(id).await?;
         is_found = true;
     }
+
     Ok(is_found)
 }
 
-/// Makes deletions go on without some places, which are separated by commas. A site includes its caches, and a region
-/// that `--series` lacks its stores.
+/// Retires the places in the comma-separated list `names`, so that deletions no longer wait for them.
+///
+/// `site:NAME` also retires the site's caches. `region:NAME` retires the region's stores, provided that `--series` does
+/// not name the region.
 pub(super) async fn retire(context: &Context, names: &str) -> Result<(), Problem> {
     let mut users = Vec::new();
     for name in names.split(',') {
@@ -115,6 +134,7 @@ pub(super) async fn retire(context: &Context, names: &str) -> Result<(), Problem
             users.push(Use::Series(region));
         }
     }
+
     for place in context.database.places().await? {
         if names.split(',').any(|name| name == place.name) || place.usage().is_some_and(|it| users.contains(&it)) {
             context.database.retire_place(&place.name).await?;
@@ -124,18 +144,21 @@ pub(super) async fn retire(context: &Context, names: &str) -> Result<(), Problem
     Ok(())
 }
 
-/// Handles telemetry's part.
+/// Handles an `Erase` request in the telemetry role, by deleting the home's history in one region.
 pub(super) async fn erase(context: Arc<Context>, name: String, request: Erase) -> Result<Option<String>, Problem> {
-    // A request without a mark may be another provider's, which must not take this response for its own success.
+    // A request without a provider's id may come from another provider, which must not mistake this response for the
+    // success of its own deletion.
     if !is_known(&context, &name, &request.id).await?
         && !context.shard(&request.region)?.store.homes().await?.contains(&request.id)
     {
         return Err(Problem::new(404, "no such home", "the telemetry that responded has no such home"));
     }
+
     erase_history(&context, &request).await.map(|()| None)
 }
 
-/// Handles a commander's part. Returns the reason if its site has had another cache.
+/// Handles a `Forget` request in the commander role, by deleting the home's values from this site's cache. Returns a
+/// reason for refusal if the site has had another cache that may still have them.
 pub(super) async fn forget(context: Arc<Context>, Forget { home }: Forget) -> Result<Option<String>, Problem> {
     context.cache.erase(&home).await?;
     let places = context.database.places().await?;
@@ -143,10 +166,12 @@ pub(super) async fn forget(context: Arc<Context>, Forget { home }: Forget) -> Re
     Ok(caches.find_map(|place| require_cache(&context, place, &places).err()).map(|problem| problem.detail))
 }
 
+/// Returns whether a home with this name and id exists.
 async fn is_known(context: &Context, name: &str, id: &str) -> Result<bool, Problem> {
     Ok(context.database.home(name).await?.is_some_and(|home| home.id == id))
 }
 
+/// Deletes a home's history from all reachable stores of a region, and then fails if any store was out of reach.
 async fn erase_history(context: &Context, Erase { id, region }: &Erase) -> Result<(), Problem> {
     let (keepers, reach) = stores(context, region).await?;
     for keeper in keepers {
@@ -163,19 +188,23 @@ pub(super) async fn regions(context: &Context, home: &Home) -> Result<BTreeSet<S
     Ok(regions)
 }
 
-/// Returns the present and former stores of a region, and an error if one is out of reach.
+/// Returns the reachable present and former stores of a region. The second element is an error if a further store is
+/// out of reach.
 pub(super) async fn stores(context: &Context, region: &str) -> Result<(Vec<Keeper>, Result<(), Problem>), Problem> {
     let (Context { database, displaced, shards, .. }, places) = (context, context.database.places().await?);
     let (own, former) = (shards.get(region), former_places(context, region, &places));
     let mut keepers = Vec::from_iter(own.map(|shard| shard.keeper.clone()));
     keepers.extend(displaced.iter().map(|store| Keeper::new(Arc::clone(store), database)));
+
     let unnamed = || {
         let reason = format!("the region {region} may have its history, but --series lacks it: name it again");
         Err(out_of_reach(&format!("region:{region}"), &reason))
     };
-    // The release 0.1.2 has recorded no places.
+    // Release 0.1.2 recorded no places, so a region without any known store may still have history, unless it has been
+    // retired.
     let is_unknown = own.is_none() && former.is_empty() && database.secret(&retired(region)).await?.is_none();
     let mut reach = if is_unknown { unnamed() } else { Ok(()) };
+
     for place in former {
         if let Some(shard) = shard_at(context, place, &places) {
             keepers.push(shard.keeper.clone());
@@ -188,17 +217,21 @@ pub(super) async fn stores(context: &Context, region: &str) -> Result<(Vec<Keepe
             reach = reach.and(Err(out_of_reach(&place.name, &reason)));
         }
     }
+
     Ok((keepers, reach))
 }
 
-/// Fails if a former store of a home's region may have history, which an export or a move would leave out.
+/// Fails if a former store of the home's region may have some of its history, which an export or a move would leave
+/// out.
 pub(super) async fn require_whole(context: &Context, home: &Home) -> Result<(), Problem> {
     let Some(own) = context.shards.get(&home.region) else { return Ok(()) };
+
     let (keepers, reach) = stores(context, &home.region).await?;
     let mut is_divided = reach.is_err();
     for other in keepers.iter().filter(|keeper| !Arc::ptr_eq(&keeper.store, &own.store)) {
         is_divided |= !other.store.names(&home.id).await?.is_empty();
     }
+
     let detail = format!(
         "the region {} had another store, which may have history of the home: correct --series, as the log's first \
         warnings say, or take only the present store's history with partial",
@@ -213,23 +246,27 @@ pub(super) fn former_places<'a>(context: &Context, region: &str, places: &'a [Pl
     places.iter().filter(|place| place.usage() == Some(Use::Series(region)) && !is_present(place)).collect()
 }
 
-/// Names the note that a region is gone for good.
+/// Returns the name of the database entry which records that a region is gone for good.
 fn retired(region: &str) -> String {
     format!("retired/{region}")
 }
 
+/// Returns whether the store of `shard` is the server that `place` names.
 fn is_at(shard: &Shard, place: &Place, places: &[Place]) -> bool {
     shard.place.as_ref().is_some_and(|own| is_linked(&own.address, &place.address, places))
 }
 
+/// Returns this process's shard for the store at `place`, in whichever region.
 fn shard_at<'a>(context: &'a Context, place: &Place, places: &[Place]) -> Option<&'a Shard> {
     context.shards.values().find(|shard| is_at(shard, place, places))
 }
 
+/// Returns whether `place` names the provider's own database.
 fn is_database(context: &Context, place: &Place, places: &[Place]) -> bool {
     context.database.0.location().is_some_and(|address| is_linked(&address, &place.address, places))
 }
 
+/// Fails unless `place` is the cache that this process uses.
 fn require_cache(context: &Context, place: &Place, places: &[Place]) -> Result<(), Problem> {
     if context.cache_place.as_ref().is_some_and(|own| is_linked(&own.address, &place.address, places)) {
         return Ok(());
@@ -237,6 +274,7 @@ fn require_cache(context: &Context, place: &Place, places: &[Place]) -> Result<(
     Err(out_of_reach(&place.name, &format!("the former --cache at {} may have its values: empty it", place.address)))
 }
 
+/// Returns the error for a place that a deletion cannot reach, with the advice on how to retire it.
 fn out_of_reach(place: &str, reason: &str) -> Problem {
     let detail = format!("{reason}. If it is empty, gone for good or only renamed, add ?retire={place}");
     Problem::new(503, "part unavailable", detail)

@@ -1,4 +1,4 @@
-//! The order in which a process stops, so that a rolling restart fails no request.
+//! Drains a provider process: stops it in phases, so that a rolling restart fails no request.
 
 use std::time::Duration;
 
@@ -11,18 +11,20 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
+/// The time that open requests get to finish in the phase `Closing`.
 const REQUESTS_TIMEOUT: Duration = Duration::from_secs(14);
+/// The time that messages in progress get to finish in the phase `Leaving`.
 const MESSAGES_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
     #[default]
     Serving,
-    /// It still serves everything, but balancers and gateways turn to other processes.
+    /// The process still serves everything, but load balancers and gateways turn to other processes.
     Announced,
-    /// It accepts no connection, ends its streams, and finishes the other requests.
+    /// The process accepts no new connections, ends its event streams, and finishes the other requests.
     Closing,
-    /// It disconnects its modules, and finishes the messages that it has taken from the bus.
+    /// The process disconnects the modules of homes, and finishes the messages that it has taken from the bus.
     Leaving,
 }
 
@@ -35,13 +37,14 @@ impl Drain {
         *self.0.borrow() > Phase::Serving
     }
 
+    /// Returns a future that completes once the process is in `phase` or a later one.
     pub(super) fn reached(&self, phase: Phase) -> impl Future<Output = ()> + Send + use<> {
         let mut phases = self.0.subscribe();
         async move { drop(phases.wait_for(|now| *now >= phase).await) }
     }
 
-    /// Makes clients open a new connection after each response of a draining process. Closing an idle connection
-    /// later could cross their next request.
+    /// Adds `Connection: close` to each response while the process drains, so that clients open a new connection.
+    /// Closing an idle connection later could race with a client's next request.
     pub(super) fn release_clients(&self, routes: Router) -> Router {
         let drain = self.clone();
         routes.layer(map_response(move |mut response: Response| {
@@ -52,10 +55,12 @@ impl Drain {
         }))
     }
 
-    /// Goes through the phases. Requests come first, since their commands need the workers.
+    /// Goes through the phases, starting with `delay` in `Announced`. The listeners finish before the workers, because
+    /// the commands in open requests need the workers.
     pub(super) async fn run(&self, delay: Duration, listeners: JoinSet<()>, workers: JoinSet<()>) {
         self.0.send_replace(Phase::Announced);
         sleep(delay).await;
+
         let steps = [
             (Phase::Closing, listeners, REQUESTS_TIMEOUT, "requests"),
             (Phase::Leaving, workers, MESSAGES_TIMEOUT, "messages, which modules repeat,"),

@@ -1,5 +1,8 @@
-//! The provider: access from outside and a second copy of history for many homes. Five roles run in one process, or
-//! in many. `docs/home/provider.md` is its guide.
+//! Implements `hearsay-home provider`, the service that gives many homes access from outside and keeps a second copy of
+//! their history. Each home's *module* (the process in the household) connects to it.
+//!
+//! The work is divided into five roles, which run in one process or in many. This file starts the roles of a process,
+//! and stops them in order. `docs/home/provider.md` is the guide.
 
 mod activity;
 mod bus;
@@ -69,7 +72,7 @@ pub(crate) use secrets::OPERATOR_KEY;
 /// The region whose history is in the database, unless `--series` names another store.
 const DEFAULT_REGION: &str = "default";
 
-/// Time in which gateways hear that a replica is draining.
+/// The time that gateways need to learn by gossip that a replica is draining.
 const GOSSIP_DELAY: Duration = Duration::from_millis(500);
 
 /// A task of a provider.
@@ -90,30 +93,33 @@ impl Role {
     }
 }
 
-/// Counts the failure of a part, and returns the error that names it.
+/// Counts and logs the failure of a part of the provider under `counter`, and returns a 503 error that names the part.
 fn unavailable(limits: &Limits, counter: &'static str, part: &str, reason: impl Display) -> Problem {
     let detail = format!("{part} is not available: {reason}");
     limits.exceed(counter, &detail);
     Problem::new(503, "part unavailable", detail)
 }
 
-/// A process with its tasks.
+/// A running provider process with its tasks.
 struct Process {
     options: Options,
     roles: Vec<Role>,
     context: Arc<Context>,
     certificate: Certificate,
-    /// Names the collectors' subscription at a broker. It is the same in all processes.
+    /// The name of the collectors' shared subscription at an existing broker. It is the same in all processes.
     share: String,
-    /// They end in the phase [`Phase::Closing`].
+    /// The REST and gRPC servers. They end in the phase [`Phase::Closing`].
     listeners: JoinSet<()>,
-    /// They end in the phase [`Phase::Leaving`].
+    /// The tasks that handle messages from modules and from the bus. They end in the phase [`Phase::Leaving`].
     workers: JoinSet<()>,
+    /// The other background tasks, which run until the process exits.
     tasks: JoinSet<()>,
+    /// The gossip agent, if the process runs with `--internal`.
     agent: Option<Agent>,
 }
 
-/// Runs a provider until SIGTERM or SIGINT. Even a kill loses nothing, since modules repeat what has no response.
+/// Runs a provider until SIGTERM or SIGINT. Even a kill loses nothing, because modules repeat every message that has
+/// had no response.
 pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let broker = options.broker.as_deref().map(|url| crate::secret_flag::<BrokerUrl>("--broker", url));
     options.keep.check();
@@ -121,22 +127,27 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let signalled = server::prepare()?;
     let _lock = lock(&options.data)?;
     folder::refuse_other(&options.data, store::FILE, "module")?;
+
     let identity = secrets::open(&options.data, &context.database, options.database.is_some()).await?;
     let id = format!("{:.16}", secret::hash(&identity.public_pem()));
     context.cache.identify(id.clone());
     context.bus.identify(id);
+
     activity::prepare(&context.database).await?;
     deletion::register(&context, &roles).await?;
+
     let (share, certificate) = (format!("{:.32}", secret::hash(&identity.pem)), identity.certificate);
     let (listeners, workers, tasks) = Default::default();
     let mut process = Process { options, roles, context, certificate, share, listeners, workers, tasks, agent: None };
     process.start(broker).await?;
+
     let is_signalled = tokio::select! {
         () = signalled => true,
         Some(_) = process.listeners.join_next() => false,
         Some(_) = process.workers.join_next() => false,
         Some(_) = process.tasks.join_next() => false,
     };
+
     if is_signalled {
         info!("draining. A second signal stops the process at once");
         let again = server::prepare()?;
@@ -145,33 +156,40 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
             () = again => {}
         }
     }
+
     if let Some(agent) = process.agent {
         let _ = agent.stop().await;
     }
+
     if is_signalled { Ok(()) } else { Err(Error("a task failed: restart the provider".to_owned())) }
 }
 
 impl Process {
+    /// Stops the process in an orderly way, after announcing that to the other processes.
     async fn drain(&mut self) {
         let mut delay = self.options.drain_delay;
         if let Some(agent) = &self.agent {
             let _ = cluster::announce_drain(agent).await;
             delay = delay.max(GOSSIP_DELAY);
         }
+
         self.context.drain.run(delay, std::mem::take(&mut self.listeners), std::mem::take(&mut self.workers)).await;
         self.context.bus.flush().await;
     }
 
-    /// Completes the routes of a listener.
+    /// Adds the fallbacks and middleware that every listener has, including the closing of connections during a drain.
     fn finish(&self, routes: Router) -> Router {
         self.context.drain.release_clients(web::finish(routes, self.context.limits.clone()))
     }
 
+    /// Subscribes to a subject of the bus until the phase `Leaving`. Subscribers with the same `group` share the
+    /// messages.
     async fn subscribe(&self, subject: Subject, group: Option<&str>) -> Result<BoxStream<'static, Message>, Problem> {
         self.context.bus.subscribe(subject, group.map(str::to_owned), self.context.drain.reached(Phase::Leaving)).await
     }
 
-    /// Responds to requests from the bus.
+    /// Spawns a worker that responds to `requests` from the bus with `handle`, which gets the home's name and the
+    /// request.
     fn respond<T, F>(&mut self, requests: BoxStream<'static, Message>, handle: fn(Arc<Context>, String, T) -> F)
     where
         T: DeserializeOwned + 'static,
@@ -181,14 +199,17 @@ impl Process {
         self.workers.spawn(bus::serve(requests, move |home, request| handle(Arc::clone(&context), home, request)));
     }
 
+    /// Starts the roles and listeners of this process, and announces their addresses.
     async fn start(&mut self, broker: Option<BrokerUrl>) -> Result<(), Error> {
         let mqtt = self.start_collector(broker).await?;
         let local = web::explain_others(self.start_services(mqtt.as_ref()).await?);
         let (peers, known) = watch::channel(Vec::new());
         let internal = self.start_cluster(local.clone(), peers).await?;
+
         let tls = Trust::pinned(&self.certificate.der).connector().map_err(|error| Error(error.to_string()))?;
         let (context, roles) = (Arc::clone(&self.context), self.roles.as_slice().into());
         let gateway = Gateway { context, roles, local, peers: known, http: Http::new(Some(tls)), turn: Arc::default() };
+
         let (apis, mut routes, mut grpc) = (&self.options.apis, health::router(gateway.clone()), None);
         let (observed, mut metrics) = (routes.clone().merge(metrics::router(gateway.clone())), None);
         if let Some(address) = self.options.metrics {
@@ -198,6 +219,7 @@ impl Process {
         } else {
             routes = observed;
         }
+
         let closing = || self.context.drain.reached(Phase::Closing);
         if self.roles.contains(&Role::Gateway) {
             routes = routes.merge(web::files()).merge(crate::page::operator()).merge(gateway.clone().router());
@@ -206,8 +228,10 @@ impl Process {
             let refuse = async || Problem::new(404, "no gateway", "this process has no gateway role: ask one that has");
             routes = routes.route("/api/{*path}", any(refuse));
         }
+
         let (routes, capacity) = (self.finish(routes), self.options.shares.connections());
         let http = apis.serve_rest(&self.certificate, routes, capacity, closing(), &mut self.listeners).await?;
+
         if grpc.is_some() {
             info!("web UI and REST API: {}", http.public().join(" or "));
             info!("the operator's page is at /operator");
@@ -215,26 +239,33 @@ impl Process {
             write_secret(&self.options.data.join(folder::URL), &format!("{}\n", http.url))?;
         }
         info!("the operator's key is in {}", self.options.data.join(OPERATOR_KEY).display());
+
         let all = [("http", Some(http)), ("grpc", grpc), ("mqtt", mqtt), ("internal", internal), ("metrics", metrics)];
         server::announce(&all.iter().filter_map(|(name, it)| Some((*name, it.as_ref()?))).collect::<Vec<_>>());
         Ok(())
     }
 
+    /// Starts the collector, if this process has that role. Returns the MQTT endpoint for modules, if this process
+    /// knows one.
     async fn start_collector(&mut self, broker: Option<BrokerUrl>) -> Result<Option<Endpoint>, Error> {
         if !self.roles.contains(&Role::Collector) {
             return Ok(broker.as_ref().map(Endpoint::external));
         }
-        // Any collector of a site reaches all modules of its broker.
+
+        // With an existing broker, any collector of a site reaches all modules, so only one of them should get each
+        // message.
         let group = broker.as_ref().map(|_| format!("collectors-{}", self.context.site));
         let down = self.subscribe(Subject::Down, group.as_deref()).await?;
+
         let probes = self.subscribe(Subject::Probe, None).await?;
         self.respond(probes, |context, home, Probe {}| {
-            // A probe precedes each command.
+            // A probe precedes each command, so it shows that the home is in use.
             if home != health::NO_HOME {
                 context.company.note(&home, clock::now().ticks);
             }
             ready(health::check_broker(&context).map(|()| None))
         });
+
         self.tasks.spawn(activity::record(Arc::clone(&self.context)));
         let collector = Collector::new(Arc::clone(&self.context), self.options.shares);
         if let Some(url) = broker {
@@ -243,28 +274,32 @@ impl Process {
             self.workers.spawn(external::run(collector, url, client_id, self.share.clone(), down));
             return Ok(Some(endpoint));
         }
+
         let (listener, address) =
             server::bind(self.options.mqtt.unwrap_or(([0, 0, 0, 0], 8883).into()), "--mqtt").await?;
         self.workers.spawn(embedded::run(collector, listener, self.certificate.acceptor(), down));
         Ok(Some(Endpoint::new(if address.ip().is_loopback() { "mqtt" } else { "mqtts" }, address)))
     }
 
-    /// Returns the addresses for new tokens, and logs them.
+    /// Returns the addresses at which new tokens tell modules to connect, and logs them.
     fn uplinks(&self, mqtt: Option<&Endpoint>) -> Vec<String> {
         let named = &self.options.uplink;
         let uplinks = mqtt.filter(|_| named.is_empty()).map_or_else(|| named.clone(), |own| own.public().to_vec());
         info!("tokens send modules to {}. If they need another address, set --uplink", uplinks.join(" or "));
+
         let needs_tls = self.options.broker.is_none() && mqtt.is_some_and(|own| own.url.starts_with("mqtts:"));
         if needs_tls && uplinks.iter().any(|url| url.starts_with("mqtt:")) {
             warn!("the collector refuses modules without TLS: --uplink must start with mqtts://");
         }
+
         uplinks
     }
 
-    /// Starts registry, commander and telemetry, as far as this process has them. Returns their routes.
+    /// Starts those of the registry, the commander and telemetry that are roles of this process. Returns their routes.
     async fn start_services(&mut self, mqtt: Option<&Endpoint>) -> Result<Router, Error> {
         let shared = Arc::clone(&self.context);
         let (mut routes, context) = (Router::new(), || Arc::clone(&shared));
+
         if self.roles.contains(&Role::Registry) {
             let uplinks = self.uplinks(mqtt);
             let certificate = self.options.broker.is_none().then(|| self.certificate.der.to_vec().into());
@@ -273,17 +308,20 @@ impl Process {
             routes = routes.merge(registry::router(context())).merge(operator.router());
             self.respond(self.subscribe(Subject::Devices, Some("registry")).await?, registry::take);
         }
+
         if self.roles.contains(&Role::Commander) {
             let (hub, group) = (Arc::clone(&self.context.hub), format!("commanders-{}", self.context.site));
             routes = routes.merge(commander::router(context(), Arc::clone(&hub))).merge(health::commander(context()));
             self.workers.spawn(hub.run(context(), self.subscribe(Subject::Changed, None).await?));
             if matches!(shared.bus, Bus::Nats(..)) {
+                // In a `Forget` message, the field `home` names the site that the request is for.
                 let (all, site) = (self.subscribe(Subject::Forget, Some(&group)).await?, shared.site.clone());
                 let requests = all.filter(move |it| ready(it.home == site)).boxed();
                 self.respond(requests, |context, _, forget| deletion::forget(context, forget));
             }
             self.respond(self.subscribe(Subject::Live, Some(&group)).await?, commander::take);
         }
+
         if self.roles.contains(&Role::Telemetry) {
             routes = routes.merge(telemetry::router(context()));
             self.tasks.spawn(retention::prune(context(), self.options.keep));
@@ -292,10 +330,12 @@ impl Process {
             }
             self.respond(self.subscribe(Subject::Erase, Some("telemetry")).await?, deletion::erase);
         }
+
         Ok(routes)
     }
 
-    /// Offers this process's routes to gateways, and joins the others.
+    /// Serves `routes` to the gateways of other processes, and joins the processes' gossip cluster. Returns the
+    /// internal endpoint, or `None` for a process that runs without `--internal`.
     async fn start_cluster(
         &mut self,
         routes: Router,
@@ -304,10 +344,12 @@ impl Process {
         let Options { internal: Some(address), keyring: Some(keyring), join, site, .. } = &self.options else {
             return Ok(None);
         };
+
         let (socket, address) = server::bind(*address, "--internal").await?;
         let (tls, capacity) = (Some(watch::channel(self.certificate.clone()).1), self.options.shares.connections());
         let closing = self.context.drain.reached(Phase::Closing);
         self.listeners.spawn(listener::serve_until(socket, tls, self.finish(routes), None, capacity, closing));
+
         let (agent, events) = cluster::join(address, join, keyring, site, &self.roles).await?;
         self.tasks.spawn(cluster::follow(agent.clone(), events, peers));
         self.agent = Some(agent);

@@ -1,4 +1,7 @@
-//! The JSON of conditions and actions. Their fields tell their kinds, so errors can name what is wrong.
+//! Converts the conditions and actions of a home's rules to and from JSON.
+//!
+//! The JSON has no tag: the fields that are present determine the kind of a condition or action. Each is first read
+//! into a flat struct of optional fields, so that an error can name the field that is missing or misplaced.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,6 +10,7 @@ use crate::model::place::{Days, Moment, Time, Window};
 use crate::model::point::Value;
 use crate::model::view::number;
 
+/// The JSON form of a `Condition`, with the fields of all its kinds: a test of a point, a moment or a time window.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a condition")]
 pub(super) struct ConditionFields {
@@ -42,15 +46,18 @@ impl TryFrom<ConditionFields> for Condition {
         let comparisons = [is.map(Comparison::Is), above.map(Comparison::Above), below.map(Comparison::Below)];
         let mut comparisons: Vec<_> = comparisons.into_iter().flatten().collect();
         let is_window = after.is_some() || before.is_some();
+
         if !(is_window || at.is_some() || offset.is_some() || days.is_some()) {
             let (device, point) = (device.ok_or("missing field `device`")?, point.ok_or("missing field `point`")?);
             let comparison = comparisons.pop().filter(|_| comparisons.is_empty());
             let comparison = comparison.ok_or("use exactly one of `is`, `above` and `below`")?;
             return Ok(Self::Point(Test { device, point, comparison, duration }));
         }
+
         if device.is_some() || point.is_some() || duration.is_some() || !comparisons.is_empty() {
             return Err("a condition tests either a point or the time: put the other one into `if`");
         }
+
         match at {
             Some(_) if is_window => Err("use either `at`, or `after` and `before`"),
             Some(at) => Ok(Self::Moment(Moment { at, offset: offset.unwrap_or(0), days })),
@@ -79,6 +86,7 @@ impl From<Condition> for ConditionFields {
     }
 }
 
+/// The JSON form of an `Action`, with the fields of all its kinds.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an action")]
 pub(super) struct ActionFields {
@@ -105,6 +113,7 @@ impl TryFrom<ActionFields> for Action {
         let ActionFields { device, point, value, toggle, scene, notify, channel } = fields;
         let has_point = device.is_some() || point.is_some();
         let ids = || Ok((device.ok_or("missing field `device`")?, point.ok_or("missing field `point`")?));
+
         match (value, toggle, scene, notify) {
             (_, _, _, None) if channel.is_some() => Err("`channel` needs `notify`"),
             (Some(value), false, None, None) => ids().map(|(device, point)| Self::Set(Target { device, point, value })),
@@ -130,7 +139,7 @@ impl From<Action> for ActionFields {
     }
 }
 
-/// One action is an object, and several are an array.
+/// Serde functions for the actions of a rule. A single action is written as an object, and several as an array.
 pub(super) mod actions {
     use std::fmt::{self, Formatter};
 

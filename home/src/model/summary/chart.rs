@@ -1,14 +1,17 @@
-//! Makes buckets from summaries, and from the readings of the hours that a bucket's edge divides.
+//! Computes the buckets of a history chart: the minimum, mean and maximum of a point's readings in each step.
+//!
+//! Hourly summaries are used where possible. The caller adds the individual readings for the remaining times, such as
+//! an hour that the edge of a bucket divides.
 
 use std::ops::Range;
 
 use super::{HOUR, Hour, Summaries, Totals, day_of};
 use crate::model::history::History;
 
-/// Most separate ranges of readings. One more has all later readings.
+/// The maximum number of separate ranges in which readings are fetched. One further range covers all later readings.
 const RANGES_MAX: usize = 400;
 
-/// The buckets of a valid query.
+/// The buckets of a chart that is being computed for a validated query.
 pub(crate) struct Chart {
     pub(crate) range: Range<i64>,
     pub(crate) step: i64,
@@ -21,11 +24,12 @@ impl Chart {
         Self { range, step, buckets: vec![Totals::NONE; count as usize] }
     }
 
-    /// Returns the days whose summaries it needs, unless its step is too short for them.
+    /// Returns the days whose summaries the chart needs, or `None` if its step is shorter than an hour.
     pub(crate) fn days(&self) -> Option<Range<i64>> {
         (self.step >= HOUR).then(|| day_of(self.range.start)..self.range.end)
     }
 
+    /// Returns the index of the bucket that contains `at`, or `None` outside the chart's range.
     fn index(&self, at: i64) -> Option<usize> {
         self.range.contains(&at).then(|| ((at - self.range.start) / self.step) as usize)
     }
@@ -36,15 +40,18 @@ impl Chart {
         }
     }
 
-    /// Adds summaries, given the time of the point's oldest reading. Returns the ranges whose readings must be added.
+    /// Adds hourly summaries to the buckets. `oldest` is the time of the point's oldest stored reading. Returns the
+    /// ranges of time whose readings the caller must still add.
     pub(crate) fn add_summaries(&mut self, summaries: &Summaries, oldest: Option<i64>) -> Vec<Range<i64>> {
         let (oldest, Range { start: from, end: to }) = (oldest.unwrap_or(i64::MAX), self.range.clone());
         let (Some(first), Some(last)) = (summaries.hours().next(), summaries.hours().next_back()) else {
             return vec![self.range.clone()];
         };
+
         // Summaries expire by whole hours, so the oldest readings may be in none.
         let has_expired = summaries.progress.oldest.is_none_or(|kept| oldest < kept && first.first <= kept);
         let start = if has_expired { first.start() + HOUR } else { i64::MIN };
+
         let (mut ranges, mut end) = (Vec::new(), last.last + 1);
         join(&mut ranges, from..start.min(to));
         for hour in summaries.hours().filter(|hour| hour.first >= start && hour.last >= from && hour.first < to) {
@@ -52,23 +59,27 @@ impl Chart {
                 end = hour.start();
                 break;
             }
+
+            // An hour whose readings have all been deleted counts as a whole, even if it does not fit one bucket.
             if hour.last < oldest || self.fits(hour) {
                 self.add(hour.first.midpoint(hour.last), hour.totals);
             } else {
                 join(&mut ranges, hour.start().max(from)..(hour.start() + HOUR).min(to));
             }
         }
+
         join(&mut ranges, end.max(from)..to);
         ranges
     }
 
+    /// Returns whether all readings of `hour` fall into the same bucket.
     fn fits(&self, hour: &Hour) -> bool {
         self.index(hour.first).is_some_and(|index| self.index(hour.last) == Some(index))
     }
 
     pub(crate) fn finish(self) -> History {
         let bucket = |(index, Totals { count, min, max, sum }): (usize, Totals)| {
-            // Rounding can put a mean outside its range.
+            // The mean is clamped, because rounding can put it outside the minimum and maximum.
             (self.range.start + index as i64 * self.step, min, (sum / count as f64).max(min).min(max), max)
         };
         let filled = self.buckets.iter().copied().enumerate().filter(|(_, totals)| totals.count > 0);
@@ -76,6 +87,7 @@ impl Chart {
     }
 }
 
+/// Appends `next` to `ranges`, or merges it into the last range if the two touch. An empty range is ignored.
 fn join(ranges: &mut Vec<Range<i64>>, next: Range<i64>) {
     match ranges.last_mut() {
         _ if next.is_empty() => {}

@@ -1,25 +1,34 @@
-//! The summary of one hour, and the row that stores those of a day.
+//! The summary of one hour of a point's readings, and the binary row in which a store keeps the hours of one day.
 //!
-//! In a row, each hour has these little-endian fields: the milliseconds of its first and last reading within the day,
-//! and its count (u32); a bit for each quarter with readings (u8); a bit for each of 11 words that is not 0 (u16); and
-//! those words (u64). They are the bits of these f64: minimum, maximum, sum, and each quarter's net change and
-//! increase. Maximum and increase are XORed with the word before, which they often equal.
+//! In a row, each hour has these little-endian fields:
+//!
+//! - the times of its first and last reading, in milliseconds since the start of the day (u32 each)
+//! - the number of its readings (u32)
+//! - a bit for each quarter hour that has readings (u8)
+//! - a bit for each of its 11 words that is not 0 (u16)
+//! - the words that are not 0 (u64 each)
+//!
+//! The words are the bits of these f64 values: the minimum, the maximum, the sum, and each quarter's net change and
+//! increase. The maximum and each increase are XORed with the preceding word. They often equal that word, and then
+//! become 0 and take no space.
 
 use bytes::{Buf as _, BufMut as _, TryGetError};
 
 use super::meter::Change;
 use super::{HOUR, day_of, hour_of};
 
-/// In every time zone, a day starts at a multiple of this.
+/// A quarter of an hour in milliseconds. Consumption is kept per quarter, because in every time zone a day starts at a
+/// multiple of this.
 const QUARTER: i64 = HOUR / 4;
 
+/// The number of f64 values of an hour: three statistics, and two values for each quarter.
 const WORDS: usize = 11;
 
-/// A row cannot be read.
+/// The error for a stored row that cannot be decoded.
 #[derive(Debug)]
 pub(crate) struct Damaged;
 
-/// The statistics of some numbers.
+/// The statistics of a set of readings.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Totals {
     pub(crate) count: u64,
@@ -29,6 +38,7 @@ pub(crate) struct Totals {
 }
 
 impl Totals {
+    /// The statistics of no readings.
     pub(super) const NONE: Self = Self { count: 0, min: f64::INFINITY, max: f64::NEG_INFINITY, sum: 0.0 };
 
     pub(crate) fn of(number: f64) -> Self {
@@ -41,14 +51,17 @@ impl Totals {
     }
 }
 
+/// The summary of a point's readings in one hour.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Hour {
-    /// Time of the earliest reading.
+    /// The time of the earliest reading.
     pub(super) first: i64,
+    /// The time of the latest reading.
     pub(super) last: i64,
     pub(super) totals: Totals,
     /// A bit for each quarter that has readings.
     seen: u8,
+    /// The consumption in each quarter.
     changes: [Change; 4],
 }
 
@@ -67,6 +80,7 @@ impl Hour {
         self.count(at, change);
     }
 
+    /// Adds consumption to the quarter that contains `at`, without changing the hour's statistics.
     pub(super) fn count(&mut self, at: i64, change: Change) {
         let quarter = (at.rem_euclid(HOUR) / QUARTER) as usize;
         self.seen |= 1 << quarter;
@@ -81,12 +95,15 @@ impl Hour {
     }
 }
 
+/// Encodes the hours of the day that starts at `day` as a row.
 pub(super) fn encode(day: i64, hours: &[Hour]) -> Vec<u8> {
     let pair = |one: f64, other: f64| [one.to_bits(), one.to_bits() ^ other.to_bits()];
+
     let mut row = Vec::new();
     for Hour { first, last, totals, seen, changes } in hours {
         let changes = changes.iter().flat_map(|change| pair(change.net, change.increase));
         let words = pair(totals.min, totals.max).into_iter().chain([totals.sum.to_bits()]).chain(changes);
+
         row.put_u32_le((first - day) as u32);
         row.put_u32_le((last - day) as u32);
         row.put_u32_le(totals.count as u32);
@@ -94,6 +111,7 @@ pub(super) fn encode(day: i64, hours: &[Hour]) -> Vec<u8> {
         row.put_u16_le(words.clone().enumerate().map(|(index, word)| u16::from(word != 0) << index).sum());
         words.filter(|&word| word != 0).for_each(|word| row.put_u64_le(word));
     }
+
     row
 }
 
@@ -102,6 +120,7 @@ pub(super) fn decode(day: i64, mut row: &[u8]) -> Result<Vec<Hour>, Damaged> {
     while !row.is_empty() {
         hours.push(decode_hour(day, &mut row).map_err(|_| Damaged)?);
     }
+
     let is_valid =
         |hour: &Hour| day_of(hour.first) == day && hour_of(hour.last) == hour.start() && hour.first <= hour.last;
     if hours.iter().all(is_valid) { Ok(hours) } else { Err(Damaged) }
@@ -110,12 +129,14 @@ pub(super) fn decode(day: i64, mut row: &[u8]) -> Result<Vec<Hour>, Damaged> {
 fn decode_hour(day: i64, row: &mut &[u8]) -> Result<Hour, TryGetError> {
     let (first, last) = (day + i64::from(row.try_get_u32_le()?), day + i64::from(row.try_get_u32_le()?));
     let (count, seen, present) = (row.try_get_u32_le()?.into(), row.try_get_u8()?, row.try_get_u16_le()?);
+
     let mut words = [0; WORDS];
     for (index, word) in words.iter_mut().enumerate() {
         if present & (1 << index) != 0 {
             *word = row.try_get_u64_le()?;
         }
     }
+
     let plain = |index: usize| f64::from_bits(words[index]);
     let paired = |index: usize| f64::from_bits(words[index] ^ words[index + 1]);
     let changes = [3, 5, 7, 9].map(|index| Change { net: plain(index), increase: paired(index) });

@@ -1,38 +1,43 @@
-//! Turns the readings of a counter into consumption.
+//! Turns the successive readings of a counter, such as an energy meter, into the consumption for hourly summaries.
+//!
+//! A *net* counter can count in both directions. An *increasing* counter only rises, except when it is reset.
 
 use serde::{Deserialize, Serialize};
 
 use super::HOUR;
 
-/// An increasing counter that falls below this share of its value has been reset. Home Assistant has the same limit.
+/// An increasing counter that falls below this fraction of its value has been reset. Home Assistant has the same limit.
 const RESET: f64 = 0.9;
 
-/// A counter that returns from 0 to its former total, give or take this share, has not been reset.
+/// A counter that returns from 0 to within this fraction of its former total has not been reset.
 const RETURN: f64 = 0.1;
 
-/// Consumption by both kinds of counter, since a point can change its kind.
+/// An amount of consumption. It is computed for both kinds of counter, because a point can change its kind.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(super) struct Change {
     pub(super) net: f64,
     pub(super) increase: f64,
 }
 
+/// A reading, with the state of an increasing counter after it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 struct Mark {
     at: i64,
     number: f64,
-    /// The last number that was not negative. An increasing counter ignores the others.
+    /// The last number that was not negative. An increasing counter ignores negative numbers.
     level: Option<f64>,
-    /// While the level is 0, the total before that. Many meters report 0 while they start or sleep.
+    /// While the level is 0, the total before it fell to 0. Many meters report 0 while they start or sleep.
     former: Option<f64>,
-    /// The first level after the last reset to 0. A counter that gets no further, such as 1 a day, is really reset.
+    /// The first level after the last reset to 0. If a counter falls to 0 from this level, as one that counts 1 a day
+    /// does, the fall is a real reset.
     first_step: Option<f64>,
 }
 
 impl Mark {
-    /// Moves an increasing counter to a level. Returns its increase.
+    /// Moves an increasing counter to `level`. Returns its increase, which is negative after a small fall.
     fn rise_to(&mut self, level: f64) -> f64 {
         let Some(before) = self.level.replace(level).filter(|&before| before != level) else { return 0.0 };
+
         if level == 0.0 {
             self.former = Some(before).filter(|&before| Some(before) != self.first_step);
         } else if let Some(former) = self.former.take().filter(|former| (level - former).abs() <= RETURN * former) {
@@ -40,19 +45,22 @@ impl Mark {
         } else if before == 0.0 {
             self.first_step = Some(level);
         }
+
+        // After a reset, the counter has counted up from 0.
         if level < RESET * before { level } else { level - before }
     }
 }
 
+/// The state that is needed to compute the consumption from one reading of a point to the next.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Meter {
     last: Option<Mark>,
-    /// The reading after which both time and number fell, as they do when old history arrives late.
+    /// The last reading before both the time and the number fell, as they do when old history arrives late.
     interrupted: Option<Mark>,
 }
 
 impl Meter {
-    /// Returns the consumption since the reading before.
+    /// Records a reading, and returns the consumption since the reading that it continues.
     pub(super) fn read(&mut self, at: i64, number: f64) -> Change {
         let base = self.base(at, number);
         let last = self.last.insert(Mark { at, number, ..base.unwrap_or_default() });
@@ -60,14 +68,17 @@ impl Meter {
         Change { net: base.map_or(0.0, |base| number - base.number), increase }
     }
 
-    /// Returns the reading that a new one continues.
+    /// Returns the reading that a new reading continues, or `None` if counting starts afresh.
     fn base(&mut self, at: i64, number: f64) -> Option<Mark> {
         let last = self.last?;
         if at < last.at && number < last.number {
             self.interrupted.get_or_insert(last);
             return None;
         }
-        // A clock that was set back passes the interruption without a gap, and old history does not.
+
+        // When the readings pass the time of the interruption, there are two cases. After a clock was set back, they
+        // get there without a gap, and the last reading is continued. Old history ends over an hour earlier, and the
+        // interrupted reading is continued.
         let passed = self.interrupted.take_if(|mark| at > mark.at);
         passed.filter(|mark| mark.at - last.at > HOUR).or(Some(last))
     }
@@ -75,10 +86,12 @@ impl Meter {
 
 #[test]
 fn increases_follow_the_order_of_arrival() {
+    // Each reading is a pair of its hour and its number.
     let increases = |readings: &[(i64, i32)]| {
         let mut meter = Meter::default();
         Vec::from_iter(readings.iter().map(|&(hour, number)| meter.read(hour * HOUR, number.into()).increase as i32))
     };
+
     assert_eq!(increases(&[(1, 100), (2, 90), (3, 100), (4, 89), (5, -1), (6, 91)]), [0, -10, 10, 89, 0, 2]);
     assert_eq!(increases(&[(1, 500), (2, 0), (3, 0), (4, 502), (5, 0), (6, 501)]), [0, 0, 0, 2, 0, -1], "false zeros");
     assert_eq!(increases(&[(1, 10), (2, 0), (3, 4), (4, 10), (5, 0), (6, 12)]), [0, 0, 4, 6, 0, 12], "true zeros");

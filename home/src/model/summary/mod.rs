@@ -1,4 +1,7 @@
-//! Hourly summaries of the numbers of a point, which outlive its readings. Stores keep one row for each UTC day.
+//! Hourly summaries of the numeric readings of a point (one value of a device, such as a temperature).
+//!
+//! Summaries are kept longer than readings, and supply long charts and consumption. The module and the provider both
+//! use this code, and their stores keep one row for each point and UTC day. All times are Unix milliseconds.
 
 pub(crate) mod ahead;
 mod chart;
@@ -21,19 +24,21 @@ use meter::Meter;
 /// One hour in milliseconds.
 pub(crate) const HOUR: i64 = 3_600_000;
 
-/// Most days that are loaded or changed at a time, where a point may have any number.
+/// The maximum number of days that are loaded or changed at a time, in operations that may cover any number of days.
 pub(crate) const DAYS_MAX: usize = 500;
 
-/// Returns the start of the UTC day that has a time.
+/// Returns the start of the UTC day that contains `at`.
 pub(crate) fn day_of(at: i64) -> i64 {
     at - at.rem_euclid(DAY)
 }
 
+/// Returns the start of the hour that contains `at`.
 pub(crate) fn hour_of(at: i64) -> i64 {
     at - at.rem_euclid(HOUR)
 }
 
-/// Returns the whole hours or days that have some times, with neighbours joined.
+/// Returns the ranges of the whole hours or days (according to `length`) that contain `times`. Adjacent ranges are
+/// merged.
 pub(crate) fn spans(times: impl IntoIterator<Item = i64>, length: i64) -> Vec<Range<i64>> {
     let mut starts: Vec<_> = times.into_iter().map(|at| at - at.rem_euclid(length)).collect();
     starts.sort_unstable();
@@ -43,22 +48,24 @@ pub(crate) fn spans(times: impl IntoIterator<Item = i64>, length: i64) -> Vec<Ra
 /// The state from which the summaries of a point continue. It is stored as JSON.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Progress {
-    /// Time of the oldest reading in the summaries.
+    /// The time of the oldest reading in the summaries.
     pub(crate) oldest: Option<i64>,
-    /// No reading from this time on is in the summaries.
+    /// The exclusive end of the summarised time: no reading at or after it is in the summaries.
     pub(crate) until: i64,
     meter: Meter,
-    /// True if hours before the oldest have expired.
+    /// True if hours before `oldest` have expired, so that `oldest` is not the point's first reading.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_cut: bool,
+    /// The state of a resynchronisation, in which a module sends all its readings to the provider again.
     #[serde(skip_serializing_if = "Option::is_none")]
     replay: Option<replay::Replay>,
-    /// The stored text, if it cannot be read. The point then starts again, and keeps its days.
+    /// The stored text, if it could not be parsed. The progress then starts afresh, and the stored days are kept.
     #[serde(skip)]
     pub(crate) damaged: Option<String>,
 }
 
 impl Progress {
+    /// Parses a stored progress. Invalid JSON gives a fresh progress that has the text in `damaged`.
     pub(crate) fn parse(json: &str) -> Self {
         serde_json::from_str(json).unwrap_or_else(|_| Self { damaged: Some(json.to_owned()), ..Self::default() })
     }
@@ -68,13 +75,14 @@ impl Progress {
     }
 }
 
-/// Some days of the summaries of a point. A day that will be stored must be loaded before it gets readings.
+/// The progress of a point's summaries, and the days that have been loaded. If the result will be stored, a day must be
+/// loaded before readings are added to it.
 #[derive(Debug, Default)]
 pub(crate) struct Summaries {
     pub(crate) progress: Progress,
-    /// The hours of each day, in order.
+    /// The hours of each day in order of time, by the start of the day.
     days: BTreeMap<i64, Vec<Hour>>,
-    /// The rows that could not be read, with their days; that of the progress has none.
+    /// The stored rows that could not be read, each with its day. A damaged progress is listed without a day.
     pub(crate) damaged: Vec<(Option<i64>, String)>,
 }
 
@@ -84,16 +92,21 @@ impl Summaries {
         Self { progress, days: BTreeMap::new(), damaged }
     }
 
+    /// Decodes the stored row of a day, and adds it to the loaded days.
     pub(crate) fn load(&mut self, day: i64, row: &[u8]) -> Result<(), Damaged> {
         self.days.insert(day, hour::decode(day, row)?);
+
+        // A damaged progress has lost the time of the oldest reading, so it is recovered from the hours.
         if self.progress.damaged.is_some() {
             let oldest = self.hours().next().map(|hour| hour.first);
             self.progress.oldest = oldest;
         }
+
         Ok(())
     }
 
-    /// Replaces a damaged row by the same day of summaries that were made from the remaining readings.
+    /// Replaces the damaged `row` of `day` with that day from `new`, which the caller has computed from the remaining
+    /// readings.
     pub(crate) fn rebuild(&mut self, day: i64, row: String, mut new: Self) {
         self.days.insert(day, new.days.remove(&day).unwrap_or_default());
         self.damaged.push((Some(day), row));
@@ -103,7 +116,7 @@ impl Summaries {
         self.days.keys().next_back().copied()
     }
 
-    /// Returns the hours in the form of an export.
+    /// Returns the loaded hours as JSON, in the format of a home's export.
     pub(crate) fn export(&self) -> Vec<serde_json::Value> {
         let show = |hour: &Hour| {
             let Totals { count, min, max, sum } = hour.totals;
@@ -115,7 +128,7 @@ impl Summaries {
         self.hours().map(show).collect()
     }
 
-    /// Returns each day with its row, which is empty if the day has no summary left.
+    /// Returns each loaded day with its encoded row. The row is empty if the day has no summary left.
     pub(crate) fn rows(&self) -> impl Iterator<Item = (i64, Vec<u8>)> {
         self.days.iter().map(|(&day, hours)| (day, hour::encode(day, hours)))
     }
@@ -124,16 +137,18 @@ impl Summaries {
         self.days.values().flatten()
     }
 
+    /// Returns the summary of the hour that contains `at`, if there is one among the loaded days.
     fn hour(&self, at: i64) -> Option<&Hour> {
         self.days.get(&day_of(at))?.iter().rfind(|hour| hour.start() == hour_of(at))
     }
 
-    /// Adds a reading. Readings must come once each, in the order in which the device reported them.
+    /// Adds a reading. Each reading must be added once, in the order in which the device reported them.
     pub(crate) fn add(&mut self, at: i64, number: f64) {
         let change = self.advance(at, number);
         self.hour_mut(at).add(at, number, change);
     }
 
+    /// Returns the summary of the hour that contains `at`, and creates it if it is missing.
     fn hour_mut(&mut self, at: i64) -> &mut Hour {
         let (hours, start) = (self.days.entry(day_of(at)).or_default(), hour_of(at));
         let index = hours.partition_point(|hour| hour.first < start);
@@ -143,7 +158,8 @@ impl Summaries {
         &mut hours[index]
     }
 
-    /// Adds the next reading in the order of time. Its hour may have it already, if the days are ahead of the progress.
+    /// Adds the next reading in order of time. If the stored days are ahead of the progress, the reading's hour may
+    /// include it already, and then only the progress advances.
     pub(crate) fn append(&mut self, at: i64, number: f64) {
         if self.hour(at).is_some_and(|hour| at <= hour.last) {
             self.advance(at, number);
@@ -152,13 +168,18 @@ impl Summaries {
         }
     }
 
+    /// Advances the progress past a reading. Returns the consumption since the previous reading.
     fn advance(&mut self, at: i64, number: f64) -> meter::Change {
         let Progress { oldest, until, meter, .. } = &mut self.progress;
         (*oldest, *until) = (Some(oldest.map_or(at, |oldest| oldest.min(at))), (*until).max(at + 1));
         meter.read(at, number)
     }
 
-    /// Returns whether a reading is a repeat, given the sorted times of the numbers that are still stored for its hour.
+    /// Returns whether the reading at `at` is a repeat. `stored` has the sorted times of the numeric readings that are
+    /// still stored for its hour.
+    ///
+    /// If some readings of that hour have been deleted, every time between its first and last reading counts as a
+    /// repeat.
     pub(crate) fn has(&self, at: i64, stored: &[i64]) -> bool {
         let before = |time| stored.partition_point(|&it| it < time);
         let is_pruned = |hour: &Hour| ((before(hour.last + 1) - before(hour.first)) as u64) < hour.totals.count;
@@ -166,25 +187,31 @@ impl Summaries {
             || self.hour(at).is_some_and(|hour| (hour.first..=hour.last).contains(&at) && is_pruned(hour))
     }
 
-    /// Deletes the hours that have a reading before a time. The first two stored days from its day on must be loaded,
-    /// and the store deletes the earlier ones.
+    /// Deletes the hours that have a reading earlier than `before`.
+    ///
+    /// The caller must have loaded the first two stored days from the day of `before` on, and must delete the earlier
+    /// days from the store itself.
     pub(crate) fn expire(&mut self, before: i64) {
         self.days.values_mut().for_each(|hours| hours.retain(|hour| hour.first >= before));
+
         let oldest = self.hours().next().map(|hour| hour.first);
         (self.progress.oldest, self.progress.is_cut) = (oldest, oldest.is_some());
         if oldest.is_none() {
             self.progress.meter = Meter::default();
         }
+
+        // Later days are unchanged, and need not be saved again.
         self.days.retain(|&day, _| day < before);
     }
 
-    /// Deletes the hours within a range that starts with a day. Its first [`DAYS_MAX`] days must be loaded. Returns
-    /// whether that was all.
+    /// Deletes the hours within `range`, which must begin at the start of a day. The first [`DAYS_MAX`] stored days of
+    /// the range must be loaded. Returns false if the range may have further days, which need another call.
     pub(crate) fn discard(&mut self, range: &Range<i64>) -> bool {
         self.days.values_mut().for_each(|hours| hours.retain(|hour| !range.contains(&hour.last)));
         if self.days.len() >= DAYS_MAX {
             return false;
         }
+
         let progress = &mut self.progress;
         if progress.until <= range.end {
             progress.until = progress.until.min(range.start);

@@ -1,4 +1,7 @@
-//! Collectors record what they hear of each module, for the operator and for a truthful reason when a command fails.
+//! Records what the provider's collectors hear from each module (the process in a household).
+//!
+//! Each collector keeps a tally for each home, and saves reports from it in the table `home_activity`. They supply the
+//! operator's list of homes, the log of lost modules, and an accurate reason when a command fails.
 
 mod tally;
 
@@ -20,17 +23,21 @@ pub(super) use tally::{Report, Tally};
 /// Milliseconds without a report after which a module is logged as lost.
 const LOST_AFTER: i64 = SILENCE_MAX + 10_000;
 
-/// Rounds of one second between two searches for lost modules.
+/// The number of one-second rounds between two searches for lost modules.
 const SEARCH_ROUNDS: u64 = 5;
 
+/// The error message for modules that are connected to a process which this one cannot reach.
 const OTHER_BUS: &str = "some modules are connected to a process that shares the database but not the message bus, so \
     commands cannot reach them from here: the operator must give all processes --nats and --cache, or stop one";
 
+/// The activity of the modules that this process hears from.
 pub(super) struct Activity {
-    /// It is the same in processes that can reach each other's modules.
+    /// Identifies the message bus. It is the same in processes that can reach each other's modules.
     bus: String,
+    /// The time at which this process started, in Unix milliseconds.
     started: i64,
-    /// By the home's name and id. Collectors must lock rows in one order.
+    /// The tallies by the name and id of their home. The map is sorted because all collectors must lock rows in the
+    /// same order.
     tallies: Mutex<BTreeMap<(String, String), Tally>>,
 }
 
@@ -41,7 +48,7 @@ impl Activity {
         Self { bus, started, tallies: Mutex::default() }
     }
 
-    /// Notes a message of a home's module.
+    /// Records that a message from the home's module has arrived, and applies `update` to its tally.
     pub(super) fn note(&self, home: &Home, update: impl FnOnce(&mut Tally)) {
         let mut tallies = lock(&self.tallies);
         let tally = tallies.entry((home.name.clone(), home.id.clone())).or_default();
@@ -49,16 +56,19 @@ impl Activity {
         update(tally);
     }
 
-    /// Notes the outcome of a batch, which can come long after the module's last message.
+    /// Records the outcome of a batch of readings. This does not count as a sign of life, because it can come long
+    /// after the module's last message.
     pub(super) fn conclude(&self, home: &Home, update: impl FnOnce(&mut Tally)) {
         if let Some(tally) = lock(&self.tallies).get_mut(&(home.name.clone(), home.id.clone())) {
             update(tally);
         }
     }
 
+    /// Drops the tallies of silent modules, and returns a database row for each report that is due.
     fn due_rows(&self) -> Vec<Vec<Cell>> {
         let (mut tallies, now) = (lock(&self.tallies), clock::now().ticks);
         tallies.retain(|_, tally| !tally.is_silent(now));
+
         let row = |((name, id), tally): (&(String, String), &mut Tally)| {
             let Report { at, program, backlog, rate, held } = tally.report(now)?;
             let [program, held] = [program, held].map(Cell::Text);
@@ -67,17 +77,20 @@ impl Activity {
         tallies.iter_mut().filter_map(row).collect()
     }
 
-    /// Returns the time after which a report shows a connection. Earlier ones may be of this process's predecessor.
+    /// Returns the time after which a report counts as evidence of a connection: `age` milliseconds ago, but not before
+    /// this process started. Earlier reports may come from its predecessor.
     fn recent(&self, age: i64) -> i64 {
         self.started.max(clock::now().wall - age)
     }
 }
 
+/// Creates the table `home_activity` if it is missing.
 pub(super) async fn prepare(database: &Database) -> Result<(), Problem> {
     database.0.prepare("activity", include_str!("schema.sql")).await
 }
 
-/// Saves the reports of a collector, and logs lost modules. Failures are logged where they occur.
+/// Saves the due reports of this collector every second, and logs lost modules. It never returns, and leaves the
+/// logging of failures to the calls that fail.
 pub(super) async fn record(context: Arc<Context>) {
     let save = "WITH heard (home, id, at, bus, program, backlog, rate, held) AS ({rows})
         INSERT INTO home_activity AS saved SELECT home, at, bus, program, backlog, rate, held, 0
@@ -85,6 +98,7 @@ pub(super) async fn record(context: Arc<Context>) {
         ON CONFLICT (home) DO UPDATE SET at = excluded.at, bus = excluded.bus, rate = excluded.rate,
             held = excluded.held, backlog = excluded.backlog, program = coalesce(excluded.program, saved.program)
         WHERE excluded.at >= saved.at OR excluded.at < saved.at - 60000";
+
     let mut working_since = clock::now().ticks;
     for round in 1.. {
         sleep(Duration::from_secs(1)).await;
@@ -93,17 +107,22 @@ pub(super) async fn record(context: Arc<Context>) {
             let _ = check_bus(&context).await;
             result = log_changes(&context.database, clock::now().ticks - working_since > LOST_AFTER).await.err();
         }
+
         if result.is_some() {
             working_since = clock::now().ticks;
         }
     }
 }
 
-/// Logs each loss and each return once among all collectors. After an outage here, silence says nothing of a module.
+/// Logs each loss and each return of a module, once among all collectors.
+///
+/// No loss is logged unless `trusts_silence` is set, because after an outage of the provider, silence says nothing
+/// about a module.
 async fn log_changes(database: &Database, trusts_silence: bool) -> Result<(), Problem> {
     let update = "UPDATE home_activity SET lost = CASE WHEN lost = 0 THEN at ELSE 0 END
         WHERE (lost = 0 AND at < ?1) OR (lost > 0 AND at <> lost) RETURNING home, lost";
     let before = if trusts_silence { clock::now().wall - LOST_AFTER } else { 0 };
+
     for row in database.0.write(vec![Statement::One(update, cells![before])]).await? {
         match row.int(1) {
             0 => info!("the module of the home {} is back", row.text(0)),
@@ -113,23 +132,27 @@ async fn log_changes(database: &Database, trusts_silence: bool) -> Result<(), Pr
     Ok(())
 }
 
-/// Fails while modules are connected to a process that this one cannot reach.
+/// Fails while modules are connected to a process that this one cannot reach over its message bus.
 pub(super) async fn check_bus(Context { database, activity, limits, .. }: &Context) -> Result<(), Problem> {
     let select = "SELECT home FROM home_activity WHERE bus <> ?1 AND at > ?2 LIMIT 1";
     let cells = cells![&activity.bus, activity.recent(SILENCE_MAX)];
     if database.0.is_sqlite() || database.0.read(select, cells).await?.is_empty() {
         return Ok(());
     }
+
     limits.exceed("other_bus", OTHER_BUS);
     Err(Problem::new(503, "part unavailable", OTHER_BUS))
 }
 
-/// Fails if the provider is to blame that a commander has no sign of life of a module.
+/// Fails if a collector has recently heard from the module of `home`. A commander calls it when it has no sign of life
+/// of that module, to find out whether the provider is to blame.
 pub(super) async fn check_contact(Context { database, activity, .. }: &Context, home: &str) -> Result<(), Problem> {
     let select = "SELECT bus FROM home_activity WHERE home = ?1 AND at > ?2";
-    // A module's last readings can be one heartbeat later than its last sign of life.
+    // The period is shortened, because a module's last readings can arrive one heartbeat (10 s) later than the last
+    // sign of life that the commander has.
     let rows = database.0.read(select, cells![home, activity.recent(SILENCE_MAX - 12_000)]).await?;
     let Some(bus) = rows.first().map(|row| row.text(0)) else { return Ok(()) };
+
     let pending = "the module is connected, but the provider has not taken its state yet: try again";
     Err(Problem::new(503, "part unavailable", if bus == activity.bus { pending } else { OTHER_BUS }))
 }
@@ -142,5 +165,6 @@ pub(super) async fn reports(database: &Database) -> Result<HashMap<String, Repor
         let (rate, held) = if now - at < SILENCE_MAX { (row.maybe_float(4), held) } else { (Some(0.0), None) };
         (row.text(0), Report { at, program, backlog: row.maybe_int(3), rate, held })
     };
+
     Ok(database.0.read(select, cells![]).await?.iter().map(read).collect())
 }

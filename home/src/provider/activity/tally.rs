@@ -1,67 +1,81 @@
-//! The activity of one module as one collector sees it. It has no IO and reads no clock.
+//! Tallies the activity of one module (the process in a household) as one of the provider's collectors sees it, for the
+//! operator's list of homes.
+//!
+//! It does no IO and reads no clock. Unless stated otherwise, times are *ticks*: milliseconds on a clock that never
+//! steps.
 
 use crate::model::Now;
 
-/// Shortest time between two reports, in milliseconds.
+/// The minimum time between two reports, in milliseconds.
 const INTERVAL: i64 = 5000;
 
-/// Time without a message after which a module may be at another collector.
+/// The time without a message after which a module counts as silent here. It may have moved to another collector.
 pub(super) const SILENCE_MAX: i64 = 30_000;
 
-/// Time for which a reason outlasts its batch. A module repeats a refused one sooner.
+/// The time for which the reason for holding back a batch is still reported. A module repeats a refused batch sooner
+/// than this. A batch in progress for longer is reported as stuck.
 const HELD_LIFETIME: i64 = 15_000;
 
 /// The state of a module, for the operator.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(in crate::provider) struct Report {
-    /// Time of its last message.
+    /// The time of the module's last message, in Unix milliseconds.
     pub(in crate::provider) at: i64,
+    /// The release of the module's program.
     pub(in crate::provider) program: Option<String>,
+    /// The number of readings that wait at the module.
     pub(in crate::provider) backlog: Option<i64>,
     /// Readings stored per second.
     pub(in crate::provider) rate: Option<f64>,
-    /// The reason why its readings are slowed or refused.
+    /// The reason why the module's readings are slowed or refused.
     pub(in crate::provider) held: Option<String>,
 }
 
+/// The figures from which the reports about one module are made.
 #[derive(Default)]
 pub(in crate::provider) struct Tally {
     report: Report,
-    /// In ticks, like the other times.
+    /// The time of the last message.
     heard: i64,
+    /// The time at which `report.held` was last set.
     held_at: i64,
-    /// The arrival of the batch in progress.
+    /// The arrival time of the batch of readings that is in progress.
     begun: Option<i64>,
+    /// The time of the last report.
     reported: Option<i64>,
-    /// Readings since the last report.
+    /// The number of readings stored since the last report.
     count: i64,
-    /// Number of the last reading that was stored here.
+    /// The sequence number of the last reading that this collector has stored.
     position: Option<i64>,
 }
 
 impl Tally {
+    /// Records the arrival of a message.
     pub(super) fn hear(&mut self, now: Now) {
         (self.report.at, self.heard) = (now.wall, now.ticks);
     }
 
-    /// Takes what a module says of itself. It is not trusted.
+    /// Records the release and the backlog that a module reports. The module is not trusted, so implausible values are
+    /// dropped.
     pub(in crate::provider) fn describe(&mut self, program: Option<String>, backlog: Option<i64>) {
         self.report.program = program.filter(|it| it.len() <= 32 && it.bytes().all(|byte| byte.is_ascii_graphic()));
         self.report.backlog = backlog.filter(|count| (0..1 << 50).contains(count));
     }
 
+    /// Marks the start of a batch of readings.
     pub(in crate::provider) fn begin(&mut self) {
         self.begun = Some(self.heard);
     }
 
-    /// Ends a batch, with the reason if it was slowed or refused.
+    /// Marks the end of a batch, with the reason if it was slowed or refused.
     pub(in crate::provider) fn hold(&mut self, reason: Option<String>) {
-        // An engine's error may quote the module, and PostgreSQL takes no null character.
+        // A database's error may quote the module, and PostgreSQL accepts no null character in a text.
         self.report.held = reason.map(|text| text.chars().filter(|it| !it.is_control()).take(500).collect());
         (self.held_at, self.begun) = (self.heard, None);
     }
 
-    /// Counts a stored batch, and those that other collectors of a broker have stored since the last one.
+    /// Counts a stored batch of `count` readings, with sequence numbers in `after + 1..=last`. It also counts the
+    /// readings since this collector's previous batch, which other collectors of the same broker have stored.
     pub(in crate::provider) fn store(&mut self, after: i64, last: i64, count: i64) {
         let elsewhere = self.position.replace(last).map_or(0, |known| (after - known).max(0));
         self.count = self.count.saturating_add(elsewhere).saturating_add(count);
@@ -80,10 +94,12 @@ impl Tally {
             }
             self.report.rate = Some(std::mem::take(&mut self.count) as f64 * 1000.0 / (now - reported) as f64);
         }
+
         self.report.held.take_if(|_| self.begun.is_none() && now - self.held_at > HELD_LIFETIME);
         if self.begun.is_some_and(|begun| now - begun > HELD_LIFETIME) {
             self.report.held = Some("its history store does not respond".to_owned());
         }
+
         self.reported = Some(now);
         Some(self.report.clone())
     }
@@ -95,6 +111,7 @@ fn the_rate_includes_other_collectors_and_a_reason_fades() {
     tally.hear(at(0));
     tally.describe(Some("\u{1b}[2J".to_owned()), Some(100));
     assert_eq!(tally.report(1000), Some(Report { at: 7, backlog: Some(100), ..Report::default() }));
+
     tally.hear(at(2000));
     tally.store(500, 510, 10);
     tally.store(540, 550, 10);
@@ -102,8 +119,10 @@ fn the_rate_includes_other_collectors_and_a_reason_fades() {
     assert_eq!(tally.report(5999), None);
     let report = Report { at: 2007, program: None, backlog: Some(80), rate: Some(10.0), held: Some("slow".to_owned()) };
     assert_eq!([6000, 12_000].map(|now| tally.report(now)), [Some(report.clone()), None]);
+
     tally.hear(at(20_000));
     assert_eq!(tally.report(20_000), Some(Report { at: 20_007, rate: Some(0.0), held: None, ..report }));
+
     tally.begin();
     tally.hear(at(40_000));
     assert!(tally.report(40_000).unwrap().held.unwrap().contains("does not respond"));

@@ -1,4 +1,4 @@
-//! A connection to Valkey or to a Sentinel.
+//! Opens connections to Valkey, which holds the provider's cache, or to a Sentinel, which names Valkey's primary.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,18 +12,20 @@ use tokio_rustls::rustls::ClientConfig;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The settings with which connections are opened.
 #[derive(Clone)]
 pub(super) struct Dialler {
     pub(super) tls: Option<Arc<ClientConfig>>,
-    /// The user may be empty.
+    /// The user and the password. The user may be empty.
     pub(super) login: Option<(String, String)>,
     pub(super) database: u32,
 }
 
-/// The socket closes with the last clone, even if the server is silent.
+/// A connection that its clones share. The socket closes when the last clone is dropped, even if the server is silent.
 #[derive(Clone)]
 pub(super) struct Link {
     connection: MultiplexedConnection,
+    /// The task that does the connection's IO. Dropping the set aborts it.
     _driver: Arc<JoinSet<()>>,
 }
 
@@ -33,6 +35,7 @@ impl Dialler {
         if let Some((user, password)) = &self.login {
             login = if user.is_empty() { login } else { login.set_username(user) }.set_password(password);
         }
+
         let stream = tls::connect(server, self.tls.as_ref()).await.map_err(|error| error.to_string())?;
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
         let greeted = MultiplexedConnection::new_with_config(&login, stream, config).await;
@@ -47,6 +50,7 @@ impl Link {
     }
 }
 
+/// Runs `work`, and fails if it takes longer than `TIMEOUT`.
 pub(super) async fn in_time<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
     timeout(TIMEOUT, work).await.unwrap_or_else(|_| Err(format!("no response within {} s", TIMEOUT.as_secs())))
 }

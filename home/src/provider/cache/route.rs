@@ -1,4 +1,5 @@
-//! From the URL of Valkey to its primary.
+//! Parses the URL of a provider's `--cache`, and finds Valkey's primary from it: either the URL names the primary, or
+//! it names Sentinels that know it.
 
 use percent_encoding::percent_decode_str;
 use server_base::address::{self, Address};
@@ -7,15 +8,18 @@ use server_base::tls;
 use super::link::Dialler;
 use super::sentinel::{Primary, Question, Sentinels};
 
+/// The options that a URL may have. The last two are allowed only with Sentinels.
 const OPTIONS: [&str; 5] = ["ca", "cert", "key", "sentinel_username", "sentinel_password"];
 
+/// A parsed URL of the cache.
 pub(super) struct Route {
-    /// Names the servers and the database, whichever is the primary.
+    /// Identifies the cache by its servers and database. It stays the same when another server becomes the primary.
     pub(super) location: String,
     pub(super) dialler: Dialler,
     way: Way,
 }
 
+/// The way in which the primary is found.
 enum Way {
     Direct(String),
     Sentinels(Box<Sentinels>),
@@ -28,17 +32,21 @@ impl Route {
         if given.ends_with("+sentinel") {
             return Self::parse_sentinels(url, scheme);
         }
+
         let address = Address::parse(url, scheme, [6379; 2], &OPTIONS[..3])?;
         let [server] = &address.servers[..] else {
             return Err("name one server, the primary, or use redis+sentinel://HOST,HOST/SERVICE".to_owned());
         };
         let database = address.path.strip_prefix('/').map_or(Ok(0), str::parse);
         let database = database.map_err(|_| "its path must be the number of a database, such as /0")?;
+
         let (location, way) = (format!("{}/{database}", server.to_lowercase()), Way::Direct(server.clone()));
         Ok(Self { location, dialler: Dialler { tls: tls::config(&address)?, login: address.login, database }, way })
     }
 
+    /// Parses a URL, or a list of URLs, whose scheme ends with `+sentinel`.
     fn parse_sentinels(list: &str, scheme: &str) -> Result<Self, String> {
+        // `Address::parse` knows only the plain schemes, so the suffix is removed here and put back into its errors.
         let plain = |url: &str| {
             let (given, rest) = url.split_once("://").unwrap_or_default();
             format!("{}://{rest}", given.to_lowercase().trim_end_matches("+sentinel"))
@@ -46,18 +54,22 @@ impl Route {
         let list = Vec::from_iter(address::split(list).into_iter().map(plain)).join(",");
         let address = Address::parse(&list, scheme, [26379; 2], &OPTIONS);
         let mut address = address.map_err(|reason| reason.replace("://", "+sentinel://"))?;
+
         let path = address.path.strip_prefix('/').unwrap_or_default();
         let (service, database) = path.split_once('/').unwrap_or((path, "0"));
         let database = database.parse().ok().filter(|_| !service.is_empty());
         let database = database.ok_or("its path must be /SERVICE or /SERVICE/DB, such as /mymaster/0")?;
         let service = percent_decode_str(service).decode_utf8_lossy().into_owned();
+
         let login = match ["sentinel_username", "sentinel_password"].map(|name| address.options.remove(name)) {
             [Some(_), None] => return Err("sentinel_username= needs sentinel_password=".to_owned()),
             [user, password] => password.map(|password| (user.unwrap_or_default(), password)),
         };
+
         let mut servers: Vec<_> = address.servers.iter().map(|server| server.to_lowercase()).collect();
         servers.sort();
         let (location, tls) = (format!("{}/{service}/{database}", servers.join(",")), tls::config(&address)?);
+
         let dialler = Dialler { tls: tls.clone(), login: address.login.clone(), database };
         let question = Question { service, dialler: Dialler { tls, login, database: 0 }, spare_login: address.login };
         Ok(Self { location, dialler, way: Way::Sentinels(Box::new(Sentinels::new(servers, question))) })

@@ -1,4 +1,6 @@
-//! Follows the primary that the Sentinels name. They are asked all the time, since a former primary may still respond.
+//! Follows the primary of the provider's Valkey cache by asking its Sentinels.
+//!
+//! The Sentinels are polled continuously instead of only after a failure, because a former primary may still respond.
 
 use std::collections::HashMap;
 use std::sync::OnceLock;
@@ -10,31 +12,38 @@ use tokio::time::sleep;
 
 use super::link::{Dialler, Link, in_time};
 
+/// The pause between two polls of a Sentinel.
 const INTERVAL: Duration = Duration::from_secs(1);
 
+/// The names and values in a Sentinel's description of a server.
 type Fields = HashMap<String, String>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Primary {
     pub(super) server: String,
-    /// Grows with each failover. Absent without Sentinels.
+    /// A number that grows with each failover, or `None` without Sentinels.
     pub(super) epoch: Option<i64>,
     /// The number of replicas that could be promoted.
     pub(super) replicas: usize,
 }
 
+/// The Sentinels' reports, and the primary that has been chosen from them.
 struct Reports {
-    /// The latest of each Sentinel.
+    /// The latest report of each Sentinel, or `None` before its first.
     all: Vec<Option<Result<Primary, String>>>,
-    /// It stays while no Sentinel responds.
+    /// The chosen primary. It is kept while no Sentinel responds.
     primary: Option<Primary>,
 }
 
 impl Reports {
-    /// A Sentinel that has missed a failover has a lower epoch. So have Sentinels that were set up anew, but only they
-    /// can be a majority.
+    /// Records the report of the Sentinel at `index`, and chooses the reported primary with the highest epoch.
+    ///
+    /// An epoch lower than the present primary's comes from a Sentinel that has missed a failover, or from Sentinels
+    /// that were set up anew. Only the latter can be a majority, so a lower epoch is accepted only if most Sentinels
+    /// respond.
     fn take(&mut self, index: usize, report: Result<Primary, String>) {
         self.all[index] = Some(report);
+
         let named = || self.all.iter().flatten().flatten();
         let Some(newest) = named().max_by_key(|it| (it.epoch, it.replicas)) else { return };
         if named().count() * 2 > self.all.len() || self.primary.as_ref().is_none_or(|it| it.epoch <= newest.epoch) {
@@ -47,15 +56,16 @@ pub(super) struct Sentinels {
     servers: Vec<String>,
     question: Question,
     reports: watch::Sender<Reports>,
-    /// They start with the first use.
+    /// The tasks that poll the Sentinels. They start with the first call of `primary`.
     tasks: OnceLock<JoinSet<()>>,
 }
 
+/// The service whose primary the Sentinels are asked for, and the settings for connecting to them.
 #[derive(Clone)]
 pub(super) struct Question {
     pub(super) service: String,
     pub(super) dialler: Dialler,
-    /// The login for a Sentinel that demands one, although the dialler has none.
+    /// The login to try if a Sentinel demands one and `dialler` has none.
     pub(super) spare_login: Option<(String, String)>,
 }
 
@@ -65,10 +75,12 @@ impl Sentinels {
         Self { servers, question, reports, tasks: OnceLock::new() }
     }
 
+    /// Returns the current primary. The first call waits until a Sentinel has named one, or all have failed.
     pub(super) async fn primary(&self) -> Result<Primary, String> {
         let poll =
             |(index, server): (usize, &String)| self.question.clone().poll(server.clone(), index, self.reports.clone());
         self.tasks.get_or_init(|| self.servers.iter().enumerate().map(poll).collect());
+
         let mut changes = self.reports.subscribe();
         let reports = changes.wait_for(|it| it.primary.is_some() || it.all.iter().all(Option::is_some)).await;
         let reports = reports.map_err(|error| error.to_string())?;
@@ -80,6 +92,7 @@ impl Sentinels {
 }
 
 impl Question {
+    /// Polls one Sentinel forever, and records its reports under `index`.
     async fn poll(self, server: String, index: usize, reports: watch::Sender<Reports>) {
         let mut link = None;
         loop {
@@ -97,6 +110,7 @@ impl Question {
         if let Some(link) = link {
             return self.ask(link).await;
         }
+
         match self.ask(self.dialler.dial(server).await?).await {
             Err(reason) if reason.contains("NOAUTH") && self.spare_login.is_some() => {
                 let link = Dialler { login: self.spare_login.clone(), ..self.dialler.clone() }.dial(server).await;
@@ -108,17 +122,21 @@ impl Question {
 
     async fn ask(&self, mut link: Link) -> Result<(Link, Primary), String> {
         let mut commands = redis::pipe();
-        // The address in the first response changes only at the end of a failover.
+        // The address in the response to `MASTER` changes only at the end of a failover, so the address is asked for
+        // separately.
         for question in ["MASTER", "GET-MASTER-ADDR-BY-NAME", "REPLICAS"] {
             commands.cmd("SENTINEL").arg((question, &self.service));
         }
         let (state, (host, port), replicas): (Fields, (String, String), Vec<Fields>) = link.query(&commands).await?;
+
+        // A replica can be promoted unless it is down, has the priority 0, or has just become the primary.
         let is_candidate = |replica: &&Fields| {
             let is = |name: &str, value: &str| replica.get(name).is_some_and(|it| it == value);
             let is_down = replica.get("flags").is_some_and(|it| it.contains("_down") || it.contains("disconnected"));
             !(is_down || is("slave-priority", "0") || (is("ip", &host) && is("port", &port)))
         };
         let (replicas, epoch) = (replicas.iter().filter(is_candidate).count(), state.get("config-epoch"));
+
         let server = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
         Ok((link, Primary { server, epoch: epoch.and_then(|epoch| epoch.parse().ok()), replicas }))
     }
@@ -134,7 +152,7 @@ fn the_latest_failover_wins_and_outlasts_the_sentinels() {
         (1, None, "b"),
         (0, Some(("a", 0)), "b"),
         (0, None, "b"),
-        // Sentinels that were set up anew count from 0.
+        // Sentinels that were set up anew count their epochs from 0.
         (0, Some(("c", 0)), "b"),
         (2, Some(("c", 0)), "c"),
     ] {

@@ -1,5 +1,8 @@
-//! The cache in Valkey: one hash per home, so that an eviction takes all of it. Valkey's clock measures the silence,
-//! which makes the clocks of commanders irrelevant to deadlines.
+//! Implements the provider's cache of the latest values of homes in Valkey.
+//!
+//! Each home has one hash, so that an eviction removes all of its values together. The time since a module's last
+//! message is measured by Valkey's clock, so the deadlines of commands do not depend on the clocks of the provider's
+//! processes.
 
 use std::sync::OnceLock;
 
@@ -15,13 +18,14 @@ use crate::limits::Limits;
 use crate::provider::unavailable;
 use crate::uplink::{Live, Sample, decode, encode};
 
-/// Milliseconds for replicas to confirm a deletion.
+/// The time that replicas have to confirm a deletion, in milliseconds.
 const REPLICATION_MAX: u32 = 1500;
 
-/// The field of a value is the MessagePack array of device and point, which starts with this byte.
+/// The first byte of every hash field that holds a point's value. The name of such a field is the MessagePack array of
+/// device and point.
 const PAIR: u8 = 0x92;
 
-/// Puts the selection of the home's hash before a script.
+/// Prefixes a Lua script with `select.lua`, which sets `key` to the name of the home's hash.
 macro_rules! script {
     ($body:expr) => {
         concat!(include_str!("select.lua"), $body)
@@ -32,7 +36,7 @@ pub(in crate::provider) struct Valkey {
     /// The provider's id, which is set before the first query.
     pub(super) provider: OnceLock<String>,
     route: Route,
-    /// With its server.
+    /// The shared connection, with the address of its server.
     connection: Mutex<Option<(String, Link)>>,
     limits: Limits,
 }
@@ -46,13 +50,15 @@ impl Valkey {
         self.route.location.clone()
     }
 
-    /// No home has an empty name.
+    /// Fails unless Valkey accepts writes. The test uses the empty name, which no home has.
     pub(super) async fn check(&self) -> Result<(), Problem> {
         self.query(&self.primary().await?, self.call(script!(include_str!("check.lua")), "").ignore()).await
     }
 
+    /// Applies a module's message with `apply.lua`. Returns false if the module must send everything again.
     pub(super) async fn apply(&self, home: &str, live: &Live) -> Result<bool, Problem> {
         let primary = self.primary().await?;
+
         let mut script = self.call(script!(include_str!("apply.lua")), home);
         let status = encode(&(live.ticks, live.connected, live.writable));
         script.arg((&live.boot, live.n, live.full));
@@ -63,6 +69,7 @@ impl Valkey {
         for sample in &live.values {
             script.arg(&encode(&(&sample.0, &sample.1))[..]).arg(&encode(sample)[..]);
         }
+
         self.query(&primary, &script).await.map(|(is_in_order,)| is_in_order)
     }
 
@@ -72,10 +79,13 @@ impl Valkey {
         let (primary, mut commands) = (self.primary().await?, self.call(script, home));
         let ((boot, status, arrival, epoch), (seconds, micros)): (Fields, (i64, i64)) =
             self.query(&primary, commands.cmd("TIME")).await?;
-        // A promoted replica may have lagged, and has another clock. An absent module is asked for all its values.
+
+        // Ignore an entry from before a failover, because the promoted replica may have lagged, and has another clock.
+        // The caller then asks the module for all its values.
         if epoch.zip(primary.epoch).is_some_and(|(written, now)| written < now) {
             return Ok(None);
         }
+
         let status = status.and_then(|status| decode(&status).ok());
         Ok(boot.zip(status).zip(arrival).map(|((boot, (ticks, connected, writable)), arrival)| {
             let silence = (seconds * 1000 + micros / 1000 - arrival).max(0);
@@ -91,18 +101,21 @@ impl Valkey {
     }
 
     pub(super) async fn erase(&self, home: &str) -> Result<(), Problem> {
+        // The first key is spared if it belongs to another provider's home of the same name.
         let script = script!("return redis.call('DEL', KEYS[2], is_taken and KEYS[2] or KEYS[1])");
         let (primary, mut commands) = (self.primary().await?, self.call(script, home));
         self.query::<()>(&primary, commands.ignore()).await?;
+
         if primary.replicas == 0 {
             return Ok(());
         }
         in_time(self.await_replicas(&primary)).await.map_err(|reason| self.failure(&reason))
     }
 
-    /// Keeps a failover from bringing deleted values back.
+    /// Waits until the replicas have confirmed a deletion, so that a failover cannot bring the values back.
     async fn await_replicas(&self, Primary { server, replicas, .. }: &Primary) -> Result<(), String> {
-        // WAIT blocks its connection, and covers what precedes the last write on it.
+        // WAIT blocks its connection, so it gets a new one. It covers only what precedes the last write on that
+        // connection, so the check script writes first.
         let mut commands = self.call(script!(include_str!("check.lua")), "");
         commands.ignore().cmd("WAIT").arg((replicas, REPLICATION_MAX));
         match self.route.dialler.dial(server).await?.query::<(usize,)>(&commands).await? {
@@ -111,6 +124,8 @@ impl Valkey {
         }
     }
 
+    /// Returns a pipeline that runs `script` with the two possible keys of the home's hash: the usual one, and one with
+    /// the provider's id.
     fn call(&self, script: &str, home: &str) -> Pipeline {
         let (key, provider) = (format!("hearsay:home:{home}"), self.provider.get().map_or("", String::as_str));
         let mut commands = redis::pipe();
@@ -118,7 +133,8 @@ impl Valkey {
         commands
     }
 
-    /// Tries a second connection, since the first may have been closed long ago. All commands tolerate a repeat.
+    /// Runs `commands` at the primary. After a failure it tries once more on a new connection, because the first may
+    /// have been closed long ago. All commands tolerate being repeated.
     async fn query<T: FromRedisValue>(&self, primary: &Primary, commands: &Pipeline) -> Result<T, Problem> {
         let attempts = async {
             if let Ok(response) = self.connect(&primary.server).await?.query(commands).await {
@@ -127,6 +143,7 @@ impl Valkey {
             *self.connection.lock().await = None;
             self.connect(&primary.server).await?.query(commands).await
         };
+
         in_time(attempts).await.map_err(|reason| {
             if let Ok(mut connection) = self.connection.try_lock() {
                 connection.take_if(|(server, _)| *server == primary.server);
@@ -135,6 +152,7 @@ impl Valkey {
         })
     }
 
+    /// Returns the shared connection to `server`, and opens it if there is none.
     async fn connect(&self, server: &str) -> Result<Link, String> {
         let mut shared = self.connection.lock().await;
         if let Some((_, link)) = shared.as_ref().filter(|(its, _)| its == server) {

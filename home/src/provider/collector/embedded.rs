@@ -1,4 +1,7 @@
-//! The collector's MQTT 3.1.1 server. It routes nothing between clients, so no home can reach another.
+//! The MQTT 3.1.1 server at which the modules of homes connect to the provider's collector, unless the provider uses an
+//! existing broker.
+//!
+//! It routes nothing between clients, so no home can reach another.
 
 use std::collections::HashMap;
 use std::io;
@@ -29,31 +32,36 @@ use crate::uplink::{Down, MESSAGE_MAX, Topic, down_topic, encode};
 
 const CONNECTIONS_MAX: usize = 10_000;
 
-/// Most messages that wait for a module. Further ones are dropped.
+/// The maximum number of messages that wait for one module. Further messages are dropped.
 const QUEUE: usize = 200;
 
-/// Largest packet before the login, and room for a topic after it, in bytes.
+/// The maximum size of a packet before the login, in bytes. After the login, it is the allowance for a packet's topic
+/// on top of `MESSAGE_MAX`.
 const SMALL: usize = 4096;
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
+/// The time without a packet after which a module is disconnected.
 const SILENCE_MAX: Duration = Duration::from_secs(90);
 
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
 
+/// The MQTT return code for a refused login, and the reason for the log.
 type Refusal = (ConnectAckReason, &'static str);
 
 struct Server {
     collector: Arc<Collector>,
     tls: TlsAcceptor,
+    /// True if connections without TLS are accepted.
     allows_plain: bool,
+    /// The queue of each connected module, by the name of its home.
     sessions: Mutex<HashMap<String, mpsc::Sender<Out>>>,
     recent: Recent,
 }
 
-/// Serves modules, and forwards the messages of `down` to them, until those end.
-/// A listener on loopback also takes plain connections.
+/// Serves modules, and forwards the messages of `down` to them. When `down` ends, it closes all connections and
+/// returns. A listener on loopback also accepts connections without TLS.
 pub(in crate::provider) async fn run(
     collector: Arc<Collector>,
     listener: TcpListener,
@@ -64,6 +72,7 @@ pub(in crate::provider) async fn run(
     let server =
         Arc::new(Server { collector, tls, allows_plain, sessions: Mutex::default(), recent: Recent::default() });
     let (room, limits) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), &server.collector.context.limits);
+
     let forward = async {
         while let Some(Message { home, payload, .. }) = down.next().await {
             server.recent.add(&home, &payload);
@@ -72,6 +81,7 @@ pub(in crate::provider) async fn run(
             }
         }
     };
+
     let accept = async {
         loop {
             let Ok((socket, _)) = listener.accept().await else {
@@ -86,10 +96,12 @@ pub(in crate::provider) async fn run(
             tokio::spawn(async move { (server.serve(socket).await, permit).0 });
         }
     };
+
     tokio::select! {
         () = forward => {}
         () = accept => {}
     }
+
     drop(listener);
     let sessions: Vec<_> = lock(&server.sessions).values().cloned().collect();
     for out in sessions.iter().filter(|out| out.try_send(Out::Close).is_ok()).collect::<Vec<_>>() {
@@ -98,8 +110,10 @@ pub(in crate::provider) async fn run(
 }
 
 impl Server {
+    /// Serves one connection, from its login to its end.
     async fn serve(&self, socket: TcpStream) -> io::Result<()> {
         let (mut wire, home, login) = timeout(LOGIN_TIMEOUT, self.log_in(socket)).await??;
+
         let ((out, queue), context) = (mpsc::channel(QUEUE), &self.collector.context);
         if let Some(earlier) = lock(&self.sessions).insert(home.clone(), out.clone()) {
             let remedy = "if this repeats, a copy of the module is running. Stop one";
@@ -108,11 +122,13 @@ impl Server {
             let _ = earlier.try_send(Out::Send(home.clone(), encode(&notice)));
             let _ = earlier.try_send(Out::Close);
         }
+
         context.totals.modules.fetch_add(1, Ordering::Relaxed);
         wire.codec.set_max_size((MESSAGE_MAX + SMALL) as u32);
         let Self { collector, recent, .. } = self;
         let mut session = Session { collector, recent, wire, home, login, out, is_subscribed: false };
         let result = session.run(queue).await;
+
         context.totals.modules.fetch_sub(1, Ordering::Relaxed);
         let mut sessions = lock(&self.sessions);
         if sessions.get(&session.home).is_some_and(|latest| latest.same_channel(&session.out)) {
@@ -121,7 +137,8 @@ impl Server {
         result
     }
 
-    /// Returns the connection, its home and the hash of its password.
+    /// Performs the TLS handshake and the MQTT login. Returns the connection, the name of its home and the hash of its
+    /// password.
     async fn log_in(&self, socket: TcpStream) -> io::Result<(Wire, String, Arc<str>)> {
         socket.set_nodelay(true)?;
         let (from, mut first, limits) = (socket.peer_addr()?.ip(), [0], &self.collector.context.limits);
@@ -129,54 +146,68 @@ impl Server {
             limits.exceed("mqtt_login", format_args!("refused the MQTT client at {from}: {reason}"));
             io::Error::other("refused")
         };
+
         let stream: Box<dyn Stream> = match socket.peek(&mut first).await? {
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
             _ if first[0] == HANDSHAKE => Box::new(self.tls.accept(socket).await?),
             _ if self.allows_plain => Box::new(socket),
             _ => return Err(refuse("it does not use TLS. --uplink must start with mqtts://")),
         };
+
         let mut wire = Wire { stream, codec: Codec::new(SMALL as u32), input: BytesMut::new() };
         let Ok(Packet::Connect(connect)) = wire.read().await else {
             return Err(refuse("it does not speak MQTT 3.1.1"));
         };
+
         let password = String::from_utf8_lossy(connect.password.as_deref().unwrap_or_default());
+        // A module appends its own id to the password, after a colon.
         let (password, module) = password.split_once(':').map_or((&*password, None), |(it, id)| (it, Some(id)));
         let (name, login) = (connect.username.as_deref().unwrap_or_default(), secret::hash(password));
         let refusal = self.admit(&connect, name, &login, module).await.err();
+
         let return_code = refusal.map_or(ConnectAckReason::ConnectionAccepted, |(code, _)| code);
         wire.write(Packet::ConnectAck(ConnectAck { return_code, session_present: false })).await?;
         if let Some((_, reason)) = refusal {
             return Err(refuse(&format!("the home {:.64}: {reason}", name.escape_debug().to_string())));
         }
+
         Ok((wire, name.to_owned(), login.into()))
     }
 
+    /// Decides whether a client may log in as the home `name`. `login` is the hash of its password, and `module` is its
+    /// module id, if it sent one.
     async fn admit(&self, connect: &Connect, name: &str, login: &str, module: Option<&str>) -> Result<(), Refusal> {
         let unavailable = |_| (ConnectAckReason::ServiceUnavailable, "the database is not available");
         let Some(home) = self.collector.home(name, Some(login)).await.map_err(unavailable)? else {
             return Err((ConnectAckReason::BadUserNameOrPassword, "it does not exist, or has another token"));
         };
+
         if *connect.client_id != *name {
             return Err((ConnectAckReason::IdentifierRejected, "the client id must be its name"));
         }
         if connect.last_will.is_some() {
             return Err((ConnectAckReason::NotAuthorized, "a will is not allowed"));
         }
-        // A token that reaches the wrong household would replace the settings of both.
+
+        // A token belongs to the first module that uses it. In the wrong household, it would replace the settings of
+        // both.
         if let Some(module) = module
             && !self.collector.context.database.claim(&home, module).await.map_err(unavailable)?
         {
             return Err((ConnectAckReason::IdentifierRejected, "another module has used its token"));
         }
+
         Ok(())
     }
 }
 
+/// The connection of a module that has logged in.
 struct Session<'a> {
     collector: &'a Arc<Collector>,
     recent: &'a Recent,
     wire: Wire,
     home: String,
+    /// The hash of the password with which the module logged in.
     login: Arc<str>,
     out: mpsc::Sender<Out>,
     is_subscribed: bool,
@@ -213,7 +244,7 @@ impl Session<'_> {
         self.wire.write(Packet::Publish(packet(&down_topic(&self.home), payload, false))).await
     }
 
-    /// Sends the commands that came while the module was between two connections.
+    /// Sends the commands that arrived while the module was between two connections.
     async fn repeat_commands(&mut self) -> io::Result<()> {
         let missed = self.recent.missed(&self.collector.context.database, &self.home).await.unwrap_or_default();
         if !missed.is_empty() && matches!(self.collector.home(&self.home, Some(&self.login)).await, Ok(Some(_))) {
@@ -233,11 +264,13 @@ impl Session<'_> {
                     self.collector.context.limits.exceed("mqtt_rights", &detail);
                     return Err(io::Error::other(detail));
                 };
+
                 let job = Job { payload: publish.payload, login: Some(Arc::clone(&self.login)), out: self.out.clone() };
                 self.collector.receive(&self.home, topic, job);
                 let Some(packet_id) = publish.packet_id else { return Ok(()) };
                 self.wire.write(Packet::PublishAck { packet_id }).await
             }
+
             Packet::Subscribe { packet_id, topic_filters } => {
                 let (own, granted) = (down_topic(&self.home), SubscribeReturnCode::Success(QoS::AtMostOnce));
                 let judge = |filter: &str| if filter == own { granted } else { SubscribeReturnCode::Failure };
@@ -246,13 +279,14 @@ impl Session<'_> {
                 self.wire.write(Packet::SubscribeAck { packet_id, status }).await?;
                 if is_first { self.repeat_commands().await } else { Ok(()) }
             }
+
             Packet::PingRequest => self.wire.write(Packet::PingResponse).await,
             _ => Err(io::ErrorKind::ConnectionAborted.into()),
         }
     }
 }
 
-/// Packets over a stream.
+/// Reads and writes MQTT packets on a stream.
 struct Wire {
     stream: Box<dyn Stream>,
     codec: Codec,
@@ -260,16 +294,17 @@ struct Wire {
 }
 
 impl Wire {
-    /// Cancelling it loses nothing.
+    /// Reads the next packet. It is cancel-safe: dropping the future loses nothing.
     async fn read(&mut self) -> io::Result<Packet> {
         loop {
             if let Some((packet, size)) = self.codec.decode(&mut self.input).map_err(io::Error::other)? {
                 if size as usize > SMALL {
-                    // The rest would keep the whole buffer.
+                    // Copy the remaining input, which would otherwise keep the whole large buffer alive.
                     self.input = BytesMut::from(&self.input[..]);
                 }
                 return Ok(packet);
             }
+
             if self.input.len() == self.input.capacity() {
                 self.input.reserve(SMALL);
             }
@@ -282,6 +317,7 @@ impl Wire {
     async fn write(&mut self, packet: Packet) -> io::Result<()> {
         let mut bytes = BytesMut::new();
         self.codec.encode(packet, &mut bytes).map_err(io::Error::other)?;
+
         let write = async {
             self.stream.write_all(&bytes).await?;
             self.stream.flush().await

@@ -1,4 +1,5 @@
-//! The collector as a client of an existing broker, which checks the logins and rights of modules.
+//! Connects the provider's collector to the modules of homes through an existing MQTT broker (`--broker`). The broker
+//! is then responsible for checking the logins and rights of modules.
 
 use std::io;
 use std::sync::Arc;
@@ -20,14 +21,16 @@ use crate::uplink::{MESSAGE_MAX, Topic, down_topic};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time for the responses to the last messages of a collector that stops.
+/// The time for which a stopping collector stays connected, to respond to its last messages.
 const LINGER: Duration = Duration::from_millis(500);
 
-/// Most responses that wait for the broker: two for each of 10,000 modules.
+/// The maximum number of responses that wait for the broker: two for each of 10,000 modules.
 const QUEUE: usize = 20_000;
 
-/// Stays connected. The collectors of a broker share the subscription `group`. Homes must not know its name: mosquitto
-/// gives a member its turns even if it may not read them.
+/// Keeps a connection to the broker open until `down`, the stream of messages for modules, ends.
+///
+/// The collectors of a broker use the shared subscription `group`. Its name must be kept secret from homes, because
+/// mosquitto gives every member of a group its share of the messages, even one that may not read them.
 pub(in crate::provider) async fn run(
     collector: Arc<Collector>,
     url: BrokerUrl,
@@ -37,6 +40,7 @@ pub(in crate::provider) async fn run(
 ) {
     let filters = [Topic::Live, Topic::Readings].map(|topic| format!("$share/{group}/{}", topic.of("+"))).into();
     let target = Target { filters, ..Target::new(&url, &client_id) };
+
     let mut down = down.fuse();
     while !down.is_done()
         && let Err(error) = serve(&collector, &target, &mut down).await
@@ -44,12 +48,13 @@ pub(in crate::provider) async fn run(
         collector.context.totals.lacks_broker.store(true, Ordering::Relaxed);
         let detail = format!("no connection to the broker {url}: {error}. Check the broker and --broker");
         collector.context.limits.exceed("broker", detail);
-        // These messages would be late.
+
+        // Discard the messages for modules while waiting to reconnect, because they would arrive late.
         let _ = timeout(RETRY_INTERVAL, down.by_ref().for_each(async |_| ())).await;
     }
 }
 
-/// Returns after the end of `down`.
+/// Connects, and passes messages in both directions. Returns `Ok` only after `down` has ended and `LINGER` has passed.
 async fn serve(
     collector: &Arc<Collector>,
     target: &Target<'_>,
@@ -58,6 +63,7 @@ async fn serve(
     let mut connection = Connection::open(target).await?;
     info!("connected to the broker {}", target.url);
     collector.context.totals.lacks_broker.store(false, Ordering::Relaxed);
+
     let ((out, mut queue), mut end) = (mpsc::channel(QUEUE), Instant::now());
     loop {
         let (home, payload) = tokio::select! {
@@ -86,6 +92,7 @@ async fn serve(
                 continue;
             }
         };
+
         connection.publish(packet(&down_topic(&home), payload, false)).await?;
     }
 }

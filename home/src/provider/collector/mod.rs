@@ -1,4 +1,8 @@
-//! The collector: takes the messages of modules, saves their readings, and passes the rest to the other roles.
+//! The collector, the provider's role that receives the MQTT messages of modules (the processes in households).
+//!
+//! It saves batches of readings in the history store. It passes *live messages*, which carry changes of descriptions,
+//! settings, values and commands, to the other roles over the bus. `embedded` and `external` are its two MQTT
+//! transports.
 
 pub(super) mod embedded;
 pub(super) mod external;
@@ -25,27 +29,29 @@ use crate::model::extended::LEVEL;
 use crate::uplink::{Down, Live, Readings, Seen, TIME_MAX, Topic, decode, encode};
 use crate::{clock, lock};
 
-/// A task for a connection.
+/// An instruction for the task that owns an MQTT connection.
 pub(super) enum Out {
-    /// Publishes a message for a home.
+    /// Publishes a message to the module of the named home.
     Send(String, Bytes),
-    /// The same, for a message from the bus: the module's login must be checked first.
+    /// Publishes a message from the bus, after checking that the module's login is still valid.
     Forward(Bytes),
     Close,
 }
 
-/// A message from a module.
+/// A message from a module that is to be handled.
 struct Job {
     payload: Bytes,
-    /// The hash of the password that the module used, unless another broker checked it.
+    /// The hash of the password that the module used, or `None` if an existing broker has checked its login.
     login: Option<Arc<str>>,
+    /// The queue of the connection that gets the response.
     out: mpsc::Sender<Out>,
 }
 
 pub(super) struct Collector {
     context: Arc<Context>,
     quotas: Quotas,
-    /// The topics with a message in progress, each with the latest one that waits. A module repeats lost ones.
+    /// The homes and topics that have a message in progress, each with the latest message that waits behind it. Earlier
+    /// waiting messages are dropped, since a module repeats lost ones.
     busy: Mutex<HashMap<(String, Topic), Option<Job>>>,
 }
 
@@ -54,6 +60,7 @@ impl Collector {
         Arc::new(Self { quotas: Quotas::new(shares, context.limits.clone()), context, busy: Mutex::default() })
     }
 
+    /// Starts handling a message, or makes it wait if the home has one in progress on the same topic.
     fn receive(self: &Arc<Self>, home: &str, topic: Topic, job: Job) {
         self.context.totals.messages.fetch_add(1, Ordering::Relaxed);
         match lock(&self.busy).entry((home.to_owned(), topic)) {
@@ -65,6 +72,7 @@ impl Collector {
         }
     }
 
+    /// Handles `job`, and then each message that waits on the same home and topic.
     async fn work(self: Arc<Self>, key: (String, Topic), mut job: Job) {
         loop {
             let out = match self.respond(&key.0, key.1, &job).await {
@@ -73,7 +81,9 @@ impl Collector {
                 Ok(None) => Out::Send(key.0.clone(), encode(&Down::error("it has no such home".to_owned()))),
                 Err(problem) => Out::Send(key.0.clone(), encode(&Down::error(problem.detail))),
             };
+            // If the response is lost, the module repeats its message.
             let _ = job.out.try_send(out);
+
             let mut busy = lock(&self.busy);
             let Some(next) = busy.get_mut(&key).and_then(Option::take) else {
                 busy.remove(&key);
@@ -83,12 +93,16 @@ impl Collector {
         }
     }
 
-    /// Returns the home, unless it is being deleted or a login is no longer valid.
+    /// Returns the named home, or `None` if it does not exist, is being deleted, or has a password hash other than
+    /// `login`.
     async fn home(&self, name: &str, login: Option<&str>) -> Result<Option<Home>, Problem> {
+        // A home that is being deleted has an empty hash.
         let is_valid = |hash: &str| !hash.is_empty() && login.is_none_or(|login| login == hash);
         Ok(self.context.database.home(name).await?.filter(|home| is_valid(&home.password_hash)))
     }
 
+    /// Handles a message, and returns the response for the module. `None` means that the home or the login is not
+    /// valid.
     async fn respond(&self, name: &str, topic: Topic, job: &Job) -> Result<Option<Down>, Problem> {
         let Some(home) = self.home(name, job.login.as_deref()).await? else { return Ok(None) };
         match topic {
@@ -103,23 +117,29 @@ impl Collector {
         }
     }
 
+    /// Counts and logs a message that is not valid, and returns the error for the module.
     fn malformed(&self, home: &Home, reason: &str) -> Problem {
         let reason = reason.escape_debug();
         self.context.limits.exceed("malformed", format_args!("dropped a message of the home {}: {reason}", home.name));
         Problem::new(400, "not valid", format!("it cannot use a message: {reason}"))
     }
 
+    /// Validates a batch of readings, applies the quotas, saves it, and returns the acknowledgement.
     async fn readings(&self, home: &Home, payload: &[u8]) -> Result<Down, Problem> {
         home.check_active()?;
         let (context, size) = (&*self.context, payload.len() as u32);
         let shard = context.shard(&home.region)?;
+        // The permits limit the bytes of the batches that are in progress for this store.
         let mut _permit = shard.room.acquire_many(size).await;
+
         let read = || decode::<Readings>(payload).map_err(|reason| self.malformed(home, &reason));
         let mut batch = read()?;
         batch.check().map_err(|reason| self.malformed(home, reason))?;
+
         let (delay, slowed) = self.quotas.pace(home, &mut batch)?.unzip();
         if let Some(delay) = delay {
-            // A batch that waits takes neither the room of other homes nor the memory that the room limits.
+            // Release the permits and the decoded batch while waiting, so that a slowed home neither holds up other
+            // homes nor uses memory that the permits do not cover.
             let (last, count) = (batch.last, batch.readings.len());
             drop((_permit, batch));
             sleep(delay).await;
@@ -127,49 +147,61 @@ impl Collector {
             batch = Readings { last, ..read()? };
             batch.readings.truncate(count);
         }
-        // One reading from a wild clock must not hold up all later ones.
+
+        // Readings with impossible times are dropped, so that one reading from a faulty clock cannot hold up all later
+        // ones.
         let sent = batch.readings.len();
         batch.readings.retain(|(_, _, at, _)| (0..TIME_MAX).contains(at));
         let (count, after) = (batch.readings.len(), batch.after);
         let error = (count < sent).then(|| self.malformed(home, "readings outside the years 1970 to 2250").detail);
+
         if count > 0 {
             context.reserve.check(context, shard).await?;
             self.quotas.check_points(&*shard.store, home, &batch).await?;
         }
         let stored = shares::save(&context.company, shard, home, batch, payload.len()).await?;
+
         context.activity.conclude(home, |tally| tally.hold(slowed.clone()));
         if stored.last > after {
             context.activity.conclude(home, |tally| tally.store(after, stored.last, count as i64));
             context.totals.readings.fetch_add(count as u64, Ordering::Relaxed);
         }
+
         Ok(Down { stored: Some(stored), error: error.or(slowed), ..Down::default() })
     }
 
+    /// Passes a live message to the registry and the commander, and returns the response for the module.
     async fn live(&self, mut home: Home, payload: &[u8]) -> Result<Down, Problem> {
         let (Context { bus, database, .. }, mut down) = (&*self.context, Down::default());
         let mut live: Live = decode(payload).map_err(|reason| self.malformed(&home, &reason))?;
         live.check().map_err(|reason| self.malformed(&home, reason))?;
+
         self.context.activity.note(&home, |tally| tally.describe(live.program.take(), live.backlog.take()));
         home.check_active()?;
         if mem::replace(&mut home.level, live.level) != live.level {
             database.set_level(&home).await?;
         }
+
         let has_settings = live.settings.is_some();
         if live.changes_points() || has_settings {
+            // The registry needs no values or commands, and the commander needs no descriptions or settings.
             let (values, commands) = (mem::take(&mut live.values), mem::take(&mut live.commands));
             down.error = bus.request(Subject::Devices, &home.name, &live).await?;
             live = Live { values, commands, points: Vec::new(), settings: None, ..live };
             home = database.home(&home.name).await?.unwrap_or(home);
         }
         bus.request(Subject::Live, &home.name, &live).await?;
+
         down.resend = home.marker.place(&live, live.catalog) == Place::Gap;
         if home.version > live.version {
             down.settings = database.settings(&home.name).await?.map(|settings| settings.for_level(live.level));
         }
-        // A module of 0.1.2 would take unedited settings for their date. The version 0 makes it offer its own first.
+        // A module of release 0.1.2 would adopt unedited settings merely because their version is later. They are
+        // withheld, and reporting version 0 makes the module offer its own settings first.
         if live.version > 0 && !has_settings && down.settings.take_if(|settings| settings.is_blank()).is_some() {
             home.version = 0;
         }
+
         let seen =
             Seen { boot: live.boot, n: live.n, version: home.version, now: Some(clock::now().wall), level: LEVEL };
         Ok(Down { seen: Some(seen), ..down })

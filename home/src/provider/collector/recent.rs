@@ -1,6 +1,7 @@
-//! The latest commands of all homes. Every collector sees them, so a module that changes its collector misses none.
+//! Remembers the latest commands of all homes, to resend them when a home's module reconnects. Every collector sees all
+//! commands, so a module that moves to another collector misses none.
 //!
-//! A repeat is harmless: it has the original deadline, and a module publishes each id once.
+//! Resending is harmless: a command keeps its original deadline, and a module carries out each id only once.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -15,7 +16,7 @@ use crate::{clock, lock};
 
 const COMMANDS_MAX: usize = 10_000;
 
-/// A larger message is no command.
+/// The maximum size of a command's message, in bytes. Larger messages are not decoded.
 const SIZE_MAX: usize = 2048;
 
 #[derive(Clone)]
@@ -26,30 +27,35 @@ struct Entry {
     payload: Bytes,
 }
 
-/// Oldest first.
+/// The recent commands, oldest first.
 #[derive(Default)]
 pub(super) struct Recent(Mutex<VecDeque<Entry>>);
 
 impl Recent {
-    /// Keeps a message for a module if it is a command.
+    /// Remembers a message for the module of `home`, if it is a command.
     pub(super) fn add(&self, home: &str, payload: &[u8]) {
         let down = Some(payload).filter(|it| it.len() <= SIZE_MAX).and_then(|it| decode::<Down>(it).ok());
+        // A command with the deadline 0 only asks for that command's state.
         let Some(command) = down.and_then(|down| down.command).filter(|command| command.deadline > 0) else { return };
+
         let (mut entries, arrival) = (lock(&self.0), clock::now().ticks);
         while entries.len() >= COMMANDS_MAX || entries.front().is_some_and(|it| arrival - it.arrival > DEFAULT_LIFETIME)
         {
             entries.pop_front();
         }
-        // The bus's message would keep its whole buffer.
+
+        // The payload is copied, because a slice of the bus's message would keep its whole buffer alive.
         let payload = Bytes::copy_from_slice(payload);
         entries.push_back(Entry { arrival, home: home.to_owned(), id: command.id, payload });
     }
 
-    /// Returns the commands after the last one that the module is known to have. An earlier one could undo that.
+    /// Returns the messages of the commands that follow the last one that the module is known to have, oldest first.
+    /// Earlier commands are left out, because they could undo that one.
     pub(super) async fn missed(&self, database: &Database, home: &str) -> Result<VecDeque<Bytes>, Problem> {
         let (now, mut missed) = (clock::now(), VecDeque::new());
         let is_wanted = |entry: &&Entry| entry.home == home && now.ticks - entry.arrival <= DEFAULT_LIFETIME;
         let entries: Vec<_> = lock(&self.0).iter().rev().filter(is_wanted).cloned().collect();
+
         for Entry { id, payload, .. } in entries {
             if database.command(home, &id, now.wall).await?.is_none_or(|command| command.state != State::Accepted) {
                 break;

@@ -1,4 +1,8 @@
-//! The commander: the latest values of homes, and commands for their modules. Only a module decides about a command.
+//! The commander, the provider's role that keeps the latest values of homes and sends commands to their modules (the
+//! processes in the households).
+//!
+//! It serves the API's routes for devices, commands and streams. It saves and forwards a command, and records its
+//! result, but only the module decides whether to carry it out.
 
 mod streams;
 
@@ -26,16 +30,17 @@ use crate::model::{check_id, no_device};
 use crate::uplink::{Down, Live};
 pub(super) use streams::Hub;
 
-/// Time that a module gets to refill an empty cache before a request goes on without it.
+/// The time that a module gets to refill an empty cache before a request continues without its values.
 const REFILL_WAIT: Duration = Duration::from_millis(300);
 
 pub(super) fn router(context: Arc<Context>, hub: Arc<Hub>) -> Router {
     type Shared = Extension<Arc<Hub>>;
     let outcome = async |caller: Caller, hub: Shared, Segment(id): Segment| json(hub.outcome(caller, id).await);
-    // A request of another process has no such extension.
+    // A request that a gateway in another process has forwarded has no `Protocol` extension.
     let watch = async |caller: Caller, hub: Shared, protocol: Option<Extension<Protocol>>| {
         hub.watch(caller, protocol.map_or(Protocol::Http, |it| it.0)).map(web::events)
     };
+
     Router::new()
         .route("/api/session", get(session))
         .route("/api/devices", get(devices))
@@ -53,7 +58,8 @@ pub(super) fn router(context: Arc<Context>, hub: Arc<Hub>) -> Router {
 }
 
 impl Caller {
-    /// Returns the module's last message, unless that is old.
+    /// Returns the status from the module's last message, or `None` if the module has been silent for too long. If the
+    /// cache has no entry, it first asks the module to send everything again.
     async fn presence(&self) -> Result<Option<Presence>, Problem> {
         let (Context { cache, bus, .. }, home) = (&*self.context, &self.home.name);
         let mut presence = cache.presence(home).await?;
@@ -65,10 +71,13 @@ impl Caller {
         Ok(presence.filter(Presence::is_fresh))
     }
 
+    /// Returns the module's status, or an error that says why the module cannot be reached.
     async fn require_presence(&self) -> Result<Presence, Problem> {
         if let Some(presence) = self.presence().await? {
             return Ok(presence);
         }
+
+        // Rule out faults of the provider before blaming the module.
         self.context.cache.check().await?;
         self.context.bus.check()?;
         activity::check_contact(&self.context, &self.home.name).await?;
@@ -94,31 +103,39 @@ impl Caller {
             .ok_or_else(no_command)
     }
 
-    /// Returns the command with an id, and whether this call created it.
+    /// Validates a request for a command (an *order*), saves it under `id`, and forwards it to the module. Returns the
+    /// command, and whether this call created it.
     pub(super) async fn order(self, id: String, order: Order) -> Result<(Command, bool), Problem> {
         let (Context { database, bus, limits, totals, .. }, home) = (&*self.context, &self.home.name);
         check_id("id", &id)?;
         if !self.key.sees(&order.device) {
             return Err(no_device(&order.device));
         }
+
         if let Some(known) = database.command(home, &id, clock::now().wall).await? {
             return order.check_repeat(&known).map(|()| (known, false));
         }
+
         order.check_expiry(clock::now().wall)?;
         database.catalog(home).await?.1.check_command(&order.device, &order.point, &order.value)?;
         if database.count_open(home, clock::now().wall).await? >= OPEN_MAX {
             limits.exceed("open_commands", format_args!("the home {home} has {OPEN_MAX} open commands"));
             return Err(too_many());
         }
+
+        // A command is not saved unless a collector is running and the module is connected.
         bus.request(Subject::Probe, home, &Probe {}).await?;
         let presence = self.require_presence().await?;
+
         let now = clock::now().wall;
         let command = self.settings.timed(order.clone().into_command(id, State::Accepted, self.key.name.clone(), now));
         let deadline = presence.deadline(command.expires_at.saturating_sub(now));
         let issued = presence.deadline(0);
         let down = Down::command(command.clone(), presence.boot, issued, deadline);
+
         let is_new = database.accept(home, &command).await;
-        // A repeat of the request may find the command saved, and would not forward it.
+        // After a 502 the command may have been saved. It is forwarded anyway, because a repeat of the request would
+        // find it saved, and would not forward it.
         if is_new.as_ref().is_err_and(|problem| problem.status == 502) {
             bus.publish(Subject::Down, home, &down).await;
         }
@@ -126,7 +143,8 @@ impl Caller {
             let known = database.command(home, &command.id, now).await?.ok_or_else(no_command)?;
             return order.check_repeat(&known).map(|()| (known, false));
         }
-        // In this order, streams get `accepted` before the module's result.
+
+        // The notice goes first, so that streams show `accepted` before the module's result.
         bus.publish(Subject::Changed, home, &Changed { commands: vec![command.clone()], ..Changed::default() }).await;
         bus.publish(Subject::Down, home, &down).await;
         totals.commands.fetch_add(1, Ordering::Relaxed);
@@ -153,22 +171,27 @@ async fn device(caller: Caller, Segment(id): Segment) -> Reply {
 }
 
 async fn commands(Caller { context, home, key, .. }: Caller) -> Reply {
+    // A guest sees only the commands of some devices, so more commands are searched.
     let searched = if key.devices.is_some() { 10 * RECENT } else { RECENT };
     let recent = context.database.recent(&home.name, searched, clock::now().wall).await?.into_iter();
     json(Ok(recent.filter(|command| key.sees(&command.device)).take(RECENT).collect::<Vec<_>>()))
 }
 
 async fn order(caller: Caller, Segment(id): Segment, Body(order): Body<Order>) -> Reply {
-    // A caller that disconnects must not leave a command saved but not forwarded.
+    // A separate task finishes the work even if the caller disconnects, so that no command is left saved but not
+    // forwarded.
     let ordered = tokio::spawn(caller.order(id, order)).await;
     ordered.map_err(|error| Problem::new(500, "internal error", error))?.map(created)
 }
 
-/// Takes the values and commands of a live message. Results of commands are saved even without a cache.
+/// Handles the values and the states of commands in a module's live message, which a collector has passed on. The
+/// results of commands are saved even if the cache fails.
 pub(super) async fn take(context: Arc<Context>, home: String, live: Live) -> Result<Option<String>, Problem> {
     let (Context { database, bus, cache, .. }, now) = (&*context, clock::now().wall);
     let applied = cache_values(&context, &home, &live).await;
-    // Only a full message creates an entry, and it may have been on its way while its home was deleted.
+
+    // Only a full message creates an entry in the cache. If its home was deleted while the message was on its way, that
+    // entry must be removed again.
     if live.full && database.active(&[&home]).await?.is_empty() {
         cache.erase(&home).await?;
         return Err(Problem::new(404, "no such home", "it has no such home"));
@@ -176,24 +199,31 @@ pub(super) async fn take(context: Arc<Context>, home: String, live: Live) -> Res
     if applied == Ok(false) {
         bus.publish(Subject::Down, &home, &Down::resend()).await;
     }
+
     let commands = database.report(&home, &live.commands, now).await?;
     if !commands.is_empty() || !live.values.is_empty() || !live.answers.is_empty() || live.changes_points() {
         bus.publish(Subject::Changed, &home, &Changed { commands, deleted: false, answers: live.answers }).await;
     }
-    // A response that is still `sent` must not cause the next question at once.
+
+    // Ask the module for the states of overdue commands, by sending them with the deadline 0. This is skipped if the
+    // message has commands, because an answer that is still `sent` would cause the next question at once.
     if live.commands.is_empty() {
         for command in database.overdue(&home, now).await? {
             bus.publish(Subject::Down, &home, &Down::command(command, live.boot.clone(), 0, 0)).await;
         }
     }
+
     applied.map(|_| None)
 }
 
-/// Returns false if earlier messages are missing.
+/// Applies a live message to the cache. Returns false if the module must send everything again.
 async fn cache_values(context: &Context, home: &str, live: &Live) -> Result<bool, Problem> {
+    // Deletions must know of every cache that has had values. The cache is recorded only once it has responded, so that
+    // a mistyped address is never recorded.
     if let Some(place) = context.cache_place.as_ref().filter(|place| !place.is_recorded()) {
         context.cache.presence(home).await?;
         place.record(&context.database).await?;
     }
+
     context.cache.apply(home, live).await
 }

@@ -1,4 +1,7 @@
-//! Streams of changes. Each checks its key again every second.
+//! The event streams of a provider's API, and the requests that wait for a response from a home's module.
+//!
+//! Both are driven by *notices*, the `Changed` messages on the bus. Each stream checks its caller's key again every
+//! second, so that it ends when the key is revoked or expires.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::mem;
@@ -25,22 +28,23 @@ use crate::uplink::{Down, decode};
 
 const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Most checks at a time, and the longest wait for a turn.
+/// The maximum number of streams that check their keys at a time.
 const CHECKS_MAX: usize = 2;
+/// The longest time that a stream waits for its turn. After that, it checks its key anyway.
 const TURN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Shortest time between two reads of a home's devices.
+/// The minimum time between two reads of a home's devices by one stream.
 const COALESCE: Duration = Duration::from_millis(100);
 
-/// Time after which the devices are read without a notice, since one may have been lost.
+/// The time after which the devices are read without a notice, because a notice may have been lost.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 
-/// It covers one repeat of a lost message.
+/// The timeout for a module's answer to a question. It allows for one repeat of a lost message.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
 
 type Notices = broadcast::Receiver<Arc<Changed>>;
 
-/// The channel of a home's notices, and the room for its streams.
+/// The channel of a home's notices, and the semaphore that limits the number of its streams.
 type Topic = (broadcast::Sender<Arc<Changed>>, Arc<Semaphore>);
 
 /// Passes notices from the bus to the streams of this process.
@@ -56,21 +60,26 @@ impl Default for Hub {
     }
 }
 
+/// The state of one event stream.
 struct Watcher {
     caller: Caller,
     notices: Notices,
+    /// The devices as the stream has last shown them, by id.
     shown: BTreeMap<String, Device>,
-    /// The states of the commands whose results are still to be shown.
+    /// The last shown state of each command whose result is still to be shown, by id.
     open: HashMap<String, State>,
+    /// The updates that wait to be sent.
     ready: VecDeque<Update>,
     check_due: Instant,
     refresh_due: Instant,
+    /// The earliest time of the next read of the devices, unless a command is confirmed.
     not_before: Instant,
-    /// Of the home and of the process.
+    /// The stream's permits within the limits of its home and of the process.
     _permits: (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>),
 }
 
 impl Hub {
+    /// Distributes `notices` to the subscribers of each home. It also erases the cached values of a deleted home.
     pub(in crate::provider) async fn run(
         self: Arc<Self>,
         context: Arc<Context>,
@@ -81,7 +90,9 @@ impl Hub {
             if changed.deleted {
                 let _ = context.cache.erase(&home).await;
             }
+
             let mut topics = lock(&self.topics);
+            // Sending fails when the home has no subscribers left.
             if topics.get(&home).is_some_and(|(sender, _)| sender.send(Arc::new(changed)).is_err()) {
                 topics.remove(&home);
             }
@@ -95,7 +106,7 @@ impl Hub {
         (sender.subscribe(), Arc::clone(room))
     }
 
-    /// Returns all devices, then each change of a device or a command. An error ends the stream.
+    /// Returns a stream of all devices, followed by each change of a device or a command. An error ends the stream.
     pub(super) fn watch(
         &self,
         caller: Caller,
@@ -106,6 +117,7 @@ impl Hub {
         let permit = permit.inspect_err(|problem| caller.context.limits.exceed("streams", &problem.detail))?;
         let Context { streams, limits, drain, .. } = &*caller.context;
         let (permits, end) = ((permit, streams.admit(protocol, limits)?), drain.reached(Phase::Closing));
+
         let watcher = Watcher {
             caller,
             notices,
@@ -120,17 +132,19 @@ impl Hub {
         Ok(stream::try_unfold(watcher, async |mut watcher| Ok(Some((watcher.next().await?, watcher)))).take_until(end))
     }
 
-    /// Passes a request on to the module, and returns its response.
+    /// Forwards an inquiry to the home's module, and returns its answer.
     pub(in crate::provider) async fn ask(
         &self,
         caller: &Caller,
         inquiry: Inquiry,
     ) -> Result<serde_json::Value, Problem> {
         caller.require_presence().await?;
+
         let (mut notices, _) = self.subscribe(&caller.home.name);
         let (id, end) = (random_text()?, Instant::now() + ANSWER_TIMEOUT);
         let down = Down { question: Some(Question { id: id.clone(), inquiry }), ..Down::default() };
         caller.context.bus.publish(Subject::Down, &caller.home.name, &down).await;
+
         while let Ok(Ok(changed)) = timeout_at(end, notices.recv()).await {
             if let Some(answer) = changed.answers.iter().find(|answer| answer.id == id) {
                 return answer.result();
@@ -139,10 +153,11 @@ impl Hub {
         Err(Problem::new(503, "module not connected", "the module does not respond: check its internet connection"))
     }
 
-    /// Returns a command when it has a result, or else after a second.
+    /// Returns the command with `id` as soon as it has a result, or in its open state after a second.
     pub(super) async fn outcome(&self, caller: Caller, id: String) -> Result<Command, Problem> {
         let (mut notices, _) = self.subscribe(&caller.home.name);
         let (command, end) = (caller.command(&id).await?, Instant::now() + KEY_CHECK_INTERVAL);
+
         while command.state.is_open()
             && let Ok(Ok(changed)) = timeout_at(end, notices.recv()).await
         {
@@ -163,13 +178,14 @@ impl Watcher {
             if let Some(update) = self.ready.pop_front() {
                 return Ok(update);
             }
+
             tokio::select! {
                 biased;
                 () = sleep_until(self.refresh_due.max(self.not_before)) => self.refresh().await?,
                 changed = self.notices.recv() => {
                     let changed = changed.map_err(|_| stream_too_slow())?;
                     self.refresh_due = Instant::now();
-                    // The value that confirms a command comes before its confirmation.
+                    // Read the devices first, so that the value that confirms a command comes before the confirmation.
                     if changed.commands.iter().any(|command| command.state == State::Confirmed) {
                         self.refresh().await?;
                     }
@@ -180,10 +196,12 @@ impl Watcher {
         }
     }
 
+    /// Queues the state of a command, if the key may see its device.
     fn show(&mut self, command: &Command) {
         if !self.caller.key.sees(&command.device) {
             return;
         }
+
         if command.state.is_open() {
             self.open.insert(command.id.clone(), command.state);
         } else {
@@ -192,12 +210,14 @@ impl Watcher {
         self.ready.push_back(Update::Command(self.caller.settings.timed(command.clone())));
     }
 
-    /// Checks the key, and finds the commands that have become unknown, for which there is no notice.
+    /// Checks the key again, and shows the open commands whose state has changed without a notice. A command becomes
+    /// `Unknown` by the passing of time, so that state never has a notice.
     async fn check(&mut self) -> Result<(), Problem> {
         let hub = Arc::clone(&self.caller.context.hub);
         let _turn = timeout_at(Instant::now() + TURN_TIMEOUT, hub.checks.acquire()).await;
         self.caller.renew().await?;
         self.check_due = Instant::now() + KEY_CHECK_INTERVAL;
+
         for (id, shown) in self.open.clone() {
             let command = self.caller.command(&id).await?;
             if command.state != shown && (command.state == State::Unknown || self.notices.is_empty()) {
@@ -207,9 +227,11 @@ impl Watcher {
         Ok(())
     }
 
+    /// Reads all devices, and queues those that have changed or been removed.
     async fn refresh(&mut self) -> Result<(), Problem> {
         let start = Instant::now();
         self.caller.renew().await?;
+
         let mut gone = mem::take(&mut self.shown);
         for device in self.caller.devices().await? {
             if gone.remove(&device.id).as_ref() != Some(&device) {
@@ -218,7 +240,8 @@ impl Watcher {
             self.shown.insert(device.id.clone(), device);
         }
         self.ready.extend(gone.keys().map(|id| Update::Device(Device::new(id, None, &self.caller.settings))));
-        // A large home is read less often.
+
+        // The pause grows with the time that the read took, so a large home is read less often.
         (self.not_before, self.refresh_due) = (start + COALESCE.max(5 * start.elapsed()), start + REFRESH_INTERVAL);
         Ok(())
     }

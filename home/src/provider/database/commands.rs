@@ -1,4 +1,7 @@
-//! The commands of all homes.
+//! The provider's queries of the table `home_commands`, which holds the commands of all homes.
+//!
+//! Each row has a time `due` on the provider's clock. From then on, a command that still has no result is shown in the
+//! state `Unknown`.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +12,10 @@ use crate::model::command::{Command, ID_LIFETIME, MAX_LIFETIME, State};
 use crate::model::extended::CONFIRM_MAX;
 use crate::provider::sql::{Cell, Row, Statement, cells};
 
-/// Milliseconds after a command's expiry for its result to arrive.
+/// The time after a command's expiry in which its result may still arrive, in milliseconds.
 const GRACE: i64 = 2000;
 
-/// Returns a statement that lists the columns of a command between two parts.
+/// Expands to an SQL statement that lists the columns of a command between `$before` and `$after`.
 macro_rules! with_columns {
     ($before:literal, $after:literal) => {
         concat!($before, " id, device, point, value, at, expires_at, state, issuer, reason, due ", $after)
@@ -41,7 +44,7 @@ impl Database {
         self.commands(&self.0.read(sql, cells![home, count as i64]).await?, now)
     }
 
-    /// Returns some of the commands whose state is unknown.
+    /// Returns up to 50 of the home's commands that are past their due time without a result.
     pub(in crate::provider) async fn overdue(&self, home: &str, now: i64) -> Result<Vec<Command>, Problem> {
         let sql = with_columns!(
             "SELECT",
@@ -50,6 +53,7 @@ impl Database {
         self.commands(&self.0.read(sql, cells![home, now]).await?, now)
     }
 
+    /// Returns the number of the home's commands that await their result and are not yet overdue.
     pub(in crate::provider) async fn count_open(&self, home: &str, now: i64) -> Result<usize, Problem> {
         let sql = "SELECT count(*) FROM home_commands WHERE home = ?1 AND state IN ('accepted', 'sent') AND due > ?2";
         Ok(self.0.read(sql, cells![home, now]).await?.first().map_or(0, |row| row.int(0) as usize))
@@ -63,7 +67,8 @@ impl Database {
 
     /// Saves the states that a module reports. Returns the commands that changed.
     ///
-    /// If the module has another command with the id of an accepted one, it has not run the accepted one.
+    /// If the module reports a different command under the id of an accepted one, it has not run the accepted one,
+    /// which is therefore marked as refused.
     pub(in crate::provider) async fn report(
         &self,
         home: &str,
@@ -81,18 +86,21 @@ impl Database {
             WHERE saved.state IN ('accepted', 'sent') AND saved.state <> excluded.state RETURNING",
             ""
         );
-        // One statement cannot change a row twice, and commanders of several sites must lock rows in one order.
+
+        // The map removes duplicates, because one statement cannot change a row twice. It also sorts, because the
+        // commanders of several sites must lock rows in the same order.
         let latest: BTreeMap<_, _> = commands.iter().map(|command| (&command.id, command)).collect();
         let rows = latest.into_values().map(|command| row(home, command, now)).collect();
         self.commands(&self.0.write(vec![Statement::Many(sql, rows)]).await?, now)
     }
 
+    /// Deletes the home's commands that were due more than `ID_LIFETIME` ago.
     pub(in crate::provider) async fn prune_commands(&self, home: &str, now: i64) -> Result<(), Problem> {
         let sql = "DELETE FROM home_commands WHERE home = ?1 AND due < ?2";
         self.0.write(vec![Statement::One(sql, cells![home, now - ID_LIFETIME])]).await.map(drop)
     }
 
-    /// Returns some commands in the order of their ids.
+    /// Returns a page of up to 1,000 commands whose ids follow `id`, in the order of their ids.
     pub(in crate::provider) async fn commands_after(
         &self,
         home: &str,
@@ -103,6 +111,7 @@ impl Database {
         self.commands(&self.0.read(sql, cells![home, id]).await?, now)
     }
 
+    /// Reads commands from rows of a `with_columns!` query. An open command that is overdue gets the state `Unknown`.
     fn commands(&self, rows: &[Row], now: i64) -> Result<Vec<Command>, Problem> {
         let read = |row: &Row| {
             let (mut state, mut reason) = (State::parse(&row.text(6)).unwrap_or(State::Unknown), row.maybe_text(8));
@@ -110,6 +119,7 @@ impl Database {
                 (state, reason) =
                     (State::Unknown, Some("the module has sent no result, but the device may have acted"));
             }
+
             let (id, device, point, by) = (row.text(0), row.text(1), row.text(2), row.text(7));
             let (value, reason) = (self.parse(row, 3)?, reason.map(str::to_owned));
             let (at, expires_at) = (row.int(4), row.int(5));
@@ -119,6 +129,8 @@ impl Database {
     }
 }
 
+/// Returns the cells of a command's row. Its due time counts from `now`, since the command's own times may be on a
+/// module's clock.
 fn row(home: &str, command: &Command, now: i64) -> Vec<Cell> {
     let Command { id, device, point, value, at, expires_at, confirm_by, state, by, reason } = command;
     let (end, longest) = confirm_by.map_or((*expires_at, MAX_LIFETIME), |end| (end, CONFIRM_MAX));

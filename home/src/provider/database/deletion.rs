@@ -1,4 +1,7 @@
-//! The database's part in the deletion of a home.
+//! The queries with which a provider deletes a home from its database.
+//!
+//! They also keep the list of *places*: the sites, caches and history stores that have had data of homes, and that a
+//! deletion must therefore reach.
 
 use std::collections::HashMap;
 
@@ -11,12 +14,12 @@ use super::{Database, Home, level_of, note, replaced_of};
 use crate::provider::place::Place;
 use crate::provider::sql::{Rewrite, Row, Statement, cells};
 
-/// Marks a deletion that lacks only the rewrite of a large file.
+/// The content of an unfinished deletion's mark when all that remains is to rewrite a large SQLite file.
 const FRAGMENTS: &str = "fragments";
 
 impl Database {
-    /// Returns the ids of those of some homes that exist and are not being deleted. Each has the region that takes its
-    /// readings, which is none while its history is being copied.
+    /// Returns the homes among `names` that exist and are not being deleted, by id. The value is the region that takes
+    /// the home's readings, or `None` while its history is being copied to another region.
     pub(in crate::provider) async fn active(&self, names: &[&str]) -> Result<HashMap<String, Option<String>>, Problem> {
         let sql = if self.0.is_sqlite() {
             "SELECT id, region, (SELECT secret FROM home_secrets WHERE name = 'move/' || id) FROM home_homes
@@ -26,13 +29,15 @@ impl Database {
             WHERE password_hash <> '' AND name = ANY (ARRAY(SELECT json_array_elements_text(?1::json)))"
         };
         let rows = self.0.read(sql, cells![&serde_json::json!(names).to_string()]).await?;
+
         let is_open = |row: &Row| {
             row.maybe_text(2).is_none() || self.parse::<Move>(row, 2).is_ok_and(|it| it.phase == Phase::Clean)
         };
         Ok(rows.iter().map(|row| (row.text(0), is_open(row).then(|| row.text(1)))).collect())
     }
 
-    /// Deletes a home, unless it has a token again. [`Self::finish_deletion`] must follow.
+    /// Deletes a home and its notes, and leaves the mark of an unfinished deletion. Fails if the home has been given a
+    /// token again. [`Self::finish_deletion`] must follow.
     pub(in crate::provider) async fn delete_home(&self, home: &Home) -> Result<(), Problem> {
         let sql = "DELETE FROM home_homes WHERE name = ?1 AND id = ?2 AND password_hash = '' RETURNING name";
         let delete = Statement::Required(sql, cells![&home.name, &home.id]);
@@ -42,10 +47,14 @@ impl Database {
         self.commit(statements).await
     }
 
+    /// Returns whether `finish_deletion` has work left for the deleted home `name`. Remaining fragments count only if
+    /// `rewrite` forces the file to be rewritten.
     pub(in crate::provider) async fn is_unfinished(&self, name: &str, rewrite: Rewrite) -> Result<bool, Problem> {
         Ok(self.secret(&unfinished(name)).await?.is_some_and(|mark| mark != FRAGMENTS || rewrite == Rewrite::Always))
     }
 
+    /// Removes the remains of a deleted home from SQLite's files. The mark of the unfinished deletion is removed too,
+    /// unless fragments may be left.
     pub(in crate::provider) async fn finish_deletion(&self, name: &str, rewrite: Rewrite) -> Result<(), Problem> {
         let last = if self.0.scrub(rewrite).await? {
             remove(&unfinished(name))
@@ -65,16 +74,19 @@ impl Database {
         self.0.write(vec![note(&format!("place/{}", place.name), &place.address)]).await.map(drop)
     }
 
+    /// Removes a place from the list, so that deletions no longer wait for it.
     pub(in crate::provider) async fn retire_place(&self, place: &str) -> Result<(), Problem> {
         self.0.write(vec![remove(&format!("place/{place}"))]).await.map(drop)
     }
 }
 
+/// Returns the statement that deletes the note `name` from the table of secrets.
 pub(super) fn remove(name: &str) -> Statement {
     Statement::One("DELETE FROM home_secrets WHERE name = ?1", cells![name])
 }
 
-/// Names the mark of an unfinished deletion, which must not put the home's name into the files again.
+/// Returns the name of the mark of an unfinished deletion. It uses a hash, so that the mark does not put the home's
+/// name back into the files.
 fn unfinished(name: &str) -> String {
     format!("deleting/{}", secret::hash(name))
 }

@@ -1,4 +1,7 @@
-//! The database that all processes of a provider share: secrets, homes and commands.
+//! Queries of the database that all processes of a provider share, which holds secrets, homes and commands.
+//!
+//! Besides secrets, the table `home_secrets` holds *notes*: small records under names such as `level/ID`, where ID is a
+//! home's id.
 
 mod commands;
 mod deletion;
@@ -13,18 +16,21 @@ use crate::model::reconcile::{REPLACED_MAX, Replaced};
 use crate::model::settings::Settings;
 use crate::uplink::first_level;
 
-/// A home without its settings and points.
+/// A home's record, without its settings and the descriptions of its points.
 #[derive(Debug, Clone)]
 pub(super) struct Home {
     pub(super) name: String,
-    /// Names its history. A later home with the same name has another.
+    /// The id under which its history is stored. A later home with the same name has another id.
     pub(super) id: String,
+    /// The name of the store that has its history.
     pub(super) region: String,
+    /// The hash of the password in its module's token. It is empty while the home is being deleted.
     pub(super) password_hash: String,
-    /// Version of its settings.
+    /// The version of its settings.
     pub(super) version: i64,
+    /// The last message of its module that has been applied to its catalogue of points.
     pub(super) marker: Marker,
-    /// The level that its module last announced.
+    /// The protocol level that its module last announced, which says what kinds of settings the module understands.
     pub(super) level: u32,
     pub(super) is_suspended: bool,
 }
@@ -37,7 +43,8 @@ impl Home {
     }
 }
 
-/// Returns a query for the columns of [`Home`].
+/// Expands to a query for the columns of [`Home`], followed by `$rest`. The first column that `$rest` adds has the
+/// index 9.
 macro_rules! homes {
     ($rest:literal) => {
         concat!(
@@ -53,10 +60,12 @@ macro_rules! homes {
 pub(super) struct Database(pub(super) Sql);
 
 impl Database {
+    /// Creates the tables if they are missing.
     pub(super) async fn prepare(&self) -> Result<(), Problem> {
         self.0.prepare("registry", include_str!("schema.sql")).await
     }
 
+    /// Returns whether a PostgreSQL database already has the provider's tables.
     pub(super) async fn exists_in_postgres(&self) -> Result<bool, Problem> {
         let rows = self.0.read("SELECT to_regclass('home_secrets')::text", cells![]).await?;
         Ok(rows.iter().any(|row| row.maybe_text(0).is_some()))
@@ -67,7 +76,8 @@ impl Database {
         Ok(rows.first().map(|row| row.text(0)))
     }
 
-    /// Saves a secret. Unless it `replaces` an existing one, that one stays. Returns the one that is in force.
+    /// Saves a secret. An existing secret of that name is overwritten only if `replaces` is set. Returns the secret
+    /// that is in force afterwards.
     pub(super) async fn save_secret(&self, name: &str, secret: &str, replaces: bool) -> Result<String, Problem> {
         let sql = "INSERT INTO home_secrets VALUES (?1, ?2) ON CONFLICT (name)
             DO UPDATE SET secret = CASE WHEN ?3 = 1 THEN ?2 ELSE home_secrets.secret END RETURNING secret";
@@ -83,7 +93,7 @@ impl Database {
         Ok(self.0.read(homes!(" FROM home_homes ORDER BY name"), cells![]).await?.iter().map(home).collect())
     }
 
-    /// Returns the home that has a key with this hash.
+    /// Returns the home that has a key with this hash, and its settings.
     pub(super) async fn home_of_key(&self, hash: &str) -> Result<Option<(Home, Settings)>, Problem> {
         let sql = homes!(", settings FROM home_keys JOIN home_homes ON name = home WHERE hash = ?1");
         self.0.read(sql, cells![hash]).await?.first().map(|row| Ok((home(row), self.parse(row, 9)?))).transpose()
@@ -94,12 +104,14 @@ impl Database {
         rows.first().map(|row| self.parse(row, 0)).transpose()
     }
 
+    /// Returns the descriptions of a home's points, and the marker of the last message applied to them. Both are empty
+    /// for an unknown home.
     pub(super) async fn catalog(&self, name: &str) -> Result<(Marker, Catalog), Problem> {
         let rows = self.0.read(homes!(", catalog FROM home_homes WHERE name = ?1"), cells![name]).await?;
         rows.first().map_or_else(|| Ok(Default::default()), |row| Ok((home(row).marker, self.parse(row, 9)?)))
     }
 
-    /// Returns false if the name is taken.
+    /// Creates a home. Returns false if its name is taken.
     pub(super) async fn add_home(&self, home: &Home) -> Result<bool, Problem> {
         let sql =
             "INSERT INTO home_homes VALUES (?1, ?2, ?3, ?4, 0, '', 0, ?5, '{}') ON CONFLICT DO NOTHING RETURNING name";
@@ -107,7 +119,7 @@ impl Database {
         Ok(!self.0.write(vec![Statement::One(sql, cells)]).await?.is_empty())
     }
 
-    /// Gives a home's token to the first module that uses it. Returns whether that is this one.
+    /// Binds a home's token to the first module that uses it. Returns whether the token belongs to `module`.
     pub(super) async fn claim(&self, home: &Home, module: &str) -> Result<bool, Problem> {
         let name = claim_of(home);
         let holder = match self.secret(&name).await? {
@@ -122,7 +134,7 @@ impl Database {
     }
 
     pub(super) async fn set_suspended(&self, home: &Home, is_suspended: bool) -> Result<(), Problem> {
-        // The lock on its row keeps the note from outliving the home.
+        // This update changes nothing. It locks the home's row, so that the note cannot outlive a deletion of the home.
         let lock = "UPDATE home_homes SET id = ?2 WHERE name = ?1 AND id = ?2 RETURNING name";
         let name = format!("suspended/{}", home.id);
         let resume = || Statement::One("DELETE FROM home_secrets WHERE name = ?1", cells![&name]);
@@ -130,7 +142,7 @@ impl Database {
         self.0.write(vec![Statement::Required(lock, cells![&home.name, &home.id]), change]).await.map(drop)
     }
 
-    /// Commits a change, with the locks and rights that a command needs.
+    /// Tests for the health check that the database commits writes, using the locks and rights that a command needs.
     pub(super) async fn test_write(&self, now: i64) -> Result<(), Problem> {
         let nothing = [
             "SELECT name FROM home_keys JOIN home_homes ON name = home WHERE hash = ''",
@@ -140,13 +152,15 @@ impl Database {
         self.0.write(statements.chain([note("health/tested", &now.to_string())]).collect()).await.map(drop)
     }
 
+    /// Replaces the password hash of a home's token, and releases the old token's binding to a module.
     pub(super) async fn set_password(&self, home: &Home, hash: &str) -> Result<(), Problem> {
         let sql = "UPDATE home_homes SET password_hash = ?3 WHERE name = ?1 AND id = ?2 RETURNING name";
         let release = Statement::One("DELETE FROM home_secrets WHERE name = ?1", cells![&claim_of(home)]);
         self.0.write(vec![Statement::Required(sql, cells![&home.name, &home.id, hash]), release]).await.map(drop)
     }
 
-    /// Replaces the settings of a home, unless they have changed since it was read or another home has one of the keys.
+    /// Replaces the settings of a home, and records the entries in `lost` as replaced. Fails if the settings have
+    /// changed since `home` was read, or if another home has one of the keys.
     pub(super) async fn save_settings(
         &self,
         home: &Home,
@@ -162,21 +176,23 @@ impl Database {
             Statement::One("DELETE FROM home_keys WHERE home = ?1", cells![&home.name]),
             Statement::Many("INSERT INTO home_keys {rows}", keys),
         ];
+
         if let Some(lost) = lost {
             let earlier = self.replaced(home).await.map_err(|problem| Failure::Other(problem.detail))?;
             let all: Vec<_> = std::iter::once(lost).chain(&earlier).take(REPLACED_MAX).collect();
             statements.push(note(&replaced_of(home), &serde_json::json!(all).to_string()));
         }
+
         self.0.try_write(statements).await.map(drop)
     }
 
-    /// Returns the entries that the settings of a home's modules have replaced, newest first.
+    /// Returns the entries that the provider lost when a module's settings replaced its own, newest first.
     pub(super) async fn replaced(&self, home: &Home) -> Result<Vec<Replaced>, Problem> {
         let rows = self.0.read("SELECT secret FROM home_secrets WHERE name = ?1", cells![&replaced_of(home)]).await?;
         rows.first().map_or_else(|| Ok(Vec::new()), |row| self.parse(row, 0))
     }
 
-    /// Replaces the catalog that has the marker `old`.
+    /// Replaces a home's catalogue of points and its marker. Fails unless the stored marker is still `old`.
     pub(super) async fn save_catalog(&self, name: &str, old: &Marker, new: &Marker, json: &str) -> Result<(), Problem> {
         let sql = "UPDATE home_homes SET catalog_boot = ?4, catalog_n = ?5, catalog = ?6
             WHERE name = ?1 AND catalog_boot = ?2 AND catalog_n = ?3 RETURNING name";
@@ -184,35 +200,40 @@ impl Database {
         self.0.write(vec![Statement::Required(sql, cells)]).await.map(drop)
     }
 
+    /// Parses the JSON in a column.
     fn parse<T: DeserializeOwned>(&self, row: &Row, column: usize) -> Result<T, Problem> {
         let parsed = serde_json::from_str(row.maybe_text(column).unwrap_or_default());
         parsed.map_err(|error| self.0.problem(Failure::Other(format!("it has damaged JSON: {error}"))))
     }
 }
 
-/// Returns the name of the secret that has the id of a token's module.
+/// Returns the name of the note that holds the id of the module to which the home's token is bound.
 fn claim_of(home: &Home) -> String {
     format!("module/{}", home.password_hash)
 }
 
+/// Returns the name of the note that holds the protocol level of the home's module.
 fn level_of(home: &Home) -> String {
     format!("level/{}", home.id)
 }
 
+/// Returns the name of the note that holds the home's replaced settings.
 fn replaced_of(home: &Home) -> String {
     format!("replaced/{}", home.id)
 }
 
-/// Returns the statement that saves a text among the secrets.
+/// Returns the statement that saves `text` as the note `name`.
 fn note(name: &str, text: &str) -> Statement {
     let sql = "INSERT INTO home_secrets VALUES (?1, ?2) ON CONFLICT (name) DO UPDATE SET secret = ?2";
     Statement::One(sql, cells![name, text])
 }
 
+/// Reads a home from a row of a `homes!` query.
 fn home(row: &Row) -> Home {
     let (name, id, region, password_hash) = (row.text(0), row.text(1), row.text(2), row.text(3));
     let level = row.maybe_text(7).and_then(|level| level.parse().ok()).unwrap_or_else(first_level);
     let marker = Marker { boot: row.text(5), n: row.int(6) };
+
     Home {
         name,
         id,

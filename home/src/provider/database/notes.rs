@@ -1,4 +1,7 @@
-//! Notes about the history of a home. Each is JSON among the secrets, under the name `KIND/ID`.
+//! Typed notes in which a provider keeps the state of work on a home's history, such as a move to another region (a
+//! region is a named history store).
+//!
+//! Each note is JSON in the table `home_secrets`, under the name `KIND/ID`, where ID is the home's id.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -11,10 +14,12 @@ use crate::model::summary::ahead::Ahead;
 use crate::provider::series::{Cursor, Name, Position};
 use crate::provider::sql::{Statement, cells};
 
+/// A type that is stored as a note. A home has at most one note of each kind.
 pub(in crate::provider) trait Note: Serialize + DeserializeOwned + Send + Sync {
     const KIND: &str;
 }
 
+// Implements `Note` for each type, and lists all kinds in `KINDS`.
 macro_rules! kinds {
     ($($note:ty = $kind:literal),*) => {
         pub(super) const KINDS: &[&str] = &[$($kind),*];
@@ -23,17 +28,20 @@ macro_rules! kinds {
 }
 kinds!(Move = "move", Left = "left", Size = "size", Resync = "resync", Watches = "ahead", SetAside = "damaged");
 
-/// An unfinished move between two regions.
+/// An unfinished move of a home's history between two regions.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(in crate::provider) struct Move {
     pub(in crate::provider) from: String,
     pub(in crate::provider) to: String,
     pub(in crate::provider) phase: Phase,
+    /// The progress of the copy.
     pub(in crate::provider) position: Position,
     /// The reason why the last step failed.
     pub(in crate::provider) error: Option<String>,
 }
 
+/// The phase of a move. `Start` prepares the new store, and with `overwrite` may replace history of the home there.
+/// `Copy` copies the history, and keeps the former store's cursor to set it in the new one.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(in crate::provider) enum Phase {
@@ -47,28 +55,29 @@ pub(in crate::provider) enum Phase {
     Clean,
 }
 
-/// Former regions that may still have history.
+/// The regions that a home has left, and that may still have some of its history.
 #[derive(Default, Serialize, Deserialize)]
 pub(in crate::provider) struct Left(pub(in crate::provider) BTreeSet<String>);
 
-/// The result of the last count.
+/// The size of a home's history when it was last counted.
 #[derive(Serialize, Deserialize)]
 pub(in crate::provider) struct Size {
     pub(in crate::provider) readings: i64,
+    /// An estimate of the bytes, if the store allows one.
     pub(in crate::provider) bytes: Option<i64>,
     pub(in crate::provider) at: i64,
     pub(in crate::provider) cursor: Option<Cursor>,
 }
 
-/// The readings up to this cursor have been requested again.
+/// A resynchronisation: the module has been asked to send its readings up to this cursor again.
 #[derive(Serialize, Deserialize)]
 pub(in crate::provider) struct Resync(pub(in crate::provider) Cursor);
 
-/// History that is far ahead, by the address of its store.
+/// The history that is dated far in the future and is being watched for expiry, by the address of its store.
 #[derive(Default, Serialize, Deserialize)]
 pub(in crate::provider) struct Watches(pub(in crate::provider) BTreeMap<String, Ahead>);
 
-/// Point, day and text of damaged rows of summaries, newest first.
+/// The damaged rows of summaries that have been set aside, newest first, each with its point, day and text.
 #[derive(Default, Serialize, Deserialize)]
 pub(in crate::provider) struct SetAside(pub(in crate::provider) Vec<(Name, Option<i64>, String)>);
 
@@ -80,11 +89,12 @@ pub(in crate::provider) fn put<T: Note>(home: &Home, note: &T) -> Statement {
     Statement::One(sql, cells![&name::<T>(home), &serde_json::json!(note).to_string(), &home.name, &home.id])
 }
 
+/// Returns the statement that deletes the home's note of type `T`.
 pub(in crate::provider) fn clear<T: Note>(home: &Home) -> Statement {
     super::deletion::remove(&name::<T>(home))
 }
 
-/// Returns the statement that changes a region. It fails if the home has moved meanwhile, or is being deleted.
+/// Returns the statement that changes a home's region. It fails if the home has moved meanwhile, or is being deleted.
 pub(in crate::provider) fn set_region(home: &Home, region: &str) -> Statement {
     let sql = "UPDATE home_homes SET region = ?4
         WHERE name = ?1 AND id = ?2 AND region = ?3 AND password_hash <> '' RETURNING name";
@@ -101,7 +111,7 @@ impl Database {
         rows.first().map(|row| self.parse(row, 0)).transpose()
     }
 
-    /// Returns the readable notes of a kind, by the ids of their homes.
+    /// Returns all notes of type `T`, by the ids of their homes. Notes that cannot be parsed are left out.
     pub(in crate::provider) async fn notes<T: Note>(&self) -> Result<HashMap<String, T>, Problem> {
         let sql = "SELECT substr(name, length(?1) + 2), secret FROM home_secrets WHERE name LIKE ?1 || '/%'";
         let rows = self.0.read(sql, cells![T::KIND]).await?;
@@ -112,7 +122,7 @@ impl Database {
         self.0.write(statements).await.map(drop)
     }
 
-    /// Deletes the notes of homes that the release 0.1.2 has deleted.
+    /// Deletes the notes of homes that no longer exist. Release 0.1.2 leaves them behind when it deletes a home.
     pub(in crate::provider) async fn sweep_notes(&self) -> Result<(), Problem> {
         let sql = "DELETE FROM home_secrets
             WHERE name LIKE ?1 || '/%' AND substr(name, length(?1) + 2) NOT IN (SELECT id FROM home_homes)";
@@ -126,7 +136,8 @@ impl Database {
         .await
     }
 
-    /// Makes the collector ask a module for all descriptions and values, at its next message.
+    /// Resets the marker of the home's catalogue, so that the collector responds to the module's next message by asking
+    /// for all descriptions and values.
     pub(in crate::provider) async fn outdate_catalog(&self, home: &Home) -> Result<(), Problem> {
         let sql = "UPDATE home_homes SET catalog_boot = '', catalog_n = 0 WHERE name = ?1";
         self.commit(vec![Statement::One(sql, cells![&home.name])]).await

@@ -1,4 +1,4 @@
-//! The gateway translates gRPC to the REST API of the roles.
+//! The gRPC API of a provider. The gateway translates each call into requests to the REST routes of the other roles.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -23,9 +23,10 @@ use crate::model::view::{Device, DeviceList};
 use crate::provider::Role;
 use crate::provider::shares::Protocol;
 
-/// Time for which the result of a command is awaited while no commander responds.
+/// The time for which the result of a command is still awaited while no commander responds.
 const OUTAGE_MAX: Duration = Duration::from_secs(10);
 
+/// Returns a GET call for `role`, with the caller's `authorization` header.
 fn get(role: Role, authorization: &str, path: String) -> Call {
     let headers: HeaderMap = authorization.parse().map(|value| (header::AUTHORIZATION, value)).into_iter().collect();
     Call { role, protocol: Protocol::Grpc, method: Method::GET, path, headers, body: Bytes::new() }
@@ -38,19 +39,20 @@ async fn parse<T: DeserializeOwned>(response: Response) -> Result<T, Problem> {
 }
 
 impl Gateway {
-    /// Returns a successful response.
+    /// Sends a call, and returns its response if that is a success. An error response is turned into a `Problem`.
     async fn open(&self, call: &Call) -> Result<Response, Problem> {
         let response = self.send(call).await?;
         let status = response.status();
         if status.is_success() {
             return Ok(response);
         }
+
         let body: Value = parse(response).await?;
         let problem = Problem::new(status.as_u16(), "refused", body["detail"].as_str().unwrap_or_default());
         Err(body["field"].as_str().into_iter().fold(problem, Problem::at))
     }
 
-    /// Fails unless a replica has a route that needs no key, and reports success there.
+    /// Requests `path`, a route that needs no key, from a replica of `role`. Fails unless the response is a success.
     pub(in crate::provider) async fn ask(&self, role: Role, path: &str) -> Result<(), Problem> {
         self.open(&get(role, "", path.to_owned())).await.map(drop)
     }
@@ -59,6 +61,7 @@ impl Gateway {
         parse(self.open(call).await?).await
     }
 
+    /// Repeats `call`, a long poll for a command's state, until the command has a result.
     async fn outcome(self, call: Call) -> Result<Command, Problem> {
         let mut heard = Instant::now();
         loop {
@@ -71,7 +74,7 @@ impl Gateway {
     }
 }
 
-/// The server-sent events of a commander.
+/// A reader of the server-sent events in a commander's stream.
 struct Events {
     body: BodyDataStream,
     input: BytesMut,
@@ -80,6 +83,7 @@ struct Events {
 }
 
 impl Events {
+    /// Returns the device in the next `device` event, skipping all other events.
     async fn next_device(&mut self) -> Result<Device, Problem> {
         loop {
             while let Some(end) = self.input.windows(2).position(|pair| pair == b"\n\n") {
@@ -91,7 +95,8 @@ impl Events {
             let Some(Ok(chunk)) = self.body.next().await else { break };
             self.input.extend_from_slice(&chunk);
         }
-        // The events end without a reason. Another request tells it.
+
+        // The stream ends without giving a reason. Another request reveals it, such as a revoked key.
         self.gateway.open(&get(Role::Commander, &self.authorization, "/api/session".to_owned())).await?;
         Err(Problem::new(503, "stream ended", "the stream was interrupted: open it again"))
     }
@@ -112,9 +117,11 @@ impl Backend for Gateway {
 
     async fn follow(&self, authorization: String, id: String, order: Order) -> Result<Changes<Command>, Problem> {
         check_id("id", &id)?;
+
         let (call, body) =
             (get(Role::Commander, &authorization, format!("/api/commands/{id}")), serde_json::json!(order));
         let command: Command = self.fetch(&Call { method: Method::PUT, body: body.to_string().into(), ..call }).await?;
+
         let call = get(Role::Commander, &authorization, format!("/internal/outcomes/{id}"));
         let outcome = stream::iter(command.state.is_open().then(|| self.clone().outcome(call))).then(|outcome| outcome);
         Ok(Box::pin(stream::iter([Ok(command)]).chain(outcome)))
@@ -127,6 +134,7 @@ impl Backend for Gateway {
         for (name, value) in [("from", query.from), ("to", query.to), ("step", query.step)] {
             let _ = value.map(|value| write!(path, "&{name}={value}"));
         }
+
         self.fetch(&get(Role::Telemetry, &authorization, path)).await
     }
 }

@@ -1,4 +1,8 @@
-//! The gateway: passes each request to a role in this process, or else to a live replica, its own site first.
+//! The gateway, the provider's role that receives the API requests of users and passes each to the role that handles
+//! it.
+//!
+//! It uses that role in this process if there is one. Otherwise it calls a live replica in another process, preferring
+//! its own site.
 
 mod grpc;
 #[cfg(test)]
@@ -27,15 +31,16 @@ use super::drain::Phase;
 use super::shares::Protocol;
 use crate::http::{Failure, Http};
 
-/// Most replicas that one request tries.
+/// The maximum number of replicas that one request tries.
 const ATTEMPTS_MAX: usize = 6;
 
-/// A request that can be repeated.
+/// A request for a role, buffered so that it can be sent more than once.
 struct Call {
     role: Role,
+    /// The protocol in which the user made the request.
     protocol: Protocol,
     method: Method,
-    /// With its query.
+    /// The path, including its query.
     path: String,
     headers: HeaderMap,
     body: Bytes,
@@ -49,6 +54,7 @@ pub(super) struct Gateway {
     pub(super) local: Router,
     pub(super) peers: watch::Receiver<Vec<Peer>>,
     pub(super) http: Http,
+    /// A counter that rotates requests among the replicas.
     pub(super) turn: Arc<AtomicUsize>,
 }
 
@@ -57,6 +63,7 @@ impl Call {
         self.path.starts_with("/api/stream")
     }
 
+    /// Builds the HTTP request. `origin` is the scheme and address of a replica, or empty for this process.
     fn request(&self, origin: &str) -> Result<Request, Problem> {
         let request =
             Request::builder().extension(self.protocol).method(&self.method).uri(format!("{origin}{}", self.path));
@@ -72,31 +79,41 @@ impl Gateway {
         Router::new().route("/api/{*path}", any(forward)).with_state(self)
     }
 
+    /// Passes a call to its role, in this process or at a replica.
     async fn send(&self, call: &Call) -> Result<Response, Problem> {
         if self.roles.contains(&call.role) {
             let request = call.request("")?;
             let Ok(response) = self.local.clone().call(request).await;
             return Ok(response);
         }
+
         if !call.is_stream() {
             return self.send_to_replica(call).await;
         }
+
+        // A forwarded stream holds a permit for as long as it is open, and ends when this process drains.
         let permit = self.context.streams.admit(call.protocol, &self.context.limits)?;
         let end = self.context.drain.reached(Phase::Closing);
         let end = async move { (end.await, permit) };
         Ok(self.send_to_replica(call).await?.map(|body| Body::from_stream(body.into_data_stream().take_until(end))))
     }
 
+    /// Tries the replicas of the call's role until one responds with a status other than 503.
+    ///
+    /// A POST or DELETE is not sent again once a replica may have received it without responding. If a request may have
+    /// changed something without a response, the error is 502.
     async fn send_to_replica(&self, call: &Call) -> Result<Response, Problem> {
         let mut peers: Vec<_> = self.peers.borrow().iter().filter(|peer| peer.has(call.role)).cloned().collect();
         let turn = self.turn.fetch_add(1, Ordering::Relaxed) % peers.len().max(1);
         peers.rotate_left(turn);
         peers.sort_by_key(|peer| (peer.is_draining, peer.site != self.context.site));
+
         let is_repeatable = !matches!(call.method, Method::POST | Method::DELETE);
         let (mut may_have_acted, mut reason) = (false, "no replica is alive".to_owned());
         let mut refusal: Option<(&str, Response)> = None;
         for peer in peers.iter().take(ATTEMPTS_MAX) {
-            // The replicas of a site share their engines, but another site has a cache of its own.
+            // After a 503, only a commander at another site is worth trying. The replicas of a site share their
+            // database, bus and cache, but another site has a cache of its own.
             if refusal.as_ref().is_some_and(|(site, _)| *site == peer.site || call.role != Role::Commander) {
                 continue;
             }
@@ -112,9 +129,11 @@ impl Gateway {
                 }
             }
         }
+
         if let Some((_, response)) = refusal.filter(|_| !may_have_acted) {
             return Ok(response);
         }
+
         let problem =
             super::unavailable(&self.context.limits, "replicas", &format!("the {} role", call.role.name()), reason);
         if may_have_acted {
@@ -127,15 +146,19 @@ impl Gateway {
         Err(problem)
     }
 
+    /// Sends a request to one replica. The bodies of event streams and of the operator's GET requests about a home are
+    /// streamed, and all others are read in full.
     async fn attempt(&self, call: &Call, request: Request) -> Result<Response, Failure> {
         let is_operation = call.path.starts_with("/api/homes/");
         let is_long = is_operation || call.role == Role::Telemetry || call.method == Method::DELETE;
         let limit = Duration::from_secs(if is_long { 60 } else { 12 });
+
         let mut response = if call.is_stream() || (is_operation && call.method == Method::GET) {
             self.http.open(request, limit).await?
         } else {
             self.http.fetch(request, limit).await?.map(Body::from)
         };
+
         for name in [header::CONNECTION, header::TRANSFER_ENCODING, header::DATE] {
             response.headers_mut().remove(name);
         }
@@ -143,6 +166,7 @@ impl Gateway {
     }
 }
 
+/// Handles a request below `/api`, by passing it to the role that its path and method select.
 async fn forward(State(gateway): State<Gateway>, request: Request) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     let role = match parts.uri.path().split('/').nth(2).unwrap_or_default() {
@@ -153,10 +177,12 @@ async fn forward(State(gateway): State<Gateway>, request: Request) -> Result<Res
         "history" | "consumption" => Role::Telemetry,
         _ => return Err(crate::api::web::no_route()),
     };
+
     let passed = parts.headers.iter().filter(|(name, _)| [header::AUTHORIZATION, header::CONTENT_TYPE].contains(name));
     let headers = passed.map(|(name, value)| (name.clone(), value.clone())).collect();
-    // The listener has read and limited the body.
+    // No limit is needed here, because the listener has already read the body and limited its size.
     let body = to_bytes(body, usize::MAX).await.map_err(|error| Problem::new(400, "not valid", error))?;
     let path = parts.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
+
     gateway.send(&Call { role, protocol: Protocol::Http, method: parts.method, path, headers, body }).await
 }
