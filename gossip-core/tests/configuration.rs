@@ -1,4 +1,4 @@
-//! The table in `docs/configuration.md` agrees with the code.
+//! Tests that the table of settings in `docs/configuration.md` agrees with the presets of `Config`.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,13 @@ use gossip_core::Config;
 
 const TABLE: &str = include_str!("../docs/configuration.md");
 
-/// Fields and values of a configuration, as `Debug` prints them and in the units of the table.
+/// Returns the fields of a configuration with their values, written as in the table. It parses the `Debug` output, so
+/// that no field can be missed.
 fn values(config: &Config) -> BTreeMap<String, String> {
     let text = format!("{config:?}");
     let body = text.strip_prefix("Config { ").and_then(|text| text.strip_suffix(" }")).expect("a struct");
+
+    // Split at the commas that are not inside a nested value.
     let (mut fields, mut depth, mut start) = (Vec::new(), 0, 0);
     for (at, letter) in body.char_indices() {
         match letter {
@@ -23,6 +26,7 @@ fn values(config: &Config) -> BTreeMap<String, String> {
         }
     }
     fields.push(&body[start..]);
+
     let pair = |field: &str| {
         let (name, value) = field.trim().split_once(": ").expect("name: value");
         (name.to_owned(), plain(value))
@@ -30,6 +34,8 @@ fn values(config: &Config) -> BTreeMap<String, String> {
     fields.into_iter().map(pair).collect()
 }
 
+/// Converts a value from its `Debug` form to that of the table: durations become milliseconds, and `ClusterTag` and
+/// `Fixed` are unwrapped.
 fn plain(value: &str) -> String {
     let unwrapped = value.strip_prefix("ClusterTag(").and_then(|value| value.strip_suffix(')')).unwrap_or(value);
     let number = |digits: &str, scale: f64| digits.parse::<f64>().ok().map(|span| format!("{}", span * scale));
@@ -37,6 +43,7 @@ fn plain(value: &str) -> String {
         Some(digits) => number(digits, 1.0),
         None => value.strip_suffix('s').and_then(|digits| number(digits, 1_000.0)),
     };
+
     span(unwrapped).unwrap_or_else(|| {
         unwrapped.strip_prefix("Fixed(").and_then(|law| law.strip_suffix(')')).unwrap_or(unwrapped).to_owned()
     })
@@ -49,11 +56,13 @@ fn the_table_has_every_setting_and_the_values_of_the_presets() {
         .filter(|line| line.starts_with("| `"))
         .map(|line| line.trim_matches('|').split('|').map(str::trim).collect())
         .collect();
+
     let presets = [Config::lan(), Config::wan(), Config::local(), Config::lab()];
     for (column, preset) in presets.iter().enumerate() {
         preset.check().expect("a preset makes sense");
         let mut values = values(preset);
         for row in &rows {
+            // Columns 3 to 6 are the presets. Columns 8 and 9 give the cost of a larger and of a smaller value.
             assert_eq!(row.len(), 10, "{row:?}");
             let name = row[0].trim_matches('`');
             let value = values.remove(name).unwrap_or_else(|| panic!("there is no value {name}"));

@@ -1,5 +1,5 @@
-//! Tests that the TOML form has every value of the core's configuration, and that each key changes only its own
-//! value.
+//! Tests `Protocol`, the TOML form of the core's configuration, which the laboratory's experiment plans use. It must
+//! have a key for every value of the configuration, and each key must change only its own value.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,11 +43,12 @@ const KEYS: [(&str, &str); 34] = [
     ("outbox_max", "77"),
 ];
 
-/// Returns names and values of a configuration, from the lines that `{:#?}` prints.
+/// Returns the names and values of a configuration's fields, parsed from the lines that `{:#?}` prints.
 fn values(config: &Config) -> BTreeMap<String, String> {
     let text = format!("{config:#?}");
     let mut values = BTreeMap::new();
     let mut name = String::new();
+
     for line in text.lines().skip(1) {
         if line == "}" {
             break;
@@ -81,7 +82,7 @@ fn each_key_changes_its_own_value_and_no_other() {
 
 #[test]
 fn what_is_not_given_is_not_written() {
-    // A new value must not change the hash of a plan without it.
+    // Unset keys are left out, so that adding a setting does not change the hash of a plan that does not use it.
     let json = serde_json::to_string(&Protocol::default()).expect("plain data");
     assert_eq!(json, "{\"preset\":\"lan\"}");
 }

@@ -1,8 +1,9 @@
-//! Later versions must still read the datagrams of versions 1 and 2.
+//! Tests that the current code still reads the datagrams of wire versions 1 and 2.
 //!
-//! `tests/data/wire-N.txt` has every datagram that one node of a small cluster received, with the time and the sender,
-//! and the knowledge of the node at the end. The file never changes. For a new wire version, point `FILE` to a new name
-//! and run `cargo test -p gossip-core --test wire_versions -- --ignored`.
+//! `tests/data/wire-N.txt` has every datagram that one node of a small cluster received, with the time and the sender.
+//! Its last lines begin with `=`, and list the members and events that the node knew at the end. The file never
+//! changes. For a new wire version, point `FILE` to a new name and run `cargo test -p gossip-core --test
+//! wire_versions -- --ignored`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
@@ -16,6 +17,7 @@ use gossip_core::{
     Strategy,
 };
 
+/// The file that `record_the_stream` writes.
 const FILE: &str = "tests/data/wire-2.txt";
 const NODES: usize = 6;
 
@@ -45,7 +47,7 @@ fn node(index: usize, now: Instant) -> Node<SocketAddr> {
     Node::new(now, config(), &setup).expect("a valid configuration")
 }
 
-/// Returns the members and events that the node knows.
+/// Returns the last lines of the file: the node's members, followed by the lines that `note` has collected in `told`.
 fn knowledge(node: &Node<SocketAddr>, told: &BTreeSet<String>) -> String {
     let mut text = String::new();
     let mut members: Vec<_> = node.members().collect();
@@ -54,11 +56,12 @@ fn knowledge(node: &Node<SocketAddr>, told: &BTreeSet<String>) -> String {
         let metadata = String::from_utf8_lossy(member.metadata);
         let _ = writeln!(text, "= {} {:?} {} {metadata:?}", member.addr, member.state, member.incarnation);
     }
+
     told.iter().for_each(|line| text.push_str(line));
     text
 }
 
-/// Adds an event of the node to its knowledge, without times and numbers of copies.
+/// Adds a line that describes an event of the node to `told`. It leaves out times and numbers of copies.
 fn note(event: &Event<SocketAddr>, told: &mut BTreeSet<String>) {
     match event {
         Event::UserEvent { id, payload, .. } => {
@@ -86,13 +89,16 @@ fn record() -> String {
     let start = Instant::from_millis(1_000);
     let mut nodes: Vec<Node<SocketAddr>> = (0..NODES).map(|index| node(index, start)).collect();
     let mut up = [true; NODES];
+    // A deaf node keeps running, but all datagrams from and to it are lost.
     let mut deaf = [false; NODES];
+    // The datagrams in flight: time of arrival, sender, receiver and bytes.
     let mut flights: VecDeque<(Instant, usize, usize, Vec<u8>)> = VecDeque::new();
     let mut text = String::new();
     let mut told = BTreeSet::new();
     let at = |node: &mut Node<SocketAddr>, now, command: Command<SocketAddr>| {
         node.handle(now, Input::Command(command)).expect("a valid command");
     };
+
     for ms in 1_000..40_000_u64 {
         let now = Instant::from_millis(ms);
         match ms {
@@ -118,7 +124,7 @@ fn record() -> String {
                 at(&mut nodes[2], now, Command::StartQuery { payload, deadline, options });
             }
             5_000 => at(&mut nodes[4], now, Command::Send { to: address(LISTENER), payload: "from 4 to 0".into() }),
-            // All nodes receive many events, then the listener misses some: they have to be repaired.
+            // All nodes receive many events. The listener is deaf during the second series, which has to be repaired.
             6_000..6_060 | 8_000..8_012 => {
                 let payload = format!("{ms} {}", "long ".repeat(20));
                 at(&mut nodes[1], now, Command::event(payload.as_bytes()));
@@ -133,7 +139,7 @@ fn record() -> String {
                 nodes[4].request(now, request).expect("a member");
             }
             12_000 => up[4] = false,
-            // It comes back with its old incarnation, and has to refute.
+            // Node 4 restarts with its old incarnation, and has to refute its death.
             27_000 => {
                 up[4] = true;
                 nodes[4] = node(4, now);
@@ -143,21 +149,25 @@ fn record() -> String {
             34_000 => at(&mut nodes[3], now, Command::Leave),
             _ => {}
         }
+
         while flights.front().is_some_and(|(due, ..)| *due <= now) {
             let (_, from, to, bytes) = flights.pop_front().expect("it was just seen");
             if !up[to] || deaf[to] {
                 continue;
             }
+
             if to == LISTENER {
                 let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
                 let _ = writeln!(text, "{ms} {} {hex}", address(from));
             }
             nodes[to].handle(now, Input::Datagram { from: address(from), bytes: &bytes }).expect("a valid datagram");
         }
+
         for index in 0..NODES {
             if up[index] && nodes[index].poll_timeout().is_some_and(|due| due <= now) {
                 let _ = nodes[index].handle(now, Input::Timeout);
             }
+
             let mut buffer = [0; 1400];
             while let Some(transmit) = nodes[index].poll_transmit(now, &mut buffer) {
                 let to = (0..NODES).find(|&to| address(to) == transmit.to);
@@ -165,6 +175,7 @@ fn record() -> String {
                     flights.push_back((now + Duration::from_millis(2), index, to, buffer[..transmit.len].to_vec()));
                 }
             }
+
             while let Some(event) = nodes[index].poll_event() {
                 if index == LISTENER {
                     note(&event, &mut told);
@@ -175,10 +186,12 @@ fn record() -> String {
             }
         }
     }
+
     text.push_str(&knowledge(&nodes[LISTENER], &told));
     text
 }
 
+/// Parses the datagrams of a file. Returns the time, the sender and the bytes of each.
 fn lines(text: &str) -> impl Iterator<Item = (Instant, SocketAddr, Vec<u8>)> {
     text.lines().filter(|line| !line.starts_with('=')).map(|line| {
         let mut fields = line.split(' ');
@@ -190,12 +203,13 @@ fn lines(text: &str) -> impl Iterator<Item = (Instant, SocketAddr, Vec<u8>)> {
     })
 }
 
+/// Returns the contents of the file for a wire version.
 fn recorded(version: u8) -> String {
     let file = format!("tests/data/wire-{version}.txt");
     std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).expect("the recorded stream")
 }
 
-/// Returns the name of the variant.
+/// Returns the name of an enum value's variant.
 fn kind<T: std::fmt::Debug>(value: &T) -> String {
     format!("{value:?}").split([' ', '(', '{']).next().unwrap_or_default().to_owned()
 }
@@ -210,6 +224,7 @@ fn every_datagram_of_the_recorded_stream_is_read_and_written_the_same() {
         let items: Vec<Item<'_, SocketAddr>> = items.collect();
         *kinds.entry(kind(&message)).or_insert(0) += 1;
         items.iter().for_each(|item| *kinds.entry(kind(item)).or_insert(0) += 1);
+
         let mut buffer = [0; 1400];
         let mut encoder = Encoder::new(&mut buffer, config().cluster, sender, &message).expect("it fits");
         if wants_short {
@@ -219,6 +234,7 @@ fn every_datagram_of_the_recorded_stream_is_read_and_written_the_same() {
         let len = encoder.finish();
         assert!(buffer[wire::HEADER_LEN..len] == bytes[wire::HEADER_LEN..], "{message:?}");
     }
+
     let heard: Vec<&str> = kinds.keys().map(String::as_str).collect();
     let expected = [
         "Ack",
@@ -249,6 +265,7 @@ fn a_node_that_receives_the_recorded_stream_has_the_recorded_knowledge() {
     (1..=wire::VERSION).for_each(check_knowledge);
 }
 
+/// Replays the file of a wire version to a new node, and checks that the node ends up with the recorded knowledge.
 fn check_knowledge(version: u8) {
     let text = recorded(version);
     let mut listener = node(LISTENER, Instant::from_millis(1_000));
@@ -256,8 +273,9 @@ fn check_knowledge(version: u8) {
     listener
         .handle(Instant::from_millis(1_000), Input::Command(Command::Join { seeds: vec![address(1)] }))
         .expect("a valid command");
+
     let mut buffer = [0; 1400];
-    // Its timers are not served: nobody would answer its pings.
+    // The node's timers are not served, because nobody would answer its pings.
     let mut hear = |now: Instant, from: SocketAddr, bytes: &[u8]| {
         listener.handle(now, Input::Datagram { from, bytes }).expect("a valid datagram");
         while listener.poll_transmit(now, &mut buffer).is_some() {}
@@ -268,6 +286,7 @@ fn check_knowledge(version: u8) {
     for (now, from, bytes) in lines(&text) {
         hear(now, from, &bytes);
     }
+
     let expected: Vec<&str> = text.lines().filter(|line| line.starts_with('=')).collect();
     let knowledge = knowledge(&listener, &told);
     assert_eq!(knowledge.lines().collect::<Vec<_>>(), expected);

@@ -1,7 +1,9 @@
-//! The examples run, and that of `docs/agent.md` prints what that page says.
+//! Runs the example programs and checks their output. Also checks that `docs/agent.md` shows the current source of the
+//! example `hello`.
 
 use std::process::Command;
 
+/// Runs an example program and returns its standard output.
 fn run(example: &str) -> String {
     // Cargo builds the examples before it runs all tests of a package.
     let folder = std::env::current_exe().unwrap();
@@ -14,6 +16,7 @@ fn run(example: &str) -> String {
 #[test]
 fn only_the_shards_of_a_failed_worker_move() {
     let text = run("sharding");
+    // Each line has two words of heading, and then the worker of each of the 12 shards.
     let lines: Vec<Vec<&str>> = text.lines().map(|line| line.split(' ').skip(2).collect()).collect();
     assert_eq!(lines.iter().map(Vec::len).collect::<Vec<_>>(), [12, 12], "{text}");
     assert!(lines[0].contains(&"c") && !lines[1].contains(&"c"), "{text}");
@@ -23,6 +26,7 @@ fn only_the_shards_of_a_failed_worker_move() {
 #[test]
 fn the_example_prints_the_member_and_its_event() {
     let text = run("hello");
+    // Cut off the time of day.
     let lines: Vec<&str> = text.lines().map(|line| line.get(8..).unwrap_or(line)).collect();
     assert_eq!(lines, ["  127.0.0.9:7400  member.alive  127.0.0.9:7400", "  127.0.0.9:7400  event  hello from Rust"]);
 }

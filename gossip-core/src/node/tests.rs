@@ -1,4 +1,5 @@
-//! Tests that look inside a node.
+//! Tests that need access to the private state of a `Node`, and the helpers that the submodules share. Addresses are
+//! plain numbers, and the node under test has the address 1.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -23,7 +24,8 @@ mod updates;
 
 const NOW: Instant = Instant::from_millis(1_000);
 
-/// Gives a datagram to a node. A sender that it does not know has shown before that it is there.
+/// Gives a datagram to a node. An unknown sender is first admitted as a member, as if it had validated its address,
+/// because a node ignores the contents of datagrams from non-members.
 pub(super) fn receive(node: &mut Node<u16>, now: Instant, from: u16, bytes: &[u8]) -> Result<Outcome<u16>, InputError> {
     if node.members.find(&from).is_none() {
         node.on_sender(now, (from, node.members.find(&from)), (0, None), true);
@@ -31,7 +33,8 @@ pub(super) fn receive(node: &mut Node<u16>, now: Instant, from: u16, bytes: &[u8
     node.handle(now, Input::Datagram { from, bytes })
 }
 
-/// The node itself finds a member in a state.
+/// Applies a claim about a member as if the node had detected that state itself. Does nothing if the claim does not
+/// supersede the known one.
 fn find(node: &mut Node<u16>, addr: u16, claim: Claim) {
     let slot = node.members.find(&addr).unwrap();
     if claim.supersedes(node.members.row(slot).claim()) {
@@ -39,7 +42,7 @@ fn find(node: &mut Node<u16>, addr: u16, claim: Claim) {
     }
 }
 
-/// Returns a datagram with claims about one member.
+/// Returns a datagram with claims about one member. Suspicions name node 9 as their accuser.
 fn claims(about: u16, claims: impl Iterator<Item = Claim>) -> Vec<u8> {
     updates(claims.map(|claim| {
         let accuser = (claim.state == MemberState::Suspect).then_some(9);
@@ -47,10 +50,12 @@ fn claims(about: u16, claims: impl Iterator<Item = Claim>) -> Vec<u8> {
     }))
 }
 
+/// Returns a datagram that carries these updates on a `Nack`, which causes no response.
 fn updates<'a>(updates: impl Iterator<Item = Update<'a, u16>>) -> Vec<u8> {
     updates_on(&Message::Nack { seq: 0 }, updates)
 }
 
+/// Returns a datagram that carries these updates on `message`.
 fn updates_on<'a>(message: &Message<'_, u16>, updates: impl Iterator<Item = Update<'a, u16>>) -> Vec<u8> {
     let mut buffer = [0; 1400];
     let sender = Sender { incarnation: 0, digest: 0 };
@@ -74,8 +79,10 @@ fn repeated_accusations_and_deaths_of_a_member_leave_one_timer() {
             receive(&mut node, NOW, 7, &bytes).unwrap();
             while node.poll_event().is_some() {}
         }
+
         assert_eq!(node.member(&5).unwrap().incarnation, 10_000);
         assert_eq!(node.timers.len(), 3, "rounds, probes, and one timer of the member");
+
         while let Some(now) = node.poll_timeout().filter(|now| now.since(NOW) < Duration::from_secs(300)) {
             node.handle(now, Input::Timeout).unwrap();
             while node.poll_transmit(now, &mut [0; 1400]).is_some() || node.poll_event().is_some() {}
@@ -89,14 +96,17 @@ fn a_datagram_to_a_suspect_has_the_suspicion_even_when_all_others_know_it() {
     let mut node = node_with(5);
     let suspect = Claim { incarnation: 1, state: MemberState::Suspect };
     receive(&mut node, NOW, 7, &claims(5, [suspect].into_iter())).unwrap();
+
     while !node.updates.is_empty() {
         node.send(7, Message::Ack { seq: 1 });
         node.poll_transmit(NOW, &mut [0; 1400]);
     }
+
     node.send(5, Message::Ack { seq: 1 });
     let mut buffer = [0; 1400];
     let mut sent = core::iter::from_fn(|| node.poll_transmit(NOW, &mut buffer));
     let len = sent.find(|transmit| transmit.to == 5).unwrap().len;
+
     assert_eq!(wire::decode::<u16>(&buffer[..len], Config::lan().cluster).unwrap().items.count(), 1);
 }
 
@@ -109,7 +119,7 @@ fn a_lone_node_does_not_respond_to_a_list_with_the_join_that_brings_another() {
     }
 }
 
-/// Something on the way translates addresses, or the node was given a wrong one.
+/// This happens if the network translates addresses, or if the node was configured with a wrong address.
 #[test]
 fn a_node_that_others_see_at_another_address_reports_it_and_does_not_join() {
     let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
@@ -119,14 +129,19 @@ fn a_node_that_others_see_at_another_address_reports_it_and_does_not_join() {
     let Message::Join { seq } = wire::decode::<u16>(&buffer[..len], Config::lan().cluster).unwrap().message else {
         panic!("a node that knows nobody asks its seeds")
     };
+
+    // Each case gives the `echo` and `to` of a `Prove`, and the expected numbers of events and of sent datagrams. The
+    // node reports the wrong address 5 only if the `Prove` echoes the number of its `Join`.
     for (echo, to, events, answers) in [(0, 5, 0, 0), (seq, 5, 1, 0), (seq, 1, 2, 2)] {
         let bytes = updates_on(&Message::Prove { seq: 9, echo, to }, core::iter::empty());
         node.handle(NOW, Input::Datagram { from: 7, bytes: &bytes }).unwrap();
+
         let reported: Vec<_> = core::iter::from_fn(|| node.poll_event()).collect();
         assert_eq!(reported.len(), events, "{reported:?}");
         assert_eq!(to != 5 || events == 0, !reported.contains(&Event::OtherAddress { addr: 5, seen_by: 7 }));
         assert_eq!(core::iter::from_fn(|| node.poll_transmit(NOW, &mut buffer)).count(), answers, "{to}");
     }
+
     assert_eq!(node.counters().datagrams_to_other_address, 2);
 }
 
@@ -134,6 +149,7 @@ fn a_node_that_others_see_at_another_address_reports_it_and_does_not_join() {
 fn numbers_at_their_ends_do_not_overflow() {
     let setup = Setup { incarnation: INCARNATION_MAX, life: u64::MAX, ..Setup::new(1_u16) };
     let mut node = Node::new(NOW, Config::lan(), &setup).unwrap();
+
     for _ in 0..2 {
         node.handle(NOW, Input::Command(Command::event(b""))).unwrap();
         node.handle(NOW, Input::Command(Command::SetMetadata { metadata: Bytes::from_static(b"x") })).unwrap();
@@ -141,6 +157,7 @@ fn numbers_at_their_ends_do_not_overflow() {
     node.handle(NOW, Input::Command(Command::Leave)).unwrap();
     node.handle(NOW, Input::Command(Command::Join { seeds: vec![2] })).unwrap();
     assert_eq!(node.member(&1).unwrap().incarnation, INCARNATION_MAX);
+
     let above = Setup { incarnation: INCARNATION_MAX + 1, ..setup };
     assert_eq!(Node::new(NOW, Config::lan(), &above).unwrap_err().name, "incarnation");
 }
@@ -152,10 +169,12 @@ fn timers_at_the_end_of_all_time_are_served() {
     let suspect = Claim { incarnation: 1, state: MemberState::Suspect };
     receive(&mut node, NOW, 7, &claims(5, [suspect].into_iter())).unwrap();
     node.handle(NOW, Input::Command(Command::event(b"event"))).unwrap();
+
     for _ in 0..3 {
         node.handle(end, Input::Timeout).unwrap();
         while node.poll_transmit(end, &mut [0; 1400]).is_some() {}
     }
+
     assert!(node.poll_timeout().is_some());
 }
 
@@ -179,7 +198,10 @@ fn random_members_are_distinct_and_equally_likely() {
         order.sort_unstable();
         assert_eq!(order, [2, 3, 4, 5, 6]);
     }
+
+    // Each of the five members is expected to come first 1,000 times.
     assert!(first.len() == 5 && first.values().all(|count| (850..=1_150).contains(count)), "{first:?}");
+
     let alone = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
     assert_eq!(alone.random_members(7).next(), None);
 }
@@ -189,12 +211,15 @@ fn the_order_of_the_members_stays_when_one_is_forgotten_and_the_next_takes_its_p
     let mut node = node_with(5);
     let order = |node: &Node<u16>| node.members().map(|member| member.addr).collect::<Vec<_>>();
     assert_eq!(order(&node), [1, 2, 3, 4, 5]);
+
     let bytes = claims(3, [Claim { incarnation: 0, state: MemberState::Left }].into_iter());
     receive(&mut node, NOW, 2, &bytes).unwrap();
     assert_eq!(order(&node), [1, 2, 3, 4, 5], "it is remembered for a while");
+
     let later = NOW + node.config().tombstone_lifetime;
     node.handle(later, Input::Timeout).unwrap();
     assert_eq!(order(&node), [1, 2, 4, 5]);
+
     let bytes = claims(9, [Claim { incarnation: 0, state: MemberState::Alive }].into_iter());
     receive(&mut node, later, 2, &bytes).unwrap();
     assert_eq!(order(&node), [1, 2, 9, 4, 5]);
@@ -207,7 +232,9 @@ fn a_reader_of_the_changes_knows_all_members() {
     let mut version = 0;
     let mut rng = Rng::new(5);
     let mut now = NOW;
+    // Counts how often the changes were no longer available, so that the reader had to copy all members.
     let mut read_all = 0;
+
     for turn in 0..300 {
         for _ in 0..rng.below(20) {
             let state = [MemberState::Alive, MemberState::Suspect, MemberState::Dead][rng.below(3) as usize];
@@ -215,17 +242,20 @@ fn a_reader_of_the_changes_knows_all_members() {
             let bytes = claims(2 + rng.below(60) as u16, [claim].into_iter());
             receive(&mut node, now, 1_000 + turn as u16 / 25, &bytes).unwrap();
         }
+
         if turn % 50 == 0 {
             node.handle(now, Input::Command(Command::SetMetadata { metadata: vec![turn as u8].into() })).unwrap();
             now += Duration::from_secs(70);
         }
         node.handle(now, Input::Timeout).unwrap();
         while node.poll_transmit(now, &mut [0; 1400]).is_some() || node.poll_event().is_some() {}
+
         if turn % 100 == 99 {
-            // The reader was away for too long.
+            // Discard the log of changes, as if the reader had been away for too long.
             node.members.changes_mut().set_max(0);
             node.members.changes_mut().set_max(1024);
         }
+
         let view = |member: Member<'_, u16>| (member.state, member.incarnation, member.metadata.to_vec());
         match node.changes_since(version) {
             Some(changes) => {
@@ -241,9 +271,11 @@ fn a_reader_of_the_changes_knows_all_members() {
                 copy = node.members().map(|member| (member.addr, view(member))).collect();
             }
         }
+
         version = node.version();
         assert_eq!(copy, node.members().map(|member| (member.addr, view(member))).collect(), "turn {turn}");
     }
+
     assert_eq!(read_all, 3);
 }
 
@@ -252,14 +284,18 @@ fn a_late_confirmation_is_no_stall() {
     let claim = |incarnation, state| Claim { incarnation, state };
     let alive = |addr| Update { addr, claim: claim(0, MemberState::Alive), accuser: None, metadata: None };
     let suspect = |by| Update { addr: 5, claim: claim(1, MemberState::Suspect), accuser: Some(by), metadata: None };
+
     let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
     let bytes = updates((10..30).chain([5]).map(alive).chain([suspect(9)]));
     receive(&mut node, NOW, 7, &bytes).unwrap();
+
     let late = NOW + Duration::from_secs(12);
-    // As if the periodic timers had been served in time.
+    // Move the periodic timers forward, as if they had been served in time.
     node.timers.set(Timer::Gossip, late);
     node.timers.set(Timer::Probe, late);
+
     receive(&mut node, late, 7, &updates([10, 11, 12].map(suspect).into_iter())).unwrap();
     node.handle(late, Input::Timeout).unwrap();
+
     assert_eq!((node.counters().stalls, node.health_score()), (0, 0));
 }

@@ -1,3 +1,4 @@
+// Tests of the byte format of snapshots, from which a restarted node continues.
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
@@ -7,11 +8,12 @@ use super::*;
 
 const CLUSTER: ClusterTag = ClusterTag(0xbeef);
 
-/// Contents of a snapshot.
+/// The contents of a snapshot as owned values, which tests can generate and compare.
 #[derive(Debug, Clone, PartialEq)]
 struct Contents {
     local: SocketAddr,
     incarnation: u32,
+    /// The version and the bytes of the metadata.
     metadata: (u32, Vec<u8>),
     seeds: Vec<SocketAddr>,
     members: Vec<SocketAddr>,
@@ -20,7 +22,9 @@ struct Contents {
 }
 
 impl Contents {
+    /// Encodes the contents as a snapshot.
     fn compose(&self) -> Vec<u8> {
+        // The composer must append to what the buffer already holds. These 21 bytes are cut off again below.
         let mut out = b"what was there before".to_vec();
         let mut composer = Composer::begin(&mut out, CLUSTER);
         let metadata = Metadata { version: self.metadata.0, bytes: &self.metadata.1 };
@@ -53,6 +57,7 @@ fn addr(text: &str) -> SocketAddr {
     text.parse().unwrap()
 }
 
+/// Returns the contents of the golden vector, which has an example of every field.
 fn small() -> Contents {
     let ms = Duration::from_millis;
     let remembered = |origin, sequence, remaining, age| Remembered {
@@ -60,6 +65,7 @@ fn small() -> Contents {
         remaining: ms(remaining),
         age: ms(age),
     };
+
     Contents {
         local: addr("10.0.0.1:7400"),
         incarnation: 3,
@@ -75,7 +81,7 @@ fn small() -> Contents {
     }
 }
 
-/// Bytes of version 1. They may never change once the version is released.
+/// These are the bytes of version 1. They may never change once the version is released.
 #[test]
 fn golden_vector_of_version_1() {
     let bytes = small().compose();
@@ -86,6 +92,7 @@ fn golden_vector_of_version_1() {
                     06 00000003 00 040a0000021ce8 0e d00f 9003 \
                     70 01 8001 01 \
                     42 03 0d 00 8d03";
+
     let hex: std::string::String = bytes.iter().map(|byte| alloc::format!("{byte:02x}")).collect();
     assert_eq!(hex, expected.replace(' ', ""));
     assert_eq!(Contents::of(&parse(&bytes).unwrap()), small());
@@ -95,7 +102,9 @@ fn golden_vector_of_version_1() {
 fn each_kind_of_invalid_snapshot_has_its_error() {
     let good = small().compose();
     let error = |bytes: &[u8]| parse(bytes).unwrap_err();
+
     for len in 0..good.len() {
+        // The magic bytes and the version take 5 bytes, and the whole header takes 15.
         let expected = match len {
             0..5 => SnapshotError::Foreign,
             5..15 => SnapshotError::Length { len, stated: 15 },
@@ -103,8 +112,10 @@ fn each_kind_of_invalid_snapshot_has_its_error() {
         };
         assert_eq!(error(&good[..len]), expected);
     }
+
     let longer = [&good[..], &[0]].concat();
     assert_eq!(error(&longer), SnapshotError::Length { len: good.len() + 1, stated: good.len() });
+
     for at in 0..good.len() {
         for bit in 0..8 {
             let mut bytes = good.clone();
@@ -120,6 +131,7 @@ fn each_kind_of_invalid_snapshot_has_its_error() {
     }
 }
 
+/// Corrects the length and the checksum in the header after the bytes were changed.
 fn reseal(bytes: &mut [u8]) {
     let len = (bytes.len() as u32).to_be_bytes();
     bytes[LENGTH_AT..CHECKSUM_AT].copy_from_slice(&len);
@@ -133,7 +145,8 @@ fn forged_counts_and_trailing_bytes_are_malformed() {
     let mut trailing = [&good[..], &[0]].concat();
     reseal(&mut trailing);
     assert_eq!(parse(&trailing).unwrap_err(), SnapshotError::Malformed);
-    // The number of seeds stands behind 11 bytes of the node.
+
+    // The number of seeds follows the node's address, incarnation and metadata, which take 11 bytes here.
     let mut forged = good.clone();
     forged[BODY_AT + 11..BODY_AT + 15].copy_from_slice(&[0xff; 4]);
     reseal(&mut forged);
@@ -154,6 +167,7 @@ fn arb_contents() -> impl Strategy<Value = Contents> {
             let [remaining, age] = [left, age].map(|ms| Duration::from_millis(ms.into()));
             Remembered { id: EventId { origin, sequence }, remaining, age }
         });
+
     let node = (arb_addr(), 0..=INCARNATION_MAX, any::<(u32, Vec<u8>)>());
     let forgotten_before = any::<Option<u32>>().prop_map(|age| age.map(|ms| Duration::from_millis(ms.into())));
     (node, addresses(), addresses(), forgotten_before, prop::collection::vec(remembered, 0..8)).prop_map(
@@ -183,15 +197,18 @@ proptest! {
             let at = BODY_AT + at.index(bytes.len() - BODY_AT);
             bytes[at] = value;
         }
+
         if shorten {
             bytes.truncate(BODY_AT + cut.index(bytes.len() - BODY_AT));
         }
         reseal(&mut bytes);
+
         if let Ok(snapshot) = parse(&bytes) {
             let composed = Contents::of(&snapshot).compose();
             let mut reader = Reader::new(&bytes[BODY_AT..]);
             if read_body::<SocketAddr>(CLUSTER, reader.clone()).is_none() {
-                // The first layout, whose sequence number is not kept.
+                // The bytes were read in the layout of release 0.1.0. Remove its additional sequence number, which
+                // parsing does not keep.
                 read_identity::<SocketAddr>(&mut reader).unwrap();
                 let identity = &bytes[BODY_AT..bytes.len() - reader.rest().len()];
                 reader.varint().unwrap();
@@ -213,6 +230,8 @@ fn the_first_layout_is_read_with_any_sequence_number() {
     let second = Duration::from_secs(1);
     let event =
         |last| Remembered { id: EventId { origin: address(last), sequence: 9 }, remaining: second, age: second };
+    // The layout of release 0.1.0 has a sequence number after the node's identity. These are varints of several
+    // lengths.
     for sequence in [&[0][..], &[1], &[0xac, 2], &[0x80, 0x80, 0xc0, 0xe8, 0xed, 0xfd, 0xaa, 0xd1, 1]] {
         for case in 0..6_u32.pow(5) {
             let [version, len, seeds, members, events] = [0, 1, 2, 3, 4].map(|n| (case / 6_u32.pow(n) % 6) as u8);
@@ -225,10 +244,14 @@ fn the_first_layout_is_read_with_any_sequence_number() {
                 forgotten_before: Some(second),
                 events: (0..events).map(event).collect(),
             };
+
             let current = contents.compose();
+            // The identity is an address of 7 bytes and an incarnation of 1 byte.
             let (identity, state) = current[BODY_AT..].split_at(8);
             let old = sealed_snapshot(CLUSTER, &[identity, sequence, state].concat());
+
             let mut read = Contents::of(&Snapshot::parse(&old).unwrap());
+            // Such a snapshot also fits the current layout, and then its metadata are misread.
             if version == len + 1 {
                 read.metadata = contents.metadata.clone();
             }

@@ -1,6 +1,8 @@
-//! Two to four nodes, and an adversary that controls the network, the pace of the clocks and the power switches, but cannot forge
-//! datagrams. When it stops, all running nodes must find each other, and each kept event must be delivered exactly once in each life of a
-//! node.
+//! The fuzz target `cluster`: two to four nodes face an adversary that controls the network, the pace of the clocks and
+//! the power switches, but cannot forge datagrams.
+//!
+//! When the adversary stops, all running nodes must find each other, and each kept event must be delivered exactly once
+//! in each life (run) of a node.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -13,11 +15,11 @@ use super::script::Script;
 
 const STEPS_MAX: usize = 300;
 
-/// Most datagrams in the network. Beyond that the oldest is lost.
+/// The maximum number of datagrams in flight. Beyond that, the oldest is lost.
 const FLIGHTS_MAX: usize = 64;
 
-/// Time within which the cluster must recover. It is slowest when both sides declared each other dead, and one protocol period in eight
-/// calls a seed.
+/// The time within which the cluster must recover. Recovery is slowest when both sides have declared each other dead,
+/// because a node then sends a `Join` only in every fourth protocol period.
 const BENIGN: Duration = Duration::from_secs(600);
 
 const LATENCY: Duration = Duration::from_millis(1);
@@ -36,6 +38,7 @@ pub fn run(data: &[u8]) {
     let coordinates_max = usize::from(script.u8() % 3);
     let event_lifetime = Duration::from_secs(86_400);
     let config = Config { strategy, fanout, coordinates_max, event_lifetime, ..Config::local() };
+
     let mut cluster = Cluster::new(size, config);
     for _ in 0..STEPS_MAX {
         if script.is_empty() {
@@ -44,19 +47,24 @@ pub fn run(data: &[u8]) {
         cluster.step(&mut script);
         cluster.check();
     }
+
     cluster.recover();
 }
 
+/// A machine on which one node runs.
 struct Host {
     addr: u16,
     /// `None` while the power is off.
     node: Option<Node<u16>>,
+    /// The number of times that the node has been started.
     lives: u64,
     /// Events that the application started or received in this life.
     known: BTreeSet<EventId<u16>>,
+    /// True if the node has been told to leave, and has not joined again.
     away: bool,
 }
 
+/// A datagram that is on its way.
 struct Flight {
     arrives: Instant,
     from: u16,
@@ -82,18 +90,21 @@ impl Cluster {
         cluster
     }
 
+    /// Starts a new node on the host with index `at`, and lets it join.
     fn power_on(&mut self, at: usize) {
         let Self { config, now, hosts, .. } = self;
         let host = &mut hosts[at];
         host.lives += 1;
         host.known.clear();
         host.away = false;
+
         let seed = host.lives << 16 | u64::from(host.addr);
         let setup = Setup { seed, life: host.lives, ..Setup::new(host.addr) };
         host.node = Some(Node::new(*now, config.clone(), &setup).expect("a good configuration"));
         self.join(at);
     }
 
+    /// Lets a node join, with all other hosts as its seeds.
     fn join(&mut self, at: usize) {
         let addr = self.hosts[at].addr;
         let others: Vec<u16> = self.hosts.iter().map(|host| host.addr).filter(|other| *other != addr).collect();
@@ -101,13 +112,18 @@ impl Cluster {
         self.input(at, Input::Command(Command::Join { seeds: others }));
     }
 
+    /// Reads one action of the adversary from the script and performs it.
     fn step(&mut self, script: &mut Script<'_>) {
         let op = script.u8() % 16;
         let choice = usize::from(script.u8());
         let at = choice % self.hosts.len();
+
         match op {
+            // A datagram arrives, possibly out of order.
             0..3 => drop(self.take(choice).map(|flight| self.arrive(&flight))),
+            // A datagram is lost.
             3 => drop(self.take(choice)),
+            // A datagram arrives, and a duplicate stays in the network.
             4 => {
                 if let Some(flight) = self.take(choice) {
                     self.arrive(&flight);
@@ -115,16 +131,17 @@ impl Cluster {
                 }
             }
             5 => {
-                // All datagrams on their way arrive in order. The adversary controls those that are sent meanwhile.
+                // All datagrams in flight arrive in order. Datagrams that are sent meanwhile stay in the network.
                 for _ in 0..self.flights.len() {
                     let flight = self.flights.pop_front().expect("it was counted");
                     self.arrive(&flight);
                 }
             }
+            // Time passes while the network holds all datagrams back.
             6 | 7 => self.pass(SPANS[choice % SPANS.len()], |_| false),
             8 => self.pass(SPANS[choice % SPANS.len()], |_| true),
             9 => {
-                // All clocks jump: the drivers were stopped.
+                // All clocks jump, as if the processes had been suspended.
                 self.now += SPANS[choice % SPANS.len()];
                 (0..self.hosts.len()).for_each(|at| self.input(at, Input::Timeout));
             }
@@ -138,11 +155,13 @@ impl Cluster {
                 self.input(at, Input::Command(Command::Leave));
             }
             14 => self.join(at),
+            // Toggle the power: `take` stops a running node, and a host without one is started.
             _ if self.hosts[at].node.take().is_none() => self.power_on(at),
             _ => {}
         }
     }
 
+    /// Removes the chosen datagram from the network. Returns `None` if none is in flight.
     fn take(&mut self, choice: usize) -> Option<Flight> {
         let count = self.flights.len();
         if count == 0 { None } else { self.flights.remove(choice % count) }
@@ -153,17 +172,20 @@ impl Cluster {
         self.input(at, Input::Datagram { from: flight.from, bytes: &flight.bytes });
     }
 
-    /// Gives an input to a node, if its power is on, and takes everything that it returns.
+    /// Gives an input to a node, if its power is on. Puts the node's datagrams into the network, and checks that it
+    /// delivers no event twice.
     fn input(&mut self, at: usize, input: Input<'_, u16>) {
         let Self { config, now, hosts, flights } = self;
         let (now, host) = (*now, &mut hosts[at]);
         let Some(node) = &mut host.node else { return };
+
         let is_command = matches!(input, Input::Command(_));
         match node.handle(now, input) {
             Ok(Outcome::Started(id)) => assert!(host.known.insert(id), "{id:?} was started twice"),
             Ok(Outcome::Done) => {}
             Err(error) => assert!(is_command, "no datagram is forged: {error}"),
         }
+
         let mut buffer = [0; 1400];
         while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
             let bytes = &buffer[..transmit.len];
@@ -178,6 +200,7 @@ impl Cluster {
                 bytes: bytes.to_vec(),
             });
         }
+
         while let Some(event) = node.poll_event() {
             if let Event::UserEvent { id, .. } = event {
                 assert!(host.known.insert(id), "node {} got {id:?} again", host.addr);
@@ -185,7 +208,8 @@ impl Cluster {
         }
     }
 
-    /// Serves all nodes for some time. `arrives` selects the datagrams that arrive.
+    /// Advances the time by `span`, serving all timers. Datagrams arrive in order, as long as `arrives` accepts the
+    /// next one.
     fn pass(&mut self, span: Duration, arrives: impl Fn(&Flight) -> bool) {
         let end = self.now + span;
         loop {
@@ -197,6 +221,7 @@ impl Cluster {
                 .min()
                 .filter(|(due, _)| *due <= end);
             let flight = self.flights.front().filter(|flight| flight.arrives <= end && arrives(flight));
+
             match (flight, timer) {
                 (Some(flight), timer) if timer.is_none_or(|(due, _)| flight.arrives <= due) => {
                     self.now = self.now.max(flight.arrives);
@@ -210,6 +235,7 @@ impl Cluster {
                 _ => break,
             }
         }
+
         self.now = end;
     }
 
@@ -221,15 +247,17 @@ impl Cluster {
                 self.join(at);
             }
         }
+
         let start = self.now;
-        // A datagram on its way may be the last of a node that is gone.
+        // A datagram that is still in flight may be the last one from a node that has stopped, so let it arrive first.
         self.pass(Duration::from_secs(1), |_| true);
         while !self.is_well() {
             assert!(self.now.since(start) < BENIGN, "not well: {}", self.report());
             self.pass(Duration::from_secs(1), |_| true);
             self.check();
         }
-        // It must stay like that.
+
+        // The cluster must stay in this state.
         self.pass(Duration::from_secs(20), |_| true);
         assert!(self.is_well(), "well and ill again: {}", self.report());
     }
@@ -238,6 +266,7 @@ impl Cluster {
         self.hosts.iter().filter_map(|host| host.node.as_ref()).for_each(Node::check_invariants);
     }
 
+    /// Returns the nodes that are running and have not left.
     fn present(&self) -> impl Iterator<Item = (&Host, &Node<u16>)> {
         self.hosts.iter().filter(|host| !host.away).filter_map(|host| Some((host, host.node.as_ref()?)))
     }
@@ -254,6 +283,7 @@ impl Cluster {
         })
     }
 
+    /// Describes the members, digest and events of each present node, for a failure message.
     fn report(&self) -> std::string::String {
         let lines: BTreeMap<u16, _> = self
             .present()
@@ -267,6 +297,7 @@ impl Cluster {
     }
 }
 
+/// The durations by which a script can advance the time.
 const SPANS: [Duration; 8] = [
     Duration::from_millis(1),
     Duration::from_millis(50),

@@ -1,4 +1,5 @@
-//! Target `decode`: one datagram. If it can be decoded, encoding the values must give the same bytes, and they must refer to the datagram.
+//! The fuzz target `decode`, whose input is one datagram. If the datagram can be decoded, encoding the values must give
+//! the same bytes, and all decoded slices must point into the datagram.
 
 use std::net::SocketAddr;
 use std::vec;
@@ -11,7 +12,8 @@ use super::forge;
 
 const CLUSTER: ClusterTag = ClusterTag(0xbeef);
 
-/// Runs a script. The first byte selects the type of the addresses, whether a valid header is put before the other bytes, and its version.
+/// Runs the target. Bit 0 of the first byte selects the address type. Unless bit 1 is set, a valid header is put before
+/// the other bytes, and bit 2 selects its version.
 pub fn run(data: &[u8]) {
     let Some((&mode, body)) = data.split_first() else { return };
     let version = VERSION - 1 + (mode >> 2 & 1);
@@ -22,13 +24,15 @@ pub fn run(data: &[u8]) {
     }
 }
 
-/// Checks the properties of a datagram.
+/// Decodes a datagram, and asserts that its values are within their limits and encode to the same bytes. Returns the
+/// error if the datagram cannot be decoded.
 pub(crate) fn check<A: Address>(bytes: &[u8], cluster: ClusterTag) -> Result<(), DecodeError> {
     let datagram = wire::decode::<A>(bytes, cluster)?;
     assert!(datagram.sender.incarnation <= INCARNATION_MAX);
     if let Message::App { payload: body } | Message::Extension { body, .. } = datagram.message {
         assert_within(body, bytes);
     }
+
     let items: Vec<_> = datagram.items.collect();
     for item in &items {
         match item {
@@ -49,18 +53,22 @@ pub(crate) fn check<A: Address>(bytes: &[u8], cluster: ClusterTag) -> Result<(),
             }
         }
     }
+
     if datagram.version > 1 {
-        // Extensions were skipped.
+        // Decoding may have skipped extensions, so encoding would not give the same bytes.
         return Ok(());
     }
+
     let mut again = vec![0; bytes.len()];
     let len = forge::encode(&mut again, cluster, datagram.sender, &datagram.message, &items);
-    // The bit beside the kind is no part of the message. The checksum covers it.
+    // Byte 8 is the kind, plus 64 to ask for short responses. That bit is not part of `Message`, and it changes the
+    // checksum, so the header is not compared.
     assert_eq!(again[8] | if datagram.wants_short { 64 } else { 0 }, bytes[8]);
     assert_eq!(&again[9..len], &bytes[9..], "{:?} {items:?}", datagram.message);
     Ok(())
 }
 
+/// Asserts that `part` points into the memory of `whole`.
 fn assert_within(part: &[u8], whole: &[u8]) {
     assert!(whole.as_ptr_range().start <= part.as_ptr() && part.as_ptr_range().end <= whole.as_ptr_range().end);
 }

@@ -1,4 +1,4 @@
-//! Forged datagrams.
+//! Builds forged datagrams for the fuzz targets. Their contents come from a `Script`, the fuzzer's input.
 
 use std::vec::Vec;
 
@@ -10,10 +10,10 @@ use gossip_core::{Address, Claim, ClusterTag, INCARNATION_MAX, MemberState, Meta
 
 use super::script::{Script, World};
 
-/// Numbers of symbols that are drawn.
+/// The upper bound for the index of the first symbol in a forged `SyncSketch` or `SyncMore`.
 const SYMBOLS: u32 = 1 << 10;
 
-/// Returns any bytes behind a valid header.
+/// Returns `body` behind a valid header with a correct checksum. Nothing is encrypted.
 pub(crate) fn sealed(body: &[u8], cluster: ClusterTag, version: u8) -> Vec<u8> {
     let sender = Sender { incarnation: 0, digest: 0 };
     let mut datagram = encoded::<u16>(cluster, sender, &Message::Leave, &[]);
@@ -24,7 +24,8 @@ pub(crate) fn sealed(body: &[u8], cluster: ClusterTag, version: u8) -> Vec<u8> {
     datagram
 }
 
-/// Returns a datagram of valid form with contents from the script.
+/// Returns a well-formed datagram with contents from the script, sometimes followed by arbitrary bytes. `digest` is the
+/// receiver's digest, which the datagram may or may not match.
 pub(crate) fn datagram<A: World>(script: &mut Script<'_>, cluster: ClusterTag, digest: u32) -> Vec<u8> {
     let sender = Sender {
         incarnation: incarnation(script),
@@ -37,15 +38,17 @@ pub(crate) fn datagram<A: World>(script: &mut Script<'_>, cluster: ClusterTag, d
     let message = message::<A>(script);
     let items: Vec<_> = (0..script.u8() % 8).map(|_| item::<A>(script)).collect();
     let mut datagram = encoded(cluster, sender, &message, &items);
+
     if script.bool() {
-        // Other items, most of them not valid.
+        // Append arbitrary bytes as further items. Most of them are invalid.
         datagram.extend_from_slice(script.string());
         wire::reseal(&mut datagram);
     }
     datagram
 }
 
-/// Returns the body of a receipt with the right token and any holes.
+/// Returns the body of a `Receipt` that answers the poll numbered `token`. Its other fields are arbitrary, including
+/// the holes, which are the ranges of events that its sender lacks.
 pub(crate) fn receipt(token: u32, script: &mut Script<'_>) -> Vec<u8> {
     let mut buffer = [0; 256];
     let mut writer = wire::Writer::new(&mut buffer);
@@ -83,6 +86,7 @@ pub(crate) fn encode<A: Address>(
 fn message<'a, A: World>(script: &mut Script<'a>) -> Message<'a, A> {
     let kind = script.u8() % 19;
     let seq = script.number() as u32;
+
     match kind {
         0 => Message::Ping { seq },
         1 => Message::Ack { seq },
@@ -130,7 +134,7 @@ fn message<'a, A: World>(script: &mut Script<'a>) -> Message<'a, A> {
     }
 }
 
-/// Returns some of the buckets of an exchange.
+/// Returns the `bits` of an anti-entropy exchange, and a bit mask that selects some of its 2^bits buckets.
 fn buckets(script: &mut Script<'_>) -> (u8, u64) {
     let bits = script.u8() % 7;
     (bits, script.number() & u64::MAX >> (64 - (1 << bits)))
@@ -138,6 +142,7 @@ fn buckets(script: &mut Script<'_>) -> (u8, u64) {
 
 fn item<'a, A: World>(script: &mut Script<'a>) -> Item<'a, A> {
     let addr = address(script);
+
     if script.bool() {
         let sequence = script.number();
         return Item::Rumor(Rumor {
@@ -149,6 +154,7 @@ fn item<'a, A: World>(script: &mut Script<'a>) -> Item<'a, A> {
             payload: script.string(),
         });
     }
+
     let state = script.pick(&[MemberState::Alive, MemberState::Suspect, MemberState::Dead, MemberState::Left]);
     let claim = Claim { incarnation: incarnation(script), state };
     let accuser = (state == MemberState::Suspect).then(|| address(script));
@@ -176,7 +182,7 @@ fn incarnation(script: &mut Script<'_>) -> u32 {
     (script.number() as u32).min(INCARNATION_MAX)
 }
 
-/// Returns an address as decoding gives it.
+/// Returns an address in canonical form, as decoding would return it.
 fn address<A: World>(script: &mut Script<'_>) -> A {
     A::numbered(script.u8()).canonical()
 }

@@ -1,7 +1,9 @@
-//! Fuzz targets. Each is a function of bytes that panics when a property is broken. libFuzzer (`fuzz_targets/`) looks for such bytes.
-//! The tests of gossip-core replay the corpus through the same functions.
+//! The fuzz targets of gossip-core. Each is a function that takes bytes and panics when a property is violated.
+//! libFuzzer (`fuzz_targets/`) searches for such bytes, and the tests of gossip-core replay the corpus through the same
+//! functions.
 //!
-//! Bytes are read as a script. Every byte string is a valid script, so a mutation of a good one is a script again.
+//! A target reads its bytes as a script of choices. Every byte string is a valid script, so mutating a script always
+//! gives another script.
 
 pub mod cluster;
 pub mod decode;
@@ -11,7 +13,7 @@ mod script;
 pub mod sealed;
 pub mod snapshot;
 
-/// Name of a target, and its function.
+/// The name of a fuzz target, and its function.
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets.
@@ -30,7 +32,7 @@ mod tests {
 
     use super::TARGETS;
 
-    /// The corpus has each finding of the fuzzer as a file with a name, and the scripts that reach the most code.
+    /// The corpus holds a named file for each bug that the fuzzer found, and the scripts that cover the most code.
     #[test]
     fn the_corpus_breaks_no_property() {
         let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/corpus");
@@ -43,6 +45,7 @@ mod tests {
                 run(&fs::read(&path).expect("the corpus can be read"));
                 replayed += 1;
             }
+
             assert!(replayed > 0, "the corpus of {target} is empty");
         }
     }

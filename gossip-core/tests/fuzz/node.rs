@@ -1,5 +1,6 @@
-//! Target `node`: one node gets forged and changed datagrams, commands and timeouts at any time, and is polled at any moment. A twin gets
-//! the same inputs after they were encoded and decoded, and must return the same.
+//! The fuzz target `node`: one node gets forged and changed datagrams, commands and timeouts at arbitrary times, and is
+//! polled at arbitrary moments. A second node, the twin, gets the same inputs after they were encoded and decoded, and
+//! must produce the same outputs.
 
 use std::boxed::Box;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,13 +18,14 @@ use gossip_core::{
 use super::script::{Script, World};
 use super::{decode, forge, snapshot};
 
-/// Long enough for every deadline of a node to be in the past, and not so long that a script is slow.
+/// The maximum number of steps in a script. It is enough for every deadline of a node to pass, and still keeps a script
+/// fast.
 const STEPS_MAX: usize = 400;
 
-/// Timeouts at one instant after which a node must have served all that is due.
+/// The number of timeouts at one instant after which a node must have served all timers that are due.
 const TIMEOUTS_MAX: usize = 4;
 
-/// Datagrams of the node that are kept to be sent back to it.
+/// The number of the node's datagrams that are kept, so that they can be answered or sent back to it.
 const REMEMBERED: usize = 8;
 
 /// Runs a script: the type of the addresses, the configuration, then the steps.
@@ -32,30 +34,34 @@ pub fn run(data: &[u8]) {
     if script.bool() { Subject::<SocketAddr>::live(&mut script) } else { Subject::<u16>::live(&mut script) }
 }
 
+/// The node under test, its twin, and the records against which their outputs are checked.
 struct Subject<A: World> {
     node: Node<A>,
     twin: Node<A>,
     config: Config,
-    /// Length of the longest metadata that were allowed so far. Known ones stay when the configuration changes.
+    /// The highest `metadata_max` so far. A node keeps the metadata that it knows when the limit is lowered.
     longest_metadata: usize,
     now: Instant,
+    /// The node's incarnation at the last check.
     incarnation: u32,
-    /// Times at which events were received for the first time since they were delivered.
+    /// For each event, the time at which it was first received since its last delivery.
     heard: BTreeMap<EventId<A>, Instant>,
-    /// Times at which delivered or started events were received, and the number of identities that had been forgotten early before.
+    /// For each delivered or started event, the time at which it was received, and the value of `forgotten` at its
+    /// delivery.
     delivered: BTreeMap<EventId<A>, (Instant, u64)>,
-    /// Identities that had been forgotten early before the last input.
+    /// The number of event identities that had been evicted before the last input.
     forgotten: u64,
-    /// Identities that former lives forgot early.
+    /// The number of event identities that the node evicted before its last restart.
     evicted: u64,
     mirror: Mirror<A>,
     /// Queries to which the node's application may respond, the newest first.
     asked: Vec<EventId<A>>,
-    /// Last datagrams of the node with their receivers, the newest last.
+    /// The node's most recent datagrams with their receivers, the newest last.
     sent: Vec<(A, Vec<u8>)>,
 }
 
 impl<A: World> Subject<A> {
+    /// Creates a node and runs the whole script against it.
     fn live(script: &mut Script<'_>) {
         let mut subject = Self::born(script);
         for _ in 0..STEPS_MAX {
@@ -68,19 +74,23 @@ impl<A: World> Subject<A> {
         subject.drain();
     }
 
+    /// Creates the node and its twin with a configuration and a setup from the script.
     fn born(script: &mut Script<'_>) -> Self {
         let config = config(script);
         config.check().expect("the script only makes good ones");
+
         let now = Instant::from_nanos(script.pick(&[0, 1, 1_000_000_000, u64::MAX - 1]));
         let incarnation = script.pick(&[0, 0, 1, INCARNATION_MAX - 1, INCARNATION_MAX]);
         let life = script.pick(&[0, 1, u64::MAX]);
         let metadata = script.bytes(config.metadata_max.min(5));
         let setup = Setup { seed: u64::from(script.u8()), incarnation, life, metadata, ..Setup::new(A::numbered(1)) };
-        // Strangers are not heard, so the node knows some members from the start.
+
+        // A node ignores the contents of datagrams from non-members, so it needs some members from the start.
         let known = (2..6).take(config.members_max - 1).map(|number| (A::numbered(number), 0, &b""[..]));
         let table = MemberTable::new([(A::numbered(1), 0, &b""[..])].into_iter().chain(known));
         let node = || Node::with_members(now, config.clone(), &setup, &table).expect("a good setup");
         let node = (node(), node());
+
         Self {
             mirror: Mirror::new(&node.0),
             node: node.0,
@@ -98,6 +108,7 @@ impl<A: World> Subject<A> {
         }
     }
 
+    /// Reads one action from the script and performs it.
     fn step(&mut self, script: &mut Script<'_>) {
         match script.u8() % 16 {
             0..4 => {
@@ -134,6 +145,7 @@ impl<A: World> Subject<A> {
         }
     }
 
+    /// Gives an input to the node and to its twin, checks that they agree, and processes their events.
     fn input(&mut self, input: Input<'_, A>) -> Result<Outcome<A>, gossip_core::InputError> {
         self.forgotten = self.event_ids_evicted();
         if let Input::Datagram { bytes, .. } = input {
@@ -143,14 +155,17 @@ impl<A: World> Subject<A> {
                 }
             }
         }
+
         let encoded = typed::encode(&input).expect("every input can be encoded");
         let result = self.node.handle(self.now, input);
         let decoded: Input<'_, A> = typed::decode(&encoded).expect("an encoded input can be decoded");
         assert_eq!(self.twin.handle(self.now, decoded), result, "the twin does the same");
+
         while self.event() {}
         result
     }
 
+    /// Gives the node a datagram, and checks that its counters agree with the result.
     fn hear(&mut self, from: A, bytes: &[u8]) {
         let before = self.node.counters();
         let result = self.input(Input::Datagram { from, bytes });
@@ -160,13 +175,14 @@ impl<A: World> Subject<A> {
         assert_eq!(accepted, u64::from(result.is_ok()), "accepted or refused: {result:?}");
     }
 
-    /// Sends one of its datagrams back to the node, perhaps changed.
+    /// Sends one of the node's own datagrams back to it, with up to three changed bytes.
     fn reflect(&mut self, script: &mut Script<'_>) {
         let from = A::numbered(script.u8());
         let at = usize::from(script.u8());
         if self.sent.is_empty() {
             return;
         }
+
         let mut bytes = self.sent[at % self.sent.len()].1.clone();
         for _ in 0..script.u8() % 4 {
             let at = wire::HEADER_LEN + usize::from(script.u8()) % (bytes.len() - wire::HEADER_LEN);
@@ -176,16 +192,18 @@ impl<A: World> Subject<A> {
         self.hear(from, &bytes);
     }
 
-    /// A member answers one of its datagrams, as it should.
+    /// Answers one of the node's datagrams as its receiver would.
     fn answer(&mut self, script: &mut Script<'_>) {
         let at = usize::from(script.u8());
         if self.sent.is_empty() {
             return;
         }
+
         let (to, bytes) = self.sent[at % self.sent.len()].clone();
         let asked = wire::decode::<A>(&bytes, self.config.cluster).expect("the node's own");
         let contents;
         let answer: Message<'_, A> = match asked.message {
+            // This extension kind is `Receipt`.
             Message::Ping { seq } if at >= 128 => {
                 contents = forge::receipt(seq, script);
                 Message::Extension { kind: wire::KIND_EXTENSION + 1, body: &contents }
@@ -195,7 +213,7 @@ impl<A: World> Subject<A> {
             Message::Join { seq } => Message::Prove { seq: 0, echo: seq, to: self.node.local() },
             Message::PingReq { seq, .. } if script.bool() => Message::Nack { seq },
             Message::PingReq { seq, .. } => Message::Ack { seq },
-            // It passes something on, or asks this node to: one of the node's own datagrams.
+            // Wrap one of the node's own datagrams in a `Relay`, which asks the node to pass it on, or in a `Relayed`.
             _ if at >= 128 => {
                 let mut body = vec![0; 1 + A::ENCODED_MAX];
                 body[0] = script.u8();
@@ -207,6 +225,7 @@ impl<A: World> Subject<A> {
             }
             _ => Message::Answer,
         };
+
         let incarnation = self.node.member(&to).map_or(0, |member| member.incarnation);
         let sender = Sender { incarnation, digest: self.node.digest() };
         self.hear(to, &forge::encoded(self.config.cluster, sender, &answer, &[]));
@@ -215,6 +234,7 @@ impl<A: World> Subject<A> {
     fn command(&mut self, script: &mut Script<'_>) {
         let max = event_payload_max::<A>(&self.config);
         let (filler, lens) = (Bytes::from(vec![7; max + 1]), [0, 1, 30, 256, max, max + 1]);
+
         let result = match script.u8() % 12 {
             0 | 1 => {
                 let seeds: Vec<A> = (0..script.u8() % 70).map(|_| A::numbered(script.u8())).collect();
@@ -251,7 +271,8 @@ impl<A: World> Subject<A> {
                 let result = self.input(Input::Command(Command::Reconfigure { config: Box::new(config.clone()) }));
                 if result.is_ok() {
                     if config.event_lifetime != self.config.event_lifetime {
-                        // Identities are remembered for another time from now on.
+                        // Identities are now remembered for a different time, so the earlier deliveries cannot be
+                        // checked.
                         self.delivered.clear();
                     }
                     self.longest_metadata = self.longest_metadata.max(config.metadata_max);
@@ -264,22 +285,25 @@ impl<A: World> Subject<A> {
                 self.input(Input::Command(Command::SetMetadata { metadata }))
             }
         };
+
         if let Ok(Outcome::Started(id)) = result {
             self.deliver(id);
         }
     }
 
-    /// The process of the node ends, and another begins from its snapshot.
+    /// Stops the node and its twin, and restores both from the node's snapshot.
     fn restart(&mut self, script: &mut Script<'_>) {
         let (mut bytes, mut others) = (Vec::new(), Vec::new());
         self.node.snapshot(self.now, &mut bytes);
         self.twin.snapshot(self.now, &mut others);
         assert_eq!(bytes, others, "the twin has the same snapshot");
         let before = snapshot::check::<A>(&bytes).expect("the snapshot of a node can be read");
+
         let away = script.pick(&SPANS[..8]);
         if !self.time_ends() {
             self.now += away;
         }
+
         let setup =
             Setup { seed: u64::from(script.u8()), life: before.incarnation.into(), ..Setup::new(self.node.local()) };
         let restore = || {
@@ -290,6 +314,7 @@ impl<A: World> Subject<A> {
         self.evicted += self.node.counters().event_ids_evicted;
         (self.node, self.twin) = (node, twin);
         self.mirror = Mirror::new(&self.node);
+
         let mut after = Vec::new();
         self.node.snapshot(self.now, &mut after);
         let after = snapshot::check::<A>(&after).expect("the snapshot of a node can be read");
@@ -300,12 +325,13 @@ impl<A: World> Subject<A> {
         assert_eq!(after.members().count(), before.members().count(), "no member is forgotten while there is room");
     }
 
-    /// Returns true close to the end of all time, where a deadline cannot be in the future.
+    /// Returns true if the clock is within 100 days of its maximum, where a deadline may be unable to lie in the
+    /// future.
     fn time_ends(&self) -> bool {
         self.now + Duration::from_secs(100 * 86_400) == Instant::from_nanos(u64::MAX)
     }
 
-    /// Waits for the time that the node returned, and serves it.
+    /// Advances the clock to the node's next deadline, and serves its timers.
     fn wait_for_timeout(&mut self) {
         if let Some(due) = self.node.poll_timeout() {
             self.now = self.now.max(due);
@@ -313,6 +339,7 @@ impl<A: World> Subject<A> {
         self.timeouts();
     }
 
+    /// Gives the node timeouts until no timer is due, and checks that a few are enough.
     fn timeouts(&mut self) {
         let early = self.node.poll_timeout().is_none_or(|due| due > self.now);
         let before = (self.node.poll_timeout(), self.node.counters(), self.node.digest());
@@ -321,10 +348,11 @@ impl<A: World> Subject<A> {
             let after = (self.node.poll_timeout(), self.node.counters(), self.node.digest());
             assert_eq!(before, after, "a timeout too early does nothing");
         }
+
         let mut served = 1;
         while !self.time_ends() && self.node.poll_timeout().is_some_and(|due| due <= self.now) {
             assert!(served < TIMEOUTS_MAX, "busy at {:?}: {:?} is still due", self.now, self.node.poll_timeout());
-            // Under a limit on datagrams per second it is also the time to pull.
+            // With a limit on datagrams per second, the deadline may also mean that a datagram can be sent.
             self.drain();
             let _ = self.input(Input::Timeout);
             served += 1;
@@ -337,6 +365,7 @@ impl<A: World> Subject<A> {
         let transmit = self.node.poll_transmit(self.now, &mut buffer);
         assert_eq!(transmit, self.twin.poll_transmit(self.now, &mut other), "the twin sends the same");
         let Some(transmit) = transmit else { return false };
+
         let bytes = &buffer[..transmit.len];
         assert_eq!(bytes, &other[..transmit.len], "byte for byte");
         assert!(bytes.len() <= self.config.datagram_max, "{} bytes", bytes.len());
@@ -344,6 +373,7 @@ impl<A: World> Subject<A> {
         decode::check::<A>(bytes, self.config.cluster).expect("what a node sends can be read");
         let sender = wire::decode::<A>(bytes, self.config.cluster).expect("it was just decoded").sender;
         assert_eq!((sender.incarnation, sender.digest), (self.incarnation_now(), self.node.digest()));
+
         if self.sent.len() == REMEMBERED {
             self.sent.remove(0);
         }
@@ -355,6 +385,7 @@ impl<A: World> Subject<A> {
     fn event(&mut self) -> bool {
         let event = self.node.poll_event();
         assert_eq!(event, self.twin.poll_event(), "the twin tells the same");
+
         match &event {
             Some(Event::UserEvent { id, payload, .. }) => {
                 assert!(payload.len() <= event_payload_max::<A>(&self.config));
@@ -368,11 +399,12 @@ impl<A: World> Subject<A> {
             Some(Event::MemberChanged { addr, .. }) => assert_ne!(*addr, self.node.local(), "not its own application"),
             _ => {}
         }
+
         event.is_some()
     }
 
-    /// Checks that an event is delivered at most once while its identity is remembered: one and a half lifetimes from its first receipt,
-    /// unless it was forgotten early.
+    /// Checks that an event is delivered at most once while its identity is remembered. That lasts for one and a half
+    /// event lifetimes from its first receipt, unless an identity was evicted meanwhile.
     fn deliver(&mut self, id: EventId<A>) {
         let forgotten = self.event_ids_evicted();
         let heard = self.heard.remove(&id).unwrap_or(self.now);
@@ -386,13 +418,15 @@ impl<A: World> Subject<A> {
         }
     }
 
+    /// Returns the number of evicted event identities, summed over all restarts.
     fn event_ids_evicted(&self) -> u64 {
         self.evicted + self.node.counters().event_ids_evicted
     }
 
-    /// Pulls until there is nothing left, as a driver does.
+    /// Takes datagrams from the node until there are none left, as a driver does.
     fn drain(&mut self) {
-        // A message takes one datagram, or one for each item, or so many of symbols.
+        // This bounds the number of datagrams. A message takes one datagram, or at most one for each member and event,
+        // or up to eight for the symbols of an anti-entropy sketch.
         let pages = (self.config.members_max + self.config.events_max + 1).max(8);
         let mut datagrams = self.config.outbox_max * pages + 1;
         while self.pull(1_500) {
@@ -406,8 +440,10 @@ impl<A: World> Subject<A> {
         self.node.members().next().expect("the node itself is first").incarnation
     }
 
+    /// Checks the node's invariants and its member list, and that the twin agrees with it.
     fn check(&mut self) {
         self.node.check_invariants();
+
         let members: Vec<_> = self.node.members().collect();
         let live = members.iter().filter(|member| member.state.is_live()).count();
         assert_eq!(self.node.live_members() as usize, live);
@@ -418,11 +454,13 @@ impl<A: World> Subject<A> {
             assert!(member.metadata.len() <= self.longest_metadata || i == 0, "{member:?}");
             assert!(member.incarnation <= INCARNATION_MAX);
         }
+
         assert_eq!(members[0].addr, self.node.local());
         assert!(matches!(members[0].state, MemberState::Alive | MemberState::Left));
         assert!(self.incarnation <= members[0].incarnation, "a node never lowers its incarnation");
         self.incarnation = members[0].incarnation;
         assert!(self.node.health_score() <= self.config.awareness_max);
+
         self.mirror.follow(&self.node);
         assert_eq!(self.node.digest(), self.twin.digest());
         assert_eq!(self.node.counters(), self.twin.counters());
@@ -430,9 +468,10 @@ impl<A: World> Subject<A> {
     }
 }
 
-/// The membership as an application knows it that reads only the changes.
+/// The member list as it appears to an application that reads only the changes.
 struct Mirror<A> {
     version: u64,
+    /// The state, incarnation and metadata of each member.
     members: BTreeMap<A, (MemberState, u32, Vec<u8>)>,
 }
 
@@ -447,6 +486,8 @@ impl<A: World> Mirror<A> {
         (member.state, member.incarnation, member.metadata.to_vec())
     }
 
+    /// Applies the node's latest changes, and checks that the result equals its member list. Copies the whole list
+    /// instead if the node no longer has those changes.
     fn follow(&mut self, node: &Node<A>) {
         let Self { members: now, version } = Self::new(node);
         if let Some(changes) = node.changes_since(self.version) {
@@ -464,6 +505,7 @@ impl<A: World> Mirror<A> {
     }
 }
 
+/// The durations that a script can choose, for advancing the clock and for deadlines.
 const SPANS: [Duration; 12] = [
     Duration::ZERO,
     Duration::from_nanos(1),
@@ -479,7 +521,7 @@ const SPANS: [Duration; 12] = [
     Duration::MAX,
 ];
 
-/// Returns a configuration. Most bounds are small, so that they are reached.
+/// Returns a valid configuration from the script. Most limits are small, so that they are reached.
 fn config(script: &mut Script<'_>) -> Config {
     let fanout = match script.u8() {
         fixed @ 0..240 => Fanout::Fixed(fixed % 4 + 1),
@@ -493,6 +535,7 @@ fn config(script: &mut Script<'_>) -> Config {
     let probe_timeout = script.pick(&[Duration::from_millis(1), probe_interval / 2]);
     let event_lifetime = script.pick(&intervals);
     let events_max = usize::from(script.u8() % 8) + 1;
+
     Config {
         gossip_interval: script.pick(&intervals),
         strategy,

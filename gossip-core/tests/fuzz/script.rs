@@ -1,4 +1,4 @@
-//! Bytes read as a script of choices.
+//! Reads the fuzzer's input as a script: a sequence of choices that tells a fuzz target what to do.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
 
@@ -6,7 +6,7 @@ use gossip_core::Address;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Choices read from the front of a byte string. After its end they are zeros.
+/// Reads choices from the front of a byte string. After the end of the string, all bytes are read as zero.
 pub(crate) struct Script<'a>(&'a [u8]);
 
 impl<'a> Script<'a> {
@@ -40,7 +40,7 @@ impl<'a> Script<'a> {
         choices[usize::from(self.u8()) % choices.len()]
     }
 
-    /// Returns a number that is small, near a power of two, or any.
+    /// Returns a number that is small, next to a power of two, or arbitrary.
     pub(crate) fn number(&mut self) -> u64 {
         let byte = self.u8();
         match byte {
@@ -57,16 +57,17 @@ impl<'a> Script<'a> {
         bytes
     }
 
-    /// Returns a byte string with its length before it.
+    /// Reads a length byte, and returns at most that many bytes.
     pub(crate) fn string(&mut self) -> &'a [u8] {
         let len = usize::from(self.u8());
         self.bytes(len)
     }
 }
 
-/// Few addresses, so that a script meets the same members again and again.
+/// An address type from which scripts use only 16 addresses, so that they meet the same members again and again.
 pub(crate) trait World: Address + Serialize + DeserializeOwned {
-    /// Returns the address with a number. The low four bits select the member. The others may change parts that do not identify it.
+    /// Returns the address for a number. The low four bits select the member. The other bits may change parts of the
+    /// address that do not identify the member.
     fn numbered(number: u8) -> Self;
 }
 
@@ -76,7 +77,7 @@ impl World for u16 {
     }
 }
 
-/// IPv4 and IPv6 addresses, some with a flow label or a scope.
+/// Mixes IPv4 and IPv6 addresses. Some of the IPv6 addresses have a flow label or a scope.
 impl World for SocketAddr {
     fn numbered(number: u8) -> Self {
         let id = u16::from(number & 15);

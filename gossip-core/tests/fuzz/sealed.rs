@@ -1,5 +1,8 @@
-//! Target `sealed`: a node with a keyring, and an adversary that changes, replays and forges sealed datagrams. The node must accept only
-//! datagrams that a holder of a key sealed for it, each once. Its own must open at their receiver, and no nonce may be used twice.
+//! The fuzz target `sealed`: a node with a keyring faces an adversary that changes, replays and forges sealed
+//! (encrypted) datagrams.
+//!
+//! The node must accept only datagrams that a holder of a key sealed for it, and each only once. The receivers of its
+//! own datagrams must be able to decrypt them, and it may never use a nonce twice.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -15,7 +18,7 @@ use super::script::{Script, World};
 const CLUSTER: ClusterTag = ClusterTag(0xbeef);
 const STEPS_MAX: usize = 100;
 
-/// Sender, key, session and counter of a datagram.
+/// Identifies a datagram by its sender, key id, session and counter.
 type Number<A> = (A, u8, u64, u64);
 
 /// Runs a script: the type of the addresses, then the steps.
@@ -24,11 +27,12 @@ pub fn run(data: &[u8]) {
     if script.bool() { live::<SocketAddr>(&mut script) } else { live::<u16>(&mut script) }
 }
 
-/// Returns a key that some keyring may contain.
+/// Returns the key with this id. Keyrings use the ids 0 to 3.
 fn key(id: u8) -> Key {
     Key::new(id, [id + 1; 32])
 }
 
+/// Returns a keyring of one to three keys, and their ids in order.
 fn ring(script: &mut Script<'_>) -> (Vec<u8>, Keyring) {
     let first = script.u8() % 4;
     let ids: Vec<u8> = (0..=script.u8() % 3).map(|next| (first + next) % 4).collect();
@@ -36,6 +40,7 @@ fn ring(script: &mut Script<'_>) -> (Vec<u8>, Keyring) {
     (ids, Keyring::new(&keys).expect("one to three different keys"))
 }
 
+/// Creates a node and runs the whole script against it.
 #[expect(clippy::too_many_lines, reason = "each step of a script is an arm of one match")]
 fn live<A: World>(script: &mut Script<'_>) {
     let config = Config { cluster: CLUSTER, members_max: 6, outbox_max: 32, ..Config::lan() };
@@ -45,22 +50,28 @@ fn live<A: World>(script: &mut Script<'_>) {
     let local = node.local();
     let (mut ids, keyring) = ring(script);
     node.handle(now, Input::Command(Command::SetKeyring { keyring: Some(keyring) })).expect("it has a life");
+
     let mut accepted = BTreeSet::<Number<A>>::new();
     let mut used = BTreeSet::<(u64, u64)>::new();
+
     for _ in 0..STEPS_MAX {
         if script.is_empty() {
             break;
         }
+
         match script.u8() % 8 {
             0..5 => {
                 let forged = forged(script, local);
                 let before = node.counters();
                 let result = node.handle(now, Input::Datagram { from: forged.from, bytes: &forged.bytes });
+
                 let taken = node.counters().datagrams_accepted - before.datagrams_accepted;
-                // The sender is only asked to show that it is there, or is the node itself.
+                // The node does not process the datagram if its sender first has to validate its address, or is the
+                // node itself.
                 let unheard = |counters: Counters| counters.datagrams_of_strangers + counters.datagrams_ignored;
                 let is_unheard = unheard(node.counters()) > unheard(before);
                 assert!(taken == 0 || result.is_ok(), "refused or accepted");
+
                 let genuine = forged.genuine && ids.contains(&forged.number.1);
                 if result.is_ok() {
                     assert!(genuine, "not sealed by a holder of a key, for this node, as it is: {:?}", forged.number);
@@ -80,15 +91,18 @@ fn live<A: World>(script: &mut Script<'_>) {
                     assert!(fair, "{:?} is genuine and new: {result:?}", forged.number);
                 }
             }
+
             5 => {
                 let (others, keyring) = ring(script);
                 ids = others;
                 node.handle(now, Input::Command(Command::SetKeyring { keyring: Some(keyring) })).expect("as before");
             }
+
             6 => {
                 now = node.poll_timeout().map_or(now, |due| now.max(due));
                 let _ = node.handle(now, Input::Timeout);
             }
+
             _ => {
                 let mut buffer = [0; 1_400];
                 while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
@@ -96,6 +110,7 @@ fn live<A: World>(script: &mut Script<'_>) {
                     let seal = Seal::read(bytes, CLUSTER).expect("what a node seals can be read");
                     assert!(used.insert((seal.session, seal.counter)), "a nonce is used twice");
                     assert_eq!(seal.key_id, ids[0], "sealed with the first key");
+
                     let mut opened = [0; 1_400];
                     let len = SenderKey::new(&key(seal.key_id), &local, seal.session)
                         .open(bytes, &seal, &transmit.to, &mut opened)
@@ -104,11 +119,13 @@ fn live<A: World>(script: &mut Script<'_>) {
                 }
             }
         }
+
         while node.poll_event().is_some() {}
         node.check_invariants();
     }
 }
 
+/// A datagram from the adversary, and its alleged sender.
 struct Forged<A> {
     from: A,
     bytes: Vec<u8>,
@@ -117,14 +134,19 @@ struct Forged<A> {
     number: Number<A>,
 }
 
+/// Builds a sealed `Ping` for the node at `local`. It is either genuine or has one flaw.
 fn forged<A: World>(script: &mut Script<'_>, local: A) -> Forged<A> {
     let from = A::numbered(script.u8());
+    // The flaws are: 1 sealed by another sender, 2 sealed for another receiver, 3 a wrong secret, 4 a changed byte, and
+    // 5 truncated.
     let flaw = script.u8() % 16;
     let sealer = if flaw == 1 { A::numbered(script.u8()) } else { from }.canonical();
     let receiver = if flaw == 2 { A::numbered(script.u8()).canonical() } else { local };
+    // No keyring has the id 4. The shift limits the counter to its 48 bits.
     let (id, session, counter) = (script.u8() % 5, u64::from(script.u8() % 4), script.number() >> 16);
     let secret = if flaw == 3 { Key::new(id, [0xff; 32]) } else { key(id) };
     let seal = Seal::new(id, session, counter);
+
     let sender = Sender { incarnation: 0, digest: script.u32() };
     let message: Message<'_, A> = Message::Ping { seq: 1 };
     let plain = forge::encoded(CLUSTER, sender, &message, &[]);
@@ -132,6 +154,7 @@ fn forged<A: World>(script: &mut Script<'_>, local: A) -> Forged<A> {
     let mut bytes = [&[0; SEALED_HEADER_LEN][..], body, &[0; TAG_LEN]].concat();
     let len = SenderKey::new(&secret, &sealer, session).seal(&mut bytes, body.len(), &seal, CLUSTER, &receiver);
     assert_eq!(len, Some(bytes.len()));
+
     let mut changed = false;
     if flaw == 4 {
         let (at, change) = (usize::from(script.u8()) % bytes.len(), script.u8());
@@ -141,6 +164,7 @@ fn forged<A: World>(script: &mut Script<'_>, local: A) -> Forged<A> {
         bytes.truncate(usize::from(script.u8()) % bytes.len());
         changed = true;
     }
+
     let genuine = sealer == from.canonical() && receiver == local && flaw != 3 && !changed;
     Forged { from, bytes, genuine, number: (from.canonical(), id, session, counter) }
 }

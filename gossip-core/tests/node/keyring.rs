@@ -1,4 +1,5 @@
-//! Keyrings of one node.
+//! Tests of giving a single node a keyring. A keyring requires a non-zero `Setup::life`, the number of this run of the
+//! node, because the node could otherwise use a nonce twice.
 
 use gossip_core::wire::{MAGIC, MAGIC_SEALED, SEALED_HEADER_LEN, TAG_LEN};
 use gossip_core::{Command, CommandError, Config, Input, InputError, Instant, Key, Keyring, Node, Plain, Setup, wire};
@@ -16,6 +17,7 @@ fn a_keyring_needs_a_life() {
     let keyring = keyring(&[1]);
     let setup = Setup { keyring: Some(&keyring), ..Setup::new(1_u16) };
     assert_eq!(Node::new(Instant::ZERO, Config::lan(), &setup).unwrap_err().name, "life");
+
     let mut node = Node::new(Instant::ZERO, Config::lan(), &Setup::new(1_u16)).unwrap();
     let refused = node.handle(Instant::ZERO, Input::Command(Command::SetKeyring { keyring: Some(keyring.clone()) }));
     assert_eq!(refused, Err(InputError::Command(CommandError::NoLife)));
@@ -26,18 +28,22 @@ fn a_keyring_taken_away_and_given_again_goes_on_counting() {
     let keyring = keyring(&[1]);
     let setup = Setup { life: 1, keyring: Some(&keyring), ..Setup::new(1_u16) };
     let mut node = Node::new(Instant::ZERO, Config::lan(), &setup).unwrap();
+
     let mut buffer = [0; 1_400];
     let mut join = |node: &mut Node<u16>| {
         node.handle(Instant::ZERO, Input::Command(Command::Join { seeds: vec![2] })).unwrap();
         let len = node.poll_transmit(Instant::ZERO, &mut buffer).unwrap().len;
         buffer[..len].to_vec()
     };
+    // Returns the magic byte, and the lowest byte of the datagram's counter.
     let counter = |bytes: &[u8]| (bytes[0], bytes[SEALED_HEADER_LEN - 1]);
     assert_eq!(counter(&join(&mut node)), (MAGIC_SEALED, 0));
+
     node.handle(Instant::ZERO, Input::Command(Command::SetKeyring { keyring: None })).unwrap();
     let plain = join(&mut node);
     assert_eq!(plain[0], MAGIC);
     assert!(wire::decode::<u16>(&plain, Config::lan().cluster).is_ok());
+
     node.handle(Instant::ZERO, Input::Command(Command::SetKeyring { keyring: Some(keyring.clone()) })).unwrap();
     let sealed = join(&mut node);
     assert_eq!(counter(&sealed), (MAGIC_SEALED, 1), "not 0 again");
@@ -53,11 +59,13 @@ fn a_recording_has_no_secret_and_can_be_replayed_with_the_keys() {
     let setup = Setup { seed: 5, life: 7, keyring: Some(&first), ..Setup::new(1_u16) };
     let mut recording = Recording::new(1 << 20, &Birth::new(at, &Config::lan(), &setup)).unwrap();
     let mut node = Node::new(at, Config::lan(), &setup).unwrap();
+
     let give = |node: &mut Node<u16>, input: Input<'_, u16>| {
         node.handle(at, input).unwrap();
         let mut buffer = [0; 1400];
         core::iter::from_fn(|| node.poll_transmit(at, &mut buffer).map(|sent| buffer[..sent.len].to_vec())).collect()
     };
+
     let second = keyring(&[2, 1]).with_plain(Plain::Accepted);
     let mut sent: Vec<Vec<Vec<u8>>> = Vec::new();
     for keyring in [Some(second), None] {
@@ -66,6 +74,7 @@ fn a_recording_has_no_secret_and_can_be_replayed_with_the_keys() {
             sent.push(give(&mut node, input));
         }
     }
+
     let bytes = recording.take();
     for id in [1, 2] {
         assert!(!bytes.windows(8).any(|window| window == [id ^ 0x5a; 8]), "secret {id}");
@@ -75,6 +84,7 @@ fn a_recording_has_no_secret_and_can_be_replayed_with_the_keys() {
     let keys = [key(2), key(1)];
     assert_eq!(birth.node_with_keys(&keys[..1]).unwrap_err(), ReplayError::Keys, "key 1 is missing");
     let mut again = birth.node_with_keys(&keys).unwrap();
+
     for expected in &sent {
         let Some(Entry::Input(_, input)) = reader.next_entry::<u16>().unwrap() else { panic!("an input") };
         let sets_keys = matches!(input, Input::Command(Command::SetKeyring { keyring: Some(_) }));

@@ -1,4 +1,4 @@
-//! Limit on datagrams per second, as a driver sees it.
+//! Tests the limit on datagrams per second from the view of a driver, the code that gives a node its socket and clock.
 
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ fn the_driver_is_woken_when_the_next_may_go_and_not_before() {
     let mut node = Node::new(start, config, &Setup { seed: 3, ..Setup::new(1_u16) }).unwrap();
     let seeds: Vec<u16> = (2..12).collect();
     node.handle(start, Input::Command(Command::Join { seeds })).unwrap();
+
     let (mut now, mut sent, mut wakes) = (start, Vec::new(), 0);
     while sent.len() < 10 {
         while let Some(transmit) = node.poll_transmit(now, &mut [0; 1400]) {
@@ -25,7 +26,8 @@ fn the_driver_is_woken_when_the_next_may_go_and_not_before() {
         now = next;
         node.handle(now, Input::Timeout).unwrap();
     }
-    // The first at once, then one every 125 ms.
+
+    // The first datagram goes at once, and then one every 125 ms. The burst allowance lets them go 62.5 ms early.
     assert_eq!(wakes, 10);
     assert!(sent.is_sorted_by_key(|&(_, to)| to), "in their order: {sent:?}");
     assert!(sent[9].0.since(start) >= Duration::from_millis(9 * 125 - 63), "{sent:?}");

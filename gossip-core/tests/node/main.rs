@@ -1,4 +1,4 @@
-//! One node (or two) by hand. Whole clusters are in the stories of `gossip-sim`.
+//! Tests that drive one or two nodes directly through the public API. Whole clusters are tested in `gossip-sim`.
 
 #[cfg(feature = "keyring")]
 mod keyring;

@@ -1,17 +1,21 @@
-//! Sender and receiver without a connection.
+//! Tests the protocol for long messages by passing frames directly between a sender and a receiver, without a
+//! connection.
 
 use bytes::Bytes;
 use gossip_core::{ClusterTag, Key, Keyring, Plain};
 
 use super::protocol::{Greeted, Greeting, Identity, LONG_MESSAGE_MAX, Refusal, check};
 
+/// Returns the identity of the agent at `10.0.0.host`. Each key is given as its id and the byte that fills its secret.
+/// Without keys, the agent has no keyring.
 fn identity(host: u8, keys: &[(u8, u8)], plain: Plain) -> Identity {
     let keys: Vec<_> = keys.iter().map(|&(id, byte)| Key::new(id, [byte; 32])).collect();
     let keyring = Keyring::with_shared_ids(&keys).ok().map(|keyring| keyring.with_plain(plain));
     Identity { address: ([10, 0, 0, host], 7400).into(), cluster: ClusterTag(0), keyring }
 }
 
-/// Returns what arrives and all frames. `damage` changes one byte of the frame with that number.
+/// Transfers a message to the address of host 2, where `to` answers. Returns the payload that arrives, and all frames
+/// of both directions. The last byte of the frame with index `damage` is changed, so `usize::MAX` damages none.
 fn exchange(from: &Identity, to: &Identity, payload: &[u8], damage: usize) -> Result<(Bytes, Vec<Vec<u8>>), Refusal> {
     let mut frames = Vec::new();
     let mut carry = |mut frame: Vec<u8>| {
@@ -19,17 +23,20 @@ fn exchange(from: &Identity, to: &Identity, payload: &[u8], damage: usize) -> Re
         frames.push(frame.clone());
         frame
     };
+
     let (greeting, hello) = Greeting::new(from, ([10, 0, 0, 2], 7400).into(), Bytes::copy_from_slice(payload))?;
     let (reply, receiving) = match Greeted::new(to, &carry(hello)) {
         Ok(greeted) => greeted.reply(Ok(())),
         Err(refusal) => (refusal.in_cleartext(), None),
     };
     let (mut sending, mut receiving) = (greeting.on_reply(&carry(reply))?, receiving.unwrap());
+
     let mut message = None;
     while let Some(frame) = sending.next_frame() {
         assert!(message.is_none());
         message = receiving.on_frame(&carry(frame?))?;
     }
+
     sending.on_receipt(&carry(receiving.receipt(Ok(()))?)).ok_or(Refusal::Unreadable)??;
     Ok((message.unwrap(), frames))
 }
@@ -37,12 +44,15 @@ fn exchange(from: &Identity, to: &Identity, payload: &[u8], damage: usize) -> Re
 #[test]
 fn messages_around_the_length_of_a_frame_arrive_whole_and_encrypted() {
     let [from, to] = [1, 2].map(|host| identity(host, &[(1, 1)], Plain::Refused));
+    // A frame has at most 65,535 bytes, of which 16 are the authentication tag. The other three frames are the hello,
+    // the reply and the receipt.
     for (len, data_frames) in [(0, 1), (1, 1), (65_519, 1), (65_520, 2), (131_038, 2)] {
         let payload: Vec<u8> = b"secret".iter().copied().cycle().take(len).collect();
         let (message, frames) = exchange(&from, &to, &payload, usize::MAX).unwrap();
         assert_eq!((&message[..], frames.len()), (&payload[..], 3 + data_frames));
         assert!(!frames.concat().windows(6).any(|window| window == b"secret"));
     }
+
     assert!((0..4).all(|frame| exchange(&from, &to, b"text", frame).is_err()), "no damage goes unnoticed");
 }
 

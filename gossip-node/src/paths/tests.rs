@@ -1,4 +1,8 @@
-//! Spoofed, damaged and old datagrams at one agent. `tests/agents/addresses.rs` has whole clusters.
+//! Tests how one agent's `Paths`, the layer that hides address translation from the core, handles spoofed and damaged
+//! datagrams and those of older releases. `tests/agents/addresses.rs` tests whole clusters.
+//!
+//! An envelope wraps a datagram with its sender's advertised address. A ticket, which a handshake issues, proves that
+//! address. Agents of wire version 1 know neither.
 
 use gossip_core::wire::{Encoder, Item, Message, Sender, Update};
 use gossip_core::{Claim, Command, Config, Input, InputError, Key, MemberTable, Setup};
@@ -16,6 +20,7 @@ fn v6(host: u16) -> SocketAddr {
     ([0xfd00, 0, 0, 0, 0, 0, 0, host], 7400).into()
 }
 
+/// An agent without IO: a core, and the `Paths` in front of it.
 struct Host {
     node: Node<SocketAddr>,
     keyring: Option<Keyring>,
@@ -23,6 +28,7 @@ struct Host {
 }
 
 impl Host {
+    /// Creates a host at `local` that knows one other member.
     fn new(local: SocketAddr, member: SocketAddr, is_encrypted: bool) -> Self {
         let keyring = is_encrypted.then(|| Keyring::new(&[Key::new(1, [1; 32])]).unwrap());
         let setup = Setup { life: 1, keyring: keyring.as_ref(), ..Setup::new(local) };
@@ -31,7 +37,7 @@ impl Host {
         Self { node, keyring, paths: Paths::new([1, 2], true, 8) }
     }
 
-    /// Returns everything that is sent because of some bytes.
+    /// Handles a packet from `source`. Returns all packets that the host sends as a result.
     fn receive(&mut self, now: Instant, source: SocketAddr, bytes: &[u8]) -> Vec<Vec<u8>> {
         let Self { node, keyring, paths } = self;
         let keyring = keyring.as_ref();
@@ -45,6 +51,7 @@ impl Host {
         self.sent(now)
     }
 
+    /// Processes the pending outputs of `Paths` and of the core, and returns the packets that they send.
     fn sent(&mut self, now: Instant) -> Vec<Vec<u8>> {
         let (mut sent, mut buffer) = (Vec::new(), [0; 1400]);
         while let Some(output) = self.paths.poll() {
@@ -54,18 +61,21 @@ impl Host {
                 Output::Opened(_) | Output::Warn(_) => {}
             }
         }
+
         while let Some(transmit) = self.node.poll_transmit(now, &mut buffer) {
             sent.push(self.paths.wrap(self.node.local(), transmit.to, &buffer[..transmit.len]).1.to_vec());
         }
         sent
     }
 
+    /// Starts to join through `seed`, and returns the first packet that the host sends.
     fn join(&mut self, seed: SocketAddr) -> Vec<u8> {
         self.node.handle(NOW, Input::Command(Command::Join { seeds: vec![seed] })).unwrap();
         self.sent(NOW).remove(0)
     }
 }
 
+/// Returns an unencrypted datagram in the given wire version. It says that the member `listed`, if any, is alive.
 fn plain(version: u8, message: &Message<'_, SocketAddr>, listed: Option<SocketAddr>) -> Vec<u8> {
     let (mut buffer, sender) = ([0; 200], Sender { incarnation: 0, digest: 0 });
     let mut encoder = Encoder::new(&mut buffer, Config::lan().cluster, sender, message).unwrap();
@@ -74,11 +84,14 @@ fn plain(version: u8, message: &Message<'_, SocketAddr>, listed: Option<SocketAd
         encoder.push(&Item::Update(Update { addr, claim, accuser: None, metadata: None }));
     }
     let len = encoder.finish();
+
+    // The checksum in bytes 4 to 7 covers the version, so it has to be computed again.
     buffer[1] = version;
     let checksum = crc32fast::hash(&[&buffer[..4], &buffer[8..len]].concat());
     [&buffer[..4], &checksum.to_be_bytes(), &buffer[8..len]].concat()
 }
 
+/// Returns the `Prove` with which a seed answers a `Join` from host 1.
 fn prove_for(version: u8, join: &[u8]) -> Vec<u8> {
     let join = gossip_core::wire::decode::<SocketAddr>(join, Config::lan().cluster).unwrap().message;
     let Message::Join { seq: echo } = join else { panic!("{join:?}") };
@@ -91,6 +104,7 @@ fn written(packet: Packet<'_>) -> Vec<u8> {
     bytes
 }
 
+/// Returns a handshake packet without a valid nonce or ticket.
 fn handshake(kind: Kind, from: SocketAddr, called: SocketAddr) -> Vec<u8> {
     let cluster = Config::lan().cluster;
     let message = Handshake { kind, flags: TRANSLATED, cluster, from, called, seen: called, nonce: 0, ticket: 0 };
@@ -104,6 +118,7 @@ fn spoofed_and_damaged_packets_draw_at_most_three_times_their_bytes_and_change_n
         let recorded = Host::new(address(3), address(4), is_encrypted).join(address(1));
         let list = plain(VERSION_MIN, &Message::SyncList { bits: 0, want: true, buckets: 1 }, Some(address(7)));
         let datagrams = [recorded, list, plain(VERSION_MIN, &Message::Answer, None)];
+
         let mut packets = datagrams.to_vec();
         for from in [address(1), address(2), address(3), v4(9)] {
             packets.extend(datagrams.iter().map(|datagram| written(Packet::Envelope { from, ticket: 0, datagram })));
@@ -111,6 +126,7 @@ fn spoofed_and_damaged_packets_draw_at_most_three_times_their_bytes_and_change_n
                 packets.extend([from, v4(1)].map(|called| handshake(kind, from, called)));
             }
         }
+
         for (packet, at) in packets.iter().flat_map(|packet| (0..packet.len()).map(move |at| (packet, at))) {
             let mut damaged = packet.clone();
             damaged[at] ^= 2;
@@ -119,6 +135,7 @@ fn spoofed_and_damaged_packets_draw_at_most_three_times_their_bytes_and_change_n
                 assert!(host.receive(NOW, address(9), bytes).concat().len() <= 3 * bytes.len(), "{bytes:?}");
             }
         }
+
         assert_eq!(host.node.live_members(), 2);
         assert!((1..10).all(|peer| host.paths.tickets.get(address(peer)).is_none()));
         assert!((1..10).all(|peer| host.paths.failure(NOW, address(peer)).is_none()));
@@ -135,6 +152,7 @@ fn only_the_advertised_address_gets_a_ticket_and_only_with_the_key() {
         };
         sent.iter().map(read).collect::<Vec<_>>()
     };
+
     assert_eq!(responses(false), [(Kind::Welcome, true), (Kind::Seen, false)]);
     assert_eq!(responses(true), [(Kind::OtherKeys, false)]);
 }
@@ -145,9 +163,12 @@ fn a_seed_without_the_handshake_is_admitted_only_at_an_address_that_it_lists() {
     for (version, member) in [(1, seed), (1, v4(6)), (VERSION_MIN, seed), (VERSION_MIN, v4(6))] {
         let mut host = Host::new(v4(1), v4(2), false);
         let prove = prove_for(version, &host.join(seed));
+
+        // `MAGIC` begins a datagram of the core, and `wire::MAGIC` begins a handshake or an envelope.
         assert_eq!(host.receive(NOW, seed, &prove)[0][0], if version == 1 { MAGIC } else { wire::MAGIC });
         assert!(host.receive(later, seed, &prove).iter().any(|sent| sent[0] == MAGIC), "it asks for the list");
         host.receive(later, seed, &plain(version, &Message::Members, Some(member)));
+
         assert_eq!(host.node.member(&seed).is_some(), member == seed);
         let cause = (version == 1 && member != seed).then_some(Trouble::OldBehind { seed, member });
         assert_eq!(host.paths.failure(later, seed), cause.as_ref());
@@ -161,11 +182,13 @@ fn an_old_seed_is_admitted_although_the_start_of_its_list_is_overtaken_or_lost()
         let prove = prove_for(1, &host.join(seed));
         host.receive(now, seed, &prove);
         host.receive(now, seed, &plain(1, &Message::Members, Some(v4(6))));
+
         if is_lost {
             assert!(host.receive(now + REORDERING / 2, seed, &prove).is_empty());
             now += REORDERING;
             assert_eq!(host.receive(now, seed, &prove).len(), 1, "it asks again");
         }
+
         host.receive(now, seed, &plain(1, &Message::Members, Some(seed)));
         assert!(host.node.member(&seed).is_some() && host.paths.failure(now, seed).is_none());
     }

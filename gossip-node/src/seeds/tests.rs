@@ -1,4 +1,5 @@
-//! The book in virtual time, at an agent 10.0.0.1:7946 with the member 10.0.0.2:7946.
+//! Tests the `Book`, which decides when an agent resolves its seeds and which addresses it calls (sends a `Join` to).
+//! The tests run in virtual time. The agent is 10.0.0.1:7946, and knows the member 10.0.0.2:7946.
 
 use std::net::SocketAddr;
 
@@ -12,6 +13,7 @@ fn at(host: u8, port: u16) -> SocketAddr {
     ([10, 0, 0, host], port).into()
 }
 
+/// Returns a book with these configured seeds, and with the seeds `restored` from a snapshot.
 fn book(seeds: &[&str], restored: &[SocketAddr]) -> Book {
     let bound = at(1, 7946);
     let mut book = Book::new(
@@ -22,12 +24,14 @@ fn book(seeds: &[&str], restored: &[SocketAddr]) -> Book {
     book
 }
 
+/// Returns the addresses that the agent should call now, or `None` if no call is due.
 fn calls(book: &mut Book) -> Option<Vec<SocketAddr>> {
     let table = MemberTable::new([1, 2].map(|host| (at(host, 7946), 0, &b""[..])));
     let node = &Node::with_members(Instant::ZERO, Config::lan(), &Setup::new(at(1, 7946)), &table).unwrap();
     book.take_calls(View { now: Instant::ZERO, node, keyring: None }, &Paths::new([0; 2], false, 8))
 }
 
+/// Returns the result of a name lookup that found these hosts.
 fn found(hosts: impl IntoIterator<Item = u8>) -> Vec<Found> {
     hosts.into_iter().map(|host| Found { ip: at(host, 0).ip(), port: Some(7946), is_own_name: false }).collect()
 }
@@ -41,6 +45,7 @@ fn a_seed_without_a_port_is_tried_at_two_until_one_has_a_member() {
 fn an_agent_with_members_follows_the_addresses_of_a_name() {
     let mut book = book(&["ring:7946"], &[]);
     let mut changes = Vec::new();
+
     for second in 0..300 {
         let now = Instant::from_millis(second * 1_000);
         for name in book.take_lookups(now) {
@@ -48,6 +53,7 @@ fn an_agent_with_members_follows_the_addresses_of_a_name() {
         }
         changes.extend(calls(&mut book).map(|calls| (second, calls)));
     }
+
     assert_eq!(changes, [(121, vec![at(2, 7946), at(3, 7946)]), (211, vec![at(2, 7946)])]);
 }
 
@@ -69,5 +75,6 @@ fn a_name_with_many_addresses_leaves_room_for_other_seeds() {
     let mut book = book(&["10.0.0.250:7946", "ring:7946"], &[]);
     book.on_resolved(Instant::ZERO, "ring:7946", Ok(found(10..110)));
     let calls = calls(&mut book).unwrap();
+    // The seeds have 101 addresses, which is 37 more than `SEEDS_MAX`.
     assert_eq!((calls.len(), calls.last(), book.dropped), (SEEDS_MAX, Some(&at(250, 7946)), 37));
 }

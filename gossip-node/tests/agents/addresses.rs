@@ -1,4 +1,6 @@
-//! Forms of addresses, address translation by a proxy, and the causes of a failure to join.
+//! Tests the forms in which addresses can be configured, joining through address translation (simulated by a proxy),
+//! and the causes that a failed join reports. An envelope is the wrapper that agents put around datagrams where
+//! addresses are translated.
 
 use std::collections::HashMap;
 use std::io::Write as _;
@@ -12,11 +14,13 @@ use tokio::net::UdpSocket;
 
 use crate::{config, next_news};
 
-/// Starts a proxy like Docker's, which forwards each client from a port of its own. Clients get the targets in turn.
+/// Starts a UDP proxy like Docker's, which forwards each client's datagrams from a separate port. New clients are
+/// assigned to the targets in turn. Returns the proxy's address.
 async fn proxy(targets: Vec<SocketAddr>) -> String {
     let bind = async || Arc::new(UdpSocket::bind("127.0.0.1:0").await.unwrap());
     let front = bind().await;
     let address = front.local_addr().unwrap().to_string();
+
     tokio::spawn(async move {
         let (mut flows, mut buffer) = (HashMap::new(), [0; 1500]);
         while let Ok((len, client)) = front.recv_from(&mut buffer).await {
@@ -33,20 +37,23 @@ async fn proxy(targets: Vec<SocketAddr>) -> String {
             back.send_to(&buffer[..len], *target).await.unwrap();
         }
     });
+
     address
 }
 
-/// Returns a free port at an address that no other test uses.
+/// Returns a free port at the address `127.0.25.host`, which no other test uses.
 fn free(host: u8) -> SocketAddr {
     std::net::UdpSocket::bind(SocketAddr::from(([127, 0, 25, host], 0))).unwrap().local_addr().unwrap()
 }
 
+/// Creates a key file with one key, whose secret repeats the hexadecimal `byte`.
 fn key_file(byte: &str) -> NamedTempFile {
     let mut file = NamedTempFile::new().unwrap();
     writeln!(file, "1 {}", byte.repeat(32)).unwrap();
     file
 }
 
+/// Returns an agent's configuration with an optional key file and further settings.
 fn with(name: &str, keys: Option<&NamedTempFile>, settings: &[(&'static str, &str)]) -> Config {
     let mut config = config(name, &[]);
     config.keyring = keys.map(|file| file.path().to_owned());
@@ -58,7 +65,7 @@ async fn start(config: Config) -> Agent {
     Agent::start(config).await.unwrap().0
 }
 
-/// Checks that the agents list exactly each other, and that the longest event of each reaches all.
+/// Checks that the agents list exactly each other, and that an event of the maximum length gets from each agent to all.
 async fn assert_healthy(agents: &[&Agent]) {
     let size = agents.len();
     for agent in agents {
@@ -66,9 +73,12 @@ async fn assert_healthy(agents: &[&Agent]) {
         until_async("all are members", async || counts().await == (size as u32, size)).await;
         agent.check_joined().await.unwrap();
     }
+
     for origin in agents {
+        // The error for an oversized event reveals the maximum length.
         let refused = origin.event("longest", vec![b'x'; 2_000]).await;
         let Err(Error::Refused(CommandError::PayloadTooLong { max, .. })) = refused else { panic!("{refused:?}") };
+
         let readers: Vec<_> = agents.iter().map(|agent| agent.events(None)).collect();
         origin.event("longest", vec![b'x'; max]).await.unwrap();
         for mut events in readers {
@@ -87,6 +97,7 @@ async fn agents_behind_port_mappings_join_and_return_after_a_restart() {
         let one = start(first.clone()).await;
         let two = start(mapped("n2", free(2)).await.join(one.address().to_string())).await;
         let three = start(with("n3", keys, &[]).join(two.address().to_string())).await;
+
         assert_healthy(&[&one, &two, &three]).await;
         one.leave().await.unwrap();
         assert_healthy(&[&start(first).await, &two, &three]).await;
@@ -101,6 +112,7 @@ async fn a_virtual_seed_becomes_no_member_even_if_it_leads_to_the_agent_itself()
         let two = start(with("n2", keys, &[("bind", &inner.to_string()), ("join", &balanced)])).await;
         let three = start(with("n3", keys, &[])).await;
         three.join(&[proxy(vec![one.address()]).await]).await.unwrap();
+
         assert_healthy(&[&one, &two, &three]).await;
 
         let inner = free(4);
@@ -116,10 +128,12 @@ async fn all_forms_of_an_address_join_without_envelopes() {
     let has_ipv6 = std::net::UdpSocket::bind("[::]:0").is_ok();
     let wildcards = [":0", "0.0.0.0:0", if has_ipv6 { "[::]:0" } else { ":0" }];
     let derived = ["lo:0", "127.0.0.0/8:0", "localhost:0"].into_iter().chain(wildcards).map(|bind| (bind, None));
+
     for (bind, advertise) in derived.chain(wildcards.map(|bind| (bind, Some("127.0.25.5")))) {
         let mut config = with("n1", Some(&keys), &[("bind", bind), ("join", &seed.address().to_string())]);
         config.advertise = advertise.map(str::to_owned);
         let agent = start(config).await;
+
         assert_eq!(agent.address().ip().to_string(), advertise.unwrap_or("127.0.0.1"), "{bind}");
         until_async(bind, async || agent.check_joined().await.is_ok()).await;
         assert_eq!(agent.counters().await.unwrap()["envelopes_sent"], 0, "{bind}");
@@ -132,11 +146,13 @@ async fn a_failure_to_join_names_its_cause() {
     let keys = Some(&keys);
     let seed = start(with("seed", keys, &[])).await;
     let _hidden = start(with("hidden", keys, &[("bind", &hidden), ("advertise", "127.0.25.7:9")])).await;
+
     let mut rotated = key_file("7c");
     writeln!(rotated, "2 {}", "8d".repeat(32)).unwrap();
     let mut behind = NamedTempFile::new().unwrap();
     writeln!(behind, "2 {}", "8d".repeat(32)).unwrap();
     let ahead = start(with("ahead", Some(&rotated), &[])).await;
+
     let address = &seed.address().to_string()[..];
     let mut checks = tokio::task::JoinSet::new();
     for (config, seed, cause) in [
@@ -164,6 +180,7 @@ async fn a_failure_to_join_names_its_cause() {
             }
         });
     }
+
     checks.join_all().await;
     assert_eq!(seed.members().await.unwrap().len(), 1);
 }

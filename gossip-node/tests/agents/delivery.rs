@@ -1,4 +1,5 @@
-//! Accepted events arrive, or somebody is told.
+//! Tests the delivery guarantee: an event that an agent has accepted reaches every member, or else the loss is
+//! reported, as a gap to the reader or as an error to the sender.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -11,7 +12,7 @@ use tokio::task::JoinSet;
 
 use crate::{cluster, cluster_around, config, next};
 
-/// Drops all datagrams of an agent while it is set.
+/// A hook that drops all datagrams from and to an agent while its flag is set.
 #[derive(Clone, Default)]
 struct Outage(Arc<AtomicBool>);
 
@@ -27,7 +28,8 @@ impl Hook for Outage {
     }
 }
 
-/// Reads until `count` events are delivered or reported. Returns the delivered ones, with their times, and the gaps.
+/// Reads until `count` events have been delivered or reported as missed. Returns the origin and Lamport time of each
+/// delivered event, and the origin and size of each gap.
 async fn read(mut events: Events, count: u64) -> (BTreeSet<(String, u64)>, Vec<(String, u64)>) {
     let (mut delivered, mut gaps) = (BTreeSet::new(), Vec::new());
     while delivered.len() as u64 + gaps.iter().map(|(_, missed)| missed).sum::<u64>() < count {
@@ -38,9 +40,11 @@ async fn read(mut events: Events, count: u64) -> (BTreeSet<(String, u64)>, Vec<(
             _ => {}
         }
     }
+
     (delivered, gaps)
 }
 
+/// Starts `count` events of 400 bytes each.
 async fn burst(agent: Agent, count: u64) {
     for _ in 0..count {
         agent.event("e", [0; 400]).await.unwrap();
@@ -51,8 +55,10 @@ async fn burst(agent: Agent, count: u64) {
 async fn bursts_of_all_agents_arrive_whole_and_with_equal_lamport_times() {
     let (agents, readers): (Vec<_>, Vec<_>) = cluster(3).await.into_iter().unzip();
     let readers: JoinSet<_> = readers.into_iter().map(|events| read(events, 12_000)).collect();
+
     agents.iter().map(|agent| burst(agent.clone(), 4_000)).collect::<JoinSet<_>>().join_all().await;
     let results = readers.join_all().await;
+
     assert!(results.iter().all(|(delivered, gaps)| gaps.is_empty() && *delivered == results[0].0));
 }
 
@@ -63,10 +69,13 @@ async fn an_agent_that_was_away_tells_its_readers_how_many_events_it_missed_and_
     let (two, events) = Agent::start_with(config("n2", &[&one]), outage.clone()).await.unwrap();
     until_async("n2 knows n1", async || two.members().await.unwrap()[0].name == "n1").await;
     until_async("n1 knows n2", async || one.members().await.unwrap().len() == 2).await;
+
     outage.set(true);
     burst(one.clone(), 1_500).await;
     outage.set(false);
+
     let (delivered, gaps) = read(events, 1_500).await;
+    // The origin keeps only `events_max` = 1,024 events.
     assert_eq!((delivered.len(), gaps), (1_024, vec![("n1".to_owned(), 476)]));
     assert_eq!(two.counters().await.unwrap()["events_missed"], 476);
 }
@@ -74,14 +83,16 @@ async fn an_agent_that_was_away_tells_its_readers_how_many_events_it_missed_and_
 #[tokio::test]
 async fn leave_hands_events_over_even_right_after_the_start() {
     for count in [1, 200, 3_000] {
-        // The newcomer joins by the name `localhost`.
+        // The newcomer joins by the name `localhost`, so the seed has to listen at 127.0.0.1.
         let mut seed = config("n1", &[]);
         seed.bind = Some("127.0.0.1:0".to_owned());
         let agents = cluster_around(seed, 2).await;
         let (agent, _) =
             Agent::start(config("n3", &[]).join(format!("localhost:{}", agents[0].0.address().port()))).await.unwrap();
+
         burst(agent.clone(), count).await;
         agent.leave().await.unwrap();
+
         for (agent, _) in &agents {
             assert_eq!(read(agent.events(Some(0)), count).await.1, []);
         }
@@ -94,6 +105,7 @@ async fn leave_fails_if_nobody_takes_the_events_unless_there_is_nobody() {
     let (stranded, _) = Agent::start(config("n1", &[]).join(silent.local_addr().unwrap().to_string())).await.unwrap();
     burst(stranded.clone(), 3).await;
     assert!(matches!(stranded.leave().await, Err(Error::NotHandedOver(3))));
+
     let (single, _) = Agent::start(config("n1", &[])).await.unwrap();
     burst(single.clone(), 3).await;
     single.leave().await.unwrap();
@@ -105,10 +117,13 @@ async fn a_snapshot_follows_an_event_within_a_second() {
     let mut stored = config("n1", &[]);
     stored.data = Some(folder.path().into());
     let (agent, _) = Agent::start(stored).await.unwrap();
+
+    // Waits for some milliseconds, and then returns the size of the snapshot.
     let saved_after = async |millis| {
         tokio::time::sleep(std::time::Duration::from_millis(millis)).await;
         std::fs::read(folder.path().join("snapshot")).unwrap().len()
     };
+
     let before = saved_after(40_500).await;
     agent.event("deploy", "").await.unwrap();
     assert!(saved_after(1_000).await > before);

@@ -1,4 +1,4 @@
-//! The end of an agent in all its forms, and its return.
+//! Tests the ways in which an agent can end (leaving, stopping, being dropped), and its return from a snapshot.
 
 use std::time::{Duration, Instant};
 
@@ -7,6 +7,7 @@ use test_support::until_async;
 
 use crate::{cluster, config, next};
 
+/// Returns the state in which `agent` lists the member `name`, or `None` if it does not list it.
 async fn state(agent: &Agent, name: &str) -> Option<State> {
     let members = agent.members().await.unwrap();
     members.iter().find(|member| member.name == name).map(|member| member.state)
@@ -16,9 +17,11 @@ async fn state(agent: &Agent, name: &str) -> Option<State> {
 async fn an_agent_leaves_when_nobody_holds_it_any_more() {
     let mut agents = cluster(3).await;
     let (third, events) = agents.pop().unwrap();
+
     drop(third);
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert_eq!(state(&agents[0].0, "n3").await, Some(State::Alive), "a reader keeps it");
+
     drop(events);
     until_async("it has left", async || state(&agents[0].0, "n3").await == Some(State::Left)).await;
 }
@@ -29,11 +32,13 @@ async fn leaving_ends_the_readers_and_the_calls_of_all_handles() {
     let (second, mut events) = agents.pop().unwrap();
     let handle = second.clone();
     handle.event("last", "words").await.unwrap();
+
     second.leave().await.unwrap();
     let mut last = None;
     while let Some(event) = next(&mut events).await {
         last = Some(event);
     }
+
     assert!(last.unwrap().to_string().ends_with("n2  event  last words"), "what happened before the end can be read");
     assert!(matches!(handle.members().await, Err(Error::Ended)));
     assert!(matches!(handle.leave().await, Err(Error::Ended)));
@@ -47,6 +52,7 @@ fn the_end_of_a_runtime_is_a_goodbye() {
     let (one, _events) = stays.block_on(Agent::start(config("n1", &[]))).unwrap();
     let (two, _) = ends.block_on(Agent::start(config("n2", &[&one]))).unwrap();
     stays.block_on(until_async("they know each other", async || state(&one, "n2").await == Some(State::Alive)));
+
     drop(ends);
     stays.block_on(until_async("it has left", async || state(&one, "n2").await == Some(State::Left)));
     assert!(matches!(stays.block_on(two.event("too", "late")), Err(Error::Ended)), "an error, and no wait for ever");
@@ -60,18 +66,21 @@ async fn an_agent_that_was_stopped_returns_from_its_snapshot_without_seeds() {
     third.data = Some(folder.path().join("new"));
     let (agent, _) = Agent::start(third.clone()).await.unwrap();
     until_async("it has joined", async || agent.members().await.unwrap().len() == 3).await;
+
     let mut events = agents[0].0.events(None);
     third.bind = Some(agent.address().to_string());
     agent.stop().await.unwrap();
     third.join.clear();
+
     let start = Instant::now();
     let (agent, _) = Agent::start(third).await.unwrap();
     until_async("it is back", async || agent.members().await.unwrap().len() == 3).await;
+
     assert!(start.elapsed() < Duration::from_secs(5));
     let event = next(&mut events).await.unwrap().to_string();
     assert!(event.contains("n3  member.restarted"), "no death, no goodbye: {event}");
 
-    // A damaged snapshot is no obstacle.
+    // A damaged snapshot does not prevent the start.
     let (address, one) = (agent.address().to_string(), agents.remove(0).0);
     agent.leave().await.unwrap();
     std::fs::write(folder.path().join("new/snapshot"), "nonsense").unwrap();
@@ -86,10 +95,12 @@ async fn a_dead_member_is_removed_everywhere_and_a_live_one_is_not() {
     let mut agents = cluster(3).await;
     let error = agents[0].0.remove("n3").await.unwrap_err().to_string();
     assert!(error.contains("only a dead member"), "{error}");
+
     agents.pop().unwrap().0.stop().await.unwrap();
     for (agent, _) in &agents {
         until_async("it is dead", async || state(agent, "n3").await == Some(State::Dead)).await;
     }
+
     agents[0].0.remove("n3").await.unwrap();
     until_async("all know it", async || state(&agents[1].0, "n3").await == Some(State::Left)).await;
 }

@@ -1,4 +1,7 @@
-//! Several agents in one process, over real sockets on loopback.
+//! Tests of several agents in one process, over real sockets on loopback. This file has the shared helpers.
+//!
+//! Each agent keeps a history of member changes, events, queries and messages. An entry of that history is called a
+//! line, and a reader is an `Events` that goes through the lines.
 
 mod addresses;
 mod delivery;
@@ -13,7 +16,7 @@ mod trouble;
 use gossip_node::{Agent, Config, Event, EventKind, Events};
 use test_support::{TIMEOUT, until_async};
 
-/// Returns the configuration of an agent on this machine that joins through others.
+/// Returns the configuration of an agent at an unused loopback address, which joins through `seeds`.
 fn config(name: &str, seeds: &[&Agent]) -> Config {
     let mut config = Config::new(loopback::unused());
     config.name = Some(name.to_owned());
@@ -22,18 +25,20 @@ fn config(name: &str, seeds: &[&Agent]) -> Config {
     config
 }
 
-/// Starts agents that know each other, named n1, n2 and so on.
+/// Starts agents named n1, n2 and so on, and waits until they know each other. Returns each with a reader of its
+/// history.
 async fn cluster(size: usize) -> Vec<(Agent, Events)> {
     cluster_around(config("n1", &[]), size).await
 }
 
-/// Like `cluster`, with this configuration of the first agent.
+/// Like `cluster`, but starts the first agent with the configuration `first`.
 async fn cluster_around(first: Config, size: usize) -> Vec<(Agent, Events)> {
     let mut agents = vec![Agent::start(first).await.unwrap()];
     for number in 2..=size {
         let config = config(&format!("n{number}"), &[&agents[0].0]);
         agents.push(Agent::start(config).await.unwrap());
     }
+
     for (agent, _) in &agents {
         until_async("all know the names of all", async || {
             let members = agent.members().await.unwrap();
@@ -41,19 +46,21 @@ async fn cluster_around(first: Config, size: usize) -> Vec<(Agent, Events)> {
         })
         .await;
     }
+
     agents
 }
 
-/// Returns the next line.
+/// Returns the next line, or `None` if the agent has ended. Panics if no line arrives in time.
 async fn next(events: &mut Events) -> Option<Event> {
     tokio::time::timeout(TIMEOUT, events.next()).await.expect("a line in time")
 }
 
-/// Returns the next line that is not about a member, in words: who, kind, contents.
+/// Returns the next line that is not about a member, as text: its sender, kind and contents.
 async fn next_news(events: &mut Events) -> String {
     loop {
         let event = next(events).await.expect("the agent runs");
         if !matches!(event.what, EventKind::Member { .. }) {
+            // The first ten characters are the time of day and two spaces.
             return event.to_string()[10..].to_owned();
         }
     }

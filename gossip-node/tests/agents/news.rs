@@ -1,4 +1,5 @@
-//! Events, messages, tags and the history.
+//! Tests that events, messages, tags and member changes appear in the agents' histories. An entry of the history is
+//! called a line. As text, it begins with ten characters for the time of day, which the tests cut off.
 
 use std::time::Duration;
 
@@ -12,11 +13,13 @@ async fn an_event_reaches_every_agent_once_and_its_own_history_too() {
     let mut agents = cluster(3).await;
     let id = agents[1].0.event("deploy", "v2").await.unwrap();
     agents[2].0.event("stop", "").await.unwrap();
+
     for (agent, events) in &mut agents {
         let mut lines = [next_news(events).await, next_news(events).await];
         lines.sort();
         assert_eq!(lines, ["n2  event  deploy v2", "n3  event  stop"], "at {}", agent.address());
     }
+
     let mut again = agents[1].0.events(Some(id - 1));
     assert_eq!(next(&mut again).await.unwrap().id, id, "the number that the call returned");
 }
@@ -26,16 +29,20 @@ async fn a_slow_reader_finds_a_gap_and_a_quick_one_misses_nothing() {
     let agents = cluster(2).await;
     let agent = &agents[0].0;
     let (mut slow, mut quick) = (agent.events(None), agent.events(None));
+
     let reading = tokio::spawn(async move {
         for number in 0..5_000 {
             assert_eq!(next(&mut quick).await.unwrap().to_string()[10..], format!("n1  event  flood {number}"));
         }
     });
+
     for number in 0..5_000 {
         agent.event("flood", number.to_string()).await.unwrap();
     }
     reading.await.unwrap();
+
     let gap = next(&mut slow).await.unwrap();
+    // The history keeps 4,096 lines.
     assert_eq!(gap.what, EventKind::Gap { missed: Some(5_000 - 4_096) });
     let first = next(&mut slow).await.unwrap();
     assert_eq!((first.id, &first.to_string()[10..]), (gap.id + 1, "n1  event  flood 904"));
@@ -48,12 +55,14 @@ async fn a_message_goes_to_one_member_by_name_or_address() {
     agents[0].0.send("n2", "by name").await.unwrap();
     agents[0].0.send(&address, "by address").await.unwrap();
     agents[1].0.send("n2", "to itself").await.unwrap();
+
     let mut lines = Vec::new();
     for _ in 0..3 {
         lines.push(next_news(&mut agents[1].1).await);
     }
     lines.sort();
     assert_eq!(lines, ["n1  message  by address", "n1  message  by name", "n2  message  to itself"]);
+
     for (to, part) in [("n9", "no member n9"), ("127.0.0.1:9", "no member 127.0.0.1:9")] {
         let error = agents[0].0.send(to, "x").await.unwrap_err().to_string();
         assert!(error.contains(part), "{error}");
@@ -68,12 +77,14 @@ async fn tags_reach_the_others_and_are_a_line_everywhere() {
     let mut readers: Vec<_> = agents.iter().map(|(agent, _)| agent.events(None)).collect();
     let tags = Tags::from([("rack".to_owned(), "7".to_owned())]);
     agents[1].0.set_tags(tags.clone()).await.unwrap();
+
     for events in &mut readers {
         let event = next(events).await.unwrap();
         let EventKind::Member { change: Change::Tags, tags: told, .. } = event.what else { panic!("{event:?}") };
         assert_eq!((event.who.as_str(), told), ("n2", tags.clone()));
     }
     until_async("the list has them", async || agents[0].0.members().await.unwrap()[1].tags == tags).await;
+
     let long = Tags::from([("key".to_owned(), "v".repeat(508))]);
     let error = agents[1].0.set_tags(long).await.unwrap_err().to_string();
     assert!(error.contains("at most 512"), "{error}");
@@ -84,11 +95,13 @@ async fn members_come_and_go_as_lines_with_their_names() {
     let mut agents = cluster(3).await;
     let (third, _) = agents.pop().unwrap();
     let mut events = agents[0].0.events(None);
+
     third.leave().await.unwrap();
     let event = next(&mut events).await.unwrap();
     assert_eq!(event.to_string()[10..16], *"n3  me");
     assert!(matches!(event.what, EventKind::Member { change: Change::Left, .. }), "{event}");
-    // Each member came once, though its name may have followed later.
+
+    // Each member was announced as alive only once, even if its name arrived later.
     let mut all = agents[0].0.events(Some(0));
     let mut newcomers = 0;
     while let Ok(Some(event)) = tokio::time::timeout(Duration::from_millis(50), all.next()).await {
@@ -102,8 +115,10 @@ async fn the_last_line_about_a_name_that_moved_says_alive() {
     let mut agents = cluster(2).await;
     let (former, _) = agents.pop().unwrap();
     let (old, mut events) = (former.address(), agents[0].0.events(None));
+
     let (heir, _) = Agent::start(config("n2", &[&agents[0].0])).await.unwrap();
     former.stop().await.unwrap();
+
     for expected in [(Change::Alive, heir.address()), (Change::Dead, old), (Change::Alive, heir.address())] {
         let event = next(&mut events).await.unwrap();
         assert!(

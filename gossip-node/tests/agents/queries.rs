@@ -1,4 +1,4 @@
-//! Queries and their answers.
+//! Tests queries, which one agent sends to all or some members, and the answers to them.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,7 @@ use gossip_node::{Agent, Answers, EventKind, Events, Query};
 
 use crate::{cluster, next};
 
-/// Waits for the next query at an agent, and returns its number.
+/// Waits for the next query in an agent's history, and returns the id with which it can be answered.
 async fn asked(events: &mut Events) -> u64 {
     loop {
         let event = next(events).await.unwrap();
@@ -17,6 +17,7 @@ async fn asked(events: &mut Events) -> u64 {
     }
 }
 
+/// Waits until the query ends, and returns its answers as sorted texts: the member's name and the payload.
 async fn collect(mut answers: Answers) -> Vec<String> {
     let mut texts = Vec::new();
     while let Some(answer) = answers.next().await {
@@ -31,6 +32,7 @@ async fn a_query_ends_when_all_have_answered_and_the_asking_agent_may_answer_too
     let mut agents = cluster(3).await;
     let answers = agents[0].0.query(Query { timeout: Duration::from_secs(30), ..Query::new("load") }).await.unwrap();
     assert_eq!(answers.members(), 3);
+
     let start = Instant::now();
     for (number, (agent, events)) in agents.iter_mut().enumerate() {
         let query = asked(events).await;
@@ -38,6 +40,7 @@ async fn a_query_ends_when_all_have_answered_and_the_asking_agent_may_answer_too
         let error = agent.answer(query, "again").await.unwrap_err().to_string();
         assert!(error.contains("answered") || error.contains("closed"), "{error}");
     }
+
     assert_eq!(collect(answers).await, ["n1 0", "n2 1", "n3 2"]);
     assert!(start.elapsed() < Duration::from_secs(20), "nobody waited for the timeout");
 }
@@ -48,9 +51,11 @@ async fn only_the_addressed_members_are_asked_and_the_time_is_limited() {
     let (to, timeout) = (vec!["n2".to_owned(), agents[2].0.address().to_string()], Duration::from_millis(800));
     let answers = agents[0].0.query(Query { to, timeout, payload: "?".into(), ..Query::new("load") }).await.unwrap();
     assert_eq!(answers.members(), 2);
+
     let query = asked(&mut agents[1].1).await;
     asked(&mut agents[2].1).await;
     agents[1].0.answer(query, "0.3").await.unwrap();
+
     let start = Instant::now();
     assert_eq!(collect(answers).await, ["n2 0.3"]);
     assert!(start.elapsed() < Duration::from_secs(5), "the time is over");
@@ -72,15 +77,18 @@ async fn a_query_to_nobody_or_for_nobody_is_refused() {
     let agents = cluster(1).await;
     let agent: &Agent = &agents[0].0;
     let refused = async |query| agent.query(query).await.unwrap_err().to_string();
+
     let error = refused(Query { to: vec!["n7".to_owned()], ..Query::new("load") }).await;
     assert!(error.contains("no member n7"), "{error}");
     let error = refused(Query { timeout: Duration::from_secs(600), ..Query::new("load") }).await;
     assert!(error.contains("lifetime or deadline"), "{error}");
     let error = refused(Query { payload: vec![0; 2_000].into(), ..Query::new("load") }).await;
     assert!(error.contains("has 2000 bytes"), "{error}");
+
     assert!(refused(Query::new("")).await.starts_with("name: "));
     assert!(agent.event("", "v2").await.unwrap_err().to_string().starts_with("name: "));
     assert!(agent.answer(7, "to nothing").await.is_err());
+
     let answers = agent.query(Query { timeout: Duration::from_millis(50), ..Query::new("load") }).await.unwrap();
     assert_eq!((answers.members(), collect(answers).await), (1, vec![]), "alone");
 }
@@ -93,8 +101,11 @@ async fn finished_abandoned_and_unaddressed_queries_hold_no_slot() {
         timeout: Duration::from_secs(seconds),
         ..Query::new("q")
     };
+
     let slow = agents[0].0.query(to("n3", 50)).await.unwrap();
     let waiting = asked(&mut agents[2].1).await;
+
+    // Each loop makes more queries than the 64 that an agent can have open.
     for (number, name) in [(1, "n2"), (2, "n3")] {
         for _ in 0..100 {
             let answers = agents[0].0.query(to(name, 60)).await.unwrap();
@@ -103,9 +114,11 @@ async fn finished_abandoned_and_unaddressed_queries_hold_no_slot() {
             assert_eq!(collect(answers).await, [format!("{name} quick")]);
         }
     }
+
     for _ in 0..100 {
         drop(agents[0].0.query(to("n2", 60)).await.unwrap());
     }
+
     agents[2].0.answer(waiting, "late").await.unwrap();
     assert_eq!(collect(slow).await, ["n3 late"]);
 }
@@ -114,14 +127,17 @@ async fn finished_abandoned_and_unaddressed_queries_hold_no_slot() {
 async fn a_filtered_query_reaches_only_its_members_even_if_their_names_need_several_datagrams() {
     let mut agents = cluster(4).await;
     assert_eq!(agents[0].0.query_matching(Query::new("nobody"), |_| false).await.unwrap().members(), 0);
-    // The frame leaves room for one name.
+
+    // With this payload, the query has room for only one addressee, so each member needs a datagram of its own.
     let len = gossip_core::event_payload_max::<std::net::SocketAddr>(&gossip_core::Config::local()) - 6;
     let query = Query { payload: vec![0; len].into(), ..Query::new("q") };
     let answers = agents[0].0.query_matching(query, |member| member.name != "n4").await.unwrap();
+
     for (agent, events) in &mut agents[..3] {
         agent.answer(asked(events).await, "here").await.unwrap();
     }
     assert_eq!(collect(answers).await, ["n1 here", "n2 here", "n3 here"]);
+
     agents[0].0.event("end", "").await.unwrap();
     assert_eq!(crate::next_news(&mut agents[3].1).await, "n1  event  end");
 }
@@ -130,16 +146,20 @@ async fn a_filtered_query_reaches_only_its_members_even_if_their_names_need_seve
 async fn open_queries_of_several_origins_and_many_finished_ones_displace_none() {
     let mut agents = cluster(4).await;
     let query = |seconds| Query { to: vec!["n4".to_owned()], timeout: Duration::from_secs(seconds), ..Query::new("q") };
+
     let mut open = Vec::new();
+    // Each of the three origins stays below its limit of 64 open queries, but n4 has to keep all 180.
     for origin in (0..3).cycle().take(180) {
         open.push((agents[origin].0.query(query(50)).await.unwrap(), asked(&mut agents[3].1).await));
     }
+
     for _ in 0..1_100 {
         let answers = agents[0].0.query(query(60)).await.unwrap();
         let line = asked(&mut agents[3].1).await;
         agents[3].0.answer(line, "quick").await.unwrap();
         assert_eq!(collect(answers).await, ["n4 quick"]);
     }
+
     for (answers, line) in open {
         agents[3].0.answer(line, "late").await.unwrap();
         assert_eq!(collect(answers).await, ["n4 late"]);

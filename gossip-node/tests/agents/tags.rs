@@ -1,4 +1,5 @@
-//! Tags beyond the metadata, and members of wire version 1.
+//! Tests long tags, which do not fit into a member's gossiped metadata and have to be fetched from that member. Members
+//! of wire version 1 do not support them.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,12 +11,12 @@ use tokio::net::UdpSocket;
 
 use crate::{cluster, config, loopback, next};
 
-/// Returns exactly 512 bytes of tags.
+/// Returns tags of the maximum size of 512 bytes. Each tag counts two bytes in addition to its key and value.
 fn long(letter: &str) -> Tags {
     Tags::from([("big".to_owned(), letter.repeat(498)), ("role".to_owned(), "web".to_owned())])
 }
 
-/// Waits for the line with these tags.
+/// Waits for the entry of the history that shows a member with these tags, and returns its kind of change.
 async fn shown(events: &mut Events, expected: &Tags) -> Change {
     loop {
         if let EventKind::Member { change, tags, .. } = next(events).await.unwrap().what
@@ -30,15 +31,18 @@ async fn shown(events: &mut Events, expected: &Tags) -> Change {
 async fn old_member(seed: SocketAddr) {
     let (socket, began) = (UdpSocket::bind(loopback::unused()).await.unwrap(), std::time::Instant::now());
     let now = || Instant::ZERO + began.elapsed();
+    // The metadata are the length of the name, and the name.
     let setup = Setup { metadata: b"\x03old", ..Setup::new(socket.local_addr().unwrap()) };
     let mut node = Node::new(now(), gossip_core::Config::local(), &setup).unwrap();
     node.emulate_version_1();
     node.handle(now(), Input::Command(Command::Join { seeds: vec![seed] })).unwrap();
+
     let mut buffer = [0; 1400];
     loop {
         while let Some(transmit) = node.poll_transmit(now(), &mut buffer) {
             socket.send_to(&buffer[..transmit.len], transmit.to).await.unwrap();
         }
+
         let input = match tokio::time::timeout(Duration::from_millis(10), socket.recv_from(&mut buffer)).await {
             Ok(Ok((len, from))) => Input::Datagram { from, bytes: &buffer[..len] },
             _ => Input::Timeout,
@@ -54,12 +58,14 @@ async fn long_tags_reach_members_and_newcomers_and_can_shrink_again() {
     tagged.tags = long("a");
     let (two, _) = Agent::start(tagged).await.unwrap();
     shown(&mut events, &long("a")).await;
+
     two.event("early", "").await.unwrap();
     let (three, mut late) = Agent::start(config("n3", &[&one])).await.unwrap();
     let listed = async || three.members().await.unwrap().into_iter().find(|member| member.name == "n2");
     until_async("n3 lists n2", async || listed().await.inspect(|member| assert_eq!(member.tags, long("a"))).is_some())
         .await;
     assert_eq!(shown(&mut late, &long("a")).await, Change::Alive);
+
     for tags in [long("b"), Tags::from([("role".to_owned(), "db".to_owned())])] {
         two.set_tags(tags.clone()).await.unwrap();
         assert_eq!([shown(&mut events, &tags).await, shown(&mut late, &tags).await], [Change::Tags; 2]);
@@ -76,6 +82,7 @@ async fn long_tags_are_refused_with_the_name_of_an_old_member() {
     let agent = &agents[1].0;
     until_async("it has joined", async || agent.members().await.unwrap().iter().any(|member| member.name == "old"))
         .await;
+
     let error = agent.set_tags(long("a")).await.unwrap_err().to_string();
     assert!(error.contains("old runs an older release"), "{error}");
     assert_eq!(agent.members().await.unwrap()[1].tags, Tags::new());

@@ -1,4 +1,5 @@
-//! Wrong configurations, unreachable seeds, full channels, and configurations that change.
+//! Tests how an agent handles invalid configurations, unreachable seeds, a full queue of calls, invalid datagrams, and
+//! reloads of its configuration.
 
 use std::net::UdpSocket;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -21,6 +22,7 @@ async fn a_wrong_configuration_is_refused_in_words() {
     };
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let taken = socket.local_addr().unwrap();
+
     for (config, parts) in [
         (with("bind", "no such interface"), ["bind", "This machine has 127.0.0.1 (lo)"]),
         (with("bind", "203.0.113.0/24"), ["bind", "no subnet with an address of this machine"]),
@@ -45,8 +47,10 @@ async fn a_seed_that_does_not_answer_delays_only_the_call_that_asks_for_it() {
     let (agent, _) = Agent::start(config("n1", &[]).join("127.0.0.99").join("no.such.host.invalid")).await.unwrap();
     agent.event("alone", "").await.unwrap();
     assert!(start.elapsed() < Duration::from_secs(4));
+
     let error = agent.join(&["127.0.0.98".to_owned()]).await.unwrap_err();
     assert!(matches!(error, Error::NoAnswer), "{error}");
+
     let (other, _) = Agent::start(config("n2", &[])).await.unwrap();
     agent.join(&["127.0.0.98".to_owned(), other.address().to_string()]).await.unwrap();
     assert_eq!(agent.members().await.unwrap().len(), 2);
@@ -55,16 +59,19 @@ async fn a_seed_that_does_not_answer_delays_only_the_call_that_asks_for_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn more_callers_than_may_wait_all_get_their_answer() {
     let (agent, _events) = Agent::start(config("n1", &[])).await.unwrap();
+    // At most 64 calls can wait in the agent's queue.
     let calls: Vec<_> = (0..500)
         .map(|number| {
             let agent = agent.clone();
             tokio::spawn(async move { agent.event("call", format!("{number}")).await })
         })
         .collect();
+
     let mut ids = Vec::new();
     for call in calls {
         ids.push(call.await.unwrap().unwrap());
     }
+
     ids.sort_unstable();
     assert!(ids.windows(2).all(|pair| pair[0] + 1 == pair[1]), "each has a line of its own");
 }
@@ -72,12 +79,14 @@ async fn more_callers_than_may_wait_all_get_their_answer() {
 #[tokio::test]
 async fn hostile_datagrams_are_counted_and_the_agents_go_on() {
     let agents = cluster(2).await;
+
     let stranger = UdpSocket::bind("127.0.0.1:0").unwrap();
     for bytes in [&b"random bytes"[..], &[0xff; 60_000], b"", b"h\x01\x00\x00\x00\x00\x00\x00"] {
         stranger.send_to(bytes, agents[0].0.address()).unwrap();
     }
-    // A member without frames around its payloads.
+    // Start an event directly in the core, without the agent's framing. Its first byte claims a name of 200 bytes.
     agents[1].0.with(|driver| driver.command(gossip_core::Command::event(&[200, 1]))).await.unwrap().unwrap();
+
     until_async("all are counted", async || {
         let counters = agents[0].0.counters().await.unwrap();
         (counters["datagrams_foreign"], counters["datagrams_damaged"], counters["frames_refused"]) == (3, 1, 1)
@@ -86,6 +95,7 @@ async fn hostile_datagrams_are_counted_and_the_agents_go_on() {
     agents[0].0.event("still", "here").await.unwrap();
 }
 
+/// Writes a key file with these key ids, the primary key first. Each secret repeats its id.
 fn write_keys(path: &Path, ids: &[u8]) {
     let lines: String = ids.iter().map(|id| format!("{id} {}\n", format!("{id:02x}").repeat(32))).collect();
     let mut file = std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path).unwrap();
@@ -102,8 +112,10 @@ async fn a_reload_takes_what_has_changed_and_names_what_needs_a_restart() {
         config.keyring = Some(keys.clone());
         config
     };
+
     let (one, _) = Agent::start(sealed("n1", &[])).await.unwrap();
     let (two, _) = Agent::start(sealed("n2", &[&one])).await.unwrap();
+
     let knows = async |name: &str, tags: &Tags| {
         until_async("the other agent sees it", async || {
             one.members().await.unwrap().iter().any(|member| member.name == name && member.tags == *tags)
@@ -111,6 +123,7 @@ async fn a_reload_takes_what_has_changed_and_names_what_needs_a_restart() {
         .await;
     };
     let tags = |value: &str| Tags::from([("rack".to_owned(), value.to_owned())]);
+
     knows("n2", &Tags::new()).await;
     two.set_tags(tags("7")).await.unwrap();
 
@@ -119,6 +132,7 @@ async fn a_reload_takes_what_has_changed_and_names_what_needs_a_restart() {
     let reloaded = two.reload(new.clone()).await.unwrap();
     assert_eq!((reloaded.changed, reloaded.restart), (vec!["name"], vec!["bind"]));
     knows("n3", &tags("7")).await;
+
     new.tags = tags("8");
     new.protocol.fanout = Some(FanoutLaw(Fanout::Fixed(3)));
     assert_eq!(two.reload(new.clone()).await.unwrap().changed, ["tags", "protocol"]);
@@ -126,8 +140,10 @@ async fn a_reload_takes_what_has_changed_and_names_what_needs_a_restart() {
 
     write_keys(&keys, &[2, 1]);
     assert_eq!(two.reload(new.clone()).await.unwrap().changed, ["keyring"]);
+    // This counts the datagrams that n1 refuses because it does not have their key.
     let accepted = async || one.counters().await.unwrap()["datagrams_unknown_key"];
     until_async("the second key is in use", async || accepted().await > 0).await;
+
     one.reload(sealed("n1", &[])).await.unwrap();
     let before = accepted().await;
     two.event("sealed", "with the second key").await.unwrap();

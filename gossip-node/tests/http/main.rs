@@ -1,4 +1,5 @@
-//! The API over real sockets, as programs in other languages use it.
+//! Tests the agent's HTTP API over real sockets, as programs in other languages use it. This file has the shared
+//! helpers.
 
 mod limits;
 #[path = "../loopback/mod.rs"]
@@ -21,7 +22,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
-/// An agent with its API.
+/// An agent, and the server of its HTTP API on a Unix socket.
 struct Node {
     agent: Agent,
     server: Server,
@@ -36,6 +37,7 @@ impl Node {
         config.join = seeds.iter().map(|seed| seed.agent.address().to_string()).collect();
         config.set("protocol", "local").unwrap();
         let (agent, _) = Agent::start(config).await.unwrap();
+
         let folder = tempfile::tempdir().unwrap();
         let socket = folder.path().join("agent.sock");
         let server = http::serve(&agent, Listen::new(&socket), axum::Router::new()).await.unwrap();
@@ -49,6 +51,7 @@ impl Node {
             let seeds: Vec<&Self> = nodes.iter().take(1).collect();
             nodes.push(Self::start(&format!("n{number}"), &seeds).await);
         }
+
         for node in &nodes {
             until_async("all know the names of all", async || {
                 let members = node.get("/api/members").await.json();
@@ -58,6 +61,7 @@ impl Node {
             })
             .await;
         }
+
         nodes
     }
 
@@ -65,6 +69,7 @@ impl Node {
         UnixStream::connect(&self.socket).await.unwrap()
     }
 
+    /// Sends a request on a new connection and returns the response.
     async fn call(&self, method: &str, path: &str, body: &str) -> Response {
         Request::new(method, path).body(body).send_async(self.connect().await).await
     }
@@ -73,10 +78,12 @@ impl Node {
         self.call("GET", path, "").await
     }
 
+    /// Opens a stream of server-sent events with a GET request.
     async fn stream(&self, path: &str) -> Stream {
         self.open(Request::new("GET", path)).await
     }
 
+    /// Sends a request that asks for server-sent events, and returns the stream.
     async fn open(&self, request: Request) -> Stream {
         let (response, io) = request.headers(&["Accept: text/event-stream"]).open_async(self.connect().await).await;
         Stream { io, status: response.status }
@@ -90,7 +97,7 @@ struct Stream {
 }
 
 impl Stream {
-    /// Returns the next message, or `None` at the end.
+    /// Returns the JSON data of the next event, or `None` if the stream has ended.
     async fn next(&mut self) -> Option<Value> {
         loop {
             let mut line = String::new();

@@ -1,4 +1,4 @@
-//! The page, as a browser sees it.
+//! Tests the web page that an agent serves, both its files and how a browser renders it.
 
 use std::process::Command;
 
@@ -15,6 +15,7 @@ async fn the_page_has_all_its_files_and_nothing_from_elsewhere() {
     let page = node.get("/").await;
     assert!(page.head.contains("content-security-policy: default-src 'self'"), "{}", page.head);
     assert!(!page.body.contains("://"), "a file from elsewhere");
+
     for (file, kind) in [
         ("style.css", "text/css"),
         ("app.js", "text/javascript"),
@@ -31,6 +32,7 @@ async fn a_browser_shows_members_and_events() {
     if !require(&[need::CHROMIUM]) {
         return;
     }
+
     let nodes = Node::cluster(3).await;
     let mut listen = Listen::new(nodes[0].socket.with_extension("page"));
     listen.http = Some("127.0.0.1:0".parse().unwrap());
@@ -43,6 +45,7 @@ async fn a_browser_shows_members_and_events() {
     browser.args(["--disable-component-update", "--virtual-time-budget=3000", "--dump-dom"]);
     browser.arg(format!("--user-data-dir={}", folder.path().display())).arg(server.page().unwrap());
     let output = spawn_blocking(move || browser.output()).await.unwrap().unwrap();
+
     let page = String::from_utf8_lossy(&output.stdout);
     for text in ["<h1>n1</h1>", ">n3<", "<b>3</b> alive", "deploy &lt;i&gt;v2&lt;/i&gt;"] {
         assert!(page.contains(text), "{text} is missing: {page}");

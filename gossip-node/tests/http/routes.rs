@@ -1,4 +1,4 @@
-//! Each route: its good case, and its errors.
+//! Tests the routes of the HTTP API, both with valid requests and with each kind of error.
 
 use serde_json::json;
 use test_support::http::Request;
@@ -15,9 +15,11 @@ async fn an_agent_tells_about_itself_and_takes_tags() {
         "tags": {}, "members": {"alive": 1, "dead": 0, "left": 0}, "health_score": 0, "key_ids": [], "page": null,
     });
     assert_eq!(me, expected);
+
     let tags = async |changes: &str| node.call("PATCH", "/api/self", changes).await.json()["tags"].clone();
     assert_eq!(tags(r#"{"tags":{"rack":"7","old":"1"}}"#).await, json!({"rack": "7", "old": "1"}));
     assert_eq!(tags(r#"{"tags":{"zone":"b","old":null,"none":null}}"#).await, json!({"rack": "7", "zone": "b"}));
+
     assert_eq!(node.get("/readyz").await.body, "ok\n");
     assert_eq!(node.get("/healthz").await.body, "ok\n");
     let counters = node.get("/api/counters").await.json();
@@ -59,10 +61,12 @@ async fn members_tell_their_versions_on_request() {
 async fn events_and_messages_arrive_as_text_or_bytes() {
     let nodes = Node::cluster(2).await;
     let mut stream = nodes[1].stream("/api/events?what=event,message").await;
+
     let started = nodes[0].call("POST", "/api/events", r#"{"name":"deploy","payload":"v2 ü"}"#).await;
     assert_eq!(started.status, 202);
     let event = stream.next().await.unwrap();
     assert_eq!((&event["who"], &event["name"], &event["payload"]), (&json!("n1"), &json!("deploy"), &json!("v2 ü")));
+
     let own = nodes[0].get("/api/events?what=event:deploy").await.json();
     assert_eq!((own[0]["id"].clone(), own.as_array().unwrap().len()), (started.json()["id"].clone(), 1));
 
@@ -77,6 +81,7 @@ async fn a_query_brings_its_answers_in_one_piece_or_as_a_stream() {
     let nodes = Node::cluster(2).await;
     let mut asked = nodes[1].stream("/api/events?what=query:load").await;
     let (ask, body) = ("/api/queries", r#"{"name":"load","to":["n2"],"timeout":"10s"}"#);
+
     let answer = async |asked: &mut Stream| {
         let id = asked.next().await.unwrap()["id"].clone();
         let path = format!("/api/queries/{id}/answer");
@@ -84,6 +89,7 @@ async fn a_query_brings_its_answers_in_one_piece_or_as_a_stream() {
         let again = nodes[1].call("POST", &path, r#"{"payload":"0.3"}"#).await;
         assert_eq!(again.status, 409, "only the first answer counts: {again:?}");
     };
+
     let (answers, ()) = tokio::join!(nodes[0].call("POST", ask, body), answer(&mut asked));
     let expected = json!({"who": "n2", "from": nodes[1].agent.address(), "generation": 0, "payload": "0.3"});
     assert_eq!(answers.json(), json!({"members": 1, "answers": [expected]}));
@@ -101,6 +107,7 @@ async fn an_agent_joins_and_leaves_when_it_is_told() {
     let seeds = json!({"seeds": [one.agent.address().to_string()]}).to_string();
     assert_eq!(two.call("POST", "/api/join", &seeds).await.status, 204);
     assert_eq!(two.get("/api/members").await.json().as_array().unwrap().len(), 2);
+
     let nobody = two.call("POST", "/api/join", r#"{"seeds":["127.0.0.99:9"]}"#).await;
     assert_eq!((nobody.status, nobody.json()["field"].clone()), (404, json!("seeds")));
 
@@ -110,6 +117,7 @@ async fn an_agent_joins_and_leaves_when_it_is_told() {
     assert_eq!(two.get("/api/self").await.status, 503, "the agent has ended");
     until_async("the other one knows", async || one.get("/api/members?state=left").await.json()[0]["name"] == "n2")
         .await;
+
     two.server.end().await;
     assert!(!two.socket.exists());
 }
@@ -121,6 +129,8 @@ async fn each_error_names_the_field_and_the_remedy() {
     let huge = json!({"name": "a", "payload": "x".repeat(100_000)}).to_string();
     let tag = json!({"tags": {"a": "x".repeat(510)}}).to_string();
     let seeds = json!({"seeds": vec!["h"; 100]}).to_string();
+
+    // Each case gives the request and its body, and the expected status, field and part of the error's detail.
     for (request, body, status, field, part) in [
         ("POST /api/events", "{}", 400, "name", "missing field `name`"),
         ("POST /api/events", "", 400, "", "EOF"),
@@ -156,6 +166,7 @@ async fn each_error_names_the_field_and_the_remedy() {
     ] {
         let (method, path) = request.split_once(' ').unwrap();
         let answer = node.call(method, path, body).await;
+
         let problem = answer.json();
         assert!(answer.head.contains("application/problem+json"), "{answer:?}");
         assert_eq!((answer.status, problem["status"].as_u64()), (status, Some(status.into())), "{request}: {problem}");
@@ -173,10 +184,12 @@ async fn two_members_of_one_name_need_an_address_and_too_many_queries_must_wait(
         members[1]["name"] == "twin" && members[2]["name"] == "twin"
     })
     .await;
+
     assert_eq!(one.call("DELETE", "/api/members/twin", "").await.status, 409);
     assert_eq!(one.call("POST", "/api/messages", r#"{"to":"twin"}"#).await.status, 409);
 
     let mut open = Vec::new();
+    // An agent can have at most 64 queries open.
     for _ in 0..64 {
         open.push(one.agent.query(gossip_node::Query::new("load")).await.unwrap());
     }
@@ -189,9 +202,12 @@ async fn the_document_names_the_methods_that_the_routes_have() {
     let node = Node::start("n1", &[]).await;
     let document = node.get("/api/openapi.json").await.json();
     for (path, operations) in document["paths"].as_object().unwrap() {
+        // The library does not serve `/api/reload` itself: the program that embeds it adds that route.
         if path == "/api/reload" || (path.contains("long-messages") && !cfg!(feature = "long-messages")) {
             continue;
         }
+
+        // No route allows TRACE, so the response lists the allowed methods.
         let refused = node.call("TRACE", &path.replace("{id}", "1"), "").await;
         let allowed = refused.header("allow").expect("a list of methods");
         let mut allowed: Vec<String> =

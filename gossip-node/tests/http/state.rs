@@ -1,4 +1,4 @@
-//! State as JSON and as a stream.
+//! Tests the routes for the members' replicated state (their keys and values), as JSON and as a stream.
 
 use serde_json::json;
 use test_support::until_async;
@@ -10,6 +10,7 @@ async fn a_key_may_have_slashes_and_a_stream_begins_with_what_is_there() {
     let nodes = Node::cluster(2).await;
     assert_eq!(nodes[0].call("PUT", "/api/state/svc/web", r#"{"value":"80"}"#).await.status, 204);
     until_async("it arrives", async || nodes[1].get("/api/state/svc%2Fweb?member=n1").await.status == 200).await;
+
     let address = nodes[0].agent.address();
     let entry = json!({"who": "n1", "address": address, "key": "svc/web", "value": "80"});
     assert_eq!(nodes[1].get("/api/state?prefix=svc").await.json(), json!({"entries": [entry], "missing": []}));
@@ -25,7 +26,9 @@ async fn a_key_may_have_slashes_and_a_stream_begins_with_what_is_there() {
 #[tokio::test]
 async fn a_wrong_request_names_its_field_and_changes_nothing() {
     let node = Node::start("n1", &[]).await;
+    // JSON escapes this character as six bytes, so these are the longest possible bodies.
     let value = |len| json!({"value": "\u{1}".repeat(len)}).to_string();
+
     for (method, path, body, status, field) in [
         ("PUT", "/api/state/k", "{}", 400, "value"),
         ("PUT", "/api/state/k", r#"{"value":7}"#, 400, "value"),
@@ -41,6 +44,7 @@ async fn a_wrong_request_names_its_field_and_changes_nothing() {
         let answer = node.call(method, path, body).await;
         assert_eq!((answer.status, &answer.json()["field"]), (status, &json!(field)), "{method} {path}");
     }
+
     assert_eq!(node.get("/api/state").await.json()["entries"], json!([]));
     assert_eq!(node.call("PUT", "/api/state/k", &value(65_535)).await.status, 204);
 }

@@ -1,4 +1,5 @@
-//! Streams of the history.
+//! Tests `/api/events`, which returns the agent's history as a list or as a stream. An entry of the history is called a
+//! line.
 
 use serde_json::{Value, json};
 use test_support::http::Request;
@@ -12,14 +13,17 @@ async fn a_stream_begins_where_the_reader_wants_and_tells_of_gaps() {
     for name in ["a", "b", "c"] {
         ids.push(node.agent.event(name, "").await.unwrap());
     }
+
     let first = async |path: &str, headers: &[&str]| {
         node.open(Request::new("GET", path).headers(headers)).await.next().await.unwrap()
     };
+
     assert_eq!(first("/api/events?after=0&what=event", &[]).await["name"], "a");
     assert_eq!(first(&format!("/api/events?after={}", ids[0]), &[]).await["name"], "b");
     let last = format!("Last-Event-ID: {}", ids[1]);
     assert_eq!(first("/api/events?after=0", &[&last]).await["name"], "c", "a browser that returns sends both");
     assert_eq!(first("/api/events?after=0&what=event:c", &[]).await["name"], "c");
+    // The ids of lines begin at a number derived from the agent's start time, so 1 belongs to an earlier run.
     let gap = first("/api/events?what=event", &["Last-Event-ID: 1"]).await;
     assert_eq!((&gap["what"], &gap["missed"]), (&json!("gap"), &Value::Null), "the agent was restarted since then");
 
@@ -37,24 +41,27 @@ async fn a_list_has_the_newest_lines_or_those_after_one() {
     for number in 0..1100 {
         ids.push(node.agent.event("count", number.to_string()).await.unwrap());
     }
+
     let list = async |path: String| {
         let list = node.get(&path).await.json();
         let list = list.as_array().unwrap().iter().map(|event| event["payload"].as_str().unwrap().to_owned());
         list.collect::<Vec<_>>()
     };
+
     assert_eq!(list("/api/events?what=event&limit=2".to_owned()).await, ["1098", "1099"]);
     assert_eq!(list(format!("/api/events?limit=2&after={}", ids[4])).await, ["5", "6"]);
     assert_eq!(list("/api/events?what=event&after=0".to_owned()).await.len(), 1000);
     assert!(list(format!("/api/events?after={}", ids[1099])).await.is_empty());
 }
 
-/// A reader that does not read costs no memory, and delays nobody.
+/// A reader that does not read costs no additional memory, and delays no other reader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stuck_reader_finds_a_gap_and_the_others_miss_nothing() {
     const EVENTS: u64 = 20_000;
     let node = Node::start("n1", &[]).await;
     let mut stuck = node.stream("/api/events?what=event").await;
     let mut quick = node.stream("/api/events?what=event").await;
+
     let payload = "x".repeat(1000);
     let mut before = 0;
     for number in 1..=EVENTS {
@@ -69,6 +76,7 @@ async fn a_stuck_reader_finds_a_gap_and_the_others_miss_nothing() {
             before = memory();
         }
     }
+
     let grown = memory().saturating_sub(before);
     assert!(grown < 8 << 20, "{grown} bytes more, and 15 MB were sent");
 
@@ -82,7 +90,7 @@ async fn a_stuck_reader_finds_a_gap_and_the_others_miss_nothing() {
     assert!(missed > EVENTS / 2);
 }
 
-/// Returns the resident memory of this process, bytes.
+/// Returns the resident memory of this process, in bytes.
 fn memory() -> u64 {
     let pages = std::fs::read_to_string("/proc/self/statm").unwrap();
     pages.split(' ').nth(1).unwrap().parse::<u64>().unwrap() * 4096

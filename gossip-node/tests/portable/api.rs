@@ -1,4 +1,5 @@
-//! Streams, serde, options and transports.
+//! Tests parts of the library's public API: events and answers as streams, serialisation with serde, the options of
+//! events, and custom transports.
 
 use std::io;
 use std::net::SocketAddr;
@@ -19,14 +20,17 @@ async fn the_protocol_follows_a_paused_clock_through_a_partition_and_loss() {
     let network = MemoryNetwork::new();
     let [n1, _n2, n3] = cluster(&network, |builder| builder).await;
     let (mut events, cut) = (n1.events(None), Instant::now());
+
     network.partition([n3.address()]);
     let event = events.next().await.unwrap();
     assert!(matches!(event.what, EventKind::Member { change: Change::Dead, .. }) && event.who == "n3", "{event}");
     assert!((S(3)..S(30)).contains(&cut.elapsed()), "{:?}", cut.elapsed());
+
     sleep(S(600)).await;
     network.heal();
     network.set_loss(0.1);
     until_async("n3 is back", async || alive(&n1).await == 3 && alive(&n3).await == 3).await;
+
     assert_eq!(network.bind(address(3)).unwrap_err().kind(), io::ErrorKind::AddrInUse);
     n3.stop().await.unwrap();
     network.bind(address(3)).unwrap();
@@ -37,12 +41,15 @@ async fn events_and_answers_are_streams_that_end() {
     let [n1, n2] = cluster(&MemoryNetwork::new(), |builder| builder).await;
     let mut queries = n2.events(None).filter(|event| std::future::ready(event.what.kind() == "query"));
     let kinds = tokio::spawn(n2.events(None).map(|event| event.what.kind()).collect::<Vec<_>>());
+
     assert!(timeout(S(1), queries.next()).await.is_err(), "a cancelled wait loses nothing");
     n1.event("deploy", "v2").await.unwrap();
     sleep(S(1)).await;
+
     let answers = n1.query(Query::new("load")).await.unwrap();
     n2.answer(queries.next().await.unwrap().id, "0.4").await.unwrap();
     assert_eq!(answers.map(|answer| answer.who).collect::<Vec<_>>().await, ["n2"]);
+
     n2.stop().await.unwrap();
     assert_eq!(kinds.await.unwrap(), ["event", "query"]);
 }
@@ -71,14 +78,19 @@ async fn an_urgent_event_overtakes_waiting_ones_and_a_lifetime_ends() {
     n1.event_with("brief", "", EventOptions { lifetime: Some(S(2)), ..EventOptions::default() }).await.unwrap();
     n1.event("lasting", "").await.unwrap();
     sleep(S(5)).await;
+
     let (_n3, events) = builder(&network, 3).start().await.unwrap();
     let name = async |event: Event| if let EventKind::Event { name, .. } = event.what { Some(name) } else { None };
     assert_eq!(events.take_until(sleep(S(5))).filter_map(name).collect::<Vec<_>>().await, ["lasting"]);
+
+    // An event cannot live longer than the cluster's `event_lifetime` of 60 s.
     let error = n1.event_with("long", "", EventOptions { lifetime: Some(S(61)), ..EventOptions::default() }).await;
     assert!(matches!(error, Err(Error::Refused(CommandError::Lifetime { .. }))));
 
     network.partition([n1.address()]);
+    // Start events until the window of unconfirmed events is full.
     while timeout(S(1), n1.event("filler", "")).await.is_ok() {}
+
     let (urgent, began) = (EventOptions { priority: Priority::Urgent, lifetime: None }, Instant::now());
     tokio::select! {
         biased;
@@ -88,7 +100,7 @@ async fn an_urgent_event_overtakes_waiting_ones_and_a_lifetime_ends() {
     assert_eq!(began.elapsed(), S(0));
 }
 
-/// Fails to receive until a time.
+/// A transport whose receiving fails until the given time.
 struct Failing(MemoryTransport, Instant);
 
 impl Transport for Failing {
@@ -114,9 +126,11 @@ async fn an_agent_outlasts_the_errors_of_its_transport() {
     let [n1] = cluster(&network, |builder| builder).await;
     let transport = Failing(network.bind(address(2)).unwrap(), Instant::now() + S(20));
     let (n2, _) = Agent::builder().transport(transport).join(n1.address()).start().await.unwrap();
+
     sleep(S(19)).await;
     assert_eq!(alive(&n2).await, 1);
     until_async("it joins", async || alive(&n2).await == 2).await;
+
     let error = builder(&network, 3).bind(address(3)).start().await.unwrap_err();
     assert!(matches!(error, Error::Config { key: "bind", .. }), "{error}");
 }

@@ -1,4 +1,5 @@
-//! Keys from memory, a thread of its own, and runs that repeat.
+//! Tests features for programs that embed an agent: keys that are passed in memory, a dedicated thread for the agent,
+//! and deterministic runs on a seeded network.
 
 use std::net::SocketAddr;
 
@@ -9,6 +10,7 @@ use tokio::time::sleep;
 
 use crate::{S, address, alive, builder, cluster, sent};
 
+/// Returns a keyring with these key ids, the primary key first.
 fn keys(ids: &[u8]) -> Keyring {
     Keyring::new(&ids.iter().map(|&id| Key::new(id, [id; 32])).collect::<Vec<_>>()).unwrap()
 }
@@ -18,19 +20,24 @@ async fn keys_from_memory_exclude_others_survive_a_reload_and_can_be_rotated() {
     let network = MemoryNetwork::seeded(1);
     let agents: [_; 3] = cluster(&network, |builder| builder.keys(keys(&[1]))).await;
     let (stranger, _) = builder(&network, 4).start().await.unwrap();
+
     let mut config = Config::default();
     config.name = Some("n1".into());
     assert_eq!(agents[0].reload(config).await.unwrap().changed, ["join"]);
+
+    // Rotate the key in three steps: install the new key, make it the primary key, and remove the old one.
     for ids in [&[1, 2][..], &[2, 1], &[2]] {
         for agent in &agents {
             sleep(S(10)).await;
             agent.set_keys(keys(ids)).await.unwrap();
         }
     }
+
     let (old, _) = builder(&network, 5).keys(keys(&[1])).start().await.unwrap();
     let (new, _) = builder(&network, 6).keys(keys(&[2])).start().await.unwrap();
     sleep(S(10)).await;
     assert_eq!([alive(&stranger).await, alive(&old).await, alive(&new).await], [1, 1, 4]);
+
     let both = builder(&network, 7).keys(keys(&[2])).keyring("keys").start().await;
     assert!(matches!(both, Err(Error::Config { key: "keyring", .. })));
 }
@@ -41,12 +48,15 @@ async fn an_agent_on_its_own_thread_stays_alive_while_the_runtime_is_blocked() {
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     let start =
         |name, own_thread| Agent::builder().name(name).bind(any).protocol(protocol.clone()).own_thread(own_thread);
+
     let (judge, _) = start("judge", true).start().await.unwrap();
     let (own, _) = start("own", true).join(judge.address()).start().await.unwrap();
     own.wait_until_synced(S(30)).await.unwrap();
     let (shared, _) = start("shared", false).join(judge.address()).start().await.unwrap();
     shared.wait_until_synced(S(30)).await.unwrap();
+
     let state = |name| judge.members_now().iter().find(|member| member.name == name).map(|member| member.state);
+    // This wait is synchronous, so it blocks the runtime on which the agent `shared` runs.
     test_support::until("the blocked agent is declared dead", || state("shared") == Some(State::Dead));
     assert_eq!(state("own"), Some(State::Alive));
 
@@ -57,18 +67,21 @@ async fn an_agent_on_its_own_thread_stays_alive_while_the_runtime_is_blocked() {
     assert!(std::net::UdpSocket::bind(address).is_ok(), "its socket is closed");
 }
 
-/// Returns all lines of a run with loss, state, long tags and a restart, and the number of its datagrams.
+/// Runs a cluster with packet loss, state, long tags and a restart. Returns the history of one agent, and the number of
+/// datagrams that the agents other than the restarted one have sent.
 fn run(seed: u64) -> (Vec<gossip_node::Event>, u64) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
     runtime.block_on(async {
         let network = MemoryNetwork::seeded(seed);
         let [last, agents @ ..] = cluster::<8>(&network, |builder| builder.tag("long", "t".repeat(300))).await;
+
         network.set_loss(0.2);
         network.cut(address(2), address(3));
         for agent in &agents {
             agent.set_state("k", [7; 5_000]).await.unwrap();
             agent.event("deploy", "v2").await.unwrap();
         }
+
         last.stop().await.unwrap();
         sleep(S(20)).await;
         let (_again, _) = builder(&network, 1).join(address(2)).start().await.unwrap();

@@ -1,4 +1,5 @@
-//! Long messages are acknowledged, or fail with a cause.
+//! Tests long messages, which travel over a connection of their own. Each is either acknowledged, or fails with an
+//! error that names the cause.
 
 use gossip_node::{Agent, CommandError, Error, LONG_MESSAGE_MAX, MemoryNetwork};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -7,6 +8,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::{S, builder, cluster};
 
+/// Returns the reason of an `Error::NotDelivered`. Panics on any other result.
 fn not_delivered(result: Result<(), Error>) -> String {
     match result {
         Err(Error::NotDelivered { reason, .. }) => reason,
@@ -18,15 +20,18 @@ fn not_delivered(result: Result<(), Error>) -> String {
 async fn sixteen_mebibytes_arrive_over_tcp_beside_foreign_clients() {
     let folder = tempfile::tempdir().unwrap();
     let [n1, n2] = crate::sockets::pair(folder.path(), |builder| builder.long_messages(true)).await;
+
     let _silent = TcpStream::connect(n2.address()).await.unwrap();
     let mut browser = TcpStream::connect(n2.address()).await.unwrap();
     browser.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
     assert_eq!(browser.read(&mut [0; 8]).await.unwrap_or(0), 0);
 
+    // The bytes repeat with the prime period 251, so that a misplaced part is noticed.
     let payload = (0..=250).collect::<Vec<u8>>().repeat(70_000)[..LONG_MESSAGE_MAX].to_vec();
     let (sent, received) = tokio::join!(n1.send_long("n2", payload.clone()), n2.receive_long());
     let message = sent.and(received).unwrap();
     assert!(message.payload == payload && (message.who.as_str(), message.address) == ("n1", n1.address()));
+
     let error = n1.send_long("n2", vec![0; LONG_MESSAGE_MAX + 1]).await.unwrap_err();
     assert!(matches!(error, Error::Refused(CommandError::PayloadTooLong { .. })), "{error}");
 }
@@ -54,12 +59,14 @@ async fn a_message_that_failed_is_never_delivered() {
 #[tokio::test(start_paused = true)]
 async fn a_receiver_that_ends_leaves_the_message_unconfirmed() {
     let [n1, n2] = cluster(&MemoryNetwork::new(), |builder| builder.long_messages(true)).await;
+
     let stop = async {
         sleep(S(1)).await;
         n2.clone().stop().await.unwrap();
     };
     let (sent, ()) = tokio::join!(n1.send_long("n2", "last"), stop);
     assert!(matches!(sent, Err(Error::Unconfirmed { .. })), "{sent:?}");
+
     let (received, _) = tokio::join!(n1.receive_long(), n1.clone().stop());
     assert!(matches!(received, Err(Error::Ended)));
 }
@@ -69,10 +76,12 @@ async fn each_message_of_a_burst_is_taken_once() {
     let [n1, n2] = cluster(&MemoryNetwork::new(), |builder| builder.long_messages(true)).await;
     let send = |agent: Agent, number: u16| async move { agent.send_long("n2", number.to_be_bytes().to_vec()).await };
     let sends: Vec<_> = (0..300).map(|number| tokio::spawn(send(n1.clone(), number))).collect();
+
     let mut payloads = std::collections::BTreeSet::new();
     for _ in 0..300 {
         assert!(payloads.insert(n2.receive_long().await.unwrap().payload));
     }
+
     for sent in sends {
         sent.await.unwrap().unwrap();
     }

@@ -1,4 +1,5 @@
-//! Tests that need neither Unix nor other loopback addresses than 127.0.0.1. Most run in memory, with a paused clock.
+//! Tests of the library that need neither Unix nor any loopback address other than 127.0.0.1. Most run on a network in
+//! memory, with a paused clock. This file has the shared helpers.
 
 mod api;
 mod embedding;
@@ -25,11 +26,13 @@ fn address(number: u8) -> SocketAddr {
     ([10, 0, 0, number], 7400).into()
 }
 
-/// Returns the builder of the agent `nNUMBER`, which joins through `n1`.
+/// Returns the builder of the agent with this number, such as `n3`. The agent joins through `n1`.
 fn builder(network: &MemoryNetwork, number: u8) -> Builder {
     Agent::builder().name(format!("n{number}")).transport(network.bind(address(number)).unwrap()).join(address(1))
 }
 
+/// Starts the agents `n1` to `nSIZE`, and checks after five seconds that they know each other. `adjust` changes the
+/// builder of each.
 async fn cluster<const SIZE: usize>(network: &MemoryNetwork, adjust: impl Fn(Builder) -> Builder) -> [Agent; SIZE] {
     cluster_of_size(SIZE, network, adjust).await.try_into().unwrap()
 }
@@ -40,6 +43,7 @@ async fn cluster_of_size(size: usize, network: &MemoryNetwork, adjust: impl Fn(B
     for number in 1..=size as u8 {
         agents.push(adjust(builder(network, number)).start().await.unwrap().0);
     }
+
     sleep(S(5)).await;
     for agent in &agents {
         assert_eq!(alive(agent).await, size);
@@ -47,7 +51,7 @@ async fn cluster_of_size(size: usize, network: &MemoryNetwork, adjust: impl Fn(B
     agents
 }
 
-/// Returns the datagrams that some agents have sent so far.
+/// Returns the total number of datagrams that these agents have sent so far.
 async fn sent(agents: &[Agent]) -> u64 {
     let mut sum = 0;
     for agent in agents {
@@ -56,6 +60,7 @@ async fn sent(agents: &[Agent]) -> u64 {
     sum
 }
 
+/// Returns the number of members that the agent lists as alive, itself included.
 async fn alive(agent: &Agent) -> usize {
     agent.members().await.unwrap().iter().filter(|member| member.state == State::Alive).count()
 }

@@ -1,4 +1,5 @@
-//! Names and tags belong to one life, and readers can tell lives apart.
+//! Tests that a member's name and tags belong to one life (one run of its process), and that readers of an agent's
+//! history can tell the lives at one address apart.
 
 use futures_util::StreamExt as _;
 use gossip_node::{Agent, Builder, Config, EventKind, Events, MemberWatch, MemoryNetwork, Query, State};
@@ -6,16 +7,20 @@ use tokio::time::sleep;
 
 use crate::{MS, S, address, builder, cluster};
 
+/// Returns the builder of an agent at `address(9)` with this name, and with `tag` as its role. If `name` is empty, the
+/// agent has neither.
 fn at_nine(network: &MemoryNetwork, name: &str, tag: &str) -> Builder {
     let builder = Agent::builder().transport(network.bind(address(9)).unwrap()).join(address(1));
     if name.is_empty() { builder } else { builder.name(name).tag("role", tag) }
 }
 
-/// Returns the lines about that address so far, each with the first letters of its role.
+/// Returns the member changes about `address(9)` that the history holds so far. Each has its kind, the member's name,
+/// and the first two letters of its role.
 async fn lines(events: &mut Events) -> Vec<String> {
     let lines = events.take_until(sleep(MS(1))).filter_map(async |event| match &event.what {
         EventKind::Member { address: of, tags, .. } if *of == address(9) => {
             let role = tags.get("role").map_or("", |role| &role[..2]);
+            // Cut `member.` off the kind.
             Some(format!("{} {} {role}", &event.what.kind()[7..], event.who))
         }
         _ => None,
@@ -25,25 +30,30 @@ async fn lines(events: &mut Events) -> Vec<String> {
 
 #[tokio::test(start_paused = true)]
 async fn another_name_at_an_address_ends_the_old_member_for_every_reader() {
-    // The seed also selects the case. Every fifth one still has each kind of end, of name and of network.
+    // The seed also selects the case: how the old member ends, the new name, and whether the network loses datagrams.
+    // The small run takes every fifth seed, which still covers each of these choices.
     for seed in (0..24).step_by(test_support::size(5, 1)) {
+        // A pause of 22 s is long enough for a stopped member to be declared dead.
         let (pause, leaves) = [(0, false), (22, false), (22, true)][seed % 3];
         let (name, len) = [("db3", 1), ("zoo", 1), ("db3", 200), ("", 0)][seed / 3 % 4];
+
         let network = MemoryNetwork::seeded(seed as u64);
         let agents: [_; 5] = cluster(&network, |builder| builder).await;
         let (old, _) = at_nine(&network, "web3", &"we".repeat(len.max(1))).start().await.unwrap();
         sleep(S(5)).await;
         let readers = agents.each_ref().map(|agent| agent.events(None));
+
         if leaves { old.leave().await } else { old.stop().await }.unwrap();
         sleep(S(pause)).await;
         network.set_loss(if seed < 12 { 0.0 } else { 0.1 });
         let (_new, _) = at_nine(&network, name, &"db".repeat(len)).start().await.unwrap();
         sleep(S(10)).await;
+
         let end = format!("{} web3 we", if leaves { "left" } else { "dead" });
         let start = if name.is_empty() { "alive 10.0.0.9:7400 ".to_owned() } else { format!("alive {name} db") };
         for mut events in readers {
             let mut lines = lines(&mut events).await;
-            // Long tags can follow under loss.
+            // Under packet loss, long tags can arrive after the member has been announced.
             if lines.len() == 4 && len == 200 && seed >= 12 {
                 assert_eq!(lines.pop().unwrap(), "tags db3 db");
                 lines[2] = format!("{} db", lines[2].trim_end());
@@ -60,10 +70,12 @@ async fn a_process_without_a_name_does_not_inherit_tags() {
         let agents: [_; 3] = cluster(&network, |builder| builder).await;
         let (old, _) = at_nine(&network, "", "").tag("role", "web").start().await.unwrap();
         sleep(S(5)).await;
+
         if leaves { old.leave().await } else { old.stop().await }.unwrap();
         sleep(S(pause)).await;
         let (_new, _) = at_nine(&network, "", "").start().await.unwrap();
         sleep(S(10)).await;
+
         for agent in agents {
             let member = agent.members_now().into_iter().find(|it| it.address == address(9)).unwrap();
             assert_eq!((member.state, member.tags.len()), (State::Alive, 0), "after {pause} s");
@@ -79,6 +91,7 @@ async fn a_restart_and_a_renaming_are_no_other_member() {
         let (mut member, _) = at_nine(&network, "web3", "web").start().await.unwrap();
         sleep(S(5)).await;
         let readers = agents.each_ref().map(|agent| agent.events(None));
+
         for (generation, pause, role) in [(1, 0, "web"), (2, 0, "db"), (3, 22, "db")] {
             member.stop().await.unwrap();
             sleep(S(pause)).await;
@@ -86,10 +99,12 @@ async fn a_restart_and_a_renaming_are_no_other_member() {
             sleep(S(5)).await;
             assert_eq!(agents[4].generation("web3").await.unwrap(), generation);
         }
+
         let mut config = Config::default().join(address(1).to_string());
         (config.name, config.tags) = (Some("db3".into()), [("role".into(), "db".into())].into());
         member.reload(config).await.unwrap();
         sleep(S(2)).await;
+
         let restarts = ["restarted web3 we", "restarted web3 db", "tags web3 db", "dead web3 db", "alive web3 db"];
         for mut events in readers {
             assert_eq!(lines(&mut events).await, [&restarts[..], &["tags db3 db"]].concat(), "seed {seed}");
@@ -104,23 +119,27 @@ async fn events_messages_and_answers_have_the_address_and_generation_of_their_se
     n2.stop().await.unwrap();
     let (n2, _) = builder(&network, 2).start().await.unwrap();
     sleep(S(2)).await;
+
     let (mut at_n1, mut at_n2) = (n1.events(None), n2.events(None));
     let mut answers = n1.query(Query { to: vec!["n2".into()], ..Query::new("load") }).await.unwrap();
     n2.answer(at_n2.next().await.unwrap().id, "0.1").await.unwrap();
     answers.next().await.unwrap();
     let mut origins = vec![answers.origin()];
+
     n2.event("deploy", "").await.unwrap();
     n2.send("n1", "hello").await.unwrap();
     for _ in 0..2 {
         at_n1.next().await.unwrap();
         origins.push(at_n1.origin());
     }
+
     assert!(
         origins.iter().all(|it| it.is_some_and(|it| (it.address, it.generation) == (address(2), 1))),
         "{origins:?}"
     );
 }
 
+/// Returns the changes that a watch reports within the next second.
 async fn changes(watch: &mut MemberWatch) -> Vec<String> {
     watch.take_until(sleep(S(1))).map(|it| format!("{:?} {}", it.change, it.member.name)).collect().await
 }
@@ -132,6 +151,7 @@ async fn a_watch_begins_with_the_present_members_and_survives_a_gap() {
     let (old, _) = at_nine(&network, "web3", "web").start().await.unwrap();
     n4.leave().await.unwrap();
     sleep(S(2)).await;
+
     let mut watch = n1.watch_members();
     assert_eq!(changes(&mut watch).await, ["Alive n1", "Alive n2", "Alive n3", "Alive web3"]);
     n2.set_tags([("role".into(), "db".into())].into()).await.unwrap();
@@ -141,10 +161,12 @@ async fn a_watch_begins_with_the_present_members_and_survives_a_gap() {
     old.stop().await.unwrap();
     let (_new, _) = at_nine(&network, "db3", "db").start().await.unwrap();
     sleep(S(2)).await;
+    // These messages overflow the history of 4,096 entries, so that the watch misses the changes above.
     for _ in 0..5_000 {
         n1.send("n1", "").await.unwrap();
     }
     assert_eq!(changes(&mut watch).await, ["Dead web3", "Forgotten web3", "Left n3", "Alive db3"]);
+
     let now: Vec<_> = std::thread::spawn(move || n1.members_now()).join().unwrap();
     let states = now.iter().map(|member| (member.name.as_str(), member.state == State::Alive));
     assert!(states.eq([("db3", true), ("n1", true), ("n2", true), ("n3", false), ("n4", false)]), "{now:?}");

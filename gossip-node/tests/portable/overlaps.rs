@@ -1,5 +1,5 @@
-//! Features that meet: state and a reused address, a sync and a restarted seed, answers and a leave, requests and
-//! events.
+//! Tests of features in combination: state and a reused address, `wait_until_synced` and a restarted seed, answers and
+//! a leave, and requests and events.
 
 use gossip_node::{Agent, EventKind, Events, MemoryNetwork, Protocol};
 use tokio::time::{Instant, sleep, timeout};
@@ -11,6 +11,7 @@ async fn a_value_appears_once_under_the_name_of_the_process_that_wrote_it() {
     for seed in 0..10 {
         let network = MemoryNetwork::seeded(seed);
         let agents: [_; 4] = cluster(&network, |builder| builder).await;
+
         let watch = |agent: &Agent| {
             let mut watch = agent.watch_state("whoami");
             tokio::spawn(async move {
@@ -29,6 +30,7 @@ async fn a_value_appears_once_under_the_name_of_the_process_that_wrote_it() {
             pod.stop().await.unwrap();
             sleep(MS(10)).await;
         }
+
         for watcher in watchers {
             assert_eq!(watcher.await.unwrap(), ["pod1: pod1", "pod2: pod2", "pod3: pod3"], "seed {seed}");
         }
@@ -41,6 +43,7 @@ async fn a_seed_that_has_just_restarted_does_not_vouch_for_the_cluster() {
         let network = MemoryNetwork::seeded(seed);
         let [n1, _others @ ..]: [_; 5] = cluster(&network, |builder| builder.state("k", "v")).await;
         sleep(S(10)).await;
+
         if says_goodbye {
             n1.leave().await.unwrap();
         } else {
@@ -83,6 +86,7 @@ async fn only_the_first_member_becomes_ready_alone_and_not_while_it_is_cut_off()
     assert!(n1.check_joined().await.is_err());
 }
 
+/// Waits for the next request or query, and returns its id. Returns `None` if the agent has ended.
 async fn next_request(events: &mut Events) -> Option<u64> {
     loop {
         let event = events.next().await?;
@@ -130,6 +134,7 @@ async fn requests_do_not_make_a_member_miss_events() {
     for _ in 0..10 {
         origin.event("news", "").await.unwrap();
     }
+    // These are more requests than the 1,024 event identities that a member remembers.
     for _ in 0..1_800 {
         client.request("n1", "get", "", S(1)).await.unwrap();
         sleep(MS(20)).await;

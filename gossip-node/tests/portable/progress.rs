@@ -1,4 +1,5 @@
-//! State arrives while its owner keeps writing, and before it leaves.
+//! Tests that a member's state (its keys and values) reaches the other members while its owner keeps writing, and
+//! before the owner leaves.
 
 use std::time::Duration;
 
@@ -8,12 +9,13 @@ use tokio::time::{Instant, sleep};
 
 use crate::{MS, S, address, builder, cluster, cluster_of_size};
 
-/// A value whose bytes all tell the number of its write.
+/// Returns a value of `len` bytes that repeats the number of its write.
 fn value(number: u32, len: usize) -> Vec<u8> {
     number.to_be_bytes().repeat(len / 4)
 }
 
-/// Returns the number of the write that a reader sees, and checks that the state is whole.
+/// Returns the number of the write that a reader sees, or `None` if it has no state yet. Checks that both keys come
+/// from that same write.
 async fn seen(reader: &Agent) -> Option<u32> {
     let entries = reader.state("").await.unwrap().entries;
     let number = u32::from_be_bytes(entries.first()?.value[..4].try_into().unwrap());
@@ -21,11 +23,14 @@ async fn seen(reader: &Agent) -> Option<u32> {
     Some(number)
 }
 
-/// The first agent rewrites a value for 20 s. Returns the longest time for which a reader lacked a write, the longest
-/// lag that one reported, and the longest time that the first value took alone.
+/// Lets the first agent rewrite a value of `len` bytes at this interval for 20 s. Returns three durations:
+/// - the longest time for which a reader lacked a write;
+/// - the longest lag that a reader reported itself;
+/// - the time that the first value took to reach all readers, before any further write.
 async fn lags(agents: &[Agent], len: usize, interval: Duration) -> [Duration; 3] {
     let write =
         |number| agents[0].update_state([("large", Some(value(number, len))), ("small", Some(value(number, 4)))]);
+
     let began = Instant::now();
     write(0).await.unwrap();
     for reader in agents {
@@ -33,6 +38,7 @@ async fn lags(agents: &[Agent], len: usize, interval: Duration) -> [Duration; 3]
             sleep(MS(10)).await;
         }
     }
+
     let (alone, mut written) = (began.elapsed(), vec![began]);
     let (mut longest, mut reported) = (Duration::ZERO, Duration::ZERO);
     while began.elapsed() < alone + S(20) {
@@ -40,6 +46,7 @@ async fn lags(agents: &[Agent], len: usize, interval: Duration) -> [Duration; 3]
             write(written.len() as u32).await.unwrap();
             written.push(Instant::now());
         }
+
         sleep(MS(50)).await;
         for reader in agents {
             let lacking = written.get(seen(reader).await.unwrap() as usize + 1);
@@ -47,6 +54,7 @@ async fn lags(agents: &[Agent], len: usize, interval: Duration) -> [Duration; 3]
             reported = reported.max(reader.state_lag().await.unwrap().first().map(|it| it.lag).unwrap_or_default());
         }
     }
+
     sleep(S(20)).await;
     for reader in agents {
         assert_eq!((seen(reader).await, reader.state_lag().await.unwrap()), (Some(written.len() as u32 - 1), vec![]));
@@ -63,6 +71,7 @@ async fn a_reader_lags_by_at_most_three_transfers_and_reports_it() {
         network.set_latency(MS(latency));
         let protocol = Protocol { preset, ..Protocol::default() };
         let agents: [_; 3] = cluster(&network, |builder| builder.protocol(protocol.clone())).await;
+
         let [longest, reported, alone] = lags(&agents, len, MS(interval)).await;
         assert!(longest <= 3 * alone, "{longest:?} against {alone:?} for {len} bytes every {interval} ms");
         assert!(reported.abs_diff(longest) <= MS(2 * latency + 50), "{reported:?} against {longest:?}");
@@ -92,13 +101,16 @@ async fn every_watcher_sees_the_last_write_before_a_leave() {
         let mut others = cluster_of_size(size(16, 51), &network, |builder| builder).await;
         let owner = others.remove(0);
         network.set_loss(loss);
+
         let first = |agent: &Agent| {
             let mut watch = agent.watch_state("pos");
             tokio::spawn(async move { tokio::time::timeout(S(10), watch.next()).await.ok()??.value })
         };
         let watchers: Vec<_> = others.iter().map(first).collect();
+
         owner.set_state("pos", vec![7; len]).await.unwrap();
         owner.leave().await.unwrap();
+
         for watcher in watchers {
             assert_eq!(watcher.await.unwrap().map(|value| value.len()), Some(len));
         }
@@ -110,13 +122,16 @@ async fn leave_reports_state_that_nobody_took_and_does_not_wait_for_state_that_h
     let network = MemoryNetwork::seeded(1);
     let [n1, n2, n3] = cluster(&network, |builder| builder.state("role", "web")).await;
     sleep(S(40)).await;
+
     network.partition([address(2)]);
     network.partition([address(3)]);
     n2.set_state("pos", "7").await.unwrap();
+
     let began = Instant::now();
     n3.leave().await.unwrap();
     assert!(began.elapsed() < S(2), "{:?}", began.elapsed());
     assert!(matches!(n2.leave().await, Err(Error::StateNotHandedOver)));
+
     drop(n1);
     let (alone, _) = builder(&MemoryNetwork::new(), 1).state("role", "web").start().await.unwrap();
     alone.leave().await.unwrap();
@@ -155,10 +170,12 @@ async fn the_state_of_a_departed_owner_stays_readable_until_its_next_life_if_wan
     let [n1, n2, n3] = cluster(&network, keeping).await;
     let (plain, _) = builder(&network, 4).start().await.unwrap();
     plain.wait_until_synced(S(5)).await.unwrap();
+
     n2.set_state("pos", "2").await.unwrap();
     n2.leave().await.unwrap();
     n3.stop().await.unwrap();
     sleep(S(60)).await;
+
     let list = async || {
         let entries = n1.state("").await.unwrap().entries.into_iter();
         entries.map(|it| format!("{} {} {}", it.who, it.value.escape_ascii(), it.departed)).collect::<Vec<_>>()
@@ -179,6 +196,7 @@ async fn an_initial_state_beyond_the_limits_prevents_the_start() {
         let error = builder(&network, 1).state(key, vec![0; len]).start().await.unwrap_err();
         assert!(matches!(error, Error::Config { key: "initial_state", .. }), "{error}");
     }
+
     let [agent] = cluster(&network, |builder| builder).await;
     let mut config = gossip_node::Config::default();
     config.set("state_max", "2MiB").unwrap();
@@ -190,11 +208,13 @@ async fn a_reader_that_missed_the_handover_gets_the_last_state_from_others() {
     for waits in [false, true] {
         let network = MemoryNetwork::seeded(1);
         let [n1, n2, _n3, _n4] = cluster(&network, |builder| builder.keep_departed_state(true).state("pos", "1")).await;
+
         network.partition([address(1)]);
         n2.set_state("pos", "2").await.unwrap();
         n2.leave().await.unwrap();
         sleep(S(15)).await;
         network.heal();
+
         if waits {
             n1.wait_until_synced(S(30)).await.unwrap();
         } else {

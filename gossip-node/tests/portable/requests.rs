@@ -1,4 +1,5 @@
-//! Direct queries and requests, also around a broken link.
+//! Tests queries that go directly to a few members, and requests, which ask one member for a response of any length.
+//! Both must also work across a broken link, by way of a third member.
 
 use futures_util::StreamExt as _;
 use gossip_node::{Agent, CommandError, Error, EventKind, MemoryNetwork, Query, RESPONSE_MAX};
@@ -7,11 +8,13 @@ use tokio::time::{Instant, sleep};
 
 use crate::{MS, S, address, cluster, sent};
 
+/// Returns `len` bytes that repeat with the prime period 251, so that a misplaced part is noticed.
 fn bytes(len: usize) -> Vec<u8> {
     (0..len).map(|place| (place % 251) as u8).collect()
 }
 
-/// Responds to `get` with as many bytes as its payload says, and lets `fail` fail. Ends with the first error.
+/// Spawns a task that serves queries. It answers `get` with as many bytes as the payload says, answers `fail` with an
+/// error, and ignores all others. The task ends when responding fails, and returns that error.
 fn serve(agent: &Agent) -> JoinHandle<Error> {
     let (agent, mut events) = (agent.clone(), agent.events(None));
     tokio::spawn(async move {
@@ -30,6 +33,7 @@ fn serve(agent: &Agent) -> JoinHandle<Error> {
     })
 }
 
+/// Returns a query that asks these members for one byte. An empty list addresses all members.
 fn get(to: &[&str]) -> Query {
     Query { payload: "1".into(), to: to.iter().map(|&name| name.to_owned()).collect(), ..Query::new("get") }
 }
@@ -40,12 +44,16 @@ async fn a_query_to_one_of_many_members_takes_five_datagrams() {
         crate::cluster_of_size(test_support::size(30, 100), &MemoryNetwork::seeded(1), |builder| builder).await;
     serve(&agents[6]);
     sleep(S(30)).await;
+
+    // Measure the background traffic of ten idle seconds, in order to subtract it.
     let before = sent(&agents).await;
     sleep(S(10)).await;
     let idle = sent(&agents).await - before;
+
     let began = Instant::now();
     assert_eq!(agents[1].query(get(&["n7"])).await.unwrap().count().await, 1);
     tokio::time::sleep_until(began + S(10)).await;
+
     assert_eq!(sent(&agents).await - before - 2 * idle, 5, "query, receipt, answer, and two acknowledgements");
 }
 
@@ -54,17 +62,20 @@ async fn a_request_gets_a_response_of_any_length_or_the_error() {
     let network = MemoryNetwork::seeded(1);
     let [n1, n2, _n3] = cluster(&network, |builder| builder).await;
     let servers = [serve(&n1), serve(&n2)];
+
     for (to, loss, is_cut) in [("n1", 0.0, false), ("n2", 0.0, false), ("n2", 0.1, false), ("n2", 0.0, true)] {
         network.set_loss(loss);
         if is_cut {
             network.cut(address(1), address(2));
         }
+
         for len in [0, 1_042, 1_043, 100_000, RESPONSE_MAX] {
             assert!(n1.request(to, "get", len.to_string(), S(30)).await.unwrap() == bytes(len), "{len} bytes");
         }
         let error = n1.request(to, "fail", "", S(5)).await.unwrap_err();
         assert_eq!(error.to_string(), format!("the request failed at {to}: disk full"));
     }
+
     sleep(S(5)).await;
     assert!(servers.iter().all(|server| !server.is_finished()));
 }
@@ -76,6 +87,7 @@ async fn both_sides_learn_what_went_wrong() {
     let server = serve(&n2);
     assert!(matches!(n1.request("n2", "other", "", S(1)).await, Err(Error::Unanswered(_))));
     assert!(matches!(n1.request("n9", "get", "1", S(1)).await, Err(Error::NoMember(_))));
+    // This asks for one byte more than `RESPONSE_MAX`.
     assert!(matches!(n1.request("n2", "get", "1048577", S(1)).await, Err(Error::Unanswered(_))));
     assert!(matches!(server.await.unwrap(), Error::Refused(CommandError::PayloadTooLong { max: RESPONSE_MAX, .. })));
 
@@ -98,6 +110,7 @@ async fn events_answers_and_long_tags_cross_a_cut_link() {
     let agents: [_; 5] = cluster(&network, |builder| builder).await;
     let [_, n2, n3, n4, _] = &agents;
     network.cut(address(2), address(3));
+
     let is_event = async |event: gossip_node::Event| matches!(event.what, EventKind::Event { .. }).then_some(());
     let received = tokio::spawn(n3.events(None).filter_map(is_event).take_until(sleep(S(3))).count());
     for _ in 0..4_000 {
@@ -107,6 +120,7 @@ async fn events_answers_and_long_tags_cross_a_cut_link() {
 
     let _servers = agents.each_ref().map(serve);
     assert_eq!(n3.query(get(&[])).await.unwrap().count().await, 5);
+
     n2.set_tags([("long".into(), "t".repeat(400))].into()).await.unwrap();
     n4.set_tags([("role".into(), "web".into())].into()).await.unwrap();
     sleep(MS(100)).await;
@@ -119,6 +133,7 @@ async fn a_request_fails_when_its_member_ends_and_does_not_run_at_a_successor() 
     for is_replaced in [false, true] {
         let network = MemoryNetwork::seeded(1);
         let [n1, n2, _n3] = cluster(&network, |builder| builder).await;
+
         n2.stop().await.unwrap();
         let began = Instant::now();
         let request = tokio::spawn(async move { n1.request("n2", "get", "1", S(30)).await });
@@ -127,6 +142,7 @@ async fn a_request_fails_when_its_member_ends_and_does_not_run_at_a_successor() 
             let successor = Agent::builder().name("web").transport(network.bind(address(2)).unwrap()).join(address(1));
             serve(&successor.start().await.unwrap().0);
         }
+
         assert!(request.await.unwrap().unwrap_err().to_string().contains("n2: it has ended without a response"));
         assert!(began.elapsed() < S(10));
     }

@@ -1,4 +1,4 @@
-//! The system's sockets, clock and files.
+//! Tests agents with the operating system's real sockets, clock and files.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -8,17 +8,20 @@ use test_support::until_async;
 
 use crate::alive;
 
-/// Starts `n1` and `n2` with keys of their own, which keep other tests out.
+/// Starts `n1` and `n2` on UDP, with their data in `folder`. They share a random key, which keeps the agents of other
+/// tests out.
 pub(crate) async fn pair(folder: &Path, adjust: impl Fn(Builder) -> Builder) -> [Agent; 2] {
     let mut keys = tempfile::NamedTempFile::new_in(folder).unwrap();
     write!(keys, "1 {:064x}\r\n", std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 0)).unwrap();
     let (_, keys) = keys.keep().unwrap();
+
     let builder = |name| {
         let builder = Agent::builder().name(name).bind(([127, 0, 0, 1], 0).into()).keyring(&keys);
         adjust(builder.data(folder.join(name)))
     };
     let (n1, _) = builder("n1").start().await.unwrap();
     let (n2, _) = builder("n2").join(n1.address()).start().await.unwrap();
+
     for agent in [&n1, &n2] {
         let names = async || agent.members().await.unwrap().into_iter().map(|member| member.name).collect::<Vec<_>>();
         until_async("both know both", async || names().await == ["n1", "n2"]).await;
@@ -31,11 +34,13 @@ async fn agents_on_udp_share_state_save_snapshots_and_detect_a_crash() {
     let folder = tempfile::tempdir().unwrap();
     let protocol = Protocol { preset: Preset::Local, ..Protocol::default() };
     let [n1, n2] = pair(folder.path(), |builder| builder.protocol(protocol.clone())).await;
+
     n2.set_state("blob", vec![7; 60_000]).await.unwrap();
     until_async("it arrives", async || {
         n1.get_state("n2", "blob").await.unwrap().is_some_and(|it| it == vec![7; 60_000])
     })
     .await;
+
     n2.stop().await.unwrap();
     assert!(folder.path().join("n2").join("snapshot").is_file());
     until_async("n2 is dead", async || alive(&n1).await == 1).await;

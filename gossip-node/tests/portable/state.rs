@@ -1,4 +1,4 @@
-//! State through the public API.
+//! Tests the members' replicated state (their keys and values) through the public API.
 
 use futures_util::StreamExt as _;
 use gossip_node::{Agent, Error, MemoryNetwork, StateWatch};
@@ -6,12 +6,13 @@ use tokio::time::sleep;
 
 use crate::{S, builder, cluster};
 
+/// Returns the entries of all members whose keys begin with `prefix`, each as `owner key=value`.
 async fn list(agent: &Agent, prefix: &str) -> Vec<String> {
     let entries = agent.state(prefix).await.unwrap().entries;
     entries.iter().map(|entry| format!("{} {}={}", entry.who, entry.key, entry.value.escape_ascii())).collect()
 }
 
-/// Returns the changes of the next half minute.
+/// Returns the changes that a watch reports within the next 30 s.
 async fn changes(watch: &mut StateWatch) -> Vec<String> {
     let changes = watch.take_until(sleep(S(30))).map(|change| match change.value {
         Some(value) => format!("{} {}={}", change.who, change.key, value.escape_ascii()),
@@ -24,11 +25,13 @@ async fn changes(watch: &mut StateWatch) -> Vec<String> {
 async fn all_members_and_latecomers_read_what_owners_set() {
     let network = MemoryNetwork::new();
     let [n1, n2] = cluster(&network, |builder| builder).await;
+
     n1.update_state([("svc/web", Some("80")), ("svc/db", Some("5432")), ("zone", Some(""))]).await.unwrap();
     n2.set_state("svc/web", [0xff]).await.unwrap();
     assert!(n1.remove_state("svc/db").await.unwrap() && !n1.remove_state("svc/db").await.unwrap());
     let (n3, _) = builder(&network, 3).start().await.unwrap();
     sleep(S(3)).await;
+
     for agent in [&n1, &n2, &n3] {
         assert_eq!(list(agent, "").await, ["n1 svc/web=80", "n1 zone=", "n2 svc/web=\\xff"]);
         assert_eq!(list(agent, "z").await, ["n1 zone="]);
@@ -75,13 +78,16 @@ async fn limits_are_errors_and_never_a_silent_gap() {
     let [n1, n2] = cluster(&network, |builder| builder.state_max(1 << 20).state_memory(100_000)).await;
     let error = n1.set_state("k", vec![0; 1 << 20]).await.unwrap_err();
     assert!(matches!(error, Error::StateTooLarge { len: 1_048_577, max: 1_048_576 }), "{error}");
+
     n1.set_state("k", vec![7; 1_000_000]).await.unwrap();
     let (n3, _) = builder(&network, 3).start().await.unwrap();
     sleep(S(10)).await;
+
     assert_eq!(n3.get_state("n1", "k").await.unwrap().unwrap(), vec![7; 1_000_000]);
     assert!(matches!(n2.get_state("n1", "k").await, Err(Error::StateMissing(name)) if name == "n1"));
     assert_eq!(n2.state("").await.unwrap().missing, ["n1"]);
     assert_eq!(n2.counters().await.unwrap()["states_refused"], 1);
+
     let error = builder(&network, 4).state_max(2 << 20).start().await.unwrap_err();
     assert!(matches!(error, Error::Config { key: "state_max", .. }), "{error}");
 }
@@ -95,10 +101,13 @@ async fn a_watch_is_not_woken_by_changes_that_it_does_not_match() {
         watch.poll_next_unpin(context).map(|change| (change.unwrap().key, polls))
     });
     let counted = tokio::spawn(counted);
+
     for number in 0..100 {
         n2.set_state("b", number.to_string()).await.unwrap();
         sleep(S(1)).await;
     }
     n2.set_state("a/1", "").await.unwrap();
+
+    // The watch queries the agent twice: at its start, and after the matching change. Each query takes two polls.
     assert_eq!(counted.await.unwrap(), ("a/1".to_owned(), 4), "two looks, each asked for and received");
 }

@@ -1,4 +1,4 @@
-//! Keys across the cluster.
+//! Tests the key commands of Serf's RPC, which install, use, remove and list encryption keys across the whole cluster.
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
@@ -11,19 +11,21 @@ use tempfile::TempDir;
 
 use crate::{Client, Cluster, HERE, map};
 
+/// A key of 16 bytes in Serf's format, which is Base64. The next two keys have 24 and 32 bytes.
 const KEY16: &str = "AAECAwQFBgcICQoLDA0ODw==";
 const KEY24: &str = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYX";
 const KEY32: &str = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 
-/// `KEY32` in Hearsay's format.
+/// `KEY32` as a line of Hearsay's own key file format.
 const LINE: &str = "1 000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f\n";
 
+/// Writes a key file that only its owner can access.
 fn write(path: &Path, text: &str) {
     fs::write(path, text).unwrap();
     fs::set_permissions(path, Permissions::from_mode(0o600)).unwrap();
 }
 
-/// Returns a key file for each text.
+/// Creates a key file for each text. Returns their temporary folder and their paths.
 fn files<const N: usize>(texts: [&str; N]) -> (TempDir, [PathBuf; N]) {
     let folder = TempDir::new().unwrap();
     let paths = std::array::from_fn(|at| folder.path().join(at.to_string()));
@@ -31,24 +33,28 @@ fn files<const N: usize>(texts: [&str; N]) -> (TempDir, [PathBuf; N]) {
     (folder, paths)
 }
 
+/// Starts a cluster with one agent for each key file.
 fn start(paths: &[PathBuf]) -> Cluster {
     Cluster::start_with(paths.len(), |number, config| config.keyring = Some(paths[number - 1].clone()))
 }
 
 impl Client {
-    /// Returns the error, with the messages of the members.
+    /// Runs `install-key`, `use-key` or `remove-key`. Returns the error followed by the members' messages, or an empty
+    /// string on success.
     fn change(&mut self, action: &str, key: &str) -> String {
         let error = self.ask(&format!("{action}-key"), Some(map([("Key", key.into())])));
         let contents = self.read();
         if error.is_empty() { error } else { format!("{error} {}", contents["Messages"]) }
     }
 
+    /// Replaces the key `old` by `new` in the whole cluster. Each step runs twice, to check that it can be repeated.
     fn rotate(&mut self, old: &str, new: &str) {
         for (action, key) in [("install", new), ("use", new), ("remove", old)] {
             assert_eq!([self.change(action, key), self.change(action, key)], ["", ""], "{action}");
         }
     }
 
+    /// Lists the cluster's keys, each as `key holders/members`.
     fn keys(&mut self) -> Vec<String> {
         assert_eq!(self.ask("list-keys", None), "");
         let contents = self.read();
@@ -60,14 +66,17 @@ impl Client {
 #[test]
 fn a_rotation_survives_a_restart_in_both_formats() {
     for text in [format!("\u{feff}{LINE}"), format!("[{KEY32:?}]")] {
+        // Two agents share one file, and the third reaches its file through a symbolic link.
         let (folder, [shared, linked]) = files([&text, &text]);
         let paths = [shared.clone(), shared, folder.path().join("link")];
         symlink(linked, &paths[2]).unwrap();
+
         for (old, new) in [(KEY32, KEY16), (KEY16, KEY24), (KEY24, KEY32)] {
             let cluster = start(&paths);
             assert_eq!(cluster.client(2).keys(), [format!("{old} 3/3")]);
             cluster.client(1).rotate(old, new);
         }
+
         assert!(paths[2].is_symlink());
         assert_eq!(fs::read_to_string(&paths[2]).unwrap().starts_with('['), text.starts_with('['));
     }
@@ -76,6 +85,7 @@ fn a_rotation_survives_a_restart_in_both_formats() {
 #[test]
 fn keys_with_the_same_id_work_side_by_side() {
     let (_folder, paths) = files(["", ""]);
+    // Search for two keys that get the same id.
     let mut by_id = BTreeMap::new();
     let collision = (1..).map(|number| format!("{number:032}")).find_map(|key| {
         write(&paths[0], &format!("[{key:?}]"));
@@ -83,9 +93,11 @@ fn keys_with_the_same_id_work_side_by_side() {
         Some((by_id.insert(id, key.clone())?, key))
     });
     let (one, two) = collision.unwrap();
+
     write(&paths[0], &format!("{:?}", [&one, &two]));
     write(&paths[1], &format!("{:?}", [&two, &one]));
     let cluster = start(&paths);
+
     cluster.client(1).rotate(&one, &two);
     cluster.client(1).rotate(&two, &one);
     assert_eq!(cluster.client(2).keys(), [format!("{one} 2/2")]);
@@ -97,11 +109,13 @@ fn a_member_that_cannot_follow_is_named_and_nothing_changes() {
     let (_folder, paths) = files([&both, &one]);
     let cluster = start(&paths);
     let mut client = cluster.client(1);
+
     let mut refused = |action, key, reason| {
         let error = client.change(action, key);
         assert!(error.contains("n2); no key was changed") && error.contains(reason) && !error.contains(key), "{error}");
         assert_eq!(fs::read_to_string(&paths[0]).unwrap(), both);
     };
+
     refused("use", KEY16, "install it first");
     refused("remove", KEY32, "its primary key");
     write(&paths[1], &both);
@@ -118,8 +132,10 @@ fn of_two_conflicting_changes_at_most_one_succeeds() {
     let cluster = start(&paths);
     let (mut one, mut two) = (cluster.client(1), cluster.client(2));
     assert_eq!(one.change("install", KEY16), "");
+
     let used = std::thread::spawn(move || one.change("use", KEY16));
     assert_ne!([two.change("remove", KEY16), used.join().unwrap()], ["", ""]);
+
     let [a, b, c] = paths.map(|path| keyring_file::read(&path).unwrap());
     assert!(a == b && b == c);
 }
@@ -129,11 +145,13 @@ fn secrets_need_authentication_and_encryption() {
     let (_folder, paths) = files([LINE, &format!("{LINE}2 {}\nplain accepted\n", "5a".repeat(32))]);
     let cluster = start(&paths);
     let open = cluster.runtime.block_on(serve(&cluster.agents[0].0, HERE, None)).unwrap();
+
     for (mut client, reason) in [(Client::greet(open.address()), "authentication"), (cluster.client(2), "unencrypted")]
     {
         assert_eq!(client.keys(), ["key 1 2/2", "key 2 1/2"]);
         assert!(client.change("install", KEY16).contains(reason));
     }
+
     assert!(cluster.client(1).change("install", KEY16).contains("unencrypted"));
     assert!(cluster.client(1).ask("list-keys", None).contains("(n2)"));
 }
@@ -147,6 +165,7 @@ fn a_changed_encrypt_key_is_saved_in_the_data_folder() {
             config.data = has_data.then(|| folder.path().to_owned());
         })
     };
+
     assert!(start(KEY16, false).client(1).change("install", KEY24).contains("nowhere to save"));
     start(KEY16, true).client(1).rotate(KEY16, KEY24);
     assert_eq!(start(KEY16, true).client(1).keys(), [format!("{KEY24} 1/1")]);

@@ -1,5 +1,6 @@
-//! Clients of Serf at our agents: one written by hand for the bytes that matter, then the program `serf` and Python's
-//! `serfclient`, as far as they are installed.
+//! Tests that clients of HashiCorp's Serf work with Hearsay's agents, which implement Serf's RPC protocol. Most tests
+//! use the minimal `Client` in this file, which controls the exact bytes. Two tests use the program `serf` and Python's
+//! `serfclient`, if these are installed.
 
 mod keys;
 #[path = "../loopback/mod.rs"]
@@ -17,10 +18,11 @@ use rmpv::Value;
 use test_support::{TIMEOUT, need, require, until};
 use tokio::runtime::Runtime;
 
-/// A free port of this machine.
+/// The loopback address with port 0, which binds to a free port.
 const HERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
-/// Agents n1, n2 and so on, with a server each. They answer every query except `silent` with their names.
+/// Agents named n1, n2 and so on, each with a server for Serf's RPC. They answer every query with their name, except
+/// for queries named `silent`.
 struct Cluster {
     runtime: Runtime,
     agents: Vec<(Agent, Server)>,
@@ -31,6 +33,8 @@ impl Cluster {
         Self::start_with(size, |_, _| ())
     }
 
+    /// Starts `size` agents and waits until they know each other. `configure` gets each agent's number, from 1 on, and
+    /// its configuration.
     fn start_with(size: usize, configure: impl Fn(usize, &mut Config)) -> Self {
         let runtime = Runtime::new().unwrap();
         let mut agents: Vec<(Agent, Server)> = Vec::new();
@@ -40,13 +44,16 @@ impl Cluster {
             config.join = agents.iter().take(1).map(|(agent, _)| agent.address().to_string()).collect();
             config.set("protocol", "local").unwrap();
             configure(number, &mut config);
+
             let (agent, events) = runtime.block_on(Agent::start(config)).unwrap();
             runtime.spawn(answer_queries(agent.clone(), events, format!("n{number}")));
+
             let mut access = Access::default();
             access.keys_without_token = true;
             let server = runtime.block_on(serve_with(&agent, HERE, access)).unwrap();
             agents.push((agent, server));
         }
+
         let cluster = Self { runtime, agents };
         for number in 0..size {
             until("all know the names of all", || {
@@ -57,6 +64,7 @@ impl Cluster {
         cluster
     }
 
+    /// Returns the address of the RPC server of the agent with this number, counted from 1.
     fn address(&self, number: usize) -> SocketAddr {
         self.agents[number - 1].1.address()
     }
@@ -65,11 +73,12 @@ impl Cluster {
         Client::greet(self.address(number))
     }
 
-    /// Ends an agent without a goodbye, and waits until n1 holds it dead.
+    /// Stops the last agent without letting it leave, and waits until n1 considers it dead.
     fn kill_last(&mut self) {
         let (agent, server) = self.agents.pop().unwrap();
         self.runtime.block_on(server.end());
         self.runtime.block_on(agent.stop()).unwrap();
+
         let is_dead = || {
             let members = self.runtime.block_on(self.agents[0].0.members()).unwrap();
             members.iter().any(|member| member.state == State::Dead)
@@ -81,13 +90,16 @@ impl Cluster {
 async fn answer_queries(agent: Agent, mut events: Events, name: String) {
     while let Some(event) = events.next().await {
         if matches!(event.what, EventKind::Query { name, .. } if name != "silent") {
+            // Errors are ignored, because the query may already have ended.
             let _ = agent.answer(event.id, &name).await;
         }
     }
 }
 
+/// A blocking client of Serf's RPC. Each message is a MessagePack header, which may be followed by a body.
 struct Client {
     stream: TcpStream,
+    /// The sequence number of the last request.
     seq: u64,
 }
 
@@ -98,6 +110,7 @@ impl Client {
         Self { stream, seq: 0 }
     }
 
+    /// Connects and performs the handshake.
     fn greet(address: SocketAddr) -> Self {
         let mut client = Self::connect(address);
         assert_eq!(client.ask("handshake", Some(map([("Version", 1.into())]))), "");
@@ -118,7 +131,8 @@ impl Client {
         rmpv::decode::read_value(&mut self.stream).unwrap()
     }
 
-    /// Sends a request and returns the error of its answer.
+    /// Sends a request and returns the error in the response's header, which is empty on success. If the response has a
+    /// body, the caller must read it.
     fn ask(&mut self, command: &str, contents: Option<Value>) -> String {
         self.send(command, contents);
         let head = self.read();
@@ -126,13 +140,14 @@ impl Client {
         head["Error"].as_str().unwrap().to_owned()
     }
 
-    /// Returns the contents of the next event, which belongs to request `seq`.
+    /// Reads the next record, checks that it belongs to the request `seq`, and returns its body.
     fn next(&mut self, seq: u64) -> Value {
         assert_eq!(self.read()["Seq"], seq.into());
         self.read()
     }
 
-    /// Fails unless the server has closed the connection.
+    /// Fails if the server sends more data. A closed connection passes, but so does any read error, including a
+    /// timeout.
     fn expect_end(&mut self) {
         assert_eq!(self.stream.read(&mut [0; 1]).unwrap_or(0), 0);
     }
@@ -142,6 +157,7 @@ fn map<const N: usize>(pairs: [(&str, Value); N]) -> Value {
     Value::Map(pairs.into_iter().map(|(key, value)| (key.into(), value)).collect())
 }
 
+/// Returns the names in the body of a response to `members`.
 fn names(members: &Value) -> Vec<&str> {
     members["Members"].as_array().unwrap().iter().map(|member| member["Name"].as_str().unwrap()).collect()
 }
@@ -151,6 +167,7 @@ fn members_have_their_addresses_as_binary_and_can_be_filtered() {
     let cluster = Cluster::start(2);
     let mut client = cluster.client(1);
     assert_eq!(client.ask("tags", Some(map([("Tags", map([("rack", "7".into())])), ("DeleteTags", Value::Nil)]))), "");
+
     assert_eq!(client.ask("members", None), "");
     let members = client.read();
     assert_eq!(names(&members), ["n1", "n2"]);
@@ -158,6 +175,7 @@ fn members_have_their_addresses_as_binary_and_can_be_filtered() {
     let IpAddr::V4(ip) = cluster.agents[0].0.address().ip() else { panic!("the agents use IPv4") };
     assert_eq!(first["Addr"], Value::Binary(ip.octets().into()));
     assert_eq!((&first["Status"], &first["Tags"]["rack"]), (&"alive".into(), &"7".into()));
+
     for (filter, expected) in [
         (map([("Name", "n[2-9]".into())]), &["n2"][..]),
         (map([("Name", "2".into())]), &[]),
@@ -169,6 +187,7 @@ fn members_have_their_addresses_as_binary_and_can_be_filtered() {
         assert_eq!(client.ask("members-filtered", Some(filter)), "");
         assert_eq!(names(&client.read()), expected);
     }
+
     assert!(client.ask("members-filtered", Some(map([("Name", "(".into())]))).contains("unclosed group"));
     assert_eq!(names(&client.read()), [""; 0], "clients read the contents also behind an error");
     let large = map([("Name", r"(\w{100}){100}".into())]);
@@ -181,9 +200,11 @@ fn events_and_queries_reach_a_stream_until_it_is_stopped() {
     let (mut reader, mut writer) = (cluster.client(2), cluster.client(1));
     assert_eq!(reader.ask("stream", Some(map([("Type", "user:deploy,query".into())]))), "");
     let stream = reader.seq;
+
     for name in ["other", "deploy"] {
         assert_eq!(writer.ask("event", Some(map([("Name", name.into()), ("Payload", "v2".into())]))), "");
     }
+
     let event = reader.next(stream);
     assert_eq!((&event["Event"], &event["Name"]), (&"user".into(), &"deploy".into()));
     assert_eq!(event["Payload"], Value::Binary(b"v2".to_vec()));
@@ -192,6 +213,7 @@ fn events_and_queries_reach_a_stream_until_it_is_stopped() {
         map([("Name", "load".into()), ("RequestAck", true.into()), ("FilterNodes", Value::Array(vec!["n2".into()]))]);
     assert_eq!(writer.ask("query", Some(query)), "");
     let asked = writer.seq;
+
     let records = [writer.next(asked), writer.next(asked)];
     assert_eq!(records.each_ref().map(|record| &record["Type"]), [&"ack".into(), &"response".into()]);
     assert_eq!((&records[1]["From"], &records[1]["Payload"]), (&"n2".into(), &Value::Binary(b"n2".to_vec())));
@@ -203,6 +225,7 @@ fn events_and_queries_reach_a_stream_until_it_is_stopped() {
     assert_eq!((&query["Event"], &query["Name"]), (&"query".into(), &"load".into()));
     let late = reader.ask("respond", Some(map([("ID", query["ID"].clone())])));
     assert!(late.contains("answered before"), "the identity is known: {late}");
+
     assert_eq!(reader.ask("stop", Some(map([("Stop", stream.into())]))), "");
     assert_eq!(writer.ask("event", Some(map([("Name", "deploy".into())]))), "");
     std::thread::sleep(Duration::from_millis(100));
@@ -215,9 +238,11 @@ fn a_client_that_breaks_the_rules_hears_why_and_harms_nobody() {
     let mut early = Client::connect(cluster.address(1));
     assert_eq!(early.ask("members", None), "Handshake required");
     early.expect_end();
+
     let mut long = cluster.client(1);
     let payload = Value::Binary(vec![0; 1 << 20]);
     assert_eq!(long.ask("event", Some(map([("Payload", payload)]))), "the request has more than 16384 bytes");
+
     let mut wrong = cluster.client(1);
     assert!(wrong.ask("dance", None).contains("there is no command \"dance\""));
     wrong.expect_end();
@@ -253,7 +278,7 @@ impl Client {
     }
 }
 
-/// The stream of a client that does not read fills the buffers of the kernel, and nothing else.
+/// The stream of a client that does not read fills the kernel's buffers, but no memory of the agent.
 #[test]
 fn a_stuck_client_misses_events_and_delays_nobody() {
     let cluster = Cluster::start(1);
@@ -262,20 +287,23 @@ fn a_stuck_client_misses_events_and_delays_nobody() {
     let monitor = stuck.seq;
     assert_eq!(stuck.next(monitor)["Log"], "this program does not share its log".into());
     assert_eq!(stuck.ask("stream", Some(map([("Type", "user".into())]))), "");
+
     let agent = &cluster.agents[0].0;
     let count = 20_000;
     cluster.runtime.block_on(async {
         for number in 0..count {
-            // Without other members the core has room for all.
+            // This never blocks, because there are no other members that would have to confirm the events.
             agent.event(&number.to_string(), vec![0; 1000]).await.unwrap();
         }
     });
+
     assert_eq!(cluster.client(1).ask("members", None), "", "others are served");
     let (mut events, mut missing) = (0, 0);
     while events + missing < count {
         let head = stuck.read();
         let record = stuck.read();
         if head["Seq"] == monitor.into() {
+            // The monitor's log reports the number of missed events.
             let log = record["Log"].as_str().unwrap();
             missing += log.split(' ').find_map(|word| word.parse::<usize>().ok()).unwrap();
         } else {
@@ -290,6 +318,7 @@ fn only_clients_with_the_token_are_served_and_other_machines_need_one() {
     let cluster = Cluster::start(1);
     let (agent, taken) = (&cluster.agents[0].0, cluster.address(1));
     let serve = |address, token| cluster.runtime.block_on(serve(agent, address, token));
+
     for (address, token, part) in [
         (([0; 4], 0).into(), None, "set a token"),
         (HERE, Some(""), "token: it is empty"),
@@ -298,14 +327,17 @@ fn only_clients_with_the_token_are_served_and_other_machines_need_one() {
         let error = serve(address, token).unwrap_err().to_string();
         assert!(error.contains(part), "{error}");
     }
+
     let server = serve(HERE, Some("secret")).unwrap();
     let greeted = || Client::greet(server.address());
     let mut client = greeted();
     assert_eq!(client.ask("members", None), "Authentication required");
     assert_eq!(client.ask("auth", Some(map([("AuthKey", "secret".into())]))), "");
     assert_eq!(client.ask("members", None), "");
+
     let long = map([("AuthKey", "a".repeat(1024).into())]);
     assert_eq!(greeted().ask("auth", Some(long)), "the request has more than 1024 bytes");
+
     let mut client = greeted();
     assert_eq!(client.ask("auth", Some(map([("AuthKey", "secreT".into())]))), "Invalid authentication token");
     client.expect_end();
@@ -315,16 +347,18 @@ fn only_clients_with_the_token_are_served_and_other_machines_need_one() {
 fn who_asks_an_agent_to_leave_hears_that_it_did() {
     let mut cluster = Cluster::start(2);
     let mut client = cluster.client(2);
+
     client.send("leave", None);
     let (agent, server) = cluster.agents.pop().unwrap();
     until("it has ended", || cluster.runtime.block_on(agent.members()).is_err());
     cluster.runtime.block_on(server.end());
+
     assert_eq!(client.read()["Error"], "".into());
     let members = cluster.runtime.block_on(cluster.agents[0].0.members()).unwrap();
     assert_eq!(members.iter().find(|member| member.name == "n2").unwrap().state, State::Left);
 }
 
-/// Returns what a program prints.
+/// Runs a program, and returns its standard output followed by its standard error.
 fn run(program: &str, arguments: &[&str]) -> String {
     let output = Command::new(program).args(arguments).output().unwrap();
     String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
@@ -335,6 +369,7 @@ fn the_program_serf_works() {
     if !require(&[need::SERF]) {
         return;
     }
+
     let mut cluster = Cluster::start(3);
     let at = format!("-rpc-addr={}", cluster.address(1));
     let serf = |line: &str| {
@@ -342,6 +377,7 @@ fn the_program_serf_works() {
         let arguments: Vec<&str> = [command, &at].into_iter().chain(rest.split_whitespace()).collect();
         run("serf", &arguments)
     };
+
     let third = cluster.agents[2].0.address().to_string();
     for (line, part) in [
         ("event deploy v4", "Event 'deploy' dispatched"),
@@ -361,6 +397,7 @@ fn the_program_serf_works() {
         let text = serf(line);
         assert!(text.contains(part), "serf {line}: {text}");
     }
+
     assert_eq!(serf("members").lines().count(), 3);
     cluster.kill_last();
     assert!(serf("members -status=failed").starts_with("n3 "));
@@ -375,6 +412,7 @@ fn the_client_for_python_works() {
     if !require(&[need::SERFCLIENT]) {
         return;
     }
+
     let cluster = Cluster::start(2);
     let program = "
 import socket, sys
@@ -386,6 +424,7 @@ one.event('deploy', 'v2')
 event = next(stream.body).body
 print(event['Name'], event['Payload'], one.stats().body['agent']['name'])
 ";
+
     let ports = [1, 2].map(|number| cluster.address(number).port().to_string());
     let text = run("python3", &["-c", program, &ports[0], &ports[1]]);
     let [one, two] = [0, 1].map(|index| cluster.agents[index].0.address().ip());

@@ -1,4 +1,6 @@
-//! Coalescing, Lamport times, and the addressees of queries.
+//! Tests the streaming commands of Serf's RPC: the coalescing and the Lamport times of events, the addressees of
+//! queries, and the log monitor. Also tests `join` and pruning. Coalescing delivers only the last of several events
+//! with the same name.
 
 use std::net::UdpSocket;
 
@@ -7,6 +9,7 @@ use test_support::TIMEOUT;
 
 use crate::{Client, Cluster, map};
 
+/// Returns a client of the agent with this number that has subscribed to all user events.
 fn subscribe(cluster: &Cluster, number: usize) -> Client {
     let mut client = cluster.client(number);
     assert_eq!(client.ask("stream", Some(map([("Type", "user".into())]))), "");
@@ -18,10 +21,12 @@ fn events_are_coalesced_on_request_and_have_one_time_everywhere() {
     let cluster = Cluster::start(2);
     let readers = [1, 2].map(|number| subscribe(&cluster, number));
     let mut writer = cluster.client(1);
+
     for (payload, coalesce) in [("1", true), ("2", false), ("3", true), ("4", true)] {
         let event = map([("Name", "deploy".into()), ("Payload", payload.into()), ("Coalesce", coalesce.into())]);
         assert_eq!(writer.ask("event", Some(event)), "");
     }
+
     let [here, there] = readers.map(|mut reader| [reader.next(reader.seq), reader.next(reader.seq)]);
     assert_eq!(here, there);
     assert_eq!(here.each_ref().map(|event| event["Payload"].as_slice().unwrap()), [b"2", b"4"]);
@@ -34,9 +39,12 @@ fn a_request_that_waits_does_not_stall_the_stream() {
     let mut client = subscribe(&cluster, 1);
     let (stream, silent) = (client.seq, UdpSocket::bind(crate::HERE).unwrap());
     silent.set_read_timeout(Some(TIMEOUT)).unwrap();
+
     let seeds = Value::Array(vec![silent.local_addr().unwrap().to_string().into()]);
     client.send("join", Some(map([("Existing", seeds)])));
+    // Wait until the agent contacts the silent seed, which shows that the join is in progress.
     silent.recv(&mut [0; 1500]).unwrap();
+
     cluster.runtime.block_on(cluster.agents[0].0.event("meanwhile", "")).unwrap();
     assert_eq!(client.next(stream)["Name"], "meanwhile".into());
 }
@@ -47,6 +55,7 @@ fn addressed_members_acknowledge_a_query_without_responding() {
         config.set("tags", ["role=web", "role=webcache", ""][number - 1]).unwrap();
     });
     let mut client = cluster.client(1);
+
     for (role, nodes, expected) in [
         ("web", &[][..], &["n1", "n2"][..]),
         ("^$", &[], &["n3"]),
@@ -58,8 +67,10 @@ fn addressed_members_acknowledge_a_query_without_responding() {
             ("FilterTags", map([("role", role.into())])),
             ("FilterNodes", nodes.iter().copied().collect()),
             ("RequestAck", true.into()),
+            // The timeout is in nanoseconds.
             ("Timeout", 1_000_000_000.into()),
         ]);
+
         assert_eq!(client.ask("query", Some(query)), "");
         let acks = std::iter::repeat_with(|| client.next(client.seq)).take_while(|ack| ack["Type"] == "ack".into());
         let mut names: Vec<_> = acks.map(|ack| ack["From"].as_str().unwrap().to_owned()).collect();
@@ -73,7 +84,9 @@ fn a_new_stream_gets_an_event_that_is_still_being_coalesced() {
     let cluster = Cluster::start(1);
     let mut writer = cluster.client(1);
     let event = |name: &str, coalesce: bool| Some(map([("Name", name.into()), ("Coalesce", coalesce.into())]));
-    // On a slow machine the burst can end before the stream begins.
+
+    // The agent holds coalesced events back until their burst ends. On a slow machine that can happen before the stream
+    // begins, so a slow attempt is repeated.
     let attempt = |_| {
         let began = std::time::Instant::now();
         assert_eq!(writer.ask("event", event("before", false)) + &writer.ask("event", event("held", true)), "");
@@ -92,6 +105,7 @@ fn a_join_returns_with_all_members_and_a_pruned_one_is_gone_everywhere() {
         members.iter().any(|member| member.state == gossip_node::State::Dead)
     };
     test_support::until("all hold it dead", || (0..3).all(is_dead));
+
     let other = Cluster::start_with(1, |_, config| config.name = Some("new".into()));
     let mut client = other.client(1);
     let seeds = Value::Array(vec![cluster.agents[1].0.address().to_string().into()]);
@@ -114,10 +128,12 @@ fn a_monitor_gets_the_log_from_its_level_on() {
     (access.log, access.ignore_unknown) = (Some(log.clone()), true);
     let server = cluster.runtime.block_on(crate::serve_with(&cluster.agents[0].0, crate::HERE, access)).unwrap();
     let mut client = Client::greet(server.address());
+
     assert_eq!(client.ask("force-leave", Some(map([("Node", "unknown".into())]))), "");
     log.push("10:42  WARN before\n");
     assert_eq!(client.ask("monitor", Some(map([("LogLevel", "warn".into())]))), "");
     ["10:43  INFO no ERROR", "10:44 ERROR after"].into_iter().for_each(|line| log.push(line));
+
     let lines = [(); 2].map(|()| client.next(client.seq)["Log"].clone());
     assert_eq!(lines, ["10:42  WARN before".into(), "10:44 ERROR after".into()]);
 }

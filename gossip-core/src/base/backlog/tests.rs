@@ -1,9 +1,13 @@
+// Tests of `Backlog`, the queue of items that a node still has to gossip. An item is identified by its slot, an index
+// into the caller's table.
 use alloc::vec::Vec;
 
 use proptest::prelude::{Strategy, any, prop, prop_oneof, proptest};
 
 use super::*;
 
+/// Fills one datagram that has room for `room` items, and returns their slots in order. An item leaves the backlog when
+/// it has been sent `limit` times.
 fn take(backlog: &mut Backlog, limit: u8, room: usize) -> Vec<u32> {
     let mut sent = Vec::new();
     backlog.offer(|slot, transmissions| {
@@ -20,8 +24,10 @@ fn take(backlog: &mut Backlog, limit: u8, room: usize) -> Vec<u32> {
 fn items_sent_least_often_come_first_and_each_once_per_datagram() {
     let mut backlog = Backlog::default();
     (0..3).for_each(|slot| backlog.insert(slot));
+
     assert_eq!(take(&mut backlog, 3, 2), [0, 1]);
     assert_eq!(take(&mut backlog, 3, 10), [2, 0, 1]);
+
     backlog.insert(7);
     assert_eq!(take(&mut backlog, 3, 10), [7, 2, 0, 1]);
     assert_eq!(take(&mut backlog, 3, 10), [7, 2], "0 and 1 were sent three times");
@@ -33,11 +39,13 @@ fn items_sent_least_often_come_first_and_each_once_per_datagram() {
 fn the_search_for_an_item_that_fits_the_last_bytes_ends() {
     let mut backlog = Backlog::default();
     (0..1_000).for_each(|slot| backlog.insert(slot));
+
     let mut offered = 0;
     backlog.offer(|slot, _| {
         offered += 1;
         if slot % 4 == 3 { Offer::Sent { last: false } } else { Offer::Skip }
     });
+
     assert_eq!(offered, 2 + 9, "two are sent on the way to the ninth that does not fit");
 }
 
@@ -45,13 +53,15 @@ fn the_search_for_an_item_that_fits_the_last_bytes_ends() {
 fn items_that_are_queued_again_and_again_do_not_grow_the_queues() {
     let mut backlog = Backlog::default();
     (0..10_000).for_each(|turn| backlog.insert(turn % 3));
+
     assert_eq!(backlog.len(), 3);
     assert!(backlog.entries <= 2 * 3 + OUTDATED_MAX + 1, "{} entries", backlog.entries);
     assert_eq!(take(&mut backlog, 1, 10), [1, 2, 0]);
     assert!(backlog.had(2) && !backlog.had(4));
 }
 
-/// Items in the order in which they will be offered, each with its number of transmissions.
+/// A simple reference implementation of the backlog. It lists the slots in the order in which they will be offered,
+/// each with its number of transmissions.
 #[derive(Default)]
 struct Model(Vec<(u32, u8)>);
 
@@ -60,6 +70,7 @@ impl Model {
         self.0.retain(|&(other, _)| other != slot);
     }
 
+    /// Inserts an item behind all items that were sent at most `sent` times.
     fn push(&mut self, slot: u32, sent: u8) {
         let behind = self.0.iter().position(|&(_, other)| other > sent).unwrap_or(self.0.len());
         self.0.insert(behind, (slot, sent));
@@ -82,11 +93,13 @@ impl Model {
     }
 }
 
+/// An operation that the property test applies to both the backlog and the model.
 #[derive(Debug, Clone)]
 enum Step {
     Insert(u32),
     Remove(u32),
-    /// The fate of each item that is offered, and the limit of transmissions.
+    /// Fills a datagram. The random bytes in `fates` decide which items fit (see `fate`), and `limit` is the number of
+    /// transmissions after which an item is dropped.
     Offer {
         fates: Vec<u8>,
         limit: u8,
@@ -101,7 +114,8 @@ fn arb_step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// One item in three does not fit. One in thirty-two ends the offer.
+/// Decides what happens to the item that was offered last. About one item in three does not fit, and one in thirty-two
+/// ends the offer.
 fn fate(fates: &[u8], offered: &[(u32, u8)], sent: u8, limit: u8) -> Offer {
     match fates[offered.len() % fates.len()] {
         0..8 => Offer::Full,
@@ -114,6 +128,7 @@ proptest! {
     #[test]
     fn a_backlog_offers_what_a_sorted_list_would(steps in prop::collection::vec(arb_step(), 0..60)) {
         let (mut backlog, mut model) = (Backlog::default(), Model::default());
+
         for step in steps {
             match step {
                 Step::Insert(slot) => {
@@ -138,6 +153,7 @@ proptest! {
                     assert_eq!(offered, expected);
                 }
             }
+
             assert!(backlog.iter().eq(model.0.iter().copied()));
             assert_eq!(backlog.len(), model.0.len());
         }

@@ -1,8 +1,9 @@
-//! Metadata and claims in one update.
+//! Tests of updates that carry both a claim (a member's incarnation and state) and the member's metadata.
 
 use super::*;
 
-/// Every known state × every claim × older, equal and newer metadata: the claim decides the state, and the version decides the metadata.
+/// Combines every known state with every claim, and with older, equal and newer metadata. The claim alone decides the
+/// state, and the version alone decides the metadata.
 #[test]
 fn claims_and_metadata_have_separate_precedence() {
     let states = [MemberState::Alive, MemberState::Suspect, MemberState::Dead, MemberState::Left];
@@ -22,11 +23,13 @@ fn claims_and_metadata_have_separate_precedence() {
             let claim = Claim { incarnation, state: said };
             receive(&mut node, NOW, 7, &updates([born].into_iter())).unwrap();
             find(&mut node, 5, held);
+
             let metadata = (version > 0 && said.is_live()).then_some(Metadata { version, bytes: b"told" });
             let accuser = (said == MemberState::Suspect).then_some(8);
             receive(&mut node, NOW, 7, &updates([Update { addr: 5, claim, accuser, metadata }].into_iter())).unwrap();
+
             let member = node.member(&5).unwrap();
-            // A reported death of a live member is an accusation.
+            // A report that a live member is dead counts only as a suspicion.
             let accused = Claim { state: MemberState::Suspect, ..claim };
             let claim = if said == MemberState::Dead && held.state.is_live() { accused } else { claim };
             let expected = if claim.supersedes(held) { claim } else { held };
@@ -35,7 +38,8 @@ fn claims_and_metadata_have_separate_precedence() {
                 (expected.incarnation, expected.state),
                 "{held:?} {claim:?}"
             );
-            // Of equal versions the greater bytes win: "two" against "told".
+
+            // If the versions are equal, the greater bytes win, so "two" beats "told".
             let newer = metadata.is_some() && version > 2;
             let expected = if newer { (3, &b"told"[..]) } else { (2, &b"two"[..]) };
             assert_eq!((member.metadata_version, member.metadata), expected, "{held:?} {claim:?} {version}");
@@ -52,6 +56,7 @@ fn a_claim_counts_although_its_metadata_are_too_long() {
         accuser: None,
         metadata: Some(Metadata { version: 1, bytes: b"four" }),
     };
+
     receive(&mut node, NOW, 7, &updates([long].into_iter())).unwrap();
     let member = node.member(&5).unwrap();
     assert_eq!((member.incarnation, member.metadata_version), (1, 0));

@@ -1,9 +1,11 @@
-//! Members by name.
+//! Tests of finding members by name, and of name conflicts. A member's name is a prefix of its metadata.
 
 use super::*;
 use crate::members::MemberTable;
 use crate::members::names::with_name;
 
+/// Returns a datagram with an update about a member. `version` is both its incarnation and the version of its metadata.
+/// Only an update about an alive member carries the name.
 fn named(addr: u16, name: &str, version: u32, state: MemberState) -> Vec<u8> {
     let bytes = with_name(name, b"rest").unwrap();
     let metadata = Some(Metadata { version, bytes: &bytes }).filter(|_| state == MemberState::Alive);
@@ -11,6 +13,7 @@ fn named(addr: u16, name: &str, version: u32, state: MemberState) -> Vec<u8> {
     updates([Update { addr, claim, accuser: None, metadata }].into_iter())
 }
 
+/// Drains the node's events, and returns the two addresses of each name conflict among them.
 fn conflicts(node: &mut Node<u16>) -> Vec<(u16, u16)> {
     let conflict = |event| match event {
         Event::NameConflict { addr, other } => Some((addr, other)),
@@ -19,6 +22,7 @@ fn conflicts(node: &mut Node<u16>) -> Vec<(u16, u16)> {
     core::iter::from_fn(|| node.poll_event()).filter_map(conflict).collect()
 }
 
+/// Returns the addresses of the members that have this name.
 fn who(node: &Node<u16>, name: &str) -> Vec<u16> {
     node.members_named(name).inspect(|member| assert_eq!(member.name(), Some(name))).map(|member| member.addr).collect()
 }
@@ -32,11 +36,13 @@ fn members_are_found_by_their_present_name_and_conflicts_are_reported() {
         receive(node, now, 2, bytes).unwrap();
         conflicts(node)
     };
+
     assert_eq!(who(&node, "one"), [1]);
     for (addr, name) in [(2, "two"), (3, "three"), (4, "four")] {
         assert_eq!(hear(&mut node, NOW, &named(addr, name, 1, MemberState::Alive)), []);
     }
     assert_eq!((who(&node, "three"), who(&node, "thre")), (vec![3], vec![]));
+
     assert_eq!(hear(&mut node, NOW, &named(4, "three", 2, MemberState::Alive)), [(4, 3)]);
     assert_eq!((who(&node, "three"), who(&node, "four")), (vec![3, 4], vec![]));
     assert_eq!(hear(&mut node, NOW, &named(4, "three", 2, MemberState::Alive)), [], "told once");
@@ -45,14 +51,17 @@ fn members_are_found_by_their_present_name_and_conflicts_are_reported() {
     // Former members keep their name while they are remembered, but cause no conflict.
     assert_eq!(hear(&mut node, NOW, &named(3, "three", 2, MemberState::Left)), []);
     assert_eq!(who(&node, "three"), [3, 4]);
+
     node.handle(NOW, Input::Command(Command::SetMetadata { metadata: with_name("new", b"").unwrap().into() })).unwrap();
     assert_eq!((conflicts(&mut node), who(&node, "one"), who(&node, "new")), (vec![], vec![5], vec![1]));
+
     assert_eq!(hear(&mut node, NOW, &named(3, "three", 3, MemberState::Alive)), [(3, 4)], "back to life");
     assert_eq!(hear(&mut node, NOW, &named(3, "three", 3, MemberState::Left)), []);
     let later = NOW + node.config().tombstone_lifetime;
     node.handle(later, Input::Timeout).unwrap();
     assert_eq!(who(&node, "three"), [4]);
-    // The next member has the slot but not the name.
+
+    // The next new member reuses the forgotten member's row in the table, but must not inherit its name.
     let claim = Claim { incarnation: 0, state: MemberState::Alive };
     hear(&mut node, later, &claims(9, [claim].into_iter()));
     assert_eq!((node.member(&9).unwrap().name(), who(&node, "three")), (None, vec![4]));
@@ -64,6 +73,7 @@ fn without_an_index_no_member_is_found_by_name() {
     for addr in [2, 3] {
         receive(&mut node, NOW, 2, &named(addr, "same", 1, MemberState::Alive)).unwrap();
     }
+
     assert_eq!((conflicts(&mut node), who(&node, "same")), (vec![], vec![]));
     assert_eq!(node.member(&3).unwrap().metadata, b"\x04samerest");
 }
@@ -75,6 +85,7 @@ fn the_names_of_a_shared_table_are_known_from_the_start() {
     let setup = Setup { metadata: &names[1], ..Setup::new(2_u16) };
     let node = Node::with_members(NOW, Config { name_index: true, ..Config::lan() }, &setup, &table).unwrap();
     assert_eq!(["one", "two", "three"].map(|name| who(&node, name)), [vec![1], vec![2], vec![3]]);
+
     let small = Config { members_max: 2, ..Config::lan() };
     assert_eq!(Node::with_members(NOW, small, &setup, &table).unwrap_err().name, "members_max");
 }

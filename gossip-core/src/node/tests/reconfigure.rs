@@ -1,4 +1,4 @@
-//! Another configuration while the node runs.
+//! Tests of `Command::Reconfigure`, which replaces the configuration of a running node.
 
 use alloc::collections::BTreeSet;
 
@@ -11,9 +11,11 @@ use crate::wire::{Rumor, RumorAttributes};
 const S: fn(u64) -> Duration = Duration::from_secs;
 const MS: fn(u64) -> Duration = Duration::from_millis;
 
+/// Applies `change` to the node's configuration, and checks that an accepted configuration is in force.
 fn reconfigure(node: &mut Node<u16>, now: Instant, change: impl FnOnce(&mut Config)) -> Result<(), ConfigError> {
     let mut config = node.config().clone();
     change(&mut config);
+
     match node.handle(now, Input::Command(Command::Reconfigure { config: Box::new(config.clone()) })) {
         Ok(_) => {
             assert_eq!(*node.config(), config);
@@ -24,11 +26,13 @@ fn reconfigure(node: &mut Node<u16>, now: Instant, change: impl FnOnce(&mut Conf
     }
 }
 
+/// Returns a datagram that carries one event of node 7.
 fn rumor(sequence: u64, age: Duration, payload: &[u8]) -> Vec<u8> {
     let mut buffer = [0; 1400];
     let message: Message<'_, u16> = Message::Nack { seq: 0 };
     let sender = Sender { incarnation: 0, digest: 0 };
     let mut encoder = Encoder::new(&mut buffer, Config::lan().cluster, sender, &message).unwrap();
+
     let age_ms = age.as_millis() as u32;
     assert!(encoder.push(&Item::Rumor(Rumor {
         origin: 7,
@@ -38,6 +42,7 @@ fn rumor(sequence: u64, age: Duration, payload: &[u8]) -> Vec<u8> {
         attributes: RumorAttributes::default(),
         payload
     })));
+
     let len = encoder.finish();
     buffer[..len].to_vec()
 }
@@ -47,7 +52,7 @@ fn kept(node: &Node<u16>, now: Instant) -> impl Iterator<Item = Rumor<'_, u16>> 
     node.rumors.items().filter_map(move |(slot, _)| Some(node.rumors.get(now, slot)?.0))
 }
 
-/// Gives the node a datagram. Returns the numbers of the events that it delivers.
+/// Gives the node a datagram from node 7. Returns the sequence numbers of the events that the node delivers.
 fn hear(node: &mut Node<u16>, now: Instant, bytes: &[u8]) -> Vec<u64> {
     receive(node, now, 7, bytes).unwrap();
     let events = core::iter::from_fn(|| node.poll_event());
@@ -59,6 +64,7 @@ fn an_invalid_configuration_is_refused_and_changes_nothing() {
     let mut node = node_with(5);
     node.handle(NOW, Input::Command(Command::SetMetadata { metadata: Bytes::from_static(b"four") })).unwrap();
     let (config, due) = (node.config().clone(), node.poll_timeout());
+
     let mut error = |change: fn(&mut Config)| {
         let error = reconfigure(&mut node, NOW, |config| {
             config.gossip_interval = MS(1);
@@ -67,6 +73,7 @@ fn an_invalid_configuration_is_refused_and_changes_nothing() {
         assert_eq!((node.config(), node.poll_timeout()), (&config, due));
         error.unwrap_err().name
     };
+
     assert_eq!(error(|config| config.probe_timeout = config.probe_interval), "probe_timeout");
     assert_eq!(error(|config| config.cluster = crate::ClusterTag(9)), "cluster");
     assert_eq!(error(|config| config.metadata_max = 3), "metadata_max");
@@ -80,9 +87,11 @@ fn the_rest_of_an_interval_changes_in_proportion() {
     for (gossip, probe) in [(MS(50), S(4)), (S(30), MS(600)), (MS(200), S(1))] {
         let [old_gossip, old_probe] = [Timer::Gossip, Timer::Probe].map(|timer| node.timers.get(timer).unwrap());
         let (was_gossip, was_probe) = (node.config().gossip_interval, node.config().probe_interval);
+
         now += MS(7);
         reconfigure(&mut node, now, |config| (config.gossip_interval, config.probe_interval) = (gossip, probe))
             .unwrap();
+
         let [new_gossip, new_probe] = [Timer::Gossip, Timer::Probe].map(|timer| node.timers.get(timer).unwrap());
         let share = |deadline: Instant, interval: Duration| deadline.since(now).as_secs_f64() / interval.as_secs_f64();
         assert!((share(old_gossip, was_gossip) - share(new_gossip, gossip)).abs() < 1e-6);
@@ -96,14 +105,17 @@ fn a_running_probe_still_asks_helpers_before_its_period_ends() {
     let due = node.timers.get(Timer::Probe).unwrap();
     node.handle(due, Input::Timeout).unwrap();
     assert!(node.detector.probe.is_some());
+
     let now = due + MS(300);
     reconfigure(&mut node, now, |config| {
         (config.probe_interval, config.probe_timeout, config.probe_timeout_min) = (MS(100), MS(40), MS(20));
     })
     .unwrap();
+
     let [retry, timeout, end] =
         [Timer::ProbeRetry, Timer::ProbeTimeout, Timer::Probe].map(|timer| node.timers.get(timer).unwrap());
-    // 200 of 500 ms remain to the timeout, 700 of 1,000 to the end, and the ping is due.
+    // 200 of 500 ms remained until the timeout, which scales to 16 of 40 ms. 700 of 1,000 ms remained until the end of
+    // the period, which scales to 70 of 100 ms. The repetition of the ping is already overdue, and keeps its time.
     assert_eq!((retry, timeout, end), (due + MS(125), now + MS(16), now + MS(70)));
 }
 
@@ -113,19 +125,25 @@ fn lower_limits_drop_the_oldest_and_count_them() {
     for sequence in 0..10 {
         hear(&mut node, NOW, &rumor(sequence, MS(10_000 - 1_000 * sequence), &[7; 10]));
     }
+
     reconfigure(&mut node, NOW, |config| config.events_max = 8).unwrap();
     assert_eq!((node.rumors.len(), node.counters().events_evicted), (8, 2));
+
+    // Each payload has 10 bytes, so six events fit.
     reconfigure(&mut node, NOW, |config| config.event_bytes_max = 65).unwrap();
     assert_eq!((node.rumors.len(), node.counters().events_evicted), (6, 4));
+
     reconfigure(&mut node, NOW, |config| (config.events_max, config.event_ids_max) = (3, 5)).unwrap();
     assert_eq!((node.rumors.len(), node.counters().event_ids_evicted), (3, 5));
     let newest: BTreeSet<u64> = kept(&node, NOW).map(|rumor| rumor.sequence).collect();
     assert_eq!(newest, [7, 8, 9].into());
     assert_eq!(hear(&mut node, NOW, &rumor(4, S(6), b"")), [], "forgotten, and known to be");
+
     while node.poll_transmit(NOW, &mut [0; 1400]).is_some() {}
     reconfigure(&mut node, NOW, |config| config.outbox_max = 1).unwrap();
     node.handle(NOW, Input::Command(Command::Join { seeds: vec![2, 3, 4] })).unwrap();
     assert_eq!((node.outbox.len(), node.counters().transmits_refused), (1, 2));
+
     reconfigure(&mut node, NOW, |config| config.outbox_max = 9).unwrap();
     node.handle(NOW, Input::Command(Command::Join { seeds: vec![2, 3, 4] })).unwrap();
     reconfigure(&mut node, NOW, |config| config.outbox_max = 2).unwrap();
@@ -139,12 +157,15 @@ fn a_lower_limit_of_members_drops_only_those_that_left() {
     for addr in [4, 3, 6] {
         receive(&mut node, NOW, 2, &claims(addr, [left].into_iter())).unwrap();
     }
+
     reconfigure(&mut node, NOW, |config| config.members_max = 8).unwrap();
     assert_eq!((node.members.len(), node.counters().members_evicted), (8, 2));
     assert!(node.member(&4).is_none() && node.member(&3).is_none() && node.member(&6).is_some());
+
     reconfigure(&mut node, NOW, |config| config.members_max = 7).unwrap();
     assert_eq!((node.members.len(), node.live_members()), (7, 7));
     assert!(reconfigure(&mut node, NOW, |config| config.members_max = 6).is_err());
+
     // A node that left does not count as a live member, but is in the table.
     node.handle(NOW, Input::Command(Command::Leave)).unwrap();
     assert!(reconfigure(&mut node, NOW, |config| config.members_max = 6).is_err());
@@ -158,10 +179,12 @@ fn a_lower_limit_of_coordinates_drops_the_oldest() {
     let own = node.coordinate().unwrap();
     let coordinates = node.coordinates.as_mut().unwrap();
     (2..=6).for_each(|addr| assert!(!coordinates.on_received(addr, own)));
+
     reconfigure(&mut node, now, |config| config.coordinates_max = 2).unwrap();
     assert_eq!(node.counters().coordinates_evicted, 3);
     let known = |node: &Node<u16>, addr| node.coordinates.as_ref().unwrap().of(&addr).is_some();
     assert!(!known(&node, 4) && known(&node, 5) && known(&node, 6));
+
     assert!(node.coordinates.as_mut().unwrap().on_received(7, own), "and the bound holds");
     reconfigure(&mut node, now, |config| config.coordinates_max = 0).unwrap();
     assert_eq!(node.coordinate(), None);
@@ -187,14 +210,17 @@ fn an_event_that_is_too_long_for_the_new_datagrams_is_forgotten() {
     let long = event_payload_max::<u16>(&Config { datagram_max: 512, ..Config::lan() }) + 1;
     assert_eq!(hear(&mut node, NOW, &rumor(1, S(0), &vec![0; long])), [1]);
     assert_eq!(hear(&mut node, NOW, &rumor(2, S(0), &vec![0; long - 1])), [2]);
+
     reconfigure(&mut node, NOW, |config| config.datagram_max = 512).unwrap();
     assert_eq!((node.rumors.len(), node.counters().events_evicted), (1, 1));
+
     let mut now = NOW;
     for _ in 0..100 {
         now += node.config().gossip_interval;
         node.handle(now, Input::Timeout).unwrap();
         while node.poll_transmit(now, &mut [0; 1400]).is_some() {}
     }
+
     assert!(!node.rumors.has_news(), "all that can be told was told");
     assert_eq!(hear(&mut node, now, &rumor(1, S(20), &vec![0; long])), [], "it was delivered");
 }
@@ -206,23 +232,27 @@ fn no_event_is_delivered_twice_when_its_lifetime_grows() {
     assert_eq!(hear(&mut node, at(0), &rumor(1, S(0), b"")), [1]);
     serve(&mut node, at(91));
     assert_eq!(node.rumors.next_expiry(), None, "forgotten after one and a half minutes");
+
     assert_eq!(hear(&mut node, at(91), &rumor(2, S(0), b"")), [2]);
     serve(&mut node, at(92));
+
     reconfigure(&mut node, at(92), |config| config.event_lifetime = S(600)).unwrap();
     serve(&mut node, at(93));
     assert_eq!(hear(&mut node, at(93), &rumor(1, S(93), b"")), [], "somebody with a longer lifetime kept it");
     assert_eq!(hear(&mut node, at(93), &rumor(3, S(59), b"")), [3], "too young to have been forgotten");
+
     for seconds in [200, 600] {
         serve(&mut node, at(seconds));
         assert_eq!(node.rumors.len(), 2, "they live as long as the others");
         assert_eq!(hear(&mut node, at(seconds), &rumor(2, S(seconds - 91), b"")), []);
     }
+
     reconfigure(&mut node, at(600), |config| config.event_lifetime = S(100)).unwrap();
     assert_eq!(node.rumors.len(), 0, "beyond the lifetime at once");
     assert_eq!(hear(&mut node, at(600), &rumor(2, S(509), b"")), []);
 }
 
-/// Serves all timers in time.
+/// Serves each timer at its deadline until `end`, and discards the node's events.
 fn serve(node: &mut Node<u16>, end: Instant) {
     while let Some(due) = node.poll_timeout().filter(|due| *due <= end) {
         node.handle(due, Input::Timeout).unwrap();
@@ -230,17 +260,26 @@ fn serve(node: &mut Node<u16>, end: Instant) {
     }
 }
 
+/// An action of the property test. The variants from `Lifetime` on change the configuration.
 #[derive(Debug, Clone)]
 enum Step {
+    /// Advances the clock by this many milliseconds.
     Wait(u64),
-    /// The node receives an event that started so many milliseconds after the run.
+    /// Gives the node an event that started this many milliseconds after the start of the run.
     Tell(u64),
+    /// Gives the node a claim about a member: its address, incarnation and state.
     Claim(u16, u32, MemberState),
+    /// Sets `event_lifetime`, in milliseconds.
     Lifetime(u64),
+    /// Sets `events_max`, `event_bytes_max`, and the amount by which `event_ids_max` exceeds `events_max`.
     Bounds(usize, usize, usize),
+    /// Sets the gossip interval and the probe interval, in milliseconds.
     Intervals(u64, u64),
+    /// Sets `members_max`, and `tombstone_lifetime` in seconds.
     Table(usize, u64),
+    /// Sets `datagram_max`.
     Datagram(usize),
+    /// Sets the remaining values: one number for several small limits, then `forwards_max` and `name_index`.
     Rest(usize, u16, bool),
 }
 
@@ -272,13 +311,15 @@ proptest! {
         let mut now = start;
         let mut node = Node::new(now, Config::lan(), &Setup { seed, ..Setup::new(1_u16) }).unwrap();
         let mut delivered = BTreeSet::new();
+
         for step in steps {
             match step {
                 Step::Wait(ms) => now += MS(ms),
                 Step::Tell(started) => {
                     let started = start + MS(started);
                     if started <= now {
-                        // The length depends on the event, some are too long for short datagrams.
+                        // The length varies with the event, so that some events are too long for the shortest
+                        // datagrams.
                         let payload = vec![0; (started.as_nanos() / 1_000_000 % 500) as usize];
                         let (sequence, age) = (started.as_nanos(), now.since(started));
                         let bytes = rumor(sequence, age, &payload);
@@ -317,8 +358,10 @@ proptest! {
                 .unwrap(),
                 Step::Datagram(max) => reconfigure(&mut node, now, |config| config.datagram_max = max).unwrap(),
             }
+
             node.handle(now, Input::Timeout).unwrap();
             node.check_invariants();
+
             let config = node.config().clone();
             let lengths: Vec<usize> = kept(&node, now).map(|rumor| rumor.payload.len()).collect();
             assert!(lengths.len() <= config.events_max && lengths.len() == node.rumors.len());
@@ -326,6 +369,8 @@ proptest! {
             assert!(lengths.iter().all(|len| *len <= event_payload_max::<u16>(&config)));
             assert!(node.rumors.remembered(now).1.count() <= config.event_ids_max);
             assert!(node.members.len() <= config.members_max);
+
+            // The health score is at most 8, so a protocol period lasts at most nine probe intervals.
             let longest = config.event_lifetime.max(config.tombstone_lifetime).max(config.probe_interval * 9) * 2;
             assert!(node.poll_timeout().is_some_and(|due| due.since(now) <= longest));
             while let Some(transmit) = node.poll_transmit(now, &mut [0; 1400]) {

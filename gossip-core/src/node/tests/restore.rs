@@ -1,12 +1,15 @@
-//! State of a node that was restored from a snapshot.
+//! Tests of a node that is restored from a snapshot. A life is one run of a node, and the incarnations of each life
+//! begin at a multiple of 256. To call a node is to send it a `Join`.
 
 use core::net::SocketAddr;
 
 use super::*;
 use crate::snapshot::{RestoreError, Snapshot, SnapshotError};
 
+/// The time of the restart. It is less than `NOW`, which is possible because every life has its own clock.
 const LATER: Instant = Instant::from_millis(500);
 
+/// Takes a snapshot of the node and returns its bytes.
 fn taken(node: &Node<u16>) -> Vec<u8> {
     let mut bytes = Vec::new();
     node.snapshot(NOW, &mut bytes);
@@ -18,10 +21,12 @@ fn restore(bytes: &[u8], setup: &Setup<'_, u16>) -> Node<u16> {
     Node::restore(LATER, Config::lan(), setup, &snapshot, Duration::ZERO).unwrap()
 }
 
+/// Drains the node's datagrams and returns their receivers.
 fn called(node: &mut Node<u16>, now: Instant) -> Vec<u16> {
     core::iter::from_fn(|| node.poll_transmit(now, &mut [0; 1400])).map(|transmit| transmit.to).collect()
 }
 
+/// Starts an event and returns its sequence number.
 fn start_event(node: &mut Node<u16>, now: Instant) -> u64 {
     match node.handle(now, Input::Command(Command::event(b"event"))).unwrap() {
         Outcome::Started(id) => id.sequence,
@@ -39,6 +44,7 @@ fn a_restored_node_has_a_higher_incarnation_and_the_event_numbers_of_its_life() 
 
     let again = restore(&bytes, &Setup::new(1));
     assert_eq!(again.member(&1).unwrap().incarnation, 512, "another life");
+
     let setup = Setup { incarnation: 900, life: 7, ..Setup::new(1) };
     let mut again = restore(&bytes, &setup);
     assert_eq!(again.member(&1).unwrap().incarnation, 900, "the caller knows better");
@@ -60,6 +66,7 @@ fn metadata_keep_their_version_if_they_are_the_same_and_exceed_it_if_not() {
     for metadata in ["a", "b", "c"] {
         node.handle(NOW, Input::Command(Command::SetMetadata { metadata: metadata.into() })).unwrap();
     }
+
     let bytes = taken(&node);
     for (metadata, version) in [(&b"c"[..], 3), (b"d", 4), (b"", 4)] {
         let node = restore(&bytes, &Setup { metadata, ..Setup::new(1) });
@@ -73,6 +80,7 @@ fn a_snapshot_of_another_node_or_cluster_is_refused() {
     let bytes = taken(&node_with(3));
     let snapshot = Snapshot::<u16>::parse(&bytes).unwrap();
     let restore = |config, local| Node::restore(LATER, config, &Setup::new(local), &snapshot, Duration::ZERO);
+
     assert_eq!(restore(Config::lan(), 2).unwrap_err(), RestoreError::Snapshot(SnapshotError::Address));
     let other = Config { cluster: crate::ClusterTag(7), ..Config::lan() };
     let error = restore(other, 1).unwrap_err();
@@ -86,9 +94,11 @@ fn a_restored_node_calls_a_few_members_of_its_snapshot_in_each_period() {
     let bytes = taken(&node_with(100));
     let mut node = restore(&bytes, &Setup::new(1));
     assert_eq!(node.live_members(), 1, "nobody is believed to be there");
+
     let mut now = LATER;
     let mut asked = called(&mut node, now);
     assert_eq!(asked.len(), 3, "at once");
+
     for _ in 0..400 {
         now += node.config().probe_interval / 10;
         node.handle(now, Input::Timeout).unwrap();
@@ -96,10 +106,12 @@ fn a_restored_node_calls_a_few_members_of_its_snapshot_in_each_period() {
         assert!(calls.len() <= 3, "{calls:?}");
         asked.extend(calls);
     }
+
     asked.truncate(99);
     asked.sort_unstable();
     assert_eq!(asked, (2..=100).collect::<Vec<_>>(), "each once before any comes again");
-    // The snapshot of a node that found no member yet has the same members as the first.
+
+    // The node has not found any member yet, so its next snapshot lists the same members as the first.
     let mut members: Vec<u16> = Snapshot::parse(&taken(&node)).unwrap().members().collect();
     members.sort_unstable();
     assert_eq!(members, (2..=100).collect::<Vec<_>>());
@@ -108,11 +120,12 @@ fn a_restored_node_calls_a_few_members_of_its_snapshot_in_each_period() {
 #[test]
 fn a_restored_node_in_a_cluster_calls_each_missing_member() {
     let bytes = taken(&node_with(20));
-    // No member answers here, and none must be suspected.
+    // No member answers probes in this test. These settings delay the end of the resulting suspicions.
     let config = Config { awareness_max: 0, suspicion_multiplier: 64, ..Config::lan() };
     let snapshot = Snapshot::parse(&bytes).unwrap();
     let mut node = Node::restore(LATER, config, &Setup::new(1), &snapshot, Duration::ZERO).unwrap();
     called(&mut node, LATER);
+
     let members: Vec<u16> = (2..=10).collect();
     let found = updates(members.iter().map(|&addr| Update {
         addr,
@@ -120,6 +133,7 @@ fn a_restored_node_in_a_cluster_calls_each_missing_member() {
         accuser: None,
         metadata: None,
     }));
+
     let mut now = LATER;
     let mut strangers = Vec::new();
     for _ in 0..100 {
@@ -130,16 +144,19 @@ fn a_restored_node_in_a_cluster_calls_each_missing_member() {
         assert!(others.len() <= 1, "{others:?}");
         strangers.extend(others);
     }
+
     strangers.sort_unstable();
     strangers.dedup();
     assert_eq!(strangers, (11..=20).collect::<Vec<_>>());
 }
 
+/// Returns a datagram that carries one event of node 7.
 fn rumor(sequence: u64, age_ms: u32) -> Vec<u8> {
     let mut buffer = [0; 1400];
     let message: Message<'_, u16> = Message::Nack { seq: 0 };
     let sender = Sender { incarnation: 0, digest: 0 };
     let mut encoder = Encoder::new(&mut buffer, Config::lan().cluster, sender, &message).unwrap();
+
     let rumor = crate::wire::Rumor {
         origin: 7,
         sequence,
@@ -148,11 +165,13 @@ fn rumor(sequence: u64, age_ms: u32) -> Vec<u8> {
         attributes: crate::wire::RumorAttributes::default(),
         payload: b"x",
     };
+
     assert!(encoder.push(&Item::Rumor(rumor)));
     let len = encoder.finish();
     buffer[..len].to_vec()
 }
 
+/// Gives the node an event of node 7. Returns true if the node delivers it to the application.
 fn hear(node: &mut Node<u16>, now: Instant, sequence: u64, age_ms: u32) -> bool {
     receive(node, now, 7, &rumor(sequence, age_ms)).unwrap();
     let events: Vec<_> = core::iter::from_fn(|| node.poll_event()).collect();
@@ -164,13 +183,16 @@ fn an_event_is_not_delivered_again_but_kept_again_and_forgotten_in_time() {
     let mut node = node_with(2);
     assert!(hear(&mut node, NOW, 1, 0));
     let bytes = taken(&node);
+
     let mut again = restore(&bytes, &Setup::new(1));
     assert_eq!(again.rumors.len(), 0);
     assert!(!hear(&mut again, LATER, 1, 1_000));
     assert_eq!(again.rumors.digests(), node.rumors.digests(), "they know the same events");
     assert!(!again.rumors.has_news(), "others tell it on");
+
     assert!(!hear(&mut again, LATER, 1, 1_000));
     assert_eq!(again.rumors.len(), 1);
+
     let unheard = restore(&bytes, &Setup::new(1));
     assert_eq!(unheard.rumors.next_expiry(), Some(LATER + Duration::from_secs(90)), "one and a half lifetimes");
 }
@@ -181,6 +203,7 @@ fn a_wrong_age_of_the_snapshot_neither_repeats_nor_loses_an_event() {
     assert!(hear(&mut node, NOW, 2, 0));
     let bytes = taken(&node);
     let snapshot = Snapshot::parse(&bytes).unwrap();
+
     for taken_ago in [Duration::ZERO, Duration::from_secs(3_600), Duration::MAX] {
         let mut again = Node::restore(LATER, Config::lan(), &Setup::new(1), &snapshot, taken_ago).unwrap();
         assert_eq!([1, 2, 3].map(|number| hear(&mut again, LATER, number, 1_000)), [true, false, true]);
@@ -192,6 +215,7 @@ fn events_that_the_application_did_not_receive_are_delivered_after_a_restart() {
     let mut node = node_with(2);
     while node.poll_event().is_some() {}
     receive(&mut node, NOW, 7, &rumor(1, 0)).unwrap();
+
     let mut again = restore(&taken(&node), &Setup::new(1));
     assert!(hear(&mut again, LATER, 1, 1_000));
 }
@@ -200,14 +224,16 @@ fn events_that_the_application_did_not_receive_are_delivered_after_a_restart() {
 fn identities_that_were_forgotten_early_are_refused_after_a_restart() {
     let config = Config { event_ids_max: 4, events_max: 4, ..Config::lan() };
     let mut node = Node::new(NOW, config.clone(), &Setup::new(1_u16)).unwrap();
-    // The youngest forgotten event started ten seconds ago.
+    // Only four identities fit, so the four oldest are forgotten. The youngest of these events started ten seconds ago.
     for (sequence, age) in [30_000, 20_000, 40_000, 10_000, 8_000, 7_000, 6_000, 5_000].into_iter().enumerate() {
         assert!(hear(&mut node, NOW, sequence as u64, age));
     }
+
     let bytes = taken(&node);
     let snapshot = Snapshot::parse(&bytes).unwrap();
-    // This life is half a second old.
+    // The new clock shows only half a second, so all these events started before its zero.
     let mut again = Node::restore(LATER, config, &Setup::new(1), &snapshot, Duration::ZERO).unwrap();
+
     assert!(!hear(&mut again, LATER, 3, 10_000), "delivered and forgotten in the former life");
     assert!(!hear(&mut again, LATER, 20, 10_001), "it may have been");
     assert!(hear(&mut again, LATER, 21, 9_000), "it was not");
@@ -221,6 +247,7 @@ fn ten_thousand_members_take_less_than_four_bytes_each() {
         let claim = Claim { incarnation: 0, state: MemberState::Alive };
         node.members.insert(addr(index), claim, None);
     }
+
     let mut bytes = Vec::new();
     node.snapshot(NOW, &mut bytes);
     assert_eq!(Snapshot::<SocketAddr>::parse(&bytes).unwrap().members().count(), 10_000);

@@ -1,12 +1,15 @@
-//! Every claim in every known state, at a lower, the same and a higher incarnation. The tables were worked out by hand from the section
-//! "Membership" of `docs/protocol.md`.
+//! Tests the effect of every claim in every known state, at a lower, the same and a higher incarnation. The tables were
+//! derived from the section "Membership" of `docs/protocol.md`.
+//!
+//! A claim is written as the first letter of its state, followed by its incarnation: `S5` means suspect in
+//! incarnation 5.
 
 use alloc::string::{String, ToString};
 
 use super::*;
 
-/// New state of another member. Rows: its known state at incarnation 5 (`-`: unknown). Columns: the claims Alive, Suspect, Dead and Left
-/// at incarnation 4, then at 5, then at 6.
+/// The new state of another member after a claim about it. Each row starts with the known state at incarnation 5, where
+/// `-` means unknown. The columns are the claims Alive, Suspect, Dead and Left at incarnation 4, then at 5, then at 6.
 const OF_ANOTHER: [(&str, [&str; 3]); 5] = [
     //       A4 S4 D4 L4    A5 S5 D5 L5    A6 S6 D6 L6
     ("A5", ["A5 A5 A5 A5", "A5 S5 S5 L5", "A6 S6 S6 L6"]),
@@ -16,14 +19,16 @@ const OF_ANOTHER: [(&str, [&str; 3]); 5] = [
     ("-", ["A4 - - -", "A5 - - -", "A6 - - -"]),
 ];
 
-/// New state of the node itself. Alive at 5, it refutes each claim that would replace that, and adopts a higher incarnation in which it is
-/// alive. After it left, nothing changes.
+/// The new state of the node itself after a claim about it. While it is alive in incarnation 5, it refutes each claim
+/// that would replace this state, but adopts a higher incarnation in which it is said to be alive. After it has left,
+/// nothing changes.
 const OF_ITSELF: [(&str, [&str; 3]); 2] = [
     //       A4 S4 D4 L4    A5 S5 D5 L5    A6 S6 D6 L6
     ("A5", ["A5 A5 A5 A5", "A5 A6 A6 A6", "A6 A7 A7 A7"]),
     ("L5", ["L5 L5 L5 L5", "L5 L5 L5 L5", "L5 L5 L5 L5"]),
 ];
 
+/// The claims that the columns of both tables stand for.
 const CLAIMED: [&str; 3] = ["A4 S4 D4 L4", "A5 S5 D5 L5", "A6 S6 D6 L6"];
 
 /// Returns all cases of a table: known state, claim, new state.
@@ -35,6 +40,7 @@ fn cases(table: &[(&'static str, [&'static str; 3])]) -> Vec<(&'static str, &'st
     table.iter().flat_map(row).collect()
 }
 
+/// Parses a claim such as `S5`.
 fn claim(text: &str) -> Claim {
     let state = match &text[..1] {
         "A" => MemberState::Alive,
@@ -45,6 +51,7 @@ fn claim(text: &str) -> Claim {
     Claim { incarnation: text[1..].parse().unwrap(), state }
 }
 
+/// Returns what the node knows about a member, in the notation of the tables.
 fn known(node: &Node<u16>, addr: u16) -> String {
     let Some(Member { state, incarnation, .. }) = node.member(&addr) else { return "-".to_string() };
     let letter = match state {
@@ -56,6 +63,7 @@ fn known(node: &Node<u16>, addr: u16) -> String {
     alloc::format!("{letter}{incarnation}")
 }
 
+/// Gives the node a datagram from node 7 with the claim `text` about the member `about`.
 fn tell(node: &mut Node<u16>, about: u16, text: &str) {
     let bytes = claims(about, [claim(text)].into_iter());
     receive(node, NOW, 7, &bytes).unwrap();
@@ -74,11 +82,14 @@ fn every_claim_about_another_member_in_every_known_state() {
             tell(&mut node, 5, "A5");
             find(&mut node, 5, claim(before));
         }
+        // Node 9 is the accuser in all suspicions. This also admits the sender, node 7, before events are counted.
         tell(&mut node, 9, "A0");
         events(&mut node);
+
         let (applied, stale) = (node.counters().updates_applied, node.counters().updates_stale);
         tell(&mut node, 5, told);
         assert_eq!(known(&node, 5), after, "{told} told of {before}");
+
         let changes = events(&mut node);
         let expected = if after[..1] == before[..1] { 0 } else { 1 };
         assert_eq!(changes.len(), expected, "{told} told of {before}: {changes:?}");
@@ -88,13 +99,15 @@ fn every_claim_about_another_member_in_every_known_state() {
                 if (*state, *incarnation) == (now, of));
             assert!(told, "{change:?}");
         }
+
         let counted = (node.counters().updates_applied - applied, node.counters().updates_stale - stale);
         let new = u64::from(before != after);
         assert_eq!(counted, (new, 1 - new), "{told} told of {before}");
     }
 }
 
-/// A datagram is a claim that its sender is alive in the incarnation of the header. One that died or left first has to show that it is there.
+/// A datagram is a claim that its sender is alive in the incarnation of the header. A sender that died or left has to
+/// validate its address first, so its datagram changes nothing.
 #[test]
 fn every_datagram_claims_that_its_sender_is_alive() {
     for (before, told, after) in cases(&OF_ANOTHER).into_iter().filter(|(_, told, _)| told.starts_with('A')) {
@@ -103,12 +116,14 @@ fn every_datagram_claims_that_its_sender_is_alive() {
             tell(&mut node, 5, "A5");
             find(&mut node, 5, claim(before));
         }
+
         let mut buffer = [0; 64];
         let sender = Sender { incarnation: claim(told).incarnation, digest: 0 };
         let message: Message<'_, u16> = Message::Nack { seq: 0 };
         let encoder = Encoder::new(&mut buffer, Config::lan().cluster, sender, &message).unwrap();
         let len = encoder.finish();
         receive(&mut node, NOW, 5, &buffer[..len]).unwrap();
+
         let after = if before.starts_with(['D', 'L']) { before } else { after };
         assert_eq!(known(&node, 5), after, "{told} said by {before}");
         node.check_invariants();
@@ -126,10 +141,12 @@ fn every_claim_about_the_node_itself_in_every_state() {
         }
         assert_eq!(known(&node, 1), before);
         events(&mut node);
+
         tell(&mut node, 1, told);
         assert_eq!(known(&node, 1), after, "{told} told of {before}");
+
         let refuted = events(&mut node);
-        // A claim that it is alive needs no refutation.
+        // A claim that the node is alive needs no refutation.
         let expected: &[_] = if before == after || told == after {
             &[]
         } else {

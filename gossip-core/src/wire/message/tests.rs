@@ -1,3 +1,5 @@
+// Tests of encoding and decoding unencrypted datagrams. A golden vector fixes the exact bytes of a released format.
+// `reseal` corrects the checksum of a datagram that a test has changed.
 use alloc::vec;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -15,6 +17,7 @@ const CLUSTER: ClusterTag = ClusterTag(0xbeef);
 const PING: Message<'_, u16> = Message::Ping { seq: 1 };
 const PING_UDP: Message<'_, SocketAddr> = Message::Ping { seq: 5 };
 
+/// Encodes a datagram in wire version 1.
 fn encode<A: Address>(sender: Sender, message: &Message<'_, A>, items: &[Item<'_, A>]) -> Vec<u8> {
     let mut buffer = [0; 1400];
     let mut encoder = Encoder::empty(&mut buffer);
@@ -26,7 +29,7 @@ fn encode<A: Address>(sender: Sender, message: &Message<'_, A>, items: &[Item<'_
     buffer[..len].to_vec()
 }
 
-/// Bytes of version 1. They may never change once the version is released.
+/// These are the bytes of version 1. They may never change once the version is released.
 #[test]
 fn golden_vectors_of_version_1() {
     assert_eq!(ClusterTag::from_name("blue"), ClusterTag(0xcab4));
@@ -57,20 +60,22 @@ fn golden_vectors_of_version_1() {
             payload: b"hi",
         }),
     ];
+
     let gossip = encode(sender, &Message::Gossip { answer: true }, &items);
     let expected = "6801beef e0699cd5 05 ac02 01020304 01 \
                     48 040a0000071ce8 02 01 6d \
                     65 70 01 040a0000081ce8 \
                     80 040a0000071ce8 02 8201 03 02 6869";
     assert_eq!(hex(&gossip), expected.replace(' ', ""));
+
     let decoded = decode::<SocketAddr>(&gossip, CLUSTER).unwrap();
     assert_eq!(decoded.sender, sender);
     assert_eq!(decoded.message, Message::Gossip { answer: true });
     assert_eq!(decoded.items.collect::<Vec<_>>(), items);
 }
 
-/// A later version may add kinds from 128 on, and items with a tag below 64, each with its length. A node of this version reads the
-/// rest of such a datagram.
+/// A later version may add message kinds from 128 on, and items with a tag below 64, each with its length. A node of
+/// this version skips them and reads the rest of the datagram.
 #[test]
 fn a_datagram_of_the_next_version_is_read_without_its_extensions() {
     let update = [TAG_UPDATE, 0, 7];
@@ -80,6 +85,7 @@ fn a_datagram_of_the_next_version_is_read_without_its_extensions() {
     let new_item = [&[0x3f, 2, 8, 8][..], &update, &[0x00, 0]].concat();
     let mut bytes = body(&new_message, &new_item);
     reseal(&mut bytes);
+
     let datagram = decode::<u16>(&bytes, CLUSTER).unwrap();
     assert_eq!((datagram.version, datagram.sender.digest), (VERSION + 1, 0x0102_0304));
     assert_eq!(datagram.message, Message::Extension { kind: 150, body: &[9, 9, 9] });
@@ -91,7 +97,7 @@ fn a_datagram_of_the_next_version_is_read_without_its_extensions() {
         reseal(&mut bytes);
         assert_eq!(decode::<u16>(&bytes, CLUSTER).unwrap_err(), DecodeError::Malformed, "{bytes:02x?}");
     };
-    // Version 1 has no extensions, and a length has to be true.
+    // Version 1 has no extensions. A stated length must be correct, and an unknown kind below 128 is invalid.
     bytes[1] = 1;
     refused(bytes);
     refused(body(&new_message, &[0x3f, 3, 8, 8]));
@@ -119,11 +125,14 @@ fn golden_vectors_of_events_with_attributes() {
         rumor(9, Priority::Urgent, None, RumorKind::Event, &b"u"[..]),
         rumor(10, Priority::Low, Some(1_000), RumorKind::Event, b"l"),
     ];
+
     let bytes = encode(sender, &Message::<u16>::Answer, &items);
     let expected = "82 0007 09 01 02 01 75  8b 0007 0a 01 02 e807 01 6c";
+    // The header, the kind and the sender take 14 bytes.
     assert_eq!(hex(&bytes[14..]), expected.replace(' ', ""));
     assert_eq!(decode::<u16>(&bytes, CLUSTER).unwrap().items.collect::<Vec<_>>(), items);
-    // An event that wants receipts, and a bit that no kind of event uses.
+
+    // These tags are invalid: an event that asks for receipts, and a bit that no kind of event uses.
     for (at, value) in [(14, 0x86), (14, 0x92)] {
         let mut forged = bytes.clone();
         forged[at] = value;
@@ -149,6 +158,7 @@ fn golden_vectors_of_queries() {
     let query = Item::Rumor(Rumor { origin: 7_u16, sequence: 9, age_ms: 1, hops: 2, attributes, payload: b"q" });
     let bytes = encode(sender, &Message::<u16>::Answer, &[query]);
     assert_eq!(hex(&bytes[14..]), "ad 0007 09 01 02 f403 01 71".replace(' ', ""));
+
     let parts = [
         (Part::Received, "0f 00 00000000 00 ac02"),
         (Part::Answer(b"yes"), "0f 00 00000000 01 ac02 03 796573"),
@@ -160,7 +170,9 @@ fn golden_vectors_of_queries() {
         let bytes = encode(sender, &message, &[]);
         assert_eq!(hex(&bytes[8..]), expected.replace(' ', ""));
         assert_eq!(decode::<u16>(&bytes, CLUSTER).unwrap().message, message);
+
         let mut forged = bytes;
+        // Byte 14 is the part of the response, and only 0 to 3 are valid.
         forged[14] = 4;
         reseal(&mut forged);
         assert_eq!(decode::<u16>(&forged, CLUSTER).unwrap_err(), DecodeError::Malformed);
@@ -175,17 +187,20 @@ fn each_kind_of_invalid_datagram_has_its_error() {
     for len in 0..HEADER_LEN {
         assert_eq!(error(&good[..len]), DecodeError::Foreign);
     }
+
     let change = |at: usize, value: u8| {
         let mut bytes = good.clone();
         bytes[at] = value;
         bytes
     };
+
     assert_eq!(error(&change(0, b'x')), DecodeError::Foreign);
     assert_eq!(error(&change(1, 0)), DecodeError::Version(0));
     assert_eq!(error(&change(1, VERSION + 2)), DecodeError::Version(VERSION + 2));
     assert_eq!(error(&change(2, 0)), DecodeError::Cluster(ClusterTag(0x00ef)));
     assert_eq!(error(&change(7, good[7] ^ 1)), DecodeError::Checksum);
     assert_eq!(error(&change(9, good[9] ^ 1)), DecodeError::Checksum);
+
     let mut unknown_kind = change(8, 99);
     reseal(&mut unknown_kind);
     assert_eq!(error(&unknown_kind), DecodeError::Malformed);
@@ -193,6 +208,7 @@ fn each_kind_of_invalid_datagram_has_its_error() {
     trailing.push(0);
     reseal(&mut trailing);
     assert_eq!(error(&trailing), DecodeError::Malformed);
+
     for len in HEADER_LEN..good.len() {
         let mut cut = good[..len].to_vec();
         reseal(&mut cut);
@@ -209,10 +225,14 @@ fn arb_claim() -> impl Strategy<Value = Claim> {
     (0..=INCARNATION_MAX, prop::sample::select(states)).prop_map(|(incarnation, state)| Claim { incarnation, state })
 }
 
+/// An `Item` that owns its bytes, so that proptest can generate it.
 #[derive(Debug, Clone)]
 enum OwnedItem {
+    /// The address, claim, accuser, metadata version and metadata.
     Update(u16, Claim, u16, u32, Vec<u8>),
+    /// The origin, sequence number, age in milliseconds, hops, attributes and payload.
     Rumor(u16, u64, u32, u8, RumorAttributes, Vec<u8>),
+    /// The address and incarnation.
     Removal(u16, u32),
 }
 
@@ -303,6 +323,7 @@ proptest! {
         let sender = Sender { incarnation, digest };
         let items: Vec<_> = owned.iter().map(OwnedItem::item).collect();
         let bytes = encode(sender, &message, &items);
+
         let decoded = decode::<u16>(&bytes, CLUSTER).unwrap();
         assert_eq!(decoded.sender, sender);
         assert_eq!(decoded.message, message);
@@ -319,10 +340,12 @@ proptest! {
     ) {
         let items: Vec<_> = owned.iter().map(OwnedItem::item).collect();
         let mut bytes = encode(Sender { incarnation: 1, digest: 2 }, &message, &items);
+
         for (place, byte) in changes {
             *place.get_mut(&mut bytes[HEADER_LEN..]) = byte;
         }
         reseal(&mut bytes);
+
         if let Ok(datagram) = decode::<u16>(&bytes, CLUSTER) {
             let items: Vec<_> = datagram.items.clone().collect();
             let mut again = encode(datagram.sender, &datagram.message, &items);
@@ -330,6 +353,7 @@ proptest! {
                 again[HEADER_LEN] |= WANTS_SHORT;
                 reseal(&mut again);
             }
+
             assert!(again == bytes || again.len() < bytes.len(), "{again:?} from {bytes:?}");
             let decoded = decode::<u16>(&again, CLUSTER).unwrap();
             assert_eq!((decoded.sender, decoded.message), (datagram.sender, datagram.message));
@@ -337,7 +361,7 @@ proptest! {
         }
     }
 
-    /// One changed bit anywhere is noticed.
+    /// One changed bit anywhere in the first 18 bytes is noticed. The shortest datagram of this test has that length.
     #[test]
     fn a_flipped_bit_is_noticed(bit in 0_usize..8 * 18, owned in arb_item()) {
         let sender = Sender { incarnation: 1, digest: 2 };

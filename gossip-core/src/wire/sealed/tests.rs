@@ -1,3 +1,5 @@
+// Tests of sealing (encrypting) and opening (decrypting) datagrams. A `Seal` holds the unencrypted header fields of a
+// datagram: its version, key id, session and counter.
 use alloc::vec;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -14,6 +16,7 @@ fn address(text: &str) -> SocketAddr {
     text.parse().unwrap()
 }
 
+/// Encrypts `body` with `KEY` as a datagram from `from` to `to`.
 fn seal<A: Address>(body: &[u8], seal: &Seal, from: &A, to: &A) -> Vec<u8> {
     let mut buffer = vec![0; SEALED_HEADER_LEN + body.len() + TAG_LEN];
     buffer[SEALED_HEADER_LEN..][..body.len()].copy_from_slice(body);
@@ -23,6 +26,7 @@ fn seal<A: Address>(body: &[u8], seal: &Seal, from: &A, to: &A) -> Vec<u8> {
     buffer
 }
 
+/// Decrypts a datagram with `KEY` and returns its body.
 fn open<A: Address>(bytes: &[u8], from: &A, to: &A) -> Result<Vec<u8>, DecodeError> {
     let seal = Seal::read(bytes, CLUSTER)?;
     let mut opened = vec![0; bytes.len()];
@@ -41,6 +45,7 @@ fn golden_vector_of_a_sealed_datagram() {
         &from,
         &to,
     );
+
     let expected = "4801beef 09 1122334455667788 000000000102 \
                     5edd6733880986 d2734a5e83fa05335cbb33b441399e12";
     assert_eq!(hex(&sealed), expected.replace(' ', ""));
@@ -51,31 +56,37 @@ fn hex(bytes: &[u8]) -> alloc::string::String {
     bytes.iter().map(|byte| alloc::format!("{byte:02x}")).collect()
 }
 
-/// Key and nonce, written by hand from the description at the head of the module.
+/// Derives the key and the nonce independently, following the description in the module comment of `wire::sealed`.
 #[test]
 fn a_short_address_stands_in_the_nonce_and_a_long_one_turns_the_key() {
     let session = 0x0102_0304_0506_0708_u64;
+    // Decrypts a datagram with the cipher alone. `front` is the first 8 bytes of the nonce.
     let by_hand = |key: [u8; 32], front: [u8; 8], to: SocketAddr, sealed: &[u8]| {
         let mut nonce = [0; 24];
         nonce[..8].copy_from_slice(&front);
         nonce[8..16].copy_from_slice(&session.to_be_bytes());
         nonce[23] = 77;
+
         let (header, rest) = sealed.split_at(SEALED_HEADER_LEN);
         let (body, tag) = rest.split_last_chunk::<TAG_LEN>().unwrap();
         let mut encoded = [0; 19];
         let len = to.encode(&mut encoded).unwrap();
         let associated = [header, &encoded[..len]].concat();
+
         let mut opened = body.to_vec();
         let tag = Array(*tag);
         let cipher = XChaCha20Poly1305::new(&Array(key));
         cipher.decrypt_inout_detached(&Array(nonce), &associated, opened.as_mut_slice().into(), &tag).unwrap();
         opened
     };
+
     let (v4, v6) = (address("10.0.0.7:7400"), address("[2001:db8::7]:7400"));
     let sealed = seal(b"body", &Seal::new(9, session, 77), &v4, &v6);
+    // The nonce begins with the length of the encoded IPv4 address, then its family, address and port.
     assert_eq!(by_hand(*KEY.secret(), [7, 4, 10, 0, 0, 7, 0x1c, 0xe8], v6, &sealed), b"body");
 
     let sealed = seal(b"body", &Seal::new(9, session, 77), &v6, &v4);
+    // For IPv6, the first 16 bytes of the length and the address change the key, and the rest goes into the nonce.
     let front = [19, 6, 0x20, 1, 0x0d, 0xb8, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
     let turned = hchacha::<chacha20::R20>(&Array(*KEY.secret()), &Array(front));
     assert_eq!(by_hand(turned.0, [0, 7, 0x1c, 0xe8, 0, 0, 0, 0], v4, &sealed), b"body");
@@ -86,6 +97,7 @@ fn every_changed_byte_and_every_cut_is_noticed() {
     let (from, to) = (1_u16, 2_u16);
     let sealed = seal(b"some forty bytes of a datagram, or so...", &Seal::new(9, 5, 6), &from, &to);
     assert!(open(&sealed, &from, &to).is_ok());
+
     for at in 0..sealed.len() {
         for bit in 0..8 {
             let mut changed = sealed.clone();
@@ -101,6 +113,7 @@ fn every_changed_byte_and_every_cut_is_noticed() {
             assert_eq!(open(&changed, &from, &to), Err(expected), "bit {bit} of byte {at}");
         }
     }
+
     for len in 0..sealed.len() {
         let expected = if len < SEALED_HEADER_LEN + TAG_LEN { DecodeError::Foreign } else { DecodeError::Forged };
         assert_eq!(open(&sealed[..len], &from, &to), Err(expected), "cut to {len}");
@@ -140,13 +153,14 @@ proptest! {
         assert_eq!(open(&sealed, &from, &to).unwrap(), body);
     }
 
-    /// Each part of a seal must change the key stream.
+    /// The sender's address, the session and the counter must each change the key stream.
     #[test]
     fn another_address_session_or_counter_gives_another_key_stream(from: SocketAddr, other: SocketAddr, session: u64, counter in 0..COUNTER_MAX) {
         let body = [0; 32];
         let stream = |from: &SocketAddr, session: u64, counter: u64| {
             seal(&body, &Seal::new(9, session, counter), from, from)[SEALED_HEADER_LEN..][..32].to_vec()
         };
+
         let one = stream(&from, session, counter);
         assert_ne!(one, stream(&from, session.wrapping_add(1), counter));
         assert_ne!(one, stream(&from, session, counter + 1));

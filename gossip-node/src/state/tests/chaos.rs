@@ -1,4 +1,6 @@
-//! Random writes under random faults. `HEARSAY_STATE_SEEDS=0..3000` chooses other seeds.
+//! Tests state replication with random writes under random faults. The owner of a state is the member that writes it,
+//! and the readers are the members that hold a copy. Set `HEARSAY_STATE_SEEDS=0..3000`, for example, to run other
+//! seeds.
 
 use std::panic::catch_unwind;
 use std::time::Duration;
@@ -20,6 +22,7 @@ fn after_faults_all_hold_the_last_states_and_follow_a_busy_owner() {
     let (first, end) = range.split_once("..").expect("HEARSAY_STATE_SEEDS is FIRST..END");
     let seeds = first.parse::<u64>().unwrap()..end.parse().unwrap();
     assert!(!seeds.is_empty(), "HEARSAY_STATE_SEEDS has no seed");
+
     let failed: Vec<_> = seeds.filter(|&seed| catch_unwind(|| run(seed)).is_err()).collect();
     assert!(failed.is_empty(), "failed seeds: {failed:?}");
 }
@@ -36,9 +39,11 @@ fn transfers_that_chase_the_newest_state_are_found() {
     }
 }
 
+/// Runs one random scenario: 120 actions with faults, then a recovery without faults, and then the checks.
 fn run(seed: u64) {
     let size = 2 + seed as usize % 8;
     let mut world = World::new(seed, size);
+    // Each seed has its own configuration. Some hosts use wire version 1, or have little memory.
     let rng = &mut world.rng;
     world.config.datagram_max = if rng.random_bool(0.3) { 512 } else { 1200 };
     world.config.tombstone_lifetime = Duration::from_secs(if rng.random_bool(0.3) { 10 } else { 3600 });
@@ -47,6 +52,7 @@ fn run(seed: u64) {
         host.is_old = rng.random_bool(0.05);
         host.memory = if rng.random_bool(0.1) { rng.random_range(0..100_000) } else { host.memory };
     }
+
     (0..size.div_ceil(2)).for_each(|host| world.start(host, &[0]));
     for step in 0..120 {
         act(&mut world, step);
@@ -68,6 +74,7 @@ fn run(seed: u64) {
         }
         world.input(host, Input::Command(Command::Join { seeds: (0..size).map(super::world::address).collect() }));
     }
+
     world.settle(MS(500));
     world.run(MS(40_000));
     assert_eq!(world.behind(), None, "it lasts");
@@ -75,29 +82,34 @@ fn run(seed: u64) {
     check_progress(&mut world);
 }
 
-/// One owner rewrites a large value faster than it travels, across a broken link. No reader lags by more than three
-/// transfers, each as long as that of the first value.
+/// Checks that readers keep up with an owner that rewrites a large value faster than it can be transferred, while one
+/// link is broken. No reader may lag by more than three times the duration of the first value's transfer.
 fn check_progress(world: &mut World) {
     let is_able = |host: &usize| !world.hosts[*host].is_old && world.hosts[*host].memory > 1 << 20;
     let hosts: Vec<_> = (0..world.hosts.len()).filter(is_able).collect();
     if hosts.len() < 2 || world.config.datagrams_per_second_max > 0 {
         return;
     }
+
     let (owner, len) = (hosts[world.rng.random_range(0..hosts.len())], world.rng.random_range(2_000..15_000));
     let interval = MS(world.rng.random_range(20..200));
     world.latency = MS(world.rng.random_range(10..80));
+
     let gone: Changes = world.checker.last(owner).keys().map(|key| (key.clone(), None)).collect();
     world.update(owner, &gone).unwrap();
     world.settle(MS(100));
+
     if let [one, other, _, ..] = hosts[..] {
         world.blocked.extend([(one, other), (other, one)]);
     }
+
     let write = |world: &mut World, number: u32| {
         world.set(owner, "busy", Some(number.to_be_bytes().repeat(len).into()));
         world.now
     };
     let mut written = vec![write(world, 0)];
     let transfer = world.settle(MS(10)).max(world.config.probe_interval);
+
     while world.now.since(written[0]) < 6 * transfer {
         written.push(write(world, written.len() as u32));
         world.run(interval);
@@ -109,33 +121,40 @@ fn check_progress(world: &mut World) {
     }
 }
 
-/// Only a lack of memory excuses a missing state, and members that agree send only digests.
+/// Checks the cluster at rest. A state may be missing only for lack of memory, and members that agree send only
+/// digests.
 fn check_rest(world: &mut World) {
     let size = world.hosts.len();
     for reader in 0..size {
         let replicator = &world.process(reader).replicator;
         assert!(replicator.counters().contains(&("state_messages_invalid", 0)), "at {reader}");
         for (head, _) in replicator.states(&world.process(reader).node).filter(|(_, entries)| entries.is_none()) {
+            // 1024 bytes are the overhead of one replica.
             assert!(replicator.memory() + 1024 + head.size as usize > world.hosts[reader].memory, "{reader}: {head:?}");
         }
     }
+
     if world.hosts.iter().all(|host| host.memory > 1 << 20) {
         world.traffic = (0, 0);
         world.run(MS(5_000));
+        // Each member may send one digest of 10 bytes per second.
         assert!(world.traffic.1 <= 5 * size * 10, "{:?}", world.traffic);
     }
 }
 
+/// Performs one random action: a write, a restart, a crash, a leave, or a change of the network's faults.
 fn act(world: &mut World, step: usize) {
     let size = world.hosts.len();
     let (host, other) = (world.rng.random_range(0..size), world.rng.random_range(0..size));
     let writes = world.hosts[host].process.is_some() && !world.hosts[host].is_old;
+
     match world.rng.random_range(0..100) {
         0..60 if writes => write(world, host, step),
         60..64 if writes => churn(world, host, step),
         0..64 => world.start(host, &[other, 0]),
         64..68 => {
-            // A machine without a battery starts at the same time again, and others are simply wrong.
+            // The host restarts with a wrong wall clock. A machine without a battery starts at the same time again, and
+            // other clocks are far behind or ahead.
             let wall = [1 << 60, (1 << 60) - world.now.as_nanos(), 1 << 59, 1 << 61][world.rng.random_range(0..4)];
             world.hosts[host].wall = wall;
             world.start(host, &[other]);
@@ -166,7 +185,7 @@ fn act(world: &mut World, step: usize) {
     }
 }
 
-/// Each value is unique, so a deleted or replaced one cannot return unnoticed.
+/// Sets or deletes up to three keys. Each value is unique, so a deleted or replaced value cannot return unnoticed.
 fn write(world: &mut World, host: usize, step: usize) {
     let mut changes = Changes::new();
     for _ in 0..world.rng.random_range(1..4) {
@@ -176,10 +195,12 @@ fn write(world: &mut World, host: usize, step: usize) {
         let value = format!("{step}/{number};").repeat(1 + world.rng.random_range(0..longest) / 6);
         changes.insert(key, world.rng.random_bool(0.7).then(|| value.into()));
     }
+
     assert!(matches!(world.update(host, &changes), Ok(_) | Err(Error::StateTooLarge { .. })));
 }
 
-/// Sets and deletes so many keys that the owner soon begins a new epoch.
+/// Sets and deletes so many keys that the owner soon begins a new epoch, in which its state replaces the earlier one as
+/// a whole.
 fn churn(world: &mut World, host: usize, step: usize) {
     for value in [Some(Bytes::new()), None] {
         let changes = (0..70).map(|number| (format!("{step}-{number}"), value.clone())).collect();

@@ -1,4 +1,5 @@
-//! Readers may see only states that the owner has had, and none that is older than one they saw before.
+//! Checks the consistency of replicated state while a simulated `World` runs. A reader may see only states that the
+//! owner has really had, and never a state that is older than one it saw before.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,23 +13,28 @@ use crate::state::own::Changes;
 use crate::state::replicator::Replicator;
 use crate::state::wire::Head;
 
+/// The keys and values of one state.
 pub(super) type Contents = BTreeMap<String, Bytes>;
 
+/// The true history of one host's state, across its restarts.
 #[derive(Default)]
 struct Owner {
-    /// All states so far, each with the number of its process.
+    /// All states so far, each with the number of the process (the run of the host) that had it.
     history: Vec<(usize, Contents)>,
-    /// Highest life of the former processes and of the running one.
+    /// The highest life of the former processes, and the life of the running process. A life is the number by which
+    /// other members tell the runs of a member apart.
     lives: (Option<u32>, u32),
-    /// A process had members while its life was not above that of a former one, so they could not tell which is later.
+    /// True if a process had members while its life was not above that of a former process. The members then could not
+    /// tell which process is the later one.
     is_ambiguous: bool,
 }
 
 pub(super) struct Checker {
-    /// For members that lie.
+    /// Disables the checks, for tests in which members send forged messages.
     pub(super) is_off: bool,
     owners: Vec<Owner>,
-    /// By reader and owner, what was seen last and its place in the history.
+    /// For each pair of reader and owner, the head (version) of the state that the reader saw last, and its index in
+    /// the owner's history.
     seen: BTreeMap<(usize, usize), (Head, usize)>,
 }
 
@@ -37,14 +43,17 @@ impl Checker {
         Self { is_off: false, owners: (0..size).map(|_| Owner::default()).collect(), seen: BTreeMap::new() }
     }
 
+    /// Returns the keys and values among these entries, without deleted keys.
     pub(super) fn contents(entries: &Entries) -> Contents {
         entries.iter().filter_map(|(key, entry)| Some((key.to_string(), entry.value.clone()?))).collect()
     }
 
+    /// Returns the owner's current state.
     pub(super) fn last(&self, owner: usize) -> &Contents {
         &self.owners[owner].history.last().unwrap().1
     }
 
+    /// Records that a host has started a new process, which has an empty state and has seen nothing.
     pub(super) fn on_start(&mut self, host: usize) {
         let Owner { history, lives, .. } = &mut self.owners[host];
         *lives = (history.last().and(lives.0.max(Some(lives.1))), 0);
@@ -64,21 +73,25 @@ impl Checker {
         history.push((process, contents));
     }
 
+    /// Records that a reader has forgotten an owner, so that it may see any of the owner's states next.
     pub(super) fn on_forgotten(&mut self, reader: usize, owner: usize) {
         self.seen.remove(&(reader, owner));
     }
 
+    /// Records the current life of a node, and whether it makes the order of the host's processes ambiguous.
     pub(super) fn on_member(&mut self, node: &Node<SocketAddr>) {
         let owner = &mut self.owners[host_of(node.local())];
         owner.lives.1 = node.member(&node.local()).unwrap().life();
         owner.is_ambiguous |= node.live_members() > 1 && Some(owner.lives.1) <= owner.lives.0;
     }
 
+    /// Checks each state that has changed at a reader against its owner's history.
     pub(super) fn on_change(&mut self, reader: usize, node: &Node<SocketAddr>, replicator: &Replicator) {
         for (head, entries) in replicator.states(node).filter(|_| !self.is_off) {
             let owner = host_of(head.owner);
             let before = self.seen.get(&(reader, owner)).copied();
             let Some(entries) = entries.filter(|_| before.is_none_or(|(known, _)| known != head)) else { continue };
+
             let Owner { history, is_ambiguous, .. } = &self.owners[owner];
             let (contents, first) = (Self::contents(entries), before.map_or(0, |(_, place)| place));
             let is_it = |&place: &usize| history[place].1 == contents;
@@ -87,6 +100,7 @@ impl Checker {
                 let fault = if (0..first).any(|place| is_it(&place)) { "an older state" } else { "a mixture" };
                 panic!("{reader} sees {fault} of {owner}: {head:?} after {before:?}");
             };
+
             self.seen.insert((reader, owner), (head, place));
         }
     }

@@ -1,4 +1,5 @@
-//! The replicator beside real cores, in virtual time.
+//! Tests the replicator, which copies each member's state (its keys and values) to all other members. The replicators
+//! run with real protocol cores in a simulated `World`, in virtual time.
 
 mod chaos;
 mod checker;
@@ -15,7 +16,8 @@ use world::World;
 
 const MS: fn(u64) -> Duration = Duration::from_millis;
 
-/// Starts all hosts but the last `late`, each with `keys` keys.
+/// Returns a world of `size` hosts in which all but the last `late` are running, own `keys` keys each, and hold each
+/// other's states.
 fn settled(size: usize, late: usize, keys: usize) -> World {
     let mut world = World::new(1, size);
     for host in 0..size - late {
@@ -23,6 +25,7 @@ fn settled(size: usize, late: usize, keys: usize) -> World {
         let changes = (0..keys).map(|key| (format!("service/{key:03}"), Some(Bytes::from("10.0.0.1:8080"))));
         world.update(host, &changes.collect()).unwrap();
     }
+
     world.run(MS(10_000));
     assert_eq!(world.behind(), None);
     world
@@ -42,7 +45,9 @@ fn a_change_takes_a_few_hops_and_an_idle_member_sends_one_digest_a_second() {
     let mut world = settled(30, 0, 5);
     world.traffic = (0, 0);
     world.run(MS(10_000));
+    // Each of the 30 members sends 10 digests of 10 bytes.
     assert_eq!(world.traffic, (30 * 10, 30 * 10 * 10));
+
     let change = |host| {
         world.set(host, "load", Some("high".into()));
         let took = world.settle(MS(1));
@@ -55,10 +60,12 @@ fn a_change_takes_a_few_hops_and_an_idle_member_sends_one_digest_a_second() {
 #[test]
 fn a_latecomer_pays_for_all_state_once_and_a_member_that_was_away_for_the_difference() {
     let mut world = settled(11, 1, 100);
+    // Returns the time until all hosts agree, and the bytes about state that they send meanwhile.
     let cost = |world: &mut World| {
         world.traffic = (0, 0);
         (world.settle(MS(10)), world.traffic.1)
     };
+
     world.start(10, &[0]);
     assert_eq!(cost(&mut world), (MS(10), 29_280), "keys and values have 24,000 bytes");
 
@@ -78,6 +85,7 @@ fn a_large_state_arrives_although_it_changes_faster_than_it_travels() {
     world.set(0, "large", Some(vec![7; 60_000].into()));
     (world.loss, world.jitter) = (0.1, MS(100));
     world.start(1, &[0]);
+
     let has_arrived = |beat: &usize| {
         world.set(0, "heartbeat", Some(beat.to_string().into()));
         world.run(MS(10));
@@ -103,11 +111,14 @@ fn deleted_keys_do_not_pile_up() {
 fn a_state_without_room_is_reported_and_fetched_when_there_is_room() {
     let mut world = settled(3, 1, 0);
     (0..2).for_each(|host| world.set(host, "blob", Some(vec![0; 6_000].into())));
+    // This is enough memory for one of the two states, but not for both.
     world.hosts[2].memory = 10_000;
+
     world.start(2, &[0]);
     world.run(MS(10_000));
     let [held, missing] = if world.seen(2, 0).is_some() { [0, 1] } else { [1, 0] };
     assert_eq!((world.seen(2, held).map(|seen| seen.len()), world.seen(2, missing)), (Some(1), None));
+
     world.traffic = (0, 0);
     world.run(MS(10_000));
     assert_eq!(world.traffic, (30, 300), "only digests");
@@ -120,11 +131,13 @@ fn a_state_without_room_is_reported_and_fetched_when_there_is_room() {
 #[test]
 fn an_update_beyond_a_limit_changes_nothing() {
     let mut world = settled(1, 0, 0);
+    // With its key, this value takes exactly the 65,536 bytes that a member may own.
     world.set(0, "k", Some(vec![0; 65_535].into()));
     let mut refused = |keys: Vec<String>| {
         let changes: Changes = keys.into_iter().map(|key| (key, Some(Bytes::new()))).collect();
         world.update(0, &changes).unwrap_err()
     };
+
     assert!(matches!(refused(vec!["a".into()]), Error::StateTooLarge { len: 65_537, max: 65_536 }));
     assert!(
         refused((0..10_001).map(|key| key.to_string()).chain(["k".into()]).collect()).to_string().contains("10000")

@@ -1,4 +1,4 @@
-//! The bytes of messages, and members that send nonsense.
+//! Tests the encoding of the messages that replicate state, and how members cope with damaged messages.
 
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use rand::RngExt as _;
 use super::world::address;
 use crate::state::wire::{Epoch, Head, Message, Record, Segment, check};
 
+/// One encoded message of each kind. The file is also part of the fuzzer's corpus.
 const CORPUS: &[u8] = include_bytes!("../../../tests/fuzz/corpus/state/all");
 
 #[test]
@@ -24,6 +25,7 @@ fn messages_have_their_documented_bytes() {
         Message::Want { owner: head.owner, after: (head.epoch, 3) },
         Message::Segment(Segment { head, from: 3, to: 10, records, is_news: false, is_last: true }),
     ];
+
     assert_eq!(messages.iter().flat_map(Message::to_bytes).collect::<Vec<_>>(), CORPUS);
     let mut reader = Reader::new(CORPUS);
     assert!(std::iter::from_fn(|| Message::read(&mut reader)).eq(messages));
@@ -33,17 +35,20 @@ fn messages_have_their_documented_bytes() {
 fn damaged_messages_are_counted_and_the_owner_prevails() {
     let mut world = super::settled(3, 0, 3);
     world.checker.is_off = true;
+
     for _ in 0..5_000 {
         let mut bytes = [&[crate::state::SERVICE], CORPUS].concat();
         for _ in 0..world.rng.random_range(1..4) {
             let place = world.rng.random_range(1..bytes.len());
             bytes[place] = if world.rng.random() { world.rng.random() } else { bytes[place] ^ 1 };
         }
+
         check(&bytes[1..]);
         let request = Request::PostService { to: address(world.rng.random_range(0..2)), payload: bytes.into() };
         world.hosts[2].process.as_mut().unwrap().node.request(world.now, request).unwrap();
         world.run(Duration::from_millis(2));
     }
+
     world.run(Duration::from_secs(30));
     assert_eq!(world.behind(), None);
     assert!(!world.process(1).replicator.counters().contains(&("state_messages_invalid", 0)));

@@ -1,4 +1,5 @@
-//! Cores and replicators on a faulty network in virtual time. A run depends only on its seed.
+//! A simulator for the tests of state replication. It runs protocol cores and their replicators on a faulty network, in
+//! virtual time. A run depends only on its seed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -14,18 +15,22 @@ use crate::Error;
 use crate::state::own::Changes;
 use crate::state::replicator::{Limits, Replicator, View};
 
+/// One run of an agent, from its start until it stops.
 pub(super) struct Process {
     pub(super) node: Node<SocketAddr>,
     pub(super) replicator: Replicator,
+    /// The next deadline of the core or the replicator.
     due: Instant,
 }
 
+/// A machine, whose settings outlast its processes.
 pub(super) struct Host {
     pub(super) process: Option<Process>,
-    /// It speaks wire version 1.
+    /// True if the host uses wire version 1.
     pub(super) is_old: bool,
+    /// The memory limit for the states of other members, in bytes.
     pub(super) memory: usize,
-    /// Its wall clock at the start of the world, nanoseconds.
+    /// The host's wall clock at the start of the simulation, in nanoseconds.
     pub(super) wall: u64,
 }
 
@@ -34,16 +39,22 @@ pub(super) struct World {
     pub(super) rng: Xoshiro256PlusPlus,
     pub(super) config: Config,
     pub(super) hosts: Vec<Host>,
+    /// The probability that a datagram is lost.
     pub(super) loss: f64,
+    /// The probability that a datagram is duplicated.
     pub(super) duplication: f64,
     pub(super) latency: Duration,
+    /// The maximum random delay that is added to `latency`.
     pub(super) jitter: Duration,
-    /// Senders and receivers between which nothing arrives.
+    /// The pairs of sender and receiver between which nothing arrives.
     pub(super) blocked: BTreeSet<(usize, usize)>,
-    /// Datagrams and payload bytes about state.
+    /// The number of messages about state that were sent, and their total payload in bytes.
     pub(super) traffic: (usize, usize),
     pub(super) checker: Checker,
+    /// If true, the replicators are broken on purpose, so that transfers keep chasing the newest state. This shows that
+    /// the checks can find such a bug.
     pub(super) has_planted_bug: bool,
+    /// The datagrams in flight, as sender, receiver and bytes. The key is the time of arrival and a random tie-breaker.
     flying: BTreeMap<(Instant, u64), (usize, usize, Vec<u8>)>,
 }
 
@@ -75,7 +86,7 @@ impl World {
         }
     }
 
-    /// Starts a process, in place of one that runs.
+    /// Starts a process on a host and lets it join through `seeds`. It replaces any process that is running there.
     pub(super) fn start(&mut self, host: usize, seeds: &[usize]) {
         let setup = Setup { seed: self.rng.next_u64(), life: self.rng.next_u64(), ..Setup::new(address(host)) };
         let mut node = Node::new(self.now, self.config.clone(), &setup).unwrap();
@@ -83,9 +94,11 @@ impl World {
         if is_old {
             node.emulate_version_1();
         }
+
         let limits = Limits { own: 64 << 10, others: memory, keeps_departed: false };
         let replicator = Replicator::new(limits, wall + self.now.as_nanos(), self.rng.next_u64());
         self.hosts[host].process = Some(Process { node, replicator, due: self.now });
+
         self.checker.on_start(host);
         self.input(host, Input::Command(Command::Join { seeds: seeds.iter().copied().map(address).collect() }));
     }
@@ -98,6 +111,7 @@ impl World {
         Ok(count)
     }
 
+    /// Sets one key of a host's state, or deletes it if `value` is `None`.
     pub(super) fn set(&mut self, host: usize, key: &str, value: Option<Bytes>) {
         self.update(host, &Changes::from([(key.to_owned(), value)])).unwrap();
     }
@@ -106,14 +120,16 @@ impl World {
         self.hosts[host].process.as_ref().unwrap()
     }
 
-    /// Returns what a reader sees of an owner, or `None` if it is told that there was no room.
+    /// Returns a reader's copy of an owner's state, which is empty if the reader knows of no such state. Returns `None`
+    /// if the state did not fit into the reader's memory.
     pub(super) fn seen(&self, reader: usize, owner: usize) -> Option<Contents> {
         let Process { node, replicator, .. } = self.process(reader);
         let state = replicator.states(node).find(|(head, _)| head.owner == address(owner));
         state.map_or(Some(Contents::new()), |(_, entries)| entries.map(|entries| Checker::contents(entries)))
     }
 
-    /// Returns a reader and an owner whose last state it lacks.
+    /// Returns a reader and an owner whose current state that reader lacks, or `None` if all readers are up to date.
+    /// Readers of wire version 1, and states that did not fit into memory, do not count.
     pub(super) fn behind(&self) -> Option<(usize, usize)> {
         let is_up = |host: usize| self.hosts[host].process.is_some();
         let mut pairs =
@@ -125,7 +141,8 @@ impl World {
         })
     }
 
-    /// Runs until all hold the last state of each owner. Returns the time, as a multiple of `step`.
+    /// Runs until all readers hold the current state of each owner. Returns the time that this took, which is a
+    /// multiple of `step`.
     pub(super) fn settle(&mut self, step: Duration) -> Duration {
         let start = self.now;
         while let Some((reader, owner)) = self.behind() {
@@ -135,6 +152,7 @@ impl World {
         self.now.since(start)
     }
 
+    /// Advances the time by `span`, serving timers and delivering datagrams in the order of their times.
     pub(super) fn run(&mut self, span: Duration) {
         let end = self.now + span;
         loop {
@@ -142,6 +160,7 @@ impl World {
                 self.hosts.iter().zip(0..).filter_map(|(host, at)| Some((host.process.as_ref()?.due, Some(at))));
             let arrival = self.flying.first_key_value().map(|(&(at, _), _)| (at, None));
             let Some((at, host)) = timers.chain(arrival).min().filter(|&(at, _)| at <= end) else { break };
+
             self.now = self.now.max(at);
             if let Some(host) = host {
                 self.input(host, Input::Timeout);
@@ -159,10 +178,12 @@ impl World {
         }
     }
 
-    /// Does what the driver does after an input.
+    /// Does what an agent's main task does after an input: passes events to the replicator, and sends the messages of
+    /// both the replicator and the core.
     fn serve(&mut self, host: usize) {
         let (now, memory) = (self.now, self.hosts[host].memory);
         let Process { node, replicator, due } = self.hosts[host].process.as_mut().unwrap();
+
         while let Some(event) = node.poll_event() {
             replicator.on_event(View { now, node }, &event);
             if let Event::MemberForgotten { addr } = event {
@@ -170,6 +191,7 @@ impl World {
             }
         }
         self.checker.on_member(node);
+
         if self.has_planted_bug {
             replicator.lose_pins();
         }
@@ -179,10 +201,12 @@ impl World {
             let result = node.request(now, Request::PostService { to, payload: payload.into() });
             assert!(!matches!(result, Err(gossip_core::CommandError::PayloadTooLong { .. })));
         }
+
         if !replicator.take_changed().is_empty() {
             assert!(replicator.memory() <= memory, "{host} exceeds its memory");
             self.checker.on_change(host, node, replicator);
         }
+
         let mut buffer = [0; 1400];
         while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
             let to = host_of(transmit.to);
@@ -194,6 +218,7 @@ impl World {
             }
         }
         assert!(self.flying.len() < 20_000, "datagrams multiply");
+
         *due = state_due.into_iter().chain(node.poll_timeout()).min().unwrap_or(Instant::from_nanos(u64::MAX));
     }
 }
