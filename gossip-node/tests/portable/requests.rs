@@ -69,6 +69,7 @@ async fn a_request_gets_a_response_of_any_length_or_the_error() {
             network.cut(address(1), address(2));
         }
 
+        // 1,042 bytes are the longest payload that fits into one datagram.
         for len in [0, 1_042, 1_043, 100_000, RESPONSE_MAX] {
             assert!(n1.request(to, "get", len.to_string(), S(30)).await.unwrap() == bytes(len), "{len} bytes");
         }
