@@ -1,7 +1,8 @@
 use super::*;
 use crate::stats::unit;
 
-/// Events at each size, scattered evenly by ± `scatter` around a law.
+/// Returns the times of `events` events at each cluster size. They follow `law`, a function of the size, with uniform
+/// noise of ± `scatter` milliseconds.
 fn data(sizes: &[u32], events: usize, scatter: f64, law: impl Fn(f64) -> f64) -> Vec<SizeTimes> {
     let mut rng = rng(11, "fit/data");
     sizes
@@ -60,11 +61,14 @@ fn one_size_gives_no_fit_and_says_so() {
 #[test]
 fn a_size_whose_median_was_never_reached_is_left_out_by_name() {
     let mut sizes = data(&[8, 16, 32, 64], 9, 1.0, |n| 10.0 * n.log2());
+    // Five of the nine events never complete, so their median is infinite.
     sizes[2].times_ms[..5].fill(f64::INFINITY);
     let comparison = compare(&sizes, 1, "t").expect("a fit");
     assert_eq!(comparison.left_out, [32]);
     assert_eq!(comparison.points.len(), 3);
+
     sizes.truncate(3);
+    // Two events are too few for a size to be used.
     sizes[0].times_ms.truncate(2);
     let error = compare(&sizes, 1, "t").expect_err("one size left");
     assert!(error.contains("left out: N = 8, 32"), "{error}");

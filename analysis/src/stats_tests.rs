@@ -1,5 +1,6 @@
 use super::*;
 
+/// The time of an event that never arrived, which is a censored value.
 const NEVER: f64 = f64::INFINITY;
 
 #[test]
@@ -41,6 +42,7 @@ fn the_bootstrap_of_a_constant_is_that_constant() {
 fn bootstrap_medians_follow_their_exact_distribution() {
     let replicates = 27_000;
     let medians = bootstrap_medians(&[0.0, 1.0, 2.0], replicates, &mut rng(3, "test"));
+
     let zeros = medians.iter().filter(|x| **x == 0.0).count() as f64;
     let twos = medians.iter().filter(|x| **x == 2.0).count() as f64;
     let sd = (27_000.0f64 * (7.0 / 27.0) * (20.0 / 27.0)).sqrt();
@@ -61,8 +63,9 @@ fn a_line_through_exact_points_is_found_whatever_the_weights() {
     assert!((line.a - 1.0).abs() < 1e-12 && (line.b - 2.0).abs() < 1e-12 && line.chi2 < 1e-18, "{line:?}");
 }
 
-/// (0,0), (1,1), (2,0) with weights 1, 1, 2. By hand: Σw = 4, x̄ = 5/4, ȳ = 1/4, Sxx = 11/4, Sxy = −1/4,
-/// b = −1/11, a = 4/11; residuals −4/11, 8/11, −2/11; χ² = 16/121 + 64/121 + 2·4/121 = 88/121 = 8/11.
+/// The points are (0,0), (1,1) and (2,0), with the weights 1, 1 and 2, the inverses of their variances. By hand: Σw =
+/// 4, x̄ = 5/4, ȳ = 1/4, Sxx = 11/4 and Sxy = −1/4, so b = −1/11 and a = 4/11. The residuals are −4/11, 8/11 and −2/11,
+/// so χ² = 16/121 + 64/121 + 2·4/121 = 88/121 = 8/11.
 #[test]
 fn weighted_least_squares_by_hand() {
     let line = weighted_line(&[(0.0, 0.0, 1.0), (1.0, 1.0, 1.0), (2.0, 0.0, 0.5)]).expect("a line");
@@ -80,7 +83,7 @@ fn no_line_from_one_place_or_from_worthless_points() {
     assert_eq!(weighted_line(&[(1.0, 1.0, 0.0), (2.0, 2.0, 1.0)]), None);
 }
 
-/// 100 trials at 10 %: sd = 3, so 16 losses are 2 sd above 10.
+/// With 100 trials at 10 % the standard deviation is 3, so 16 losses are two standard deviations above the expected 10.
 #[test]
 fn binomial_z_by_hand() {
     assert!((binomial_z(16, 100, 10.0).expect("uncertain") - 2.0).abs() < 1e-12);
@@ -88,7 +91,7 @@ fn binomial_z_by_hand() {
     assert_eq!(binomial_z(100, 100, 100.0), None, "a certain loss has no spread");
 }
 
-/// 10 of 100: Wilson's interval is 0.0552 to 0.1744 (Newcombe 1998).
+/// For 10 successes in 100 trials, Wilson's interval is 0.0552 to 0.1744 (Newcombe 1998).
 #[test]
 fn wilson_interval_of_ten_in_a_hundred() {
     let interval = wilson(10, 100).expect("trials");
@@ -101,8 +104,10 @@ fn wilson_interval_of_ten_in_a_hundred() {
 fn kolmogorov_smirnov_by_hand() {
     let (distance, p) = kolmogorov_smirnov(&[1.0, 2.0, 3.0], &[1.5, 2.5, 10.0]).expect("samples");
     assert!((distance - 1.0 / 3.0).abs() < 1e-12 && p > 0.9, "{distance} {p}");
+
     let apart = kolmogorov_smirnov(&[1.0; 30], &[2.0; 30]).expect("samples");
     assert!(apart.0 == 1.0 && apart.1 < 1e-9, "{apart:?}");
+
     // Kolmogorov's critical value: P(K > 1.3581) = 0.05.
     assert!((kolmogorov_tail(1.3581) - 0.05).abs() < 1e-4);
 }

@@ -1,4 +1,4 @@
-//! Draws the figures of the findings with the command.
+//! Tests `gossip-analysis answer`, which draws the three figures of the laboratory's findings from three CSV tables.
 
 use std::fs;
 use std::process::Command;
@@ -10,11 +10,14 @@ const ROUNDS: &str = "strategy,loss,nodes,rounds,low,high\n\"push, 1\",0,100,12,
                       \"push, 1\",0,10000000000000000,91,90,92\n\"push, 1\",0.2,100,15,14,16\n";
 const COST: &str = "strategy,loss,all_know_ms,low_ms,high_ms,datagrams\n<eager>,0,5,4,6,9.9\n";
 
+/// Runs the command in a new folder, with `rounds` as the table `rounds.csv`. Returns the folder, and the command's
+/// standard error if it failed.
 fn draw(rounds: &str) -> (TempDir, Result<(), String>) {
     let folder = TempDir::new().expect("a folder");
     for (name, text) in [("containers.csv", CONTAINERS), ("rounds.csv", rounds), ("cost.csv", COST)] {
         fs::write(folder.path().join(name), text).expect("written");
     }
+
     let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-analysis"));
     let output = command.current_dir(&folder).args(["answer", ".", "--out", "figures"]).output().expect("it starts");
     let failure = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -25,6 +28,7 @@ fn draw(rounds: &str) -> (TempDir, Result<(), String>) {
 fn three_tables_become_three_figures() {
     let (folder, drawn) = draw(ROUNDS);
     assert_eq!(drawn, Ok(()));
+
     let figure = |name: &str| fs::read_to_string(folder.path().join(format!("figures/{name}.svg"))).expect("a figure");
     assert!(figure("informed").contains("2 containers") && !figure("informed").contains("3 containers"));
     assert!(["push, 1", "10¹⁶", "with 20 % loss"].iter().all(|part| figure("rounds").contains(part)));

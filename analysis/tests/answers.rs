@@ -1,5 +1,5 @@
-//! A log with known answers: every number in the metrics and in the report can be worked out by hand from the
-//! script below.
+//! Tests the analysis with a log whose answers are known. Every number in the metrics and in the report can be worked
+//! out by hand from the records in the function `script`.
 
 mod synthetic;
 
@@ -14,7 +14,7 @@ use event_log::plan::{Plan, RunKey, node_name};
 use event_log::record::{EventKey, FaultCounts, MemberState, RecordBody, Via};
 use synthetic::{MS, START, Script, addr, manifest};
 
-/// Ten nodes; 10 % loss at all of them, a sleeper (n009), a crash (n010).
+/// A plan of ten nodes with 10 % loss at all of them. The node n009 sleeps, and n010 crashes.
 const PLAN: &str = r#"
 name = "answers"
 [cluster]
@@ -35,6 +35,7 @@ nodes = { named = ["n010"] }
 at = "1s"
 "#;
 
+/// Creates an empty folder that remains for inspection after the test.
 fn folder(name: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     let _ = fs::remove_dir_all(&folder);
@@ -46,14 +47,17 @@ fn plan() -> Plan {
     Plan::parse("plan.toml", PLAN).expect("the plan is valid")
 }
 
+/// Returns the key of the event `index`. All events start at n001.
 fn key(index: u64) -> EventKey {
     EventKey::new(addr(0), index)
 }
 
+/// Returns a node's record that it has received the event `index`.
 fn learns(index: u64, hops: u8, via: Via) -> RecordBody {
     RecordBody::EventReceived { event: key(index), hops, from: addr(0), via }
 }
 
+/// Returns a node's traffic counters, with 50 bytes and 1 ms of processor time for each datagram sent.
 fn traffic(datagrams_sent: u64) -> RecordBody {
     RecordBody::Traffic {
         datagrams_sent,
@@ -66,7 +70,7 @@ fn traffic(datagrams_sent: u64) -> RecordBody {
     }
 }
 
-/// Ten nodes join, and the run begins.
+/// Returns the start of a log, in which ten nodes join and the run begins.
 fn beginning() -> Script {
     let mut script = Script::default();
     for index in 0..10 {
@@ -78,20 +82,23 @@ fn beginning() -> Script {
     script
 }
 
+/// Records that n001 starts the event `index` at the time `t0`.
 fn start(script: &mut Script, index: u32, t0: u64) {
     script.node(0, 0, t0, RecordBody::EventStarted { event: key(u64::from(index)), index, payload_bytes: 64 });
 }
 
+/// Records that the master stops waiting for the event `index`, which `informed` of `expected` nodes have received.
 fn settle(script: &mut Script, index: u64, at: u64, expected: u32, informed: u32) {
     script.master(0, at, RecordBody::EventCompleted { event: key(index), expected, informed, missing: vec![] });
 }
 
+/// Records that the master orders a fault at the node with the index `target`.
 fn order(script: &mut Script, fault: u32, at: u64, target: u32) {
     let text = format!("fault {fault}");
     script.master(0, at, RecordBody::FaultOrdered { fault, text, target: node_name(target) });
 }
 
-/// The whole log.
+/// Returns the whole log. The nodes are given by index, so 0 is n001 and 9 is n010.
 fn script() -> Script {
     let mut script = beginning();
     for index in 0..10 {
@@ -99,6 +106,7 @@ fn script() -> Script {
         order(&mut script, 0, START, index);
         script.node(0, index, START, RecordBody::FaultApplied { fault: 0, active: true });
     }
+
     // Event 0 reaches n002 … n010 after 10, 20, … 90 ms; n002 gets it twice.
     let t0 = START + 100 * MS;
     start(&mut script, 0, t0);
@@ -109,9 +117,10 @@ fn script() -> Script {
     }
     script.node(0, 1, t0 + 55 * MS, learns(0, 1, Via::Push));
     settle(&mut script, 0, t0 + 500 * MS, 10, 10);
-    // n009 falls asleep, n010 is killed. All others suspect n010 after 300 ms and declare it dead after 500 + 10·i
-    // ms. n001 also declares n009 dead while it sleeps, and n002 declares n003 dead, which is awake. n003 refutes a
-    // suspicion of n004's.
+
+    // n009 falls asleep, and n010 is killed. The node with index i of the other eight suspects n010 after 300 ms, and
+    // declares it dead after 500 + 10·i ms. n001 also declares the sleeping n009 dead, and n002 declares n003 dead,
+    // which is awake. n004 suspects n003, which refutes the suspicion.
     let struck = START + 1_000 * MS;
     order(&mut script, 1, struck, 8);
     order(&mut script, 2, struck, 9);
@@ -128,7 +137,8 @@ fn script() -> Script {
     script.node(0, 1, struck + 710 * MS, changed(2, MemberState::Dead));
     script.node(0, 3, struck + 720 * MS, changed(2, MemberState::Suspect));
     script.node(0, 3, struck + 730 * MS, changed(2, MemberState::Alive));
-    // Event 1 starts while n009 sleeps. Seven nodes receive it 20 ms apart, n009 250 ms after it woke up.
+
+    // Event 1 starts while n009 sleeps. Seven nodes receive it 20 ms apart, and n009 receives it 250 ms after waking.
     let t1 = START + 1_800 * MS;
     start(&mut script, 1, t1);
     for index in 1..8 {
@@ -138,8 +148,9 @@ fn script() -> Script {
     let woke = struck + 1_000 * MS;
     script.node(0, 8, woke, RecordBody::FaultApplied { fault: 1, active: false });
     script.node(0, 8, woke + 250 * MS, learns(1, 1, Via::Sync));
-    // Ten seconds after the first counts: each node sent 200 more datagrams, and 120 of 1,000 were lost. n009
-    // dropped 30 while it slept.
+
+    // Ten seconds after its first counters, each surviving node has sent 200 more datagrams, and has lost 120 of the
+    // 1,000 that were subject to loss. n009 has dropped 30 while it slept.
     let end = START + 10_000 * MS;
     for index in 0..9 {
         script.node(0, index, end, traffic(300));
@@ -154,22 +165,25 @@ fn script() -> Script {
         };
         script.node(0, index, end, RecordBody::Faults(counts));
     }
+
     script.master(0, end, RecordBody::RunEnded { complete: true });
     script
 }
 
+/// Writes the log into a folder called `name` and analyses it. Returns the analysis and the folder.
 fn study(name: &str, script: &Script) -> (Study, PathBuf) {
     let folder = folder(name);
     script.write(&folder.join("records.jsonl"), &manifest(plan()));
     (Study::of(load(&folder).expect("a readable log")), folder)
 }
 
+/// Returns the metrics of the log's only run.
 fn metrics(study: &Study) -> &RunMetrics {
     assert_eq!(study.metrics.len(), 1);
     &study.metrics[0]
 }
 
-/// Returns all texts of the report, cell by cell.
+/// Returns all texts of the report. A row of a table is one text, with ` | ` between its cells.
 fn words(study: &Study) -> Vec<String> {
     let report = sections::report(study).expect("a report");
     let mut words = Vec::new();
@@ -184,6 +198,7 @@ fn words(study: &Study) -> Vec<String> {
     words
 }
 
+/// Asserts that one of the report's texts contains `needle`.
 fn has(words: &[String], needle: &str) {
     assert!(words.iter().any(|text| text.contains(needle)), "{needle:?} is not in the report:\n{}", words.join("\n"));
 }
@@ -192,21 +207,27 @@ fn has(words: &[String], needle: &str) {
 fn times_and_deliveries_are_those_of_the_script() {
     let (study, _) = study("answers-times", &script());
     let metrics = metrics(&study);
+
+    // These are the times until 50 %, 90 %, 99 % and all of the nodes have the event.
     assert_eq!(metrics.times.events[0], [40.0, 80.0, 90.0, 90.0], "nodes 5, 9, 10 and 10 of ten, the origin first");
     assert_eq!(metrics.times.events[1], [60.0, 140.0, 140.0, 140.0], "of the eight that were there and awake");
     assert_eq!(metrics.times.summary[0].median, 50.0);
+
     let delivery = &metrics.delivery;
     assert_eq!((delivery.expected_awake, delivery.delivered_awake), (10 + 8, 18));
     assert_eq!((delivery.expected_asleep, delivery.delivered_asleep), (1, 1));
     assert_eq!((delivery.duplicates, delivery.missed(), delivery.late), (1, 0, 1));
     assert!(!delivery.exactly_once());
     assert_eq!(delivery.disagreements, 0);
+
     let [sleeper] = delivery.sleepers.as_slice() else { panic!("{:?}", delivery.sleepers) };
     assert_eq!((sleeper.name.as_str(), sleeper.missed, sleeper.caught_up, sleeper.learnt_asleep), ("n009", 1, 1, 0));
     assert_eq!((sleeper.slept_ms, sleeper.catch_up_ms), (Some(1000.0), Some(250.0)));
+
     assert_eq!(metrics.paths.via[&Via::Push], 3);
     assert_eq!(metrics.paths.via[&Via::Sync], 1);
     assert_eq!(metrics.paths.hops[&2], 6);
+
     let words = words(&study);
     has(&words, "19 of 19 deliveries were made, 0 were missed, 1 were made twice");
     has(&words, "N = 10 · faulty | n009 | 1000 | 1000 | 1 | 1 | 250 | 0");
@@ -217,6 +238,7 @@ fn times_and_deliveries_are_those_of_the_script() {
 fn failure_detection_is_that_of_the_script() {
     let (study, _) = study("answers-detection", &script());
     let detection = &metrics(&study).detection;
+
     let [crash] = detection.crashes.as_slice() else { panic!("{:?}", detection.crashes) };
     assert_eq!(
         (crash.name.as_str(), crash.survivors, crash.declared_dead),
@@ -225,9 +247,11 @@ fn failure_detection_is_that_of_the_script() {
     );
     assert_eq!((crash.first_suspect_ms, crash.first_ms, crash.last_ms), (Some(300.0), Some(500.0), Some(570.0)));
     assert_eq!(detection.crashes_found(), 0, "not by every survivor");
+
     assert_eq!((detection.suspicions, detection.false_suspicions, detection.refutations), (8 + 1 + 1, 2, 1));
     assert_eq!((detection.false_deaths.len(), detection.false_deaths_awake()), (2, 1));
     assert_eq!((detection.sleepers_suspected, detection.sleepers_declared_dead), ((1, 1), 1));
+
     let words = words(&study);
     has(
         &words,
@@ -242,15 +266,18 @@ fn failure_detection_is_that_of_the_script() {
 fn faults_and_traffic_are_those_of_the_script() {
     let (study, _) = study("answers-faults", &script());
     let metrics = metrics(&study);
+
     let loss = metrics.faults.loss.expect("losses");
     assert_eq!((loss.trials, loss.dropped), (9_000, 9 * 120));
     let z = loss.z.expect("uncertain");
     assert!((z - 180.0 / (9_000.0f64 * 0.1 * 0.9).sqrt()).abs() < 1e-9, "{z}");
     assert!(metrics.faults.faults.iter().all(|fault| fault.happened), "{:?}", metrics.faults.faults);
+
     let traffic = metrics.traffic.expect("counts");
     assert_eq!((traffic.nodes, traffic.datagrams_per_second, traffic.bytes_per_second), (9, 20.0, 1000.0));
     assert_eq!((traffic.datagrams_per_event, traffic.bytes_per_event), (Some(100.0), Some(5000.0)));
     assert!(traffic.cpu_share.is_some_and(|share| (share - 0.02).abs() < 1e-12));
+
     let words = words(&study);
     has(&words, "9000 | 900.0 | 1080 | 10.00 % | 12.0 %");
     has(&words, "+6.32");
@@ -265,6 +292,7 @@ fn a_fault_that_left_no_trace_is_cried_out() {
             counts.sleep_dropped = 0;
         }
     }
+
     let (study, _) = study("answers-no-evidence", &script);
     let words = words(&study);
     has(&words, "nothing shows that the fault \"sleep 1s of n009 after 1s\" happened");
@@ -283,15 +311,18 @@ fn an_event_that_misses_a_node_is_named_and_not_dropped() {
         settle(&mut script, u64::from(event), t0 + 900 * MS, 10, reached);
     }
     script.master(0, START + 3_000 * MS, RecordBody::RunEnded { complete: true });
+
     let (study, folder) = study("answers-missing", &script);
     let metrics = metrics(&study);
     assert_eq!(metrics.times.events[1], [40.0, 80.0, f64::INFINITY, f64::INFINITY]);
     assert_eq!((metrics.times.summary[3].median, metrics.times.summary[3].censored), (f64::INFINITY, 1));
     assert_eq!(metrics.delivery.unsettled, [(1, 1)]);
+
     let words = words(&study);
     has(&words, "event 1: n010 never received it");
     has(&words, "not reached");
     has(&words, "19 of 20 deliveries were made, 1 were missed");
+
     write(&study, &folder).expect("a report");
     let times = fs::read_to_string(folder.join("times.csv")).expect("times");
     assert!(times.lines().nth(2).is_some_and(|row| row.ends_with("0.040000000,0.080000000,,,9,0,")), "{times}");
@@ -324,6 +355,7 @@ fn a_log_cut_off_in_its_last_line_is_analysed_up_to_there() {
     script().write(&log, &manifest(plan()));
     let text = fs::read(&log).expect("the log");
     fs::write(&log, &text[..text.len() - 20]).expect("written");
+
     let study = Study::of(load(&folder).expect("a readable log"));
     assert_eq!(metrics(&study).times.events[0], [40.0, 80.0, 90.0, 90.0]);
     let words = words(&study);
@@ -355,6 +387,7 @@ fn the_greatest_numbers_that_a_log_can_have_make_no_report_fail() {
         cpu_ns: Some(u64::MAX),
         resident_bytes: Some(u64::MAX),
     };
+
     for (index, at) in [(0, u64::MAX), (1, START + 20_000 * MS)] {
         script.node(0, index, at, traffic.clone());
         script.node(0, index, at, RecordBody::Faults(most));
@@ -371,6 +404,7 @@ fn the_greatest_numbers_that_a_log_can_have_make_no_report_fail() {
         );
     }
     script.lines.last_mut().expect("there are lines").record.number = u64::MAX;
+
     let (study, folder) = study("answers-greatest", &script);
     write(&study, &folder).expect("a report");
 }

@@ -1,5 +1,6 @@
-//! Logs of several clusters with known times, analysed with the command: late deliveries, intervals, the simulated
-//! band, idle traffic, the reflector, and `compare --fail-if-slower`.
+//! Runs `gossip-analysis` on scripted logs of several clusters with known times. The tests cover late deliveries,
+//! confidence intervals, the band (the range of times that simulated clusters give), idle traffic, the reflector (which
+//! injects faults in the network), CSV files, `merge`, and `compare --fail-if-slower`.
 
 mod synthetic;
 
@@ -14,15 +15,18 @@ use tempfile::TempDir;
 
 #[test]
 fn deliveries_after_the_wait_are_late_and_the_headline_agrees_with_the_log() {
-    // Of 32 nodes 19 have each event in time. Of the other 130 deliveries eight are never made.
+    // Each of the ten events reaches 19 of the 32 nodes in time. Of the other 130 deliveries, eight are never made,
+    // because n032's receipts of the last eight events are removed.
     let mut sweep = Sweep::new("", 32, 10, "");
     sweep.cluster(0, |_, node| if node < 19 { 100 } else { 1_900 }, |_| {});
     let lines = &mut sweep.script.lines;
     let is_received = |what: &RecordBody| matches!(what, RecordBody::EventReceived { .. });
     lines.retain(|line| !(line.node == "n032" && is_received(&line.record.what) && line.record.at_ns > t0(2)));
+
     let informed =
         |what: &RecordBody| if let RecordBody::EventCompleted { informed, .. } = what { *informed } else { 0 };
     assert_eq!(lines.iter().map(|line| informed(&line.record.what)).sum::<u32>(), 190);
+
     let (said, report) = sweep.analyse();
     for text in [&said, &report] {
         has(text, "The median event did not reach all 32 nodes in time; 190 of 320 deliveries were in time.");
@@ -31,6 +35,7 @@ fn deliveries_after_the_wait_are_late_and_the_headline_agrees_with_the_log() {
     has(&report, "312 of 320 deliveries were made");
     has(&said, "32 no faults 10 97.5 % no 100 1900 not reached");
     has(&said, " 59.4 % 122\n");
+
     let times = sweep.file("times.csv");
     has(&times, "t100_s,in_time,late,all_in_time_s\n");
     has(&times, ",32,32,0,0,0.100000000,1.900000000,1.900000000,1.900000000,19,13,\n");
@@ -52,6 +57,8 @@ fn repetitions_are_clusters_with_an_interval_and_do_not_mix() {
 #[test]
 fn the_band_marks_what_is_outside_and_a_broken_file_is_named() {
     let sweep = Sweep::of_medians(&[100]);
+    // Writes a band of 41 simulated clusters whose times rise from `least` in steps of 1 ms, followed by the rows
+    // `last`, and analyses the result.
     let simulate = |least: u32, last: &str| {
         let rows =
             (0..41).map(|cluster| format!("4,no faults,{cluster},1,0\n4,no faults,{cluster},4,{}\n", least + cluster));
@@ -59,10 +66,12 @@ fn the_band_marks_what_is_outside_and_a_broken_file_is_named() {
         fs::write(sweep.folder.path().join("simulated.csv"), text).expect("written");
         sweep.analyse()
     };
+
     has(&simulate(80, "").1, "| 100 | 120 | 81.0–119 | within |");
     has(&simulate(59, "").0, "60.0–98.0 within");
     has(&simulate(30, "").0, "31.0–69.0 ▲ ABOVE");
     has(&simulate(200, "4,no faults,39,4,inf\n4,no faults,40,4,inf\n").0, "201–∞ ▼ BELOW");
+
     let html = sweep.file("report.html");
     let order = [
         "class=\"result\"",
@@ -75,6 +84,7 @@ fn the_band_marks_what_is_outside_and_a_broken_file_is_named() {
     ];
     let places = order.map(|part| html.find(part).unwrap_or_else(|| panic!("{part} is missing")));
     assert!(places.is_sorted(), "{places:?}");
+
     let (said, report) = simulate(80, "4,no faults,41,4,NaN\n");
     has(&said, "simulated.csv:84: ms = \"NaN\" is not a number from 0 on. Write the file again with gossip-sim times.");
     has(&report, "There is no band of simulated clusters: simulated.csv cannot be used");
@@ -84,6 +94,7 @@ fn the_band_marks_what_is_outside_and_a_broken_file_is_named() {
 fn the_terminal_warns_of_a_stopped_sweep_a_part_and_a_flood_of_suspicions() {
     let mut sweep = Sweep::new("repeat = 2", 4, 1, "");
     has(&sweep.analyse().0, "There is no result: the log has no events.\nwarning: The log has 0 runs, the plan has 2.");
+
     sweep.part = Part::new(2, 2);
     sweep.cluster(
         1,
@@ -96,6 +107,7 @@ fn the_terminal_warns_of_a_stopped_sweep_a_part_and_a_flood_of_suspicions() {
             }
         },
     );
+
     let (said, _) = sweep.analyse();
     has(&said, "warning: This is part 2/2, with 1 of the plan's 2 runs.");
     has(&said, "suspicions flood the cluster. Each node suspected living nodes 3.00 times a second");
@@ -109,6 +121,7 @@ fn warnings_beyond_three_are_folded_above_the_figures() {
         |_, _| 5,
         |script| (0..12).for_each(|n| script.master(0, BEGIN, RecordBody::Warning { text: format!("w{n}.") })),
     );
+
     has(&sweep.analyse().0, "w9.\nwarning: the report has 2 more\n");
     let html = sweep.file("report.html");
     let places = ["w2.", "<summary>More warnings: 9", "w3.", "w11.", "</details>", "<svg"].map(|part| html.find(part));
@@ -149,10 +162,12 @@ fn the_reflector_is_no_member_and_its_bursts_widen_the_check() {
             );
         },
     );
+
     let (said, report) = sweep.analyse();
     has(&report, "4 of 4 deliveries were made");
     has(&report, "in bursts of 5 | 0 | 1 | 1150 of 10000 datagrams tried were lost | yes | network |");
-    // Independent losses would be five deviations away; bursts multiply the variance by eight.
+    // With independent losses, 1,150 would be five standard deviations above the mean. Bursts multiply the variance by
+    // eight.
     has(&report, "| +1.77 |");
     has(&report, "| 9000 | 2 | 41.0 | 250 |");
     has(&said, "the reflector lost 2 frames");
@@ -181,6 +196,7 @@ fn what_an_application_orders_counts_like_a_fault_of_the_plan() {
             script.master(0, at, RecordBody::NodeKilled { name: node_name(4) });
         },
     );
+
     let (_, report) = sweep.analyse();
     has(&report, "reached all awake nodes of 5 in 10.0 ms");
     has(&report, "| n003 | 800 | 800 | 1 | 1 | 50.0 | 0 |");
@@ -201,6 +217,7 @@ fn a_comparison_fails_only_if_the_whole_interval_is_too_slow() {
             tolerance.as_ref(),
         ])
     };
+
     for (medians, tolerance, code, part) in [
         (&[297, 300, 303][..], "10%", 1, "ratio 1.500, 95 % interval 1.466 to 1.534 (3 clusters against 3): SLOWER"),
         (&[297, 300, 303], "60 %", 0, "passes\n"),
@@ -213,6 +230,7 @@ fn a_comparison_fails_only_if_the_whole_interval_is_too_slow() {
         has(&said, part);
         assert_eq!(found, code, "{said}");
     }
+
     let one = Sweep::of_medians(&[200]);
     let (code, said) = run(&[
         "compare".as_ref(),
@@ -228,6 +246,7 @@ fn a_comparison_fails_only_if_the_whole_interval_is_too_slow() {
 
 #[test]
 fn a_comparison_names_unfinished_events_and_fails_on_request() {
+    // In each cluster, the first `lost` events reach the last node only after the time limit.
     let sweep = |clusters: u32, lost: u32| {
         let mut sweep = Sweep::new("repeat = 3", 4, 10, "");
         for run in 0..clusters {
@@ -239,6 +258,7 @@ fn a_comparison_names_unfinished_events_and_fails_on_request() {
         }
         sweep
     };
+
     let [whole, lossy, stopped] = [sweep(3, 0), sweep(3, 1), sweep(2, 0)];
     let named = "UNFINISHED events: 3 of 30 in the candidate, 0 of 30 in the baseline";
     for (a, b, options, code, part) in [
@@ -254,6 +274,7 @@ fn a_comparison_names_unfinished_events_and_fails_on_request() {
         has(&said, part);
         assert!(found == code && !said.contains("passes"), "{found}: {said}");
     }
+
     has(&lossy.file("comparison/comparison.md"), named);
     has(&lossy.file("comparison/tables/compare-verdicts.csv"), "\n4,no faults,0,30,3,30,1,");
     has(&lossy.file("comparison/tables/compare-times.csv"), "\n4,no faults,t50,101,100,102,101,100,102,0,");
@@ -263,6 +284,7 @@ fn a_comparison_names_unfinished_events_and_fails_on_request() {
 fn a_lossy_network_is_not_called_free_of_faults() {
     let mut sweep = Sweep::new("", 4, 3, "[network]\nloss = 0.2");
     sweep.cluster(0, |_, _| 5, |_| {});
+
     let (said, report) = sweep.analyse();
     for text in [&said, &report, &sweep.file("report.html")] {
         has(text, "network loss 20 %");
@@ -276,6 +298,7 @@ fn a_lossy_network_is_not_called_free_of_faults() {
 fn every_table_has_a_file_without_formulas_and_figures_can_lack_titles() {
     let mut sweep = Sweep::new("", 4, 3, "[[setting]]\nname = \"=1+1, <b>\"");
     sweep.cluster(0, |_, _| 5, |_| {});
+
     let (_, report) = sweep.analyse();
     let files: Vec<&str> =
         report.lines().filter_map(|line| line.split_once("](tables/")?.1.strip_suffix(')')).collect();
@@ -285,12 +308,14 @@ fn every_table_has_a_file_without_formulas_and_figures_can_lack_titles() {
         let mut cells = csv::Reader::from_reader(text.as_bytes()).into_records().map(|row| row.expect("equal rows"));
         assert!(cells.all(|row| row.iter().all(|cell| !cell.starts_with('=') && cell != "–")), "{text}");
     }
+
     let cost = sweep.file("tables/cost.csv");
     has(&cost, "run,size,setting,nodes,duration_s,datagrams_per_s,");
     has(&cost, "\n0,4,\"'=1+1, <b>\",4,20,10,10,500,50,,,,0,3,150\n");
 
     let figures = [("informed", "Informed nodes against time"), ("run-00-n4-1-1-b", "Spread of 3 events")];
     figures.iter().for_each(|(name, title)| has(&sweep.file(&format!("plots/{name}.svg")), title));
+
     assert_eq!(run(&[&sweep.write(), "--no-titles".as_ref()]).0, 0);
     for (name, title) in figures {
         let svg = sweep.file(&format!("plots/{name}.svg"));
@@ -331,6 +356,7 @@ fn the_parts_in_a_folder_are_merged_into_the_whole_and_a_missing_one_is_named() 
     let results = TempDir::new().expect("a folder");
     let merge = || run(&["merge".as_ref(), results.path(), "--out".as_ref(), results.path()]);
     has(&merge().1, "is no result and contains no part");
+
     for (index, ms) in [(2, 110), (0, 90), (1, 100)] {
         if index == 1 {
             let (code, said) = merge();
@@ -343,9 +369,11 @@ fn the_parts_in_a_folder_are_merged_into_the_whole_and_a_missing_one_is_named() 
         let folder = event_log::folder::create(results.path(), &format!("part-{index}"), "").expect("a folder");
         fs::copy(part.write().join("records.jsonl"), folder.join("records.jsonl")).expect("copied");
     }
+
     let band = "size,setting,cluster,informed,ms\n4,no faults,1,4,80\n";
     fs::write(results.path().join("part-1/simulated.csv"), band).expect("written");
-    // The second time, the folder also contains the whole.
+
+    // In the second merge, the folder also contains the result of the first.
     for _ in 0..2 {
         let (code, said) = merge();
         has(&said, "4 no faults 100 75.2–125 110 80.0–80.0 3 9 100 % 0");

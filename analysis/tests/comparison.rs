@@ -1,4 +1,5 @@
-//! Compares two results with the command, as a user does.
+//! Tests `gossip-analysis compare`, which decides whether events spread differently in two sets of results. The results
+//! are synthetic logs.
 
 mod synthetic;
 
@@ -10,7 +11,7 @@ use analysis::compare::Comparison;
 use analysis::load::load;
 use event_log::plan::Plan;
 
-/// Makes an empty folder that stays for inspection after the test.
+/// Creates an empty folder that remains for inspection after the test.
 fn folder(name: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     let _ = fs::remove_dir_all(&folder);
@@ -18,7 +19,8 @@ fn folder(name: &str) -> PathBuf {
     folder
 }
 
-/// Writes the log of a simulated cluster for a plan with this seed and `more` in it.
+/// Writes the log of a synthetic cluster of 32 nodes into `folder`, and returns its path. The plan has this seed, and
+/// `more` appended.
 fn result(folder: &Path, seed: u64, more: &str) -> PathBuf {
     let events = test_support::size(30, 60);
     let text = format!(
@@ -31,11 +33,13 @@ fn result(folder: &Path, seed: u64, more: &str) -> PathBuf {
     log
 }
 
+/// Runs `gossip-analysis compare` on two results.
 fn compare(a: &Path, b: &Path, out: &Path) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-analysis"));
     command.arg("compare").args([a, b]).arg("--out").arg(out).output().expect("the program starts")
 }
 
+/// Returns the standard output, followed by the standard error.
 fn text(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
@@ -44,9 +48,11 @@ fn text(output: &Output) -> String {
 fn two_runs_of_one_plan_are_not_told_apart_and_the_report_says_so() {
     let folder = folder("comparison");
     let (a, b) = (result(&folder, 1, ""), result(&folder, 2, ""));
+
     let output = compare(&a, &b, &folder.join("out"));
     assert!(output.status.success(), "{}", text(&output));
     assert!(text(&output).contains("N = 32, no faults: The spread curves are not told apart"), "{}", text(&output));
+
     for name in ["comparison.html", "comparison.md"] {
         let page = fs::read_to_string(folder.join("out").join(name)).expect("it is written");
         for part in ["energy distance ", "t50", "t100", "datagrams per node and second", "KS distance"] {
@@ -55,6 +61,7 @@ fn two_runs_of_one_plan_are_not_told_apart_and_the_report_says_so() {
     }
     let picture = fs::metadata(folder.join("out/plots/compare-32-no-faults.png")).expect("the picture is drawn");
     assert!(picture.len() > 10_000);
+
     let page = fs::read_to_string(folder.join("out/comparison.html")).expect("it is written");
     assert_eq!(compare(&a, &b, &folder.join("again")).status.code(), Some(0));
     let again = fs::read_to_string(folder.join("again/comparison.html")).expect("it is written");
@@ -69,10 +76,12 @@ fn a_cluster_in_which_everybody_learns_later_is_told_apart_with_sign_and_size() 
     for event in &mut b.runs[0].events {
         event.learnt.values_mut().for_each(|learning| learning.at += (LATE_MS * 1e6) as i64);
     }
+
     let compared = Comparison::of([std::slice::from_ref(&a), std::slice::from_ref(&b)]);
     let run = &compared.runs[0];
     assert!(run.differs() && run.energy.p <= 0.001 && run.area.p <= 0.001, "{:?} {:?}", run.energy, run.area);
     assert!(run.area.ms > run.area.by_chance_ms);
+
     for time in &run.times {
         let distance = time.distance.expect("all were reached");
         assert!((distance.difference - (time.medians[1] - time.medians[0])).abs() < 1e-9);
@@ -80,6 +89,7 @@ fn a_cluster_in_which_everybody_learns_later_is_told_apart_with_sign_and_size() 
         assert!(interval.low > 0.0 && interval.low < LATE_MS && LATE_MS < interval.high, "{}: {distance:?}", time.name);
         assert!(time.adjusted_p <= 0.01, "{}: {time:?}", time.name);
     }
+
     // In the opposite order the sign changes and the tests give the same result.
     let turned = Comparison::of([std::slice::from_ref(&b), std::slice::from_ref(&a)]);
     assert!((turned.runs[0].energy.statistic - run.energy.statistic).abs() < 1e-9);
@@ -90,10 +100,12 @@ fn a_cluster_in_which_everybody_learns_later_is_told_apart_with_sign_and_size() 
 fn several_results_of_a_side_are_clusters_that_are_exchanged_whole() {
     let folder = folder("comparison-clusters");
     let results: Vec<PathBuf> = (1..=8).map(|seed| result(&folder, seed, "")).collect();
+
     let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-analysis"));
     command.arg("compare").arg(&results[0]).args(&results[3..]).arg("--beside").arg(&results[1]);
     command.arg("--beside").arg(&results[2]).arg("--out").arg(folder.join("out"));
     let output = command.output().expect("the program starts");
+
     assert!(output.status.success(), "{}", text(&output));
     // There are 56 ways to choose three of eight clusters.
     let said = text(&output);
@@ -101,11 +113,13 @@ fn several_results_of_a_side_are_clusters_that_are_exchanged_whole() {
     let page = fs::read_to_string(folder.join("out/comparison.md")).expect("it is written");
     assert!(page.contains("The unit is the cluster") && page.contains("(5 clusters)"), "{page}");
 
+    // Now every delivery in the five clusters of the second side is delayed by 60 ms.
     let load = |path: &PathBuf| load(path).expect("a log");
     let early: Vec<_> = results[..3].iter().map(load).collect();
     let mut late: Vec<_> = results[3..].iter().map(load).collect();
     let events = late.iter_mut().flat_map(|result| &mut result.runs[0].events);
     events.for_each(|event| event.learnt.values_mut().for_each(|learning| learning.at += 60_000_000));
+
     let compared = Comparison::of([&early, &late]);
     let run = &compared.runs[0];
     assert!(run.differs() && run.clusters == [3, 5], "{:?}", run.energy);
@@ -122,6 +136,7 @@ fn what_only_one_result_has_is_named_and_nothing_in_common_is_an_error() {
     let folder = folder("comparison-nothing");
     let other = "[[setting]]\nname = \"other\"\n";
     let (a, b) = (result(&folder, 1, ""), result(&folder, 2, other));
+
     let output = compare(&a, &b, &folder.join("out"));
     assert!(!output.status.success());
     let text = text(&output);
@@ -129,6 +144,7 @@ fn what_only_one_result_has_is_named_and_nothing_in_common_is_an_error() {
         text.contains("no run with events that all results have") && text.contains("N = 32, other: only in"),
         "{text}"
     );
+
     let missing = compare(&a, &folder.join("none"), &folder.join("out"));
     assert!(String::from_utf8_lossy(&missing.stderr).contains("none"));
 }

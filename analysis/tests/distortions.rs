@@ -1,5 +1,6 @@
-//! Results that would look better or worse than they are: late events in a stream, clusters of which only some
-//! finish, and an overloaded machine.
+//! Tests that the report does not make a result look better or worse than it is. The cases are late events in a stream
+//! (events that start at fixed intervals, without waiting for each other), clusters of which only some finish, and an
+//! overloaded machine.
 
 mod synthetic;
 
@@ -10,8 +11,9 @@ use event_log::record::RecordBody;
 use synthetic::sweep::{END, Sweep, has, run};
 use synthetic::{MS, Script};
 
-/// Returns a stream of three events. The last node has the first one after 6 s, where the limit is 1.5 s. The master
-/// waits for all events together, so it finds none missing.
+/// Returns the log of a stream of three events, with further records from `more`. The last node receives the first
+/// event after 6 s, although the limit is 1.5 s. The master waits for all events of a stream together, so it records no
+/// node as missing.
 fn stream_with_a_late_event(more: impl Fn(&mut Script)) -> Sweep {
     let mut sweep = Sweep::new("", 4, 3, "every = \"2s\"");
     sweep.cluster(0, |event, node| if (event, node) == (0, 3) { 6_000 } else { 100 }, more);
@@ -61,6 +63,7 @@ fn the_headline_counts_the_unfinished_clusters_and_times_the_others() {
 
 #[test]
 fn slow_reads_draw_a_warning_only_if_they_are_a_large_part_of_the_result() {
+    // Analyses a log in which the nodes' program took `read_ms` for each request to read its values.
     let analyse = |read_ms: u64| {
         let mut sweep = Sweep::new("program = [\"./node\"]\ntopology = \"line\"", 4, 3, "");
         sweep.backend = Backend::Local;

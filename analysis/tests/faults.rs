@@ -1,4 +1,5 @@
-//! Faults in the report: the events that met them, repeated outages, departures, and unjudged packets.
+//! Tests what the report says about faults: how many events met a fault (spread while it was in effect), repeated
+//! outages, crashes and leaves, and packets that passed the network's faults unjudged.
 
 mod synthetic;
 
@@ -7,7 +8,8 @@ use event_log::record::{FaultCounts, MemberState, RecordBody};
 use synthetic::sweep::{BEGIN, END, Sweep, has, t0};
 use synthetic::{MS, Script, addr};
 
-/// Makes a log of 4 nodes and 10 events, which start every 2 s and take 5 ms, under the plan's `faults`.
+/// Returns a log of 4 nodes and 10 events, which start every 2 s and take 5 ms. `faults` is the plan's list of faults
+/// in TOML, and `more` adds further records.
 fn with(faults: &str, more: impl Fn(&mut Script)) -> Sweep {
     let mut sweep = Sweep::new("", 4, 10, &format!("[[setting]]\nname = \"s\"\nfault = [{faults}]"));
     let counts = FaultCounts { partition_dropped: 9, sleep_dropped: 9, ..FaultCounts::default() };
@@ -22,18 +24,19 @@ fn with(faults: &str, more: impl Fn(&mut Script)) -> Sweep {
     sweep
 }
 
+/// Records that the master orders a fault at a node.
 fn order(script: &mut Script, fault: u32, node: u32, at: u64) {
     script.master(0, at, RecordBody::FaultOrdered { fault, text: String::new(), target: node_name(node) });
 }
 
-/// Adds a period of a fault at node 3.
+/// Records that a fault is ordered at node 3, and is in effect there between `from` and `to`.
 fn period(script: &mut Script, fault: u32, from: u64, to: u64) {
     order(script, fault, 3, from);
     script.node(0, 3, from, RecordBody::FaultApplied { fault, active: true });
     script.node(0, 3, to, RecordBody::FaultApplied { fault, active: false });
 }
 
-/// Lets nodes 0 to 2 give node 3 a state, 100, 200 and 300 ms after `at`.
+/// Records that nodes 0, 1 and 2 see node 3 change to `state`, 100, 200 and 300 ms after `at`.
 fn learn(script: &mut Script, state: MemberState, at: u64) {
     for node in 0..3 {
         let what = RecordBody::MemberChanged { member: addr(3), state, incarnation: 0, from: None };
@@ -45,10 +48,12 @@ const PARTITION: &str = "{ partition = { duration = \"3s\" }, nodes = { random =
 
 #[test]
 fn a_fault_that_under_half_of_the_events_met_has_a_warning() {
-    // After the last event; from the start, with the other events waiting behind the first; and for half of them.
+    // The partition begins after the last event, or lasts from the start until just before the second event, or covers
+    // half of the events.
     for (from, to, met) in [(t0(9) + 10 * MS, END, 0), (BEGIN, t0(1) - MS, 1), (BEGIN, t0(4) + MS, 5)] {
         let sweep = with(PARTITION, |script| period(script, 0, from, to));
         let (said, report) = sweep.analyse();
+
         has(&report, &format!("| yes | node | {met} of 10 events |"));
         has(&sweep.file("tables/faults.csv"), &format!(",yes,node,{met},10,\n"));
         let warning = format!("warning: N = 4 · s: {met} of 10 events met the fault \"partition for 3s of 1 node\"");
@@ -65,6 +70,7 @@ fn all_periods_of_a_fault_count_and_faults_in_turn_count_together() {
             period(script, fault, t0(event) + MS, t0(event) + 3_001 * MS);
         }
     });
+
     let (said, report) = sweep.analyse();
     has(
         &report,
@@ -91,6 +97,7 @@ fn each_crash_of_a_node_has_its_own_detection_and_curve() {
             script.master(0, at + 1_000 * MS, RecordBody::NodeAdded { name: node_name(3), addr: addr(3) });
         }
     });
+
     let (_, report) = sweep.analyse();
     has(&report, "| 2 of 2 killed | yes | node | 2 of 10 events, 2 before all nodes knew of it |");
     has(&report, "1 of 2 crashes were detected");
@@ -105,6 +112,7 @@ fn a_leave_has_a_curve_and_is_in_effect_while_its_node_is_away() {
         order(script, 0, 3, t0(2) - 50 * MS);
         learn(script, MemberState::Left, t0(2) - 50 * MS);
     });
+
     let (said, report) = sweep.analyse();
     has(&report, "8 of 10 events, 1 before all nodes knew of it");
     has(&report, "](plots/leaves-s.svg)");
@@ -119,6 +127,7 @@ fn the_counters_of_queues_show_that_a_bandwidth_was_limited() {
             [("bandwidth_passed", passed), ("bandwidth_dropped", passed / 10), ("bandwidth_wait_ns", passed * MS)];
         RecordBody::Counters { counts: counts.map(|(name, count)| (name.to_owned(), count)).into() }
     };
+
     let fault = "{ bandwidth = { rate = \"1Mbit/s\" } }";
     let (said, report) = with(fault, |script| {
         period(script, 0, BEGIN, END);
@@ -127,10 +136,12 @@ fn the_counters_of_queues_show_that_a_bandwidth_was_limited() {
         script.tell(0, "network/n002", END, counters(20));
     })
     .analyse();
+
     has(&report, "| 120 datagrams passed a queue, 12 found it full | yes | node | 10 of 10 events |");
     has(&report, "| 120 | 12 | 1.00 |");
     has(&report, "the model does not know the fault \"bandwidth 1");
     assert!(!said.contains("warning"), "{said}");
+
     has(&with(fault, |script| period(script, 0, BEGIN, END)).analyse().0, "happened (no datagram met a queue)");
 }
 
@@ -146,12 +157,14 @@ fn the_master_need_not_wait_for_an_origin_that_has_left_or_a_node_that_leaves_at
     for (node, ms) in [(0, 10), (3, 1_500)] {
         let leave = "{ leave = {}, nodes = { random = 1 } }";
         let mut sweep = with(leave, |script| order(script, 0, node, t0(9) + ms * MS));
+
         let last = sweep.script.lines.iter_mut().rev().find_map(|line| match &mut line.record.what {
             RecordBody::EventCompleted { expected, informed, .. } => Some((expected, informed)),
             _ => None,
         });
         let (expected, informed) = last.expect("an event");
         (*expected, *informed) = (3, 3);
+
         assert!(!sweep.analyse().0.contains("another number of nodes"));
     }
 }
@@ -164,6 +177,7 @@ fn packets_that_no_fault_judged_have_a_warning_if_the_network_has_faults() {
             let counts = [("unjudged_packets".to_owned(), packets)].into();
             script.tell(0, "network", END, RecordBody::Counters { counts });
         });
+
         let (said, report) = sweep.analyse();
         has(&report, &format!("| – | – | {packets} |"));
         assert_eq!(said.contains("57 IP packets between nodes") && said.contains("judge = \"ip\""), warns, "{said}");
@@ -180,6 +194,7 @@ fn a_later_outage_does_not_make_the_events_of_a_stream_faster() {
             true => script.master(0, at, RecordBody::NodeKilled { name: node_name(3) }),
             false => period(script, 1, at, at + 1_000 * MS),
         };
+
         sweep.cluster(0, |_, node| 10 * u64::from(node), outage);
         has(&sweep.analyse().0, "reached all 4 nodes in 30.0 ms");
     }
@@ -194,6 +209,7 @@ fn the_result_names_what_a_sleeper_never_got() {
         |_, node| if node == 3 { 9_000 } else { 5 },
         |script| period(script, 0, BEGIN, BEGIN + 1_000 * MS),
     );
+
     sweep.script.lines.retain(|it| it.node != "n004" || !matches!(it.record.what, RecordBody::EventReceived { .. }));
     has(&sweep.analyse().0, "nodes that slept never got 1 of their deliveries");
 }

@@ -1,4 +1,5 @@
-//! Compares two agents under one plan with the command, as a user does.
+//! Tests `gossip-analysis peers`, which compares the results of two agents, such as Hearsay and Serf, under one plan.
+//! Both results here are synthetic logs that differ only in their seed.
 
 mod synthetic;
 
@@ -8,6 +9,7 @@ use std::process::Command;
 
 use event_log::plan::Plan;
 
+/// Writes a synthetic log with this seed into `folder`, and returns its path.
 fn result(folder: &Path, seed: u64) -> PathBuf {
     let text = format!(
         "name = \"beside\"\nseed = {seed}\n[cluster]\nsizes = [16, 32]\n[protocol]\npreset = \"local\"\nfanout = 1\n\
@@ -33,6 +35,7 @@ fn every_event_and_every_crash_is_counted_and_one_agent_is_as_quick_as_itself() 
     let _ = fs::remove_dir_all(&folder);
     fs::create_dir_all(&folder).expect("a folder for the test");
     let (ours, theirs) = (result(&folder, 1), result(&folder, 2));
+
     let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-analysis"));
     command.arg("peers").arg(&ours).arg("--theirs").arg(&theirs).args(["--name", "the other", "--out"]).arg(&folder);
     let output = command.output().expect("the program starts");
@@ -41,7 +44,7 @@ fn every_event_and_every_crash_is_counted_and_one_agent_is_as_quick_as_itself() 
 
     let events = row(&page, "| beside | 32 | no faults |");
     assert_eq!(events[3..5], ["40 of 40", "40 of 40"], "{page}");
-    // A cell like "1.02 [0.95, 1.1]": both agents follow one law.
+    // The ratio's cell looks like "1.02 [0.95, 1.1]". The ratio is near 1, because both logs come from the same model.
     let ratio: f64 = events[9].split(' ').next().and_then(|number| number.parse().ok()).expect("a ratio");
     assert!((0.8..1.25).contains(&ratio), "{events:?}");
 
@@ -52,6 +55,7 @@ fn every_event_and_every_crash_is_counted_and_one_agent_is_as_quick_as_itself() 
     assert_eq!(row(membership, "| beside | 32 | no faults |")[5..7], ["–", "–"], "nobody crashed");
     let crashes = row(membership, "| beside | 32 | crashes |");
     assert_eq!(crashes[5..7], ["2", "2"], "{crashes:?}");
+
     let median = |cell: &str| cell.split(' ').next().and_then(|number| number.parse::<f64>().ok());
     let (first, last) = (median(crashes[7]).expect("a time"), median(crashes[9]).expect("a time"));
     assert!(first > 0.0 && first <= last && !crashes[9].contains("never"), "{crashes:?}");

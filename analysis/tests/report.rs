@@ -1,4 +1,4 @@
-//! Writes the report of a simulated cluster's log with the command, as a user does.
+//! Runs `gossip-analysis` on the log of a synthetic cluster, as a user would, and checks the report that it writes.
 
 mod synthetic;
 
@@ -52,7 +52,7 @@ fn plan() -> Plan {
     Plan::parse("plan.toml", PLAN).expect("the plan is valid")
 }
 
-/// Makes an empty folder that stays for inspection after the test.
+/// Creates an empty folder that remains for inspection after the test.
 fn folder(name: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     let _ = fs::remove_dir_all(&folder);
@@ -60,6 +60,7 @@ fn folder(name: &str) -> PathBuf {
     folder
 }
 
+/// Runs `gossip-analysis` with these arguments.
 fn analyse(arguments: &[&Path]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_gossip-analysis")).args(arguments).output().expect("the program starts")
 }
@@ -74,12 +75,15 @@ fn a_result_folder_becomes_a_report_with_pictures_and_tables() {
     let plan = plan();
     let script = synthetic::simulate(&plan);
     script.write(&folder.join("records.jsonl"), &synthetic::manifest(plan));
+
     let output = analyse(&[&folder]);
     let said = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+
     let lines: Vec<&str> = said.lines().collect();
     let heads = "N setting events delivered once t50 t90 t99 t100 dg/s B/s dg/event B/event crashes false in_time late";
     assert_eq!(lines[0].split_whitespace().collect::<Vec<_>>().join(" "), heads);
+    // The heading is followed by one row for each of the six runs (three sizes and two settings).
     assert!(lines[1 + 6].starts_with("times: ") && lines[lines.len() - 1].ends_with("report.html"), "{said}");
 
     assert!(said.contains("\nCan gossip inform all N nodes"), "{said}");
@@ -104,22 +108,26 @@ fn a_result_folder_becomes_a_report_with_pictures_and_tables() {
         }
         assert!(!report.contains("<quietly>"), "the plan's words became markup");
     }
+
     assert_eq!(
         html.matches("<svg").count(),
         3 + 2 + 2 + 2 + 2 + 6 + 3 + 2,
         "first screen, departures, scaling, settings, spread, runs, side by side, hops"
     );
+
     let mut pictures: Vec<String> = fs::read_dir(folder.join("plots"))
         .expect("plots")
         .map(|entry| entry.expect("an entry").file_name().to_string_lossy().into_owned())
         .collect();
     pictures.sort();
+    // Each of the 22 figures is written as SVG and as PNG.
     assert_eq!(pictures.len(), 2 * 22, "{pictures:?}");
     for picture in pictures.iter().filter(|name| name.ends_with(".svg")) {
         assert!(md.contains(&format!("plots/{picture}")), "{picture} is not in report.md");
         let png = fs::read(folder.join("plots").join(picture.replace(".svg", ".png"))).expect("its PNG");
         assert_eq!(&png[..8], b"\x89PNG\r\n\x1a\n");
     }
+
     let curves = text(&folder.join("curves.csv"));
     assert!(
         curves.starts_with("run,size,setting,event,time_s,informed\n0,16,no faults,0,0.000000000,1\n"),
@@ -135,10 +143,12 @@ fn the_same_log_gives_the_same_report() {
     let mut plan = plan();
     plan.cluster.sizes = vec![16];
     let script = synthetic::simulate(&plan);
+
     for folder in [&one, &two] {
         script.write(&folder.join("records.jsonl"), &synthetic::manifest(plan.clone()));
         assert!(analyse(&[folder]).status.success());
     }
+
     for name in ["report.html", "report.md", "curves.csv", "times.csv"] {
         assert_eq!(text(&one.join(name)), text(&two.join(name)), "{name}");
     }
@@ -152,6 +162,7 @@ fn a_log_that_cannot_be_read_is_named_and_the_exit_code_says_so() {
         assert!(!output.status.success(), "{what} was accepted");
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
+
     assert!(refused("a folder without a log").contains("records.jsonl"));
     let log = folder.join("records.jsonl");
     fs::write(&log, "").expect("written");
@@ -169,11 +180,13 @@ fn the_report_can_be_written_elsewhere_and_an_older_one_is_replaced() {
     plan.cluster.sizes = vec![16];
     plan.settings.truncate(1);
     synthetic::simulate(&plan).write(&folder.join("records.jsonl"), &synthetic::manifest(plan));
+
     let out = folder.join("out");
     fs::create_dir_all(out.join("plots")).expect("a folder");
     fs::write(out.join("plots/run-99-old.svg"), "old").expect("written");
     fs::write(out.join("report.md"), "![Old](plots/run-99-old.svg)\n").expect("written");
     fs::write(out.join("plots/thesis.svg"), "mine").expect("written");
+
     let output = analyse(&[&folder.join("records.jsonl"), Path::new("--out"), &out]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     assert!(out.join("report.html").is_file() && !folder.join("report.html").exists());
@@ -194,6 +207,7 @@ fn settings_whose_names_look_alike_keep_their_own_pictures() {
     let mut twin = plan.settings[0].clone();
     twin.name = "a-b".to_owned();
     plan.settings.push(twin);
+
     synthetic::simulate(&plan).write(&folder.join("records.jsonl"), &synthetic::manifest(plan));
     assert!(analyse(&[&folder]).status.success());
     for name in ["spread-a-b", "spread-a-b-2", "hops-a-b", "hops-a-b-2"] {

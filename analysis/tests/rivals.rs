@@ -1,4 +1,5 @@
-//! Reports of other programs, of settings with their own protocols, and of sweeps.
+//! Tests the reports of experiments that compare alternatives: programs other than Hearsay as nodes, settings with
+//! their own protocol configuration, and sweeps over the values of one parameter.
 
 mod synthetic;
 
@@ -9,10 +10,11 @@ use event_log::plan::Backend;
 use event_log::record::{FaultCounts, RecordBody};
 use synthetic::sweep::{BEGIN, END, Sweep, has, run};
 
-/// Words of a report that are about Hearsay alone.
+/// Words that a report uses only when it describes Hearsay.
 const OURS: [&str; 8] =
     ["strategy", "Eager", "Theory", "prediction", "hops", "Failure detection", "saw each other", "Can gossip"];
 
+/// Asserts that the HTML report has none of the words in `OURS`, and no simulated times.
 #[track_caller]
 fn lacks_ours(sweep: &Sweep) {
     let page = sweep.file("report.html");
@@ -20,6 +22,8 @@ fn lacks_ours(sweep: &Sweep) {
     assert!(found.is_empty() && !page.contains("simulated, ms"), "{found:?}");
 }
 
+/// Writes `simulated.csv` with three simulated clusters for each setting, from which the report computes its band of
+/// expected times.
 fn add_band(sweep: &Sweep, settings: &[&str]) {
     let rows =
         settings.iter().flat_map(|name| (0..3).map(move |cluster| format!("4,{name},{cluster},4,{}\n", 4 + cluster)));
@@ -35,10 +39,13 @@ fn a_foreign_node_is_named_with_its_hash_and_gets_none_of_our_models() {
     (sweep.node_program, sweep.backend) = (NodeProgram::of(&program).ok(), Backend::Local);
     sweep.cluster(0, |_, _| 5, |_| {});
     add_band(&sweep, &["no faults"]);
+
     let (said, report) = sweep.analyse();
     has(&said, "With mine.py, the median event reached all 4 nodes in 5.00 ms");
+    // This is the start of the SHA-256 of an empty file.
     has(&report, "| program SHA-256 | e3b0c442");
     lacks_ours(&sweep);
+
     let (code, said) = run(&["goodness".as_ref(), &sweep.write(), "--out".as_ref(), sweep.folder.path()]);
     assert!(code == 1 && said.contains("has the program mine.py"), "{said}");
 }
@@ -47,6 +54,7 @@ fn a_foreign_node_is_named_with_its_hash_and_gets_none_of_our_models() {
 fn a_program_that_loses_a_few_events_is_incomplete_in_the_headline() {
     let mut sweep = Sweep::new("program = [\"python3\", \"<node>.py\"]\ntopology = \"line\"", 4, 10, "");
     sweep.cluster(0, |event, _| if event < 2 { 1_900 } else { 60 }, |_| {});
+
     let (said, _) = sweep.analyse();
     has(&said, "With python3 <node>.py, topology line, the median event reached all 4 nodes in 60.0 ms");
     has(&said, "deliveries were in time. The spread was incomplete for 2 of 10 events.\n");
@@ -61,6 +69,7 @@ fn programs_stand_beside_hearsay_with_their_cost() {
     let mut sweep = Sweep::new("", 4, 4, settings);
     sweep.backend = Backend::Local;
     sweep.cluster(0, |_, _| 5, |_| {});
+
     let sent = |count: u64| RecordBody::Counters { counts: [("messages_sent".to_owned(), count)].into() };
     sweep.cluster(
         1,
@@ -68,6 +77,7 @@ fn programs_stand_beside_hearsay_with_their_cost() {
         |script| [(BEGIN, 7), (END, 55)].into_iter().for_each(|(at, n)| script.node(1, 0, at, sent(n))),
     );
     add_band(&sweep, &["ours", "flood"]);
+
     let (said, report) = sweep.analyse();
     has(
         &said,
@@ -78,6 +88,7 @@ fn programs_stand_beside_hearsay_with_their_cost() {
     has(&report, "Rings: push with random phases simulated node by node, no fitted parameter: fan-out 2,");
     has(&report, "protocol: fanout = 2");
     assert!(!report.contains("Eager"), "no setting has the plan's protocol");
+
     let figure = sweep.file("plots/informed.svg");
     assert!(figure.contains("\nours\n") && figure.contains("\nflood\n"));
     for file in ["tables/suspicions.csv", "tables/paths.csv", "tables/theory.csv"] {
@@ -93,12 +104,15 @@ fn a_sweep_plots_time_and_cost_against_its_values() {
     for (run, ms) in [(0, 40), (1, 90), (2, 1_900)] {
         sweep.cluster(run, |_, _| ms, |_| {});
     }
+
     let (said, report) = sweep.analyse();
     has(&said, "Under \"gossip_interval 50ms\" the median event reached all 4 nodes in 40.0 ms");
     has(&said, "incomplete for 3 of 3 events under \"gossip_interval 2s\".");
+
     let places =
         ["sweep-time", "sweep-datagrams", "sweep-bytes", "sweep.csv", "informed.svg"].map(|it| report.find(it));
     assert!(places[0].is_some() && places.is_sorted(), "{places:?}");
+
     has(&sweep.file("plots/sweep-time.svg"), "gossip_interval (ms, log scale)");
     let table = sweep.file("tables/sweep.csv");
     has(
@@ -116,5 +130,6 @@ fn a_loss_at_the_senders_does_not_make_a_protocol_seem_cheaper() {
     let counts = FaultCounts { loss_trials: 1_600, loss_expected: 800.0, loss_dropped: 800, ..FaultCounts::default() };
     sweep.cluster(0, |_, _| 5, |script| script.node(0, 0, END, RecordBody::Faults(counts)));
     sweep.analyse();
+    // The 800 datagrams that were lost before they left count as sent, which doubles the 10 per node and second.
     has(&sweep.file("tables/sweep.csv"), ",loss,50 %,50,%,5,,,0,3,20,1000\n");
 }

@@ -1,18 +1,21 @@
-//! Plans with programs, several protocols, sweeps, traffic, and the options of faults.
+//! Tests the parts of a plan (the TOML file that describes an experiment) that serve comparisons: other programs as
+//! nodes, a protocol for each setting, sweeps over a parameter, application traffic, and the options of faults.
 
 use event_log::plan::{Backend, ExtendedPlan, Extensions, Topology, node_name};
 use event_log::protocol::{Fanout, Preset, Strategy};
 
-/// Parses a plan of 4 and 10 nodes. `rest` begins on line 3.
+/// Parses a plan with clusters of 4 and 10 nodes, to which `rest` is appended from line 3 on.
 fn parse(rest: &str) -> Result<ExtendedPlan, String> {
     ExtendedPlan::parse("p", &format!("name = \"p\"\ncluster = {{ sizes = [4, 10] }}\n{rest}"))
         .map_err(|it| it.to_string())
 }
 
+/// Parses a plan whose only setting, `a`, has these faults on line 5.
 fn with_fault(fault: &str) -> Result<ExtendedPlan, String> {
     parse(&format!("[[setting]]\nname = \"a\"\nfault = [{fault}]"))
 }
 
+/// Returns the names of the plan's settings.
 fn names(plan: &ExtendedPlan) -> Vec<&str> {
     plan.plan.settings.iter().map(|setting| setting.name.as_str()).collect()
 }
@@ -32,12 +35,15 @@ setting = [
 ]"#,
     )
     .unwrap();
+
     let programs: Vec<_> = names(&plan).iter().map(|name| plan.program(name).map(|it| it.join(" "))).collect();
     assert_eq!(programs, [Some("a".to_owned()), Some("b -x".to_owned()), None, None, None]);
     assert_eq!([plan.topology("plan's"), plan.topology("own")], [&Topology::Line, &Topology::Tree]);
+
     let keys = plan.protocol("keys").config().unwrap();
     assert_eq!((keys.strategy, keys.fanout, keys.synchronous_rounds), (Strategy::Push, Fanout::Fixed(2), false));
     assert_eq!([plan.protocol("keys").preset, plan.protocol("preset").preset], [Preset::Wan, Preset::Lan]);
+
     let stored = serde_json::to_string(&plan.extensions).unwrap();
     assert_eq!(serde_json::from_str::<Extensions>(&stored).unwrap(), plan.extensions);
 }
@@ -47,8 +53,10 @@ fn a_sweep_makes_a_setting_of_each_value() {
     let plan = parse("sweep = { fanout = [1, \"growing\", { heavy-tail = 2.5 }] }").unwrap();
     assert_eq!(names(&plan), ["fanout 1", "fanout growing", "fanout heavy-tail 2.5"]);
     assert_eq!(plan.protocol("fanout growing").config().unwrap().fanout, Fanout::Growing);
+
     let plan = parse("sweep = { gossip_interval = [\"1.5s\"] }").unwrap();
     assert_eq!(plan.sweep_point("gossip_interval 1s 500ms").unwrap().number, Some(1_500.0));
+
     let settings = "setting = [{ name = \"a\", sizes = [4] }, { name = \"b\", program = [\"b\"] }]";
     let plan = parse(&format!("sweep = {{ loss = [0, 0.07] }}\n{settings}")).unwrap();
     assert_eq!(names(&plan), ["a, loss 0 %", "a, loss 7 %", "b, loss 0 %", "b, loss 7 %"]);
@@ -56,7 +64,9 @@ fn a_sweep_makes_a_setting_of_each_value() {
         [plan.describe_faults("a, loss 0 %"), plan.describe_faults("b, loss 7 %")].concat(),
         ["loss 7 % at all nodes"]
     );
+    // The two settings from `a` run at one size, and the two from `b` at both.
     assert_eq!(plan.runs().len(), 6);
+
     assert_eq!(
         names(&parse(&format!("sweep = {{ fanout = [1, 2] }}\n{settings}")).unwrap()),
         ["a, fanout 1", "a, fanout 2", "b"]
@@ -92,6 +102,7 @@ fn a_share_follows_the_size_and_random_outages_spare_the_origin() {
         "repeat = 20\nevents = {{ origin = \"n002\" }}\nsetting = [{{ name = \"a\", fault = [{fault}] }}]"
     ));
     let plan = plan.unwrap();
+
     for run in plan.runs() {
         let victims = &plan.strikes(&run, &Vec::from_iter((0..run.key.size).map(node_name))).unwrap()[0].victims;
         assert!(victims.len() as u32 == run.key.size / 2 && !victims.contains(&"n002".to_owned()), "{victims:?}");
@@ -102,6 +113,7 @@ fn a_share_follows_the_size_and_random_outages_spare_the_origin() {
 fn what_makes_no_sense_is_refused_with_its_line() {
     let sleep = "sleep = { duration = \"2s\" }, nodes = { named = [\"n001\"] }";
     let repeated = format!("{{ {sleep}, repeat = {{ every = \"9s\", count = 2 }} }}");
+
     for (fault, part) in [
         (format!("{{ {sleep} }}, {{ {sleep}, at = \"2s\" }}"), "already has another fault"),
         (format!("{repeated}, {{ {sleep}, at = \"8s\" }}"), "already has another fault"),
@@ -124,7 +136,10 @@ fn what_makes_no_sense_is_refused_with_its_line() {
         let error = with_fault(&fault).unwrap_err();
         assert!(error.starts_with("p:5: ") && error.contains(part), "{error}");
     }
+
+    // A sleep between the two periods of a repeated sleep is allowed.
     with_fault(&format!("{repeated}, {{ {sleep}, at = \"5s\" }}")).unwrap();
+
     let leave = "[{ name = \"a\", program = [\"a\"], fault = [{ leave = {}, nodes = { random = 1 } }] }]";
     for (rest, part) in [
         ("program = \"python3 node.py\"", "expected a list of texts"),
@@ -165,12 +180,16 @@ fn a_file_of_edges_must_connect_each_cluster_and_backends_refuse_what_they_canno
         std::fs::write(&path, plan).unwrap();
         ExtendedPlan::load(&path).map_err(|error| error.to_string())
     };
+
     assert!(load("0 1\n1 3\n2 3").unwrap_err().contains("in a cluster of 3, e.txt has no path from n001 to n003"));
     assert!(load("0 1\n1 2\n2 3\n3 4").unwrap_err().contains("add 5 to the sizes"));
+
     let plan = load("0 1\n0 2\n2 3").unwrap();
     assert_eq!(plan.topology("b, loss 0 %").neighbours(3), [vec![1, 2], vec![0], vec![0]]);
+
     let stored = serde_json::to_string(&plan.extensions).unwrap();
     assert_eq!(serde_json::from_str::<Extensions>(&stored).unwrap(), plan.extensions);
+
     for (backend, part) in [(Backend::Sim, "virtual time"), (Backend::Docker, "image = ")] {
         let error = plan.check_backend(&path, backend).unwrap_err().to_string();
         assert!(error.contains("p.toml:8: program") && error.contains(part), "{error}");

@@ -1,4 +1,5 @@
-//! The keys of `Extensions`: how they are read, checked and stored.
+//! Tests how the keys that `Extensions` adds to a basic `Plan`, such as `repeat`, `place` and `burst`, are read,
+//! checked and stored.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -37,6 +38,8 @@ fn each_repetition_has_its_own_seed_and_a_setting_only_its_sizes() {
     let listed: Vec<_> = runs.iter().map(|run| (run.index, run.repetition, run.key.size, &*run.key.setting)).collect();
     let first = [(0, 0, 4, "plain"), (1, 0, 16, "plain"), (2, 0, 16, "faults")];
     assert_eq!(listed, [first, [(3, 1, 4, "plain"), (4, 1, 16, "plain"), (5, 1, 16, "faults")]].concat());
+
+    // The first repetition has the plan's own seed, which is 1 by default.
     assert_eq!((runs[0].seed, runs[2].seed), (1, 1));
     assert!(runs[3].seed != 1 && runs[3].seed == runs[5].seed);
 }
@@ -46,6 +49,7 @@ fn faults_have_their_place_and_bursts() {
     let plan = parse(PLAN).unwrap();
     assert_eq!((plan.place("faults", 0), plan.place("faults", 1)), (Place::Node, Place::Network));
     assert!(plan.uses_reflector());
+
     let strikes = plan.strikes(&plan.runs()[2], &(0..16).map(node_name).collect::<Vec<_>>()).unwrap();
     assert_eq!(strikes[1].text, "loss 10 % at all nodes, in bursts of 5, in the network");
     assert_eq!(plan.extensions.idle.get(), Duration::from_secs(1));
@@ -89,6 +93,7 @@ fn errors_name_the_line_and_the_remedy() {
         let error = parse(&PLAN.replace(old, new)).expect_err(new);
         assert!(error.contains(expected), "{new}: {error}");
     }
+
     assert!(parse(&PLAN.replace("0.1, burst = 5", "0.8, burst = 4")).is_ok(), "the limit itself is possible");
 }
 
@@ -116,6 +121,7 @@ fn parts_divide_the_runs() {
     let parts = ["1/3", "2/3", "3/3"].map(|text| text.parse::<Part>().unwrap());
     assert!((0..20).all(|index| parts.iter().filter(|part| part.takes(index)).count() == 1));
     assert!(parts[0].takes(0) && parts[2].takes(5));
+
     for (text, expected) in [("0/3", "count from 1"), ("4/3", "no part 4 of 3"), ("1/0", "no part"), ("/4", "such as")]
     {
         assert!(text.parse::<Part>().unwrap_err().contains(expected), "{text}");
@@ -128,11 +134,14 @@ fn the_manifest_stores_the_extensions_beside_the_plan() {
     let build = Build { commit: "c".to_owned(), dirty: false };
     let manifest = describe("r".to_owned(), &plan.plan, Backend::Netns, build, SystemTime::UNIX_EPOCH);
     let whole = ExtendedManifest::new(manifest.clone(), plan.extensions.clone(), Part::new(2, 4));
+
     let folder = tempfile::tempdir().unwrap();
     let log = folder.path().join("log");
     Writer::create_extended(&log, &whole).unwrap();
+
     let read = event_log::read::extended_manifest_of(&log).unwrap();
     assert_eq!((&read, read.plan()), (&whole, plan));
+    // Part 2 of 4 takes every fourth of the six runs, beginning with the second.
     assert_eq!(read.runs().iter().map(|run| run.index).collect::<Vec<_>>(), [1, 5]);
     assert_eq!(event_log::read::manifest_of(&log).unwrap(), manifest);
 }

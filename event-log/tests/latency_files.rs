@@ -1,4 +1,8 @@
-//! Files of latencies as researchers have them.
+//! Tests how a plan reads the latencies of a simulated network from a file, in the many layouts in which measurements
+//! are published: lists, matrices and pairs of sites.
+//!
+//! The expected values are one-way times in microseconds, so a round trip of 10 ms appears as 5,000. The time within
+//! one site is 1 ms unless the file or the plan gives another.
 
 use event_log::plan::Plan;
 use event_log::plan::network::{Latency, Network, describe_files};
@@ -7,7 +11,8 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::RngSeed;
 
-/// Writes the file `times`, and a plan with these further keys beside `file`.
+/// Returns a new folder with `bytes` in the file `times`, and a plan that reads its latencies from that file. `keys` is
+/// appended to the plan's `latency` table, and begins with a comma unless it is empty.
 fn folder(bytes: &[u8], keys: &str) -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("times"), bytes).unwrap();
@@ -16,13 +21,14 @@ fn folder(bytes: &[u8], keys: &str) -> tempfile::TempDir {
     folder
 }
 
+/// Loads the plan that `folder` writes. Returns its network, or the text of the error.
 fn load(bytes: &[u8], keys: &str) -> Result<Network, String> {
     let folder = folder(bytes, keys);
     let plan = Plan::load(&folder.path().join("plan.toml")).map_err(|error| error.to_string())?;
     Ok(plan.network.unwrap())
 }
 
-/// Returns the times in microseconds, a matrix row by row.
+/// Returns the one-way times that are read from `text`, in microseconds. A matrix is returned row by row.
 fn micros(text: &str, keys: &str) -> Vec<u128> {
     match load(text.as_bytes(), keys).unwrap_or_else(|error| panic!("{text}: {error}")).latency {
         Latency::Table(times) => times.iter().map(|time| time.get().as_micros()).collect(),
@@ -123,11 +129,14 @@ fn what_cannot_be_read_is_refused_with_its_place_and_a_remedy() {
     }
 }
 
+/// The keys for a file of round-trip times in milliseconds.
 const MS: &str = ", unit = \"ms\", round_trip = true";
-/// Three sites with round trips of 10, 20 and 40 ms, and 1 ms one way within each.
+
+/// The one-way times in microseconds between three sites whose round trips take 10, 20 and 40 ms. The time within each
+/// site is 1 ms.
 const THREE: [u128; 9] = [1_000, 5_000, 10_000, 5_000, 1_000, 20_000, 10_000, 20_000, 1_000];
 
-/// Returns the lines for the terminal.
+/// Returns the description of the file, with any warnings, that the user sees in the terminal.
 fn described(text: &str, keys: &str) -> String {
     let folder = folder(text.as_bytes(), keys);
     describe_files(&folder.path().join("plan.toml")).join("\n")
@@ -146,7 +155,7 @@ fn squares_need_no_names() {
         "0\n10 0\n20 40 0\n",
         "nan 10 -1\n10 nan 40\n20 40 nan\n",
         "# a b c\n0.00e+00 1.00e+01 2.00e+01\n1.00e+01 0.00e+00 4.00e+01\n-1.00e+00 4.00e+01 0.00e+00\n",
-        // The ways of pandas, with and without names, index and header.
+        // These are the layouts that pandas writes, with and without names, index and header.
         ",0,1,2\n0,0.0,10.0,20.0\n1,10.0,0.0,40.0\n2,20.0,40.0,0.0\n",
         ",0,1,2\n0,0,10,20\n1,10,0,40\n2,20,40,0\n",
         ",0,1,2\n0,,10.0,20.0\n1,10.0,,40.0\n2,20.0,40.0,\n",
@@ -199,11 +208,15 @@ fn gaps_need_a_key_that_the_error_names() {
     ] {
         let error = load(text.as_bytes(), MS).unwrap_err();
         assert!(error.contains("gaps = \"detour\""), "{error}");
+
+        // The gap between the first and the third site is filled with the detour over the second site, with the median
+        // of the known times, or with a given time.
         for (gaps, time) in [("detour", 25_000), ("median", 12_500), ("7ms", 7_000)] {
             assert_eq!(with(text, gaps), THREE.map(|it| if it == 10_000 { time } else { it }), "{text}");
         }
         assert_eq!(with(text, "drop"), [1_000, 5_000, 5_000, 1_000], "{text}");
     }
+
     let unequal = "Source,a,b,c\na,,10,20\nb,10,,40\nd,4,6,\n";
     assert!(load(unequal.as_bytes(), MS).unwrap_err().contains("gaps = "));
     assert_eq!(with(unequal, "detour")[12..], [2_000, 3_000, 12_000, 1_000]);
@@ -219,6 +232,7 @@ fn sites_are_selected_by_count_or_by_name() {
     {
         assert_eq!(micros(text, &format!("{MS}, sites = {sites}")), [1_000, time, time, 1_000]);
     }
+
     for (keys, part) in [
         ("sites = [0, 3]", "no site \"3\": correct `sites`. It has \"1\", \"2\""),
         ("sites = [1, 1]", "\"1\" twice"),
@@ -236,18 +250,23 @@ fn sites_are_selected_by_count_or_by_name() {
 #[test]
 fn lists_that_may_be_misread_keep_their_meaning_and_get_a_warning() {
     let ms = ", unit = \"ms\"";
+    // Each case has the file, the times as they are read (in microseconds), the remedy that the warning names, the key
+    // that applies it, and the times that were meant (in milliseconds).
     for (text, read, remedy, key, meant) in [
         ("1,120\n2,130\n3,95\n", vec![1_120, 2_130, 3_950], "column = 2", "column = 2", vec![95, 120, 130]),
         ("1 120\n2 130\n", vec![1_120_000, 2_130_000], "column = 2", "column = 2", vec![120, 130]),
         ("# rtt_ms\n1.2e+02\n9.0e+01\n", vec![90_000, 120_000], "round_trip = true", "round_trip = true", vec![45, 60]),
     ] {
         assert_eq!(micros(text, ms), read);
+
         let lines = described(text, ms);
         assert!(lines.contains("warning: ") && lines.contains("times:1: ") && lines.contains(remedy), "{lines}");
+
         let keys = format!("{ms}, {key}");
         assert_eq!(micros(text, &keys), meant.iter().map(|ms| ms * 1_000).collect::<Vec<u128>>());
         assert!(!described(text, &keys).contains("warning"));
     }
+
     assert!(described("123,5\n34,1\n50,7\n", ms).ends_with("times: 3 times, median 50.70ms one way"));
 }
 
@@ -265,13 +284,17 @@ fn a_column_is_found_by_name_or_number() {
     }
 }
 
-/// Writes sites as a square or as pairs. `time` gives the round trip in milliseconds.
+/// Returns a file of latencies between `count` sites, whose round trips in milliseconds are given by `time`.
+///
+/// The forms 0 to 2 are a bare matrix separated by spaces, tabs or semicolons. Form 3 is a CSV matrix with numbered
+/// rows and columns, and form 4 is a list of pairs.
 fn written(count: usize, form: usize, time: impl Fn(usize, usize) -> u32) -> String {
     let row = |from: usize, separator: &str| {
         (0..count).map(|to| if from == to { 0 } else { time(from, to) }.to_string()).collect::<Vec<_>>().join(separator)
     };
     let header = (0..count).map(|to| format!(",{to}")).collect::<String>();
     let pairs = || (0..count).flat_map(|from| (0..count).filter(move |&to| to != from).map(move |to| (from, to)));
+
     let lines: Vec<String> = match form {
         0..3 => (0..count).map(|from| row(from, [" ", "\t", ";"][form])).collect(),
         3 => [header].into_iter().chain((0..count).map(|from| format!("{from},{}", row(from, ",")))).collect(),
@@ -288,12 +311,16 @@ fn many_sites_are_read_and_stored_compactly() {
     let time = |from: usize, to: usize| (from * 1_000 + to + 2) as u32;
     let networks = [0, 4].map(|form| load(written(200, form, time).as_bytes(), MS).unwrap());
     assert_eq!(networks[0], networks[1]);
+
     let json = serde_json::to_string(&networks[0]).unwrap();
     assert!(json.len() < 200 * 200 * 13, "{}", json.len());
     assert_eq!(serde_json::from_str::<Network>(&json).unwrap(), networks[0]);
+
     let small = serde_json::to_string(&load(written(64, 0, time).as_bytes(), MS).unwrap()).unwrap();
     assert!(small.starts_with(r#"{"latency":{"regions":{"between":[[{"constant":"1ms"},"#));
+
     let error = load((written(200, 4, time) + "\ns1,s2,soon").as_bytes(), MS).unwrap_err();
+    // The bad line follows the header and 200 · 199 pairs.
     assert!(error.contains("times:39802: from s1 to s2"), "{error}");
 }
 

@@ -1,4 +1,5 @@
-//! Tests log files: written line by line, read as a whole, after the writer was killed, and by an older reader.
+//! Tests the writer and the reader of an experiment's log, which is a manifest followed by one record per line. The
+//! cases include a log that was cut off because its writer was killed, and a log of a later schema version.
 
 use std::io;
 
@@ -30,6 +31,7 @@ fn manifest() -> Manifest {
     }
 }
 
+/// Returns a record of `node` with this record number.
 fn line(node: &str, number: u64) -> Line {
     Line {
         run: 0,
@@ -38,6 +40,7 @@ fn line(node: &str, number: u64) -> Line {
     }
 }
 
+/// Returns the bytes of a log with these records.
 fn text(lines: &[Line]) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut writer = Writer::new(&mut bytes, &manifest()).expect("memory can be written");
@@ -51,11 +54,12 @@ fn read_bytes(bytes: &[u8]) -> Result<Log, ReadError> {
     read_from("x.jsonl", bytes)
 }
 
-/// Returns the log with another version in its manifest.
+/// Returns the log with the version `schema` in its manifest, followed by the further JSON fields in `extra`.
 fn with_schema(bytes: &[u8], schema: Version, extra: &str) -> Vec<u8> {
     let text = String::from_utf8(bytes.to_vec()).expect("JSON is text");
     let other = format!("\"schema\":{{\"major\":{},\"minor\":{}}}{extra}", schema.major, schema.minor);
     let own = format!("\"schema\":{{\"major\":{},\"minor\":{}}}", SCHEMA.major, SCHEMA.minor);
+
     let changed = text.replacen(&own, &other, 1);
     assert_ne!(changed, text, "the manifest begins with its schema");
     changed.into_bytes()
@@ -74,6 +78,7 @@ fn a_log_that_ends_anywhere_in_its_records_gives_what_was_whole() {
     let bytes = text(&lines);
     let ends: Vec<usize> =
         bytes.iter().enumerate().filter(|(_, byte)| **byte == b'\n').map(|(end, _)| end + 1).collect();
+
     for length in 0..=bytes.len() {
         let whole = ends.iter().filter(|end| **end <= length).count();
         match read_bytes(&bytes[..length]) {
@@ -102,6 +107,7 @@ fn another_major_version_is_refused_before_anything_else_is_read() {
     let bytes = b"{\"schema\":{\"major\":2,\"minor\":3},\"everything\":\"else\"}\nis different\n";
     let error = read_bytes(bytes).expect_err("a later version").to_string();
     assert_eq!(error, "x.jsonl: schema 2.3, this program reads 1.5 and other minor versions of it");
+
     let older = with_schema(&text(&[]), Version { major: 0, minor: 9 }, "");
     assert!(matches!(read_bytes(&older), Err(ReadError::Version { found: Version { major: 0, minor: 9 }, .. })));
 }
@@ -113,6 +119,7 @@ fn fields_and_kinds_of_a_later_minor_version_are_ignored() {
         .extend(b"{\"run\":0,\"node\":\"n001\",\"number\":1,\"at_ns\":10,\"what\":\"node_stopped\",\"mood\":[1,{}]}\n");
     bytes.extend(b"{\"run\":0,\"node\":\"n001\",\"number\":2,\"at_ns\":20,\"what\":\"node_danced\",\"steps\":3}\n");
     bytes.extend(b"{\"run\":0,\"node\":\"n001\",\"number\":3,\"at_ns\":30,\"what\":\"node_stopped\"}\n");
+
     let log = read_bytes(&bytes).expect("a log");
     assert_eq!(log.lines, [line("n001", 0), line("n001", 1), line("n001", 3)]);
     assert_eq!((log.unknown, log.truncated), (1, false));
@@ -124,6 +131,7 @@ fn an_unknown_kind_in_a_log_of_this_version_is_an_error_with_its_line() {
     bytes.extend(b"{\"run\":0,\"node\":\"n001\",\"number\":2,\"at_ns\":20,\"what\":\"node_danced\"}\n");
     let error = read_bytes(&bytes).expect_err("unknown").to_string();
     assert!(error.starts_with("x.jsonl:3: unknown variant `node_danced`"), "{error}");
+
     let mut later = with_schema(&text(&[]), Version { major: 1, minor: 7 }, "");
     later.extend(b"{\"what\":\"is this\"}\n");
     assert!(matches!(read_bytes(&later), Err(ReadError::Line { line: 2, .. })), "no record of any version");
@@ -134,12 +142,14 @@ fn a_record_that_comes_again_is_written_once() {
     let mut bytes = Vec::new();
     let mut writer = Writer::new(&mut bytes, &manifest()).expect("memory can be written");
     let mut write = |node, number| writer.write(&line(node, number)).expect("memory can be written");
+
     assert_eq!(
         [write("a", 0), write("a", 1), write("a", 0), write("a", 1), write("a", 2)],
         [true, true, false, false, true]
     );
     assert_eq!([write("b", 1), write("b", 0)], [true, false], "each node counts for itself");
     assert_eq!((writer.next("a"), writer.next("b"), writer.next("c"), writer.lines()), (3, 2, 0, 4));
+
     let expected = [line("a", 0), line("a", 1), line("a", 2), line("b", 1)];
     assert_eq!(read_bytes(&bytes).expect("a log").lines, expected);
 }
@@ -150,6 +160,7 @@ fn a_node_that_was_started_anew_counts_from_0_again() {
     let mut writer = Writer::new(&mut bytes, &manifest()).expect("memory can be written");
     assert!(writer.write(&line("a", 4)).expect("memory can be written"));
     assert!(writer.write(&line("b", 4)).expect("memory can be written"));
+
     writer.restart("a");
     assert_eq!((writer.next("a"), writer.next("b")), (0, 5));
     assert!(writer.write(&line("a", 0)).expect("memory can be written"));
@@ -169,11 +180,14 @@ fn a_file_is_never_written_over_and_is_readable_after_each_flush() {
     let path = folder.path().join("x.jsonl");
     let mut writer = Writer::create(&path, &manifest()).expect("created");
     assert_eq!(read(&path).expect("a log from its first moment on").lines, []);
+
     writer.write(&line("a", 0)).expect("written");
     writer.flush().expect("flushed");
     assert_eq!(read(&path).expect("a log").lines, [line("a", 0)]);
+
     let error = Writer::create(&path, &manifest()).expect_err("it is there");
     assert_eq!(error.kind(), io::ErrorKind::AlreadyExists);
+
     let missing = read(&folder.path().join("y.jsonl")).expect_err("it is not there").to_string();
     assert!(missing.starts_with(&folder.path().join("y.jsonl").display().to_string()), "{missing}");
 }
@@ -182,6 +196,7 @@ fn a_file_is_never_written_over_and_is_readable_after_each_flush() {
 fn an_endless_line_is_refused_before_it_is_held() {
     use std::io::{BufReader, Read};
     for (head, line) in [(Vec::new(), 1), (text(&[line("n000", 0)]), 3)] {
+        // The line is a terabyte long, so the reader must refuse it without reading it to its end.
         let endless = head.as_slice().chain(io::repeat(b'x').take(1 << 40));
         let error = read_from("x.jsonl", BufReader::new(endless)).expect_err("no log");
         assert!(matches!(error, ReadError::Line { line: at, .. } if at == line), "{error}");

@@ -1,4 +1,5 @@
-//! Merging the parts of a sweep on real nodes. The simulator's tests merge simulated ones.
+//! Tests merging the results of a plan whose runs were split into parts (`--part`) and run on real nodes. The
+//! simulator's own tests cover merging simulated parts.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -15,15 +16,19 @@ use event_log::write::Writer;
 const PLAN: &str = "name = \"p\"\nrepeat = 5\n[cluster]\nsizes = [2]\n";
 const SECOND: u64 = 1_000_000_000;
 
-/// Writes a part whose machine has been up for `uptime` seconds. In each run a node stops 2 s after its start.
+/// Writes the result of the part `part`, such as "1/3", into a new folder in `out`, and returns that folder. Its
+/// timestamps begin at `uptime` seconds, and in each run a node stops 2 s after its start. `edit` may change the
+/// manifest.
 fn part(out: &Path, part: &str, uptime: u64, edit: impl Fn(&mut ExtendedManifest)) -> PathBuf {
     let plan = ExtendedPlan::parse("p", PLAN).unwrap();
     let build = Build { commit: "abc".to_owned(), dirty: false };
     let manifest = describe(String::new(), &plan.plan, Backend::Local, build, SystemTime::UNIX_EPOCH);
     let mut manifest = ExtendedManifest::new(manifest, plan.extensions, Some(part.parse().unwrap()));
     edit(&mut manifest);
+
     let folder = create_folder(out, &mut manifest, PLAN, SystemTime::UNIX_EPOCH).unwrap();
     let mut log = Writer::create_extended(&folder.join(RECORDS), &manifest).unwrap();
+
     for (run, start) in manifest.runs().into_iter().zip((uptime..).step_by(3)) {
         log.restart("n001");
         let added = RecordBody::NodeAdded { name: "n001".to_owned(), addr: "10.0.0.1:1".parse().unwrap() };
@@ -33,6 +38,7 @@ fn part(out: &Path, part: &str, uptime: u64, edit: impl Fn(&mut ExtendedManifest
             log.write(&Line { run: run.index, node: node.to_owned(), record }).unwrap();
         }
     }
+
     log.flush().unwrap();
     folder
 }
@@ -41,10 +47,13 @@ fn part(out: &Path, part: &str, uptime: u64, edit: impl Fn(&mut ExtendedManifest
 fn real_runs_come_in_order_without_overlap_and_keep_their_own_times() {
     let out = tempfile::tempdir().unwrap();
     let parts = [("3/3", 7), ("1/3", 500), ("2/3", 500)].map(|(name, uptime)| part(out.path(), name, uptime, |_| ()));
+    // `latest` is a link to one of the parts, which must not count as a second copy of that part.
     let merged = merge(&[&parts[..], &[out.path().join("latest")]].concat(), out.path()).unwrap();
+
     assert_eq!(std::fs::read_to_string(merged.join("plan.toml")).unwrap(), PLAN);
     let manifest = extended_manifest_of(&merged.join(RECORDS)).unwrap();
     assert_eq!((manifest.part, manifest.runs().len(), manifest.manifest.trace_hash), (None, 5, None));
+
     let lines = read(&merged.join(RECORDS)).unwrap().lines;
     assert_eq!(lines.len(), 15);
     assert!(lines.is_sorted_by_key(|line| line.record.at_ns));
@@ -60,6 +69,7 @@ fn a_run_from_another_machine_has_a_warning() {
     let out = tempfile::tempdir().unwrap();
     let other = part(out.path(), "2/2", 1, |it| it.manifest.machine.cores += 1);
     let merged = merge(&[part(out.path(), "1/2", 1, |_| ()), other], out.path()).unwrap();
+
     let lines = read(&merged.join(RECORDS)).unwrap().lines;
     let warned = lines.iter().filter(|line| matches!(line.record.what, RecordBody::Warning { .. }));
     assert!(warned.map(|line| line.run).eq([1, 3]));
@@ -69,9 +79,12 @@ fn a_run_from_another_machine_has_a_warning() {
 fn every_problem_is_named_and_nothing_is_written() {
     let out = tempfile::tempdir().unwrap();
     let new = |name| part(out.path(), name, 1, |_| ());
+
+    // This part is cut off before the end of its run.
     let cut = new("2/9");
     let text = std::fs::read_to_string(cut.join(RECORDS)).unwrap();
     std::fs::write(cut.join(RECORDS), &text[..text.find("run_ended").unwrap()]).unwrap();
+
     let parts = [
         part(out.path(), "3/9", 1, |it| it.manifest.seed = 8),
         part(out.path(), "5/9", 1, |it| it.manifest.commit = "def".to_owned()),
@@ -84,6 +97,7 @@ fn every_problem_is_named_and_nothing_is_written() {
         new("1/2"),
         cut,
     ];
+
     let merged = out.path().join("merged");
     let error = merge(&parts, &merged).unwrap_err().to_string();
     for problem in [
@@ -98,6 +112,7 @@ fn every_problem_is_named_and_nothing_is_written() {
     ] {
         assert!(error.contains(problem), "{problem}: {error}");
     }
+
     assert!(!merged.exists());
     assert!(merge(&[], &merged).is_err());
 }

@@ -1,20 +1,23 @@
-//! Tests plan files: valid plans and error texts.
+//! Tests plans, the TOML files that describe experiments: how valid plans are read, and the exact error for each
+//! mistake.
 
 use event_log::plan::{Action, Backend, Nodes, Plan, PlanError};
 use netem::spec::Span;
 use proptest::prelude::*;
 
-/// Four lines to which a case is appended.
+/// A minimal valid plan of four lines, to which the tests append their cases.
 const BASE: &str = "name = \"x\"\n[cluster]\nsizes = [8, 16]\n\n";
 
-/// A case within one fault: its first line is line 8.
+/// The start of a setting with one fault. After `BASE` and this text, a case begins on line 8.
 const FAULT: &str = "[[setting]]\nname = \"a\"\n[[setting.fault]]\n";
 
+/// Returns the error for a plan that must be invalid.
 fn error(text: &str) -> String {
     Plan::parse("plan.toml", text).expect_err(text).to_string()
 }
 
-/// Checks error texts. Each row has the text that is appended to the base, and the whole error text.
+/// Checks the errors of invalid plans. Each row of `table` has a text that is appended to `BASE` and `prefix`, and the
+/// whole expected error.
 fn refused(prefix: &str, table: &[(&str, &str)]) {
     for (text, expected) in table {
         assert_eq!(error(&format!("{BASE}{prefix}{text}")), *expected, "{text}");
@@ -178,6 +181,7 @@ fn nodes_that_do_not_exist_or_would_be_too_many_are_refused() {
             ),
         ],
     );
+
     refused(
         &format!("{FAULT}loss = {{ probability = 0.1 }}\n"),
         &[(
@@ -185,6 +189,7 @@ fn nodes_that_do_not_exist_or_would_be_too_many_are_refused() {
             "plan.toml:9: setting \"a\": loss 10 % of 9 nodes: 9 nodes do not fit into the smallest cluster of 8",
         )],
     );
+
     assert!(Plan::parse("p", &format!("{BASE}{FAULT}crash = {{}}\nnodes = {{ random = 6 }}")).is_ok(), "two stay");
 }
 
@@ -239,6 +244,7 @@ fn wrong_sections_are_refused_at_their_line() {
             ),
         ],
     );
+
     let too_large = error(&format!("{BASE}[events]\npayload_bytes = 60000"));
     let start = "plan.toml:6: payload_bytes = 60000 is more than one datagram carries (";
     assert!(too_large.starts_with(start), "{too_large}");
@@ -303,9 +309,11 @@ fn a_file_that_is_no_text_or_not_there_is_named() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let path = folder.path().join("plan.toml");
     assert!(matches!(Plan::load(&path), Err(PlanError::Io { .. })));
+
     std::fs::write(&path, b"name = \"x\"\n\xff\xfe\x00garbage").expect("written");
     let error = Plan::load(&path).expect_err("garbage").to_string();
     assert_eq!(error, format!("{}:2: this is not text (UTF-8)", path.display()));
+
     std::fs::write(&path, BASE).expect("written");
     assert_eq!(Plan::load(&path).expect("a plan").cluster.sizes, [8, 16]);
 }
@@ -324,12 +332,14 @@ fn defaults_are_filled_in_and_written_out() {
     assert_eq!((plan.seed, plan.events.count, plan.events.payload_bytes), (1, 20, 64));
     assert_eq!((plan.events.quiet, plan.events.limit), (Span::from_millis(1_500), Span::from_millis(30_000)));
     assert_eq!((plan.settings.len(), plan.settings[0].name.as_str()), (1, "no faults"));
+
     let written = toml::to_string(&plan).expect("a plan can be written");
     for line in ["seed = 1", "convergence_limit = \"1m\"", "quiet = \"1s 500ms\"", "name = \"no faults\""] {
         assert!(written.lines().any(|other| other == line), "{line:?} is not in\n{written}");
     }
 }
 
+/// A plan with many kinds of faults, and with values other than the defaults.
 const FULL: &str = r#"
 name = "full"
 question = "Does everything survive?"
@@ -398,6 +408,7 @@ fn a_plan_survives_being_written_and_read_in_toml_and_in_json() {
 fn nodes_and_actions_are_read_as_they_are_written() {
     let plan = Plan::parse("p", FULL).expect("a plan");
     let faults = &plan.setting("all kinds, 10 % & more").expect("the second setting").faults;
+
     let nodes: Vec<&Nodes> = faults.iter().map(|fault| &fault.nodes).collect();
     let named = |names: &[&str]| Nodes::Named(names.iter().map(ToString::to_string).collect());
     assert_eq!(
@@ -413,6 +424,7 @@ fn nodes_and_actions_are_read_as_they_are_written() {
             &Nodes::Random(1),
         ]
     );
+
     let words: Vec<String> = faults.iter().map(ToString::to_string).collect();
     assert_eq!(
         words,
@@ -489,6 +501,7 @@ fn what_a_backend_cannot_do_is_refused_before_it_starts() {
         let error = plan.check_backend(path, Backend::Local).expect_err(text).to_string();
         assert!(error.contains(&format!(":{line}: ")) && error.contains(words), "{error}");
     }
+
     std::fs::write(path, "name = \"x\"\napplication = [\"a\"]\n[cluster]\nsizes = [8]\n").expect("written");
     for (backend, reason) in [
         (Backend::Docker, Some("nothing but the agent")),
@@ -508,6 +521,7 @@ fn what_a_backend_cannot_do_is_refused_before_it_starts() {
             (result, reason) => assert_eq!((result.is_ok(), reason), (true, None), "{backend}"),
         }
     }
+
     std::fs::write(path, "name = \"x\"\n[cluster]\nsizes = [8]\n").expect("written");
     for backend in [Backend::Docker, Backend::Netns, Backend::Local, Backend::Sim] {
         Plan::load(path).expect("a plan").check_backend(path, backend).expect("all can");
@@ -553,7 +567,8 @@ fn a_member_table_that_is_too_small_for_the_cluster_is_refused() {
 
 #[test]
 fn what_is_new_in_plans_does_not_change_the_hash_of_those_that_do_without() {
-    // The manifests of results that are older than the simulator have this hash.
+    // A plan's hash is computed from this JSON. Keys that a plan does not use must stay out of it, so that the hash
+    // still matches the manifests of older results.
     let plan = Plan::parse("plan.toml", BASE).expect("a plan");
     let json = serde_json::to_string(&plan).expect("plain data");
     for new in ["application", "network", "start", "churn", "restart", "snapshot"] {

@@ -1,4 +1,5 @@
-//! Tests that records, orders and reports survive JSON unchanged, whatever the values.
+//! Tests that three kinds of values survive JSON unchanged, whatever they contain: the records of an experiment's log,
+//! the orders that the master sends to nodes, and the reports that nodes send back.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -10,11 +11,11 @@ use netem::spec::{Delay, Direction, Distribution, DropNext, Loss, Probability, S
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 
-/// The highest number that [`kind`] returns. [`of_kind`] makes records of each.
+/// The highest number that [`kind`] returns. [`of_kind`] generates records for each number up to it.
 const KIND_MAX: usize = 18;
 
-/// Returns the number of a record's kind. Without a catch-all arm, a new kind does not compile until this test
-/// covers it.
+/// Returns the number of a record's kind. The match has no catch-all arm, so that a new kind does not compile until it
+/// is added here.
 fn kind(what: &RecordBody) -> usize {
     match what {
         RecordBody::RunStarted { .. } => 0,
@@ -39,6 +40,7 @@ fn kind(what: &RecordBody) -> usize {
     }
 }
 
+/// Generates short texts, including some with characters that JSON must escape.
 fn text() -> impl Strategy<Value = String> {
     prop_oneof!["[a-z0-9 ]{0,12}", "\\PC{0,8}", Just("\"quotes\" \\ and a\nnewline\u{0}".to_owned())]
 }
@@ -51,12 +53,12 @@ fn addr() -> impl Strategy<Value = SocketAddr> {
     (ip, any::<u16>()).prop_map(SocketAddr::from)
 }
 
-/// Any u64, often near its upper end. Above 2⁵³ a reader that uses floating point would be wrong.
+/// Generates any `u64`, often one near the maximum. A reader that used floating point would be wrong above 2⁵³.
 fn count() -> impl Strategy<Value = u64> {
     prop_oneof![any::<u64>(), (0_u64..100).prop_map(|below| u64::MAX - below), Just((1 << 53) + 1)]
 }
 
-/// Any finite number.
+/// Generates any finite floating-point number.
 fn number() -> impl Strategy<Value = f64> {
     prop_oneof![
         any::<f64>().prop_filter("JSON has no infinities", |x| x.is_finite()),
@@ -88,6 +90,7 @@ fn fault_counts() -> impl Strategy<Value = FaultCounts> {
     })
 }
 
+/// Generates record bodies of the kind with this number.
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn of_kind(kind: usize) -> BoxedStrategy<RecordBody> {
     let small = any::<u32>;
@@ -230,7 +233,8 @@ fn report() -> impl Strategy<Value = Report> {
     ]
 }
 
-/// Writes a value as JSON and reads it back. The text must be one line.
+/// Writes a value as JSON, checks that the text is one line, and reads it back. Returns the text and the value that was
+/// read.
 fn through_json<T: serde::Serialize + serde::de::DeserializeOwned>(value: &T) -> (String, T) {
     let json = serde_json::to_string(value).expect("plain data can be written");
     assert!(!json.contains('\n'), "more than one line: {json}");
@@ -275,7 +279,7 @@ proptest! {
     }
 }
 
-/// The exact form of the file. A change here needs a new schema version.
+/// This test fixes the exact format of the log file. A change here needs a new schema version.
 #[test]
 fn records_look_like_this() {
     let line = |number, what| Line { run: 1, node: "n001".into(), record: Record { number, at_ns: u64::MAX, what } };
@@ -287,6 +291,7 @@ fn records_look_like_this() {
         incarnation: 4,
         from,
     };
+
     for (line, expected) in [
         (
             line(7, learnt),
@@ -325,5 +330,6 @@ fn orders_look_like_this() {
         let (json, again) = through_json(&order);
         assert_eq!((json.as_str(), again), (expected, order));
     }
+
     assert_eq!(SCHEMA, Version { major: 1, minor: 5 });
 }

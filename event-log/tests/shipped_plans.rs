@@ -1,15 +1,17 @@
-//! Tests the plans of this repository, and the example of its guide.
+//! Tests the experiment plans in `experiments/plans`, and the example plan in the laboratory's guide,
+//! `experiments/README.md`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use event_log::plan::{Action, ExtendedPlan, Plan};
 
-/// Returns the plans of the repository.
+/// Returns the plans directly in `experiments/plans`, each with its path.
 fn own_plans() -> Vec<(PathBuf, Plan)> {
     plans_in("../experiments/plans")
 }
 
+/// Loads all plans in `folder`, which is relative to this crate, sorted by path. Panics if a plan is invalid.
 fn plans_in(folder: &str) -> Vec<(PathBuf, Plan)> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
     let mut files: Vec<PathBuf> = std::fs::read_dir(&folder)
@@ -18,6 +20,7 @@ fn plans_in(folder: &str) -> Vec<(PathBuf, Plan)> {
         .filter(|path| path.extension().is_some_and(|extension| extension == "toml"))
         .collect();
     files.sort();
+
     files
         .into_iter()
         .map(|path| (path.clone(), ExtendedPlan::load(&path).unwrap_or_else(|error| panic!("{error}")).plan))
@@ -56,10 +59,13 @@ fn every_plan_of_the_repository_is_good_and_asks_a_question() {
             "worker"
         ]
     );
+
     for (path, plan) in &plans {
         assert_eq!(path.file_stem().and_then(|stem| stem.to_str()), Some(plan.name.as_str()), "{}", path.display());
         assert!(plan.question.ends_with('?'), "{}: its question is {:?}", path.display(), plan.question);
-        // The default plan must be short. The others ask about crashes, and the cost of joining and of idle nodes.
+
+        // Four plans may have few events. `overview` is the default plan and must be short. The other three measure
+        // crashes, and the cost of joining and of idle nodes.
         let enough = plan.events.count >= 20
             || ["overview", "peers-crash", "peers-idle", "peers-join"].contains(&plan.name.as_str());
         assert!(enough, "{}: too few events for a band of 10 to 90 %", path.display());
@@ -70,19 +76,21 @@ fn every_plan_of_the_repository_is_good_and_asks_a_question() {
 fn the_plans_of_the_answer_have_the_events_that_their_tests_need() {
     let plans = plans_in("../experiments/plans/answer");
     assert!(plans.len() >= 17, "a plan without and one with loss for each strategy, and those in virtual time");
+
     for (path, plan) in &plans {
         let stem = path.file_stem().and_then(|stem| stem.to_str()).expect("a name");
         assert_eq!(plan.name, format!("answer-{stem}"), "{}", path.display());
         assert!(plan.question.ends_with('?'), "{}: its question is {:?}", path.display(), plan.question);
+
         let simulated = stem.ends_with("-sim");
         assert!(plan.events.count >= if simulated { 20 } else { 100 }, "{}", path.display());
         assert_eq!(plan.settings.len(), if stem.ends_with("-loss") { 2 } else { 1 }, "{}", path.display());
     }
 }
 
-/// A sleeper is suspected at the earliest a protocol period after it fell asleep, and declared dead after the
-/// shortest suspicion timeout (Lifeguard, LHA-Suspicion): α·max(1, log10 N)·T′ or `suspicion_min`. Its refutation
-/// needs half a second to spread.
+/// A sleeping node is suspected one protocol period after it fell asleep at the earliest. It is declared dead after the
+/// shortest suspicion timeout (Lifeguard, LHA-Suspicion), which is α·max(1, log10 N)·T′ or `suspicion_min`, whichever
+/// is longer. Once the node is awake, its refutation needs half a second to spread.
 #[test]
 fn no_sleeper_of_the_plans_can_be_declared_dead() {
     let mut sleeps = 0;
@@ -92,6 +100,7 @@ fn no_sleeper_of_the_plans_can_be_declared_dead() {
         let factor = f64::from(config.suspicion_multiplier) * f64::from(smallest).log10().max(1.0);
         let shortest = config.probe_interval.mul_f64(factor).max(config.suspicion_min);
         let spread = Duration::from_millis(500);
+
         for fault in plan.settings.iter().flat_map(|setting| &setting.faults) {
             if let Ok(Action::Sleep(sleep)) = fault.action() {
                 sleeps += 1;
@@ -100,6 +109,7 @@ fn no_sleeper_of_the_plans_can_be_declared_dead() {
             }
         }
     }
+
     assert!(sleeps >= 2, "sleep and mixed have sleepers");
 }
 
@@ -112,10 +122,12 @@ fn the_guide_tells_the_truth() {
         let (_, rest) = guide.split_once(&format!("```{kind}\n")).expect("the block begins");
         rest.split_once("```").expect("the block ends").0
     };
+
     let example = block("toml");
     let plan = ExtendedPlan::parse("plan.toml", example).unwrap_or_else(|error| panic!("{error}")).plan;
     let error = |text: &str| ExtendedPlan::parse("plan.toml", text).expect_err(text).to_string();
     assert_eq!((plan.runs().len(), plan.settings[1].faults.len()), (4, 2));
+
     let spoiled = [("probability = 0.1 }", "probability = 1.4 }"), ("random = 2", "random = 9")];
     let errors: Vec<String> = spoiled.iter().map(|(good, bad)| error(&example.replace(good, bad))).collect();
     let quoted: Vec<&str> = block("text").lines().collect();

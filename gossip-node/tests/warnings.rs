@@ -1,4 +1,5 @@
-//! An agent names its troubles in its log.
+//! Tests that an agent explains configuration and network problems in its log. The agents are real, and run on loopback
+//! addresses.
 
 mod loopback;
 
@@ -13,7 +14,7 @@ use tracing::subscriber::DefaultGuard;
 
 use crate::loopback::unused;
 
-/// A log in memory.
+/// A buffer in memory that receives the output of `tracing`.
 #[derive(Clone, Default)]
 struct Log(Arc<Mutex<Vec<u8>>>);
 
@@ -27,7 +28,7 @@ impl Write for Log {
 }
 
 impl Log {
-    /// Collects the log of this thread, which runs all tasks of a test.
+    /// Collects the log of this thread, which runs all tasks of a test, until the returned guard is dropped.
     fn start() -> (Self, DefaultGuard) {
         let log = Self::default();
         let writer = log.clone();
@@ -39,11 +40,13 @@ impl Log {
         String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
     }
 
+    /// Waits until the log contains `part`, and panics if that takes too long.
     async fn wait_for(&self, part: &str) {
         within_async(Duration::from_secs(40), part, async || self.text(), |text| text.contains(part)).await;
     }
 }
 
+/// Returns the configuration of an agent called `name` that joins `seeds`, with the protocol preset `local`.
 fn named(name: &str, bind: &str, seeds: &[&Agent]) -> Config {
     let mut config = seeds.iter().fold(Config::new(bind), |config, seed| config.join(seed.address().to_string()));
     config.name = Some(name.to_owned());
@@ -51,6 +54,7 @@ fn named(name: &str, bind: &str, seeds: &[&Agent]) -> Config {
     config
 }
 
+/// Waits until `agent` lists a member called `name`.
 async fn wait_for_member(agent: &Agent, name: &str) {
     until_async(name, async || agent.members().await.unwrap().iter().any(|member| member.name == name)).await;
 }
@@ -63,21 +67,25 @@ async fn an_event_of_a_member_with_longer_datagrams_is_delivered_and_names_the_s
     let (n1, _) = Agent::start(config).await.unwrap();
     let (n2, mut events) = Agent::start(named("n2", &unused(), &[&n1])).await.unwrap();
     wait_for_member(&n2, "n1").await;
+
     n1.event("long", [7; 1200]).await.unwrap();
     log.wait_for("n1 has a greater datagram_max than this agent").await;
+
+    // The loop ends only when n2 has received the event.
     while events.next().await.unwrap().what.kind() != "event" {}
 }
 
-/// Drops the datagrams of the kind `Relay`.
+/// A hook that drops all datagrams of the kind `Relay`, so that its agent cannot relay for other members.
 struct NoRelay;
 
 impl Hook for NoRelay {
     fn intercept(&mut self, _: gossip_node::gossip_core::Instant, _: Way, _: SocketAddr, bytes: &[u8]) -> bool {
+        // Byte 8 is the datagram's kind, and 132 is `Relay`. The bit 64 only asks for short responses.
         bytes.get(8).is_some_and(|kind| kind & !64 == 132)
     }
 }
 
-/// Drops all datagrams from and to one address.
+/// A hook that drops all datagrams from and to one address.
 struct Blocked(SocketAddr);
 
 impl Hook for Blocked {
@@ -89,14 +97,18 @@ impl Hook for Blocked {
 #[tokio::test]
 async fn an_origin_names_a_live_member_that_its_events_do_not_reach() {
     let (log, _guard) = Log::start();
+
+    // n3 cannot talk to n1 directly, and n2 does not relay between them.
     let (n1, _) = Agent::start(named("n1", &unused(), &[])).await.unwrap();
     let (n2, _) = Agent::start_with(named("n2", &unused(), &[&n1]), NoRelay).await.unwrap();
     let (_n3, _) = Agent::start_with(named("n3", &unused(), &[&n2]), Blocked(n1.address())).await.unwrap();
     wait_for_member(&n1, "n3").await;
+
     for _ in 0..500 {
         n1.event("e", "").await.unwrap();
     }
     log.wait_for("n3 confirms no events").await;
+
     n1.leave().await.unwrap();
     log.wait_for("leaving, although n3 did not confirm").await;
 }
@@ -107,9 +119,11 @@ async fn another_name_at_the_address_of_a_former_member_gets_a_warning() {
     let (a1, _) = Agent::start(named("a1", &unused(), &[])).await.unwrap();
     let (a2, _) = Agent::start(named("a2", &unused(), &[&a1])).await.unwrap();
     wait_for_member(&a1, "a2").await;
+
     let address = a2.address().to_string();
     a2.leave().await.unwrap();
     let _b1 = Agent::start(named("b1", &address, &[])).await.unwrap();
+
     log.wait_for(&format!("b1 has joined at {address}, the address of a2: if it is of another cluster")).await;
 }
 
@@ -121,17 +135,21 @@ async fn an_agent_that_is_alone_says_why() {
     std::fs::write(&keys, format!("1 {}\n", "5a".repeat(32))).unwrap();
     std::fs::set_permissions(&keys, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
 
+    // Starts an agent with one setting changed.
     let start = async |key, text: &str, seeds: &[&str]| {
         let mut config = seeds.iter().fold(Config::new(unused()), |config, seed| config.join(*seed));
         config.set(key, text).unwrap();
         Agent::start(config).await.unwrap().0
     };
+
+    // The first agent has only seeds that do not work. Each further agent is misconfigured in another way.
     let one = start("name", "n1", &["127.0.0.99", "no.such.host.invalid"]).await;
     let seed = one.address().to_string();
     let other_network = start("network", "blue", &[&seed]).await;
     let other_keys = start("keyring", keys.to_str().unwrap(), &[&seed]).await;
     let _hidden = start("advertise", "127.0.0.77:9", &[&seed]).await;
     let namesake = start("name", "n1", &[]).await;
+
     let began = tokio::time::Instant::now();
     let expected = [
         "cannot resolve no.such.host.invalid: trying again in 1 s".to_owned(),
@@ -143,9 +161,13 @@ async fn an_agent_that_is_alone_says_why() {
     for line in expected {
         log.wait_for(&line).await;
     }
-    // Only now, since a member ends the warnings about seeds, and the seed has been tried several times.
+
+    // The agent with the duplicate name joins only now, because the warnings about seeds stop once an agent has another
+    // member. After 7 s the silent seed has been tried several times, so the last assertion shows that its warning is
+    // not repeated.
     tokio::time::sleep_until(began + Duration::from_secs(7)).await;
     namesake.join(&[seed]).await.unwrap();
     log.wait_for("are both called n1: give each its own --name").await;
+
     assert_eq!(log.text().matches("no answer from 127.0.0.99").count(), 1, "each once");
 }

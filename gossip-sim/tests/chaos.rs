@@ -1,4 +1,8 @@
-//! A few plans of random faults. CI runs many more.
+//! Runs a few chaos tests; CI runs many more.
+//!
+//! A chaos plan is generated from a seed. It has *acts*, which are faults and commands of applications, and ends with
+//! the *calm*, a phase in which the cluster must recover. A run fails if a checker finds that a property of the
+//! protocol is violated.
 
 use gossip_sim::chaos::{Outcome, Plan, plan_of, run};
 use test_support::size;
@@ -9,9 +13,11 @@ fn a_plan_and_its_text_give_the_same_run() {
     let Outcome { violation, tally } = run(&plan, None);
     assert_eq!(violation, None);
     assert!(tally.datagrams > 1_000 && !tally.acts.is_empty());
+
     let again = run(&Plan::parse(&plan.to_text()).unwrap(), None);
     assert_eq!(again.tally, tally);
-    // The acts have an effect.
+
+    // Without its acts the plan gives another run, so the acts have an effect.
     let calm = run(&Plan { acts: Vec::new(), ..plan }, None);
     assert_eq!(calm.violation, None);
     assert_ne!(calm.tally, tally);
@@ -32,35 +38,40 @@ fn without_faults_there_is_no_false_suspicion() {
         let plan = Plan { acts: Vec::new(), loss_per_mille: 0, ..plan_of(seed) };
         let Outcome { violation, tally } = run(&plan, None);
         assert_eq!(violation, None);
-        // Only the crash in the calm causes suspicions.
+        // The only suspicions come from the crash that every run has in the calm, and a crashed node refutes none.
         let false_alarms = tally.counted.get("refutations").copied().unwrap_or(0);
         assert_eq!(false_alarms, 0, "seed {seed}");
     }
 }
 
-/// Plans that random seeds found, from before the correction.
+/// These are regression tests. Random seeds found each plan, and the comment above it names the defect that it guards
+/// against.
 #[test]
 fn plans_that_failed_once_break_no_promise() {
     for plan in [
-        // Others at a bound used up the exchanges that would have brought an event.
+        // Other members that had reached a limit used up the anti-entropy exchanges that would have delivered an event.
         include_str!("plans/others-at-a-bound.toml"),
-        // Events that had expired at only some members caused exchanges while the cluster counted as idle.
+        // Events that had expired at only some members caused anti-entropy exchanges while the cluster counted as idle.
         include_str!("plans/unequal-lifetimes.toml"),
-        // An event that a process received right after a pause counted as older by that pause.
+        // An event that a process received right after a pause was treated as older by the length of that pause.
         include_str!("plans/received-after-a-pause.toml"),
-        // A newcomer took events that had waited at a paused member for ones of its own life, and reported their gaps.
+        // A new member mistook events that had waited at a paused member for events since its own start, and reported
+        // gaps in them.
         include_str!("plans/forwarded-after-a-pause.toml"),
-        // A newcomer heard of itself after seconds, took that for a former life, and seemed restarted.
+        // A new member heard of itself only after seconds, mistook that for news of an earlier run, and appeared to
+        // have restarted.
         include_str!("plans/newcomer-on-a-slow-path.toml"),
         // A restored node whose clock was set forward refused events that it had missed.
         include_str!("plans/clock-set-forward.toml"),
-        // On a slow path each exchange was replaced by a new one before it had enough symbols.
+        // On a slow path, each anti-entropy exchange was replaced by a new one before it had received enough coded
+        // symbols.
         include_str!("plans/exchanges-on-a-slow-path.toml"),
-        // A seed that left and returned before it had admitted anybody seemed restarted.
+        // A seed node that left and returned before it had admitted any member appeared to have restarted.
         include_str!("plans/seed-leaves-at-once.toml"),
     ] {
         let plan = Plan::parse(plan).unwrap();
-        // After any change of the protocol, one run may pass by chance.
+
+        // Each plan runs with several seeds, because after any change of the protocol a single run may pass by chance.
         std::thread::scope(|scope| {
             for seed in size(100..101, 100..110).chain([plan.seed]) {
                 let plan = &plan;

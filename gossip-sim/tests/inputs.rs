@@ -1,4 +1,6 @@
-//! Recordings of a node: replays of good, changed and damaged ones.
+//! Tests the replay of recordings. A recording holds the configuration of one node (its *birth*) and all its inputs,
+//! and lets a replay check that the node's outputs are the same. The tests use intact, changed, damaged, encrypted and
+//! older recordings.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,13 +18,14 @@ fn keyring() -> Keyring {
     Keyring::new(&[Key::new(4, [9; 32])]).unwrap()
 }
 
-/// A node and its recording, driven as the agent does it.
+/// A node whose inputs and outputs are recorded in the same way as the agent records them.
 struct Recorded {
     node: Node<SocketAddr>,
     recording: Recording,
 }
 
 impl Recorded {
+    /// Creates a node at `addr(last)`, which encrypts its datagrams if it has a keyring.
     fn new(last: u8, keyring: Option<&Keyring>) -> Self {
         let (now, config) = (Instant::from_millis(1), Config::local());
         let setup = Setup { seed: last.into(), life: 1, keyring, ..Setup::new(addr(last)) };
@@ -30,24 +33,29 @@ impl Recorded {
         Self { node: Node::new(now, config, &setup).unwrap(), recording }
     }
 
+    /// Passes an input to the node, and records the input and all outputs. Returns the datagrams that the node sends.
     fn handle(&mut self, now: Instant, input: Input<'_, SocketAddr>) -> Vec<Vec<u8>> {
         self.recording.input(now, &input).unwrap();
         let result = self.node.handle(now, input);
         self.recording.outputs().result(&result);
+
         while let Some(event) = self.node.poll_event() {
             self.recording.outputs().event(&event);
         }
+
         let (mut sent, mut buffer) = (Vec::new(), [0; 1400]);
         while let Some(transmit) = self.node.poll_transmit(now, &mut buffer) {
             self.recording.outputs().transmit(&transmit.to, &buffer[..transmit.len]);
             sent.push(buffer[..transmit.len].to_vec());
         }
+
         self.recording.pulled(now).unwrap();
         sent
     }
 }
 
-/// Returns the recording of node 2, which joins node 1, starts an event, and runs for two seconds.
+/// Returns the recording of node 2, which joins node 1, starts an event, receives one invalid datagram, and runs for
+/// two seconds.
 fn recorded(keyring: Option<&Keyring>) -> Vec<u8> {
     let (mut one, mut two) = (Recorded::new(1, keyring), Recorded::new(2, keyring));
     let mut replies = Vec::new();
@@ -63,20 +71,24 @@ fn recorded(keyring: Option<&Keyring>) -> Vec<u8> {
         if two.node.poll_timeout().is_some_and(|due| due <= now) {
             sent.extend(two.handle(now, Input::Timeout));
         }
+
         let mut answers: Vec<_> =
             sent.iter().flat_map(|bytes| one.handle(now, Input::Datagram { from: addr(2), bytes })).collect();
         if one.node.poll_timeout().is_some_and(|due| due <= now) {
             answers.extend(one.handle(now, Input::Timeout));
         }
+
         for bytes in answers {
             replies.extend(two.handle(now, Input::Datagram { from: addr(1), bytes: &bytes }));
         }
     }
+
     assert_eq!((one.node.live_members(), two.node.live_members()), (2, 2));
     two.recording.end();
     two.recording.take()
 }
 
+/// Replays a recording, with these keys if it is encrypted.
 fn replay(bytes: &[u8], keys: &[Key]) -> Result<Played, ReplayError> {
     let (birth, recording) = Reader::new::<SocketAddr>(bytes)?;
     play(&birth, recording, keys, &mut ())
@@ -95,9 +107,11 @@ fn a_different_output_is_found_at_its_input() {
     let bytes = recorded(None);
     let (birth, recording) = Reader::new::<SocketAddr>(&bytes).unwrap();
     let other = Birth { seed: birth.seed + 1, ..birth };
+
     let played = play(&other, recording, &[], &mut ()).unwrap();
     assert_eq!(played.end, End::Different);
     assert!((1..100).contains(&played.inputs), "another seed draws other numbers: {played:?}");
+
     let (_, recording) = Reader::new::<SocketAddr>(&bytes).unwrap();
     let (whole, first) = gossip_sim::inputs::replay::play_whole(&other, recording, &[], &mut ()).unwrap();
     assert_eq!((whole.inputs, whole.end), (replay(&bytes, &[]).unwrap().inputs, End::Different));
@@ -110,10 +124,11 @@ fn a_recording_that_is_cut_off_or_damaged_is_no_whole_one() {
     for len in (bytes.len() / 2..bytes.len()).step_by(3) {
         assert!(matches!(replay(&bytes[..len], &[]), Ok(Played { end: End::CutOff { .. }, .. })), "{len} bytes");
     }
+
     for at in (0..bytes.len()).step_by(97) {
         let mut damaged = bytes.clone();
         damaged[at] ^= 0x81;
-        // A greater length takes the rest for an incomplete frame.
+        // Damage that increases a frame's length makes the rest of the file look like one incomplete frame.
         let replayed = replay(&damaged, &[]);
         assert!(
             matches!(replayed, Err(_) | Ok(Played { end: End::CutOff { rest: 1.. }, .. })),
@@ -128,11 +143,13 @@ fn a_sealed_recording_needs_its_keys_and_its_trace_shows_what_was_sealed() {
     assert_eq!(replay(&bytes, &[]), Err(ReplayError::Keys));
     let keys = keyring().keys().to_vec();
     assert_eq!(replay(&bytes, &keys).unwrap().end, End::Regular);
+
     let (birth, recording) = Reader::new::<SocketAddr>(&bytes).unwrap();
     let between = (Duration::from_millis(499), Duration::from_millis(700));
     let mut trace = Trace { out: Vec::new(), born: birth.at, between, keys: &keys };
     play(&birth, recording, &keys, &mut trace).unwrap();
     let text = String::from_utf8(trace.out).unwrap();
+
     for part in
         ["0.499000  > #", "StartEvent", "= Ok(Started(", "Gossip { answer: true } [incarnation 0", "/4294967296 age"]
     {
@@ -141,7 +158,7 @@ fn a_sealed_recording_needs_its_keys_and_its_trace_shows_what_was_sealed() {
     assert!(!text.contains(" 0.498"), "only the time that was asked for");
 }
 
-/// `data/version-3.rec` is the recording of a node that stamps and flushes an event. The file never changes.
+/// `data/version-3.rec` is the recording of a node that stamps and flushes an event. The file must never change.
 #[test]
 fn the_stored_recording_of_version_3_is_read_with_its_requests() {
     let mut recorded = Recorded::new(1, None);
@@ -153,6 +170,7 @@ fn the_stored_recording_of_version_3_is_read_with_its_requests() {
     }
     recorded.recording.end();
     let fresh = recorded.recording.take();
+
     for bytes in [std::fs::read("tests/data/version-3.rec").unwrap(), fresh] {
         let (birth, reader) = Reader::new::<SocketAddr>(&bytes).unwrap();
         let mut trace = Trace { out: Vec::new(), born: birth.at, between: (Duration::ZERO, Duration::MAX), keys: &[] };
@@ -163,7 +181,8 @@ fn the_stored_recording_of_version_3_is_read_with_its_requests() {
     }
 }
 
-/// `data/version-4.rec` is the recording of a node with the requests that this version has added. It never changes.
+/// `data/version-4.rec` is the recording of a node with the requests that version 4 has added. The file must never
+/// change.
 #[test]
 fn the_stored_recording_of_version_4_is_read_with_its_requests() {
     let mut recorded = Recorded::new(1, None);
@@ -171,11 +190,13 @@ fn the_stored_recording_of_version_4_is_read_with_its_requests() {
     let repeat = Request::RepeatService { to: member, payload: "call".into() };
     for request in [repeat, Request::Address { members: vec![member] }, Request::Forget { member }] {
         recorded.recording.request(now, &request).unwrap();
+        // Only the recording of the request matters here, not whether the node accepts it.
         let _ = recorded.node.request(now, request);
         recorded.handle(now, Input::Command(Command::event(b"event")));
     }
     recorded.recording.end();
     let fresh = recorded.recording.take();
+
     for bytes in [std::fs::read("tests/data/version-4.rec").unwrap(), fresh] {
         let (birth, reader) = Reader::new::<SocketAddr>(&bytes).unwrap();
         let mut trace = Trace { out: Vec::new(), born: birth.at, between: (Duration::ZERO, Duration::MAX), keys: &[] };
@@ -190,6 +211,7 @@ fn the_stored_recording_of_version_4_is_read_with_its_requests() {
 fn an_older_recording_whose_replay_differs_is_read_whole() {
     let mut bytes = recorded(None);
     let mut replay = |version| {
+        // Byte 8 is the version of the recording's format. Version 2 was written by nodes of an older protocol.
         bytes[8] = version;
         let (birth, reader) = Reader::new::<SocketAddr>(&bytes).unwrap();
         play(&birth, reader, &[], &mut ()).unwrap()

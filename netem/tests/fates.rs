@@ -1,4 +1,8 @@
-//! Tests all models together, as a driver uses them: rates, order of the models, determinism, and ends.
+//! Tests the fault models together through `Netem`, as a node or the simulator uses it: the rates of faults, the order
+//! in which the models apply, determinism, and the ends of faults. A *fate* is the decision about one datagram: it is
+//! dropped, or delivered after a delay.
+//!
+//! The bounds on random counts allow 3.5 standard deviations.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -8,6 +12,7 @@ use netem::{Cause, Counts, Endpoint, Fate, Impairment, Netem};
 use proptest::prelude::*;
 
 const SEED: u64 = 42;
+/// The node whose datagrams are judged.
 const ME: Endpoint = Endpoint(0);
 const PEER: Endpoint = Endpoint(1);
 const NS: Duration = Duration::from_nanos(1);
@@ -39,6 +44,8 @@ fn block(peers: &[u64], duration: Duration) -> Impairment {
     Impairment::Block { peers: peers.iter().copied().map(Endpoint).collect(), duration }
 }
 
+/// Returns the fault models of `ME` with these impairments, which start at time zero and have the ids 0, 1, 2 and so
+/// on.
 fn with(impairments: impl IntoIterator<Item = Impairment>) -> Netem {
     let mut netem = Netem::new(SEED, ME);
     for (id, impairment) in (0..).zip(impairments) {
@@ -47,10 +54,12 @@ fn with(impairments: impl IntoIterator<Item = Impairment>) -> Netem {
     netem
 }
 
+/// Judges `count` datagrams of 100 bytes on the link with `peer`, all at time zero.
 fn fates(netem: &mut Netem, direction: Direction, peer: Endpoint, count: usize) -> Vec<Fate> {
     (0..count).map(|_| netem.judge(Duration::ZERO, direction, peer, 100)).collect()
 }
 
+/// Returns true for each fate that is a random loss.
 fn losses(fates: &[Fate]) -> Vec<bool> {
     fates.iter().map(|fate| *fate == Fate::Drop(Cause::Loss)).collect()
 }
@@ -69,10 +78,12 @@ fn the_share_lost_is_the_share_asked_for() {
     const TRIALS: usize = 50_000;
     for p in [0.001, 0.05, 0.1, 0.5, 0.9] {
         let mut netem = with([loss(p, OUT)]);
-        // The datagrams go over several links, each with a stream of its own. The bound is on their sum.
+        // The datagrams go over ten links, each with its own stream of random numbers. The bound applies to the sum of
+        // their losses.
         for peer in 1..=10 {
             fates(&mut netem, OUT, Endpoint(peer), TRIALS / 10);
         }
+
         let counts = netem.counts();
         let lost = counts.loss_dropped as f64;
         let (expected, deviation) = (TRIALS as f64 * p, (TRIALS as f64 * p * (1.0 - p)).sqrt());
@@ -86,6 +97,7 @@ fn the_share_lost_is_the_share_asked_for() {
 #[test]
 fn a_loss_does_not_make_the_next_one_likelier() {
     let lost = losses(&fates(&mut with([loss(0.3, OUT)]), OUT, PEER, 50_000));
+
     let after_a_loss: Vec<bool> = lost.windows(2).filter(|pair| pair[0]).map(|pair| pair[1]).collect();
     let n = after_a_loss.len() as f64;
     let share = after_a_loss.iter().filter(|&&lost| lost).count() as f64 / n;
@@ -121,6 +133,7 @@ fn delays_add_and_are_counted() {
 fn the_sums_give_back_mean_and_deviation_of_the_delays() {
     let mut netem = with([delay(20, 5, Distribution::Normal)]);
     fates(&mut netem, OUT, PEER, 40_000);
+
     let counts = netem.counts();
     let n = counts.delayed as f64;
     let mean = counts.delay_sum_ns / n;
@@ -141,6 +154,7 @@ fn a_delay_does_not_change_what_is_lost() {
 fn a_second_delay_does_not_change_the_first() {
     let one = fates(&mut with([delay(20, 5, Distribution::Normal)]), OUT, PEER, 200);
     let two = fates(&mut with([delay(20, 5, Distribution::Normal), delay(7, 0, Distribution::Fixed)]), OUT, PEER, 200);
+
     for (one, two) in one.iter().zip(&two) {
         let (Fate::Deliver { delay: one }, Fate::Deliver { delay: two }) = (one, two) else {
             panic!("a delay drops nothing")
@@ -155,9 +169,12 @@ fn the_two_ends_of_a_link_lose_independently() {
     let mut receiver = Netem::new(SEED, PEER);
     sender.impair(ms(0), 0, loss(0.5, OUT));
     receiver.impair(ms(0), 0, loss(0.5, IN));
+
     let sent = losses(&fates(&mut sender, OUT, PEER, 10_000));
     let received = losses(&fates(&mut receiver, IN, ME, 10_000));
+
     let alike = sent.iter().zip(&received).filter(|(a, b)| a == b).count() as f64;
+    // Half of the fates agree by chance, with a standard deviation of 50.
     assert!((alike - 5_000.0).abs() < 3.5 * 50.0, "{alike} of 10,000 fates agree");
 }
 
@@ -165,12 +182,14 @@ fn the_two_ends_of_a_link_lose_independently() {
 fn the_first_cause_in_the_documented_order_drops() {
     let mut netem =
         with([loss(1.0, IN), drop_next(1, IN), block(&[1], ms(20)), sleep(10), delay(5, 0, Distribution::Fixed)]);
+
     let mut at = |now| netem.judge(now, IN, PEER, 1);
     assert_eq!(at(ms(10) - NS), Fate::Drop(Cause::Asleep));
     assert_eq!(at(ms(10)), Fate::Drop(Cause::Partitioned));
     assert_eq!(at(ms(20) - NS), Fate::Drop(Cause::Partitioned));
     assert_eq!(at(ms(20)), Fate::Drop(Cause::DropNext), "what was dropped before has not used it up");
     assert_eq!(at(ms(20)), Fate::Drop(Cause::Loss));
+
     let counts = netem.counts();
     let dropped = [counts.sleep_dropped, counts.partition_dropped, counts.next_dropped, counts.loss_dropped];
     assert_eq!((dropped, counts.loss_trials, counts.judged_in), ([1, 2, 1, 1], 1, 5));
@@ -181,12 +200,14 @@ fn a_sleeper_neither_sends_nor_receives_until_the_very_end() {
     let mut netem = Netem::new(SEED, ME);
     netem.impair(ms(1_000), 9, sleep(3_000));
     assert_eq!(netem.next_end(), Some(ms(4_000)));
+
     for now in [ms(1_000), ms(4_000) - NS] {
         assert_eq!(netem.judge(now, IN, PEER, 1), Fate::Drop(Cause::Asleep));
         assert_eq!(netem.judge(now, OUT, PEER, 1), Fate::Drop(Cause::Asleep));
     }
     assert!(netem.is_asleep(ms(4_000) - NS));
     assert_eq!(netem.poll_ended(ms(4_000) - NS), None);
+
     assert_eq!(netem.judge(ms(4_000), OUT, PEER, 1), Fate::AT_ONCE);
     assert!(!netem.is_asleep(ms(4_000)));
     assert_eq!([netem.poll_ended(ms(4_000)), netem.poll_ended(ms(4_000))], [Some(9), None]);
@@ -201,6 +222,7 @@ fn a_block_stops_both_directions_of_its_peers_only() {
             assert_eq!(netem.judge(ms(50) - NS, direction, Endpoint(peer), 1), fate, "peer {peer} {direction:?}");
         }
     }
+
     assert_eq!(netem.judge(ms(50), IN, PEER, 1), Fate::AT_ONCE);
     assert_eq!(netem.poll_ended(ms(50)), Some(0));
 }
@@ -222,6 +244,7 @@ fn healed_everything_is_delivered_at_once() {
     let mut netem =
         with([loss(1.0, IN), drop_next(1, IN), block(&[1], ms(20)), sleep(10), delay(5, 0, Distribution::Fixed)]);
     netem.heal();
+
     for direction in [IN, OUT] {
         assert_eq!(netem.judge(ms(1), direction, PEER, 1), Fate::AT_ONCE);
     }
@@ -232,9 +255,11 @@ fn healed_everything_is_delivered_at_once() {
 fn a_flood_of_forged_addresses_is_judged_beyond_the_bound_too() {
     let mut netem = with([loss(0.5, IN)]);
     let flood = netem::LINKS_MAX as u64 + 10_000;
+
     for peer in 1..=flood {
         netem.judge(ms(0), IN, Endpoint(peer), 1);
     }
+
     let (lost, n) = (netem.counts().loss_dropped as f64, flood as f64);
     assert!((lost - n / 2.0).abs() < 3.5 * (n / 4.0).sqrt(), "{lost} of {n} lost");
 }
@@ -258,13 +283,17 @@ fn any_impairment() -> impl Strategy<Value = Impairment> {
     ]
 }
 
+/// One call in a random sequence of calls to `Netem`.
 #[derive(Debug, Clone)]
 enum Step {
+    /// Starts an impairment with this id.
     Impair(u32, Impairment),
     Heal,
+    /// Judges a datagram on the link with this peer.
     Judge(Direction, u64),
 }
 
+/// Generates sequences of steps, each with the pause before it in milliseconds.
 fn any_steps() -> impl Strategy<Value = Vec<(u64, Step)>> {
     let step = prop_oneof![
         3 => (0_u32..8, any_impairment()).prop_map(|(id, impairment)| Step::Impair(id, impairment)),
@@ -274,10 +303,12 @@ fn any_steps() -> impl Strategy<Value = Vec<(u64, Step)>> {
     proptest::collection::vec((0_u64..10, step), 1..150)
 }
 
-/// Runs the steps. Before each datagram, `extra` more are judged on the link with peer 99.
+/// Runs the steps. Before each datagram, `extra` further datagrams are judged on the link with peer 99. Returns the
+/// fates of the steps' own datagrams, the ids of the impairments that ended, and the final counts.
 fn run(steps: &[(u64, Step)], extra: usize) -> (Vec<Fate>, Vec<u32>, Counts) {
     let (mut netem, mut now) = (Netem::new(SEED, ME), Duration::ZERO);
     let (mut fates, mut ended) = (Vec::new(), Vec::new());
+
     for (pause, step) in steps {
         now += ms(*pause);
         match step {
@@ -292,6 +323,7 @@ fn run(steps: &[(u64, Step)], extra: usize) -> (Vec<Fate>, Vec<u32>, Counts) {
         }
         ended.extend(core::iter::from_fn(|| netem.poll_ended(now)));
     }
+
     (fates, ended, *netem.counts())
 }
 
@@ -301,7 +333,7 @@ proptest! {
         prop_assert_eq!(run(&steps, 0), run(&steps, 0));
     }
 
-    /// "Drop the next" counts the datagrams of all links, so it is not among the steps.
+    /// `DropNext` counts the datagrams of all links together, so it is removed from the steps.
     #[test]
     fn traffic_on_one_link_leaves_the_others_alone(mut steps in any_steps()) {
         steps.retain(|(_, step)| !matches!(step, Step::Impair(_, Impairment::DropNext(_))));
@@ -312,6 +344,7 @@ proptest! {
     fn every_datagram_is_counted_once(steps in any_steps()) {
         let (fates, ended, counts) = run(&steps, 0);
         let count = |cause| fates.iter().filter(|fate| **fate == Fate::Drop(cause)).count() as u64;
+
         prop_assert_eq!(counts.judged_in + counts.judged_out, fates.len() as u64);
         prop_assert_eq!(counts.loss_dropped, count(Cause::Loss));
         prop_assert_eq!(counts.next_dropped, count(Cause::DropNext));
@@ -320,7 +353,8 @@ proptest! {
         prop_assert!(counts.loss_expected <= counts.loss_trials as f64);
         let dropped = fates.iter().filter(|fate| matches!(fate, Fate::Drop(_))).count() as u64;
         prop_assert_eq!(counts.dropped_bytes, 100 * dropped);
-        // No id is reported more often than it was started.
+
+        // The end of an impairment is not reported more often than its id was started.
         for id in ended.iter().copied().collect::<BTreeSet<u32>>() {
             let ordered = steps.iter().filter(|(_, step)| matches!(step, Step::Impair(other, _) if *other == id)).count();
             prop_assert!(ended.iter().filter(|other| **other == id).count() <= ordered);

@@ -28,7 +28,7 @@ fn manifest(plan: Plan) -> Manifest {
     }
 }
 
-/// An experiment of `plan` whose first run began and has no events.
+/// Returns an experiment of `plan` whose first run has begun and has no events.
 pub(crate) fn empty(plan: Plan) -> Experiment {
     let key = plan.runs().first().cloned().expect("a plan has a run");
     let what = RecordBody::RunStarted { key, faults: vec![] };
@@ -36,6 +36,7 @@ pub(crate) fn empty(plan: Plan) -> Experiment {
     understand(Log { manifest: manifest(plan), lines: vec![line], truncated: false, unknown: 0 })
 }
 
+/// Returns a plan of four nodes in which fault 0 is a sleep and fault 1 is a leave.
 fn plan() -> Plan {
     let text = "name = \"t\"\n[cluster]\nsizes = [4]\n[[setting]]\nname = \"s\"\n\
                 [[setting.fault]]\nsleep = { duration = \"2s\" }\nnodes = { random = 1 }\n\
@@ -43,11 +44,13 @@ fn plan() -> Plan {
     Plan::parse("t.toml", text).expect("a plan")
 }
 
+/// Returns a loopback address with this last octet.
 fn addr(last: u8) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, last], 7946))
 }
 
-/// Turns records, given as (node, number, time, record), into an experiment.
+/// Builds an experiment from the records of one run of `plan()`. Each record is given as (node, record number, time in
+/// nanoseconds, body).
 fn understood(told: Vec<(&str, u64, u64, RecordBody)>) -> Experiment {
     let lines = told
         .into_iter()
@@ -56,22 +59,27 @@ fn understood(told: Vec<(&str, u64, u64, RecordBody)>) -> Experiment {
     understand(Log { manifest: manifest(plan()), lines, truncated: false, unknown: 0 })
 }
 
+/// Returns the master's record that it has added a node at `addr(last)`.
 fn added(name: &str, last: u8) -> RecordBody {
     RecordBody::NodeAdded { name: name.into(), addr: addr(last) }
 }
 
+/// Returns the record with which the node at `addr(last)` reports its own start.
 fn started(last: u8) -> RecordBody {
     RecordBody::NodeStarted { addr: addr(last), version: String::new(), receive_buffer_bytes: 0 }
 }
 
+/// Returns the key of the event that the tests spread. Its origin is the node at `addr(1)`.
 fn event() -> EventKey {
     EventKey::new(addr(1), 7)
 }
 
+/// Returns the origin's record that it has started `event()`.
 fn starts() -> RecordBody {
     RecordBody::EventStarted { event: event(), index: 0, payload_bytes: 1 }
 }
 
+/// Returns a node's record that it has received `event()`.
 fn learns() -> RecordBody {
     RecordBody::EventReceived { event: event(), hops: 1, from: addr(1), via: Via::Push }
 }
@@ -90,6 +98,7 @@ fn a_second_delivery_in_one_life_is_a_duplicate_and_one_in_the_next_life_is_none
         ("b", 1, 50, learns()),
         ("a", 2, 60, learns()),
     ]);
+
     let event = &experiment.runs[0].events[0];
     assert_eq!(event.duplicates, 2, "b's second within its first life, and the origin's own event coming back to it");
     assert_eq!(event.learnt.len(), 1);
@@ -112,6 +121,7 @@ fn an_application_is_informed_at_its_first_note_between_an_event_and_the_next() 
         ("b", 2, 8_000_000, note()),
         ("b", 3, 9_500_000, note()),
     ]);
+
     let run = &experiment.runs[0];
     let informed = |event: &Event| crate::curves::Curve::of_notes(&experiment, run, event).all_ms;
     assert_eq!(run.events.iter().map(informed).collect::<Vec<_>>(), [vec![2.0, 5.0], vec![0.5]]);
@@ -127,6 +137,7 @@ fn a_node_that_was_killed_and_added_again_is_two_stays() {
         ("a", 0, 61, started(1)),
         ("a", 1, 70, starts()),
     ]);
+
     assert_eq!(experiment.stays.len(), 2);
     assert_eq!(experiment.stays[0].gone, Some((50, Gone::Killed)));
     assert_eq!(experiment.stays[1].gone, None);
@@ -143,6 +154,7 @@ fn a_restarted_node_that_speaks_before_the_master_adds_it_is_the_same_stay() {
         ("a", 0, 61, started(1)),
         (MASTER, 2, 60, added("a", 1)),
     ]);
+
     assert_eq!(experiment.stays.len(), 2);
     assert_eq!((experiment.stays[1].from, experiment.stays[1].addr), (60, Some(addr(1))));
 }
@@ -155,6 +167,7 @@ fn the_lines_of_learners_may_stand_above_the_line_of_the_start() {
         ("b", 0, 20, learns()),
         ("a", 0, 10, starts()),
     ]);
+
     assert_eq!(experiment.runs[0].events[0].learnt[&1].at, 20);
     assert!(experiment.runs[0].orphans.is_empty());
 }
@@ -180,6 +193,7 @@ fn a_leaver_is_gone_from_the_order_on_and_a_nap_lasts_until_the_node_says_so() {
         ("a", 1, 90, RecordBody::FaultApplied { fault: 0, active: false }),
         ("b", 0, 33, RecordBody::NodeStopped),
     ]);
+
     assert_eq!(experiment.stays[1].gone, Some((30, Gone::Left)));
     assert_eq!(experiment.stays[1].stopped, Some(33));
     let naps = experiment.runs[0].naps();
@@ -196,6 +210,7 @@ fn stamps_are_moved_onto_the_masters_clock() {
         ("a", 0, 10, starts()),
         ("b", 0, 1030, learns()),
     ]);
+
     assert_eq!(experiment.runs[0].events[0].learnt[&1].at, 30);
     assert_eq!((experiment.clock_error_ns, experiment.foreign_clocks), (4, 1));
 }
@@ -207,8 +222,10 @@ fn a_log_whose_last_line_is_cut_is_understood_up_to_there() {
     text.push('\n');
     text.push_str(&serde_json::to_string(&line).expect("plain data"));
     text.push_str("\n{\"run\":0,\"node\":\"a\",\"num");
+
     let log = event_log::read::read_from("t", Cursor::new(text)).expect("a readable log");
     let experiment = understand(log);
+
     assert!(experiment.truncated);
     assert_eq!(experiment.stays.len(), 1);
     assert_eq!(experiment.runs[0].outcome, Outcome::Unfinished);
@@ -227,6 +244,7 @@ fn who_goes_at_the_very_end_was_there_until_the_end() {
         (MASTER, 1, 5, added("b", 2)),
         ("b", 0, 30, RecordBody::NodeStopped),
     ]);
+
     let stay = &experiment.stays[1];
     assert!(stay.covers(5, 30) && stay.covers(5, 29) && !stay.covers(5, 31) && !stay.covers(4, 30));
     assert!(stay.present(5) && stay.present(29) && !stay.present(30));

@@ -1,5 +1,8 @@
-//! Logs of a cluster that never ran: a small, deterministic simulation of push-pull with random phases, written by
-//! the same writer as all logs.
+//! Builds logs of clusters that never ran, as input for the tests of the analysis.
+//!
+//! A test either adds records to a `Script` itself, or calls `simulate`. That function is a small, deterministic
+//! simulation of push-pull gossip in which each node's rounds have a random phase. The logs are written by the same
+//! writer as real logs.
 
 #![allow(dead_code, unreachable_pub, reason = "each test file uses a part of it")]
 
@@ -20,7 +23,7 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 /// Nanoseconds in a millisecond.
 pub const MS: u64 = 1_000_000;
 
-/// Time at which the first run begins.
+/// The time at which the first run begins, in nanoseconds.
 pub const START: u64 = 1_000_000 * MS;
 
 /// Returns the manifest of `plan`.
@@ -55,22 +58,26 @@ pub fn addr(index: u32) -> SocketAddr {
     SocketAddr::from(([10, 77, (index >> 8) as u8, (index & 255) as u8 + 1], 7946))
 }
 
-/// Lines of a log. Numbers the records of each node.
+/// The lines of a log under construction. It numbers the records of each node consecutively.
 #[derive(Default)]
 pub struct Script {
     pub lines: Vec<Line>,
+    /// The number of the next record, by node name.
     numbers: BTreeMap<String, u64>,
 }
 
 impl Script {
+    /// Adds a record of the master.
     pub fn master(&mut self, run: u32, at_ns: u64, what: RecordBody) {
         self.tell(run, MASTER, at_ns, what);
     }
 
+    /// Adds a record of the node with this index.
     pub fn node(&mut self, run: u32, index: u32, at_ns: u64, what: RecordBody) {
         self.tell(run, &node_name(index), at_ns, what);
     }
 
+    /// Adds a record under any name, such as `network/n002`.
     pub fn tell(&mut self, run: u32, node: &str, at_ns: u64, what: RecordBody) {
         let number = self.numbers.entry(node.to_owned()).or_default();
         let record = Record { number: *number, at_ns, what };
@@ -78,7 +85,7 @@ impl Script {
         self.lines.push(Line { run, node: node.to_owned(), record });
     }
 
-    /// Starts a node's process again: its records count from 0.
+    /// Restarts the numbering of a node's records at 0, as a restart of its process does.
     pub fn restart(&mut self, index: u32) {
         self.numbers.remove(&node_name(index));
     }
@@ -100,9 +107,12 @@ impl Script {
 #[derive(Clone)]
 struct Node {
     index: u32,
+    /// The offset of the node's gossip rounds, as a fraction of the interval.
     phase: f64,
+    /// The number of datagrams that the node has sent, which is also the number that it has received.
     datagrams: u64,
     counts: FaultCounts,
+    /// The time at which the node started.
     from: u64,
 }
 
@@ -113,6 +123,7 @@ pub fn simulate(plan: &Plan) -> Script {
     let mut nodes: Vec<Node> = Vec::new();
     let mut next_index = 0;
     let mut now = START;
+
     for (run, key) in (0u32..).zip(plan.runs()) {
         let joined = key.size - nodes.len() as u32;
         while nodes.len() < key.size as usize {
@@ -125,14 +136,18 @@ pub fn simulate(plan: &Plan) -> Script {
             let phase = unit(&mut rng);
             nodes.push(Node { index, phase, datagrams: 0, counts: FaultCounts::default(), from: now });
         }
+
         let took_ns = 900 * MS + u64::from(key.size) * 10 * MS;
         now += took_ns;
         script.master(run, now, RecordBody::Converged { size: key.size, took_ns, joined });
+
         now = Cluster { plan, script: &mut script, rng: &mut rng, nodes: &mut nodes, run, key }.run(now);
     }
+
     script
 }
 
+/// The state of one simulated run. Its methods identify a node by its *place*, which is its position in `nodes`.
 struct Cluster<'a> {
     plan: &'a Plan,
     script: &'a mut Script,
@@ -142,19 +157,25 @@ struct Cluster<'a> {
     key: RunKey,
 }
 
+/// The gossip interval.
 const INTERVAL_MS: f64 = 100.0;
+/// The number of nodes that each node calls in a round.
 const FANOUT: usize = 1;
 
 impl Cluster<'_> {
+    /// Simulates the run from the time `start`: its faults, its events and its traffic. Returns the time at which the
+    /// next run can begin.
     fn run(mut self, start: u64) -> u64 {
         let (run, setting) = (self.run, self.plan.setting(&self.key.setting).expect("planned").clone());
         let faults = setting.faults.iter().map(ToString::to_string).collect();
         self.script.master(run, start, RecordBody::RunStarted { key: self.key.clone(), faults });
         self.snapshots(start);
+
         let (mut loss, mut delay) = (0.0, 0.0);
-        // The last nodes suffer the faults, each one of them. Sleepers and leavers are identified by their index in
-        // `nodes`.
+        // A fault that is not for all nodes takes its nodes from the end of `nodes`, so that no node gets two such
+        // faults. The places below `free` are still unused.
         let mut free = self.nodes.len();
+        // A nap is (place, start, end). The other two lists hold (place, time).
         let (mut naps, mut leavers, mut killed) = (Vec::new(), Vec::new(), Vec::new());
         for (fault, spec) in (0u32..).zip(&setting.faults) {
             let count = self.count(&spec.nodes);
@@ -165,10 +186,12 @@ impl Cluster<'_> {
                 (free..free + count).collect()
             };
             let at = start + spec.at.get().as_nanos() as u64;
+
             for place in places {
                 let index = self.nodes[place].index;
                 let order = RecordBody::FaultOrdered { fault, text: spec.to_string(), target: node_name(index) };
                 self.script.master(run, at, order);
+
                 match spec.action().expect("checked by the plan") {
                     Action::Loss(spec) => loss = spec.probability.value(),
                     Action::Delay(spec) => delay = spec.mean.get().as_secs_f64() * 1e3,
@@ -179,6 +202,7 @@ impl Cluster<'_> {
                         unimplemented!("not in the synthetic cluster")
                     }
                 }
+
                 if !matches!(spec.action(), Ok(Action::Crash(_) | Action::Leave)) {
                     self.script.node(run, index, at + MS, RecordBody::FaultApplied { fault, active: true });
                 }
@@ -189,8 +213,10 @@ impl Cluster<'_> {
                 }
             }
         }
+
         let gone: Vec<(usize, u64)> = leavers.iter().chain(&killed).copied().collect();
         self.departures(&leavers, &killed);
+
         let quiet = self.plan.events.quiet.get().as_nanos() as u64;
         let mut t0 = start + 100 * MS;
         for index in 0..self.plan.events.count {
@@ -199,16 +225,19 @@ impl Cluster<'_> {
             self.event(index, t0, &present, &naps, loss, delay);
             t0 += quiet + (50.0 + 50.0 * unit(self.rng)) as u64 * MS;
         }
+
         let end = naps.iter().map(|nap| nap.2 + 600 * MS).fold(t0, u64::max);
         self.traffic(start, end, loss, delay);
         for place in gone.iter().map(|(place, _)| *place).collect::<std::collections::BTreeSet<_>>().into_iter().rev() {
             self.nodes.remove(place);
         }
         self.snapshots(end);
+
         self.script.master(run, end, RecordBody::RunEnded { complete: true });
         end + 500 * MS
     }
 
+    /// Returns the number of nodes that a fault applies to.
     fn count(&self, nodes: &Nodes) -> usize {
         match nodes {
             Nodes::All => self.nodes.len(),
@@ -217,13 +246,16 @@ impl Cluster<'_> {
         }
     }
 
+    /// Records the leaves and crashes, each given as (place, time), and how the remaining nodes learn of them.
     fn departures(&mut self, leavers: &[(usize, u64)], killed: &[(usize, u64)]) {
         let run = self.run;
         let away: Vec<usize> = leavers.iter().chain(killed).map(|(place, _)| *place).collect();
+
         for (place, at) in leavers {
             self.script.node(run, self.nodes[*place].index, at + 2 * MS, RecordBody::NodeStopped);
             self.spread_word(*place, *at, &away, &[(MemberState::Left, 5.0, 400.0)]);
         }
+
         for (place, at) in killed {
             let name = node_name(self.nodes[*place].index);
             self.script.master(run, *at, RecordBody::NodeKilled { name });
@@ -236,6 +268,9 @@ impl Cluster<'_> {
         }
     }
 
+    /// Records that all nodes except those in `away` see the node at the place `about` change its state. Each entry of
+    /// `states` has the new state, the earliest delay after `at`, and the width of the random range of delays, both in
+    /// milliseconds.
     fn spread_word(&mut self, about: usize, at: u64, away: &[usize], states: &[(MemberState, f64, f64)]) {
         let member = addr(self.nodes[about].index);
         for place in (0..self.nodes.len()).filter(|place| !away.contains(place)) {
@@ -247,11 +282,14 @@ impl Cluster<'_> {
         }
     }
 
-    /// Spreads one event by push-pull with random phases. Sleepers receive it by anti-entropy after they wake up.
+    /// Spreads one event from the time `t0` by push-pull gossip, and records its receipts. Sleeping nodes receive it by
+    /// anti-entropy after they wake. `present` says for each place whether the node is still in the cluster, and
+    /// `delay` is in milliseconds.
     fn event(&mut self, index: u32, t0: u64, present: &[bool], naps: &[(usize, u64, u64)], loss: f64, delay: f64) {
         let count = self.nodes.len();
         let asleep = |place: usize, at: u64| naps.iter().any(|nap| nap.0 == place && nap.1 <= at && at < nap.2 + MS);
         let able: Vec<bool> = (0..count).map(|place| present[place] && !asleep(place, t0)).collect();
+
         let mut origin = below(self.rng, count);
         while !able[origin] {
             origin = below(self.rng, count);
@@ -259,8 +297,12 @@ impl Cluster<'_> {
         let key = EventKey::new(addr(self.nodes[origin].index), u64::from(self.run) * 1000 + u64::from(index));
         let start = RecordBody::EventStarted { event: key.clone(), index, payload_bytes: 64 };
         self.script.node(self.run, self.nodes[origin].index, t0, start);
+
+        // For each node: when it learnt the event, in milliseconds after `t0`, and over how many hops.
         let mut learnt: Vec<Option<(f64, u8)>> = vec![None; count];
         learnt[origin] = Some((0.0, 0));
+
+        // The calls of all nodes in 60 rounds, as (time, caller).
         let mut calls: Vec<(f64, usize)> = Vec::new();
         for round in 0..60 {
             for (place, node) in self.nodes.iter().enumerate() {
@@ -269,6 +311,8 @@ impl Cluster<'_> {
             }
         }
         calls.sort_by(|a, b| a.0.total_cmp(&b.0));
+
+        // The receipts, as (time, receiver, hops, sender, path).
         let mut told: Vec<(f64, usize, u8, usize, Via)> = Vec::new();
         for (at, caller) in calls {
             for _ in 0..FANOUT {
@@ -277,6 +321,7 @@ impl Cluster<'_> {
                 if called == caller || lost || !able[caller] || !able[called] {
                     continue;
                 }
+
                 let knows = |place: usize, at: f64| learnt[place].filter(|(since, _)| *since <= at);
                 let (arrival, answered) = (at + delay + 0.2, at + 2.0 * delay + 0.4);
                 match (knows(caller, at), knows(called, arrival)) {
@@ -292,10 +337,12 @@ impl Cluster<'_> {
                 }
             }
         }
+
         for (place, _, wake) in naps.iter().filter(|nap| asleep(nap.0, t0)) {
             let late = (*wake + 1 - t0.min(*wake)) as f64 / 1e6 + 150.0 * unit(self.rng) + 1.0;
             told.push((late, *place, 2, origin, Via::Sync));
         }
+
         let expected = able.iter().filter(|able| **able).count() as u32;
         let informed = learnt.iter().filter(|learnt| learnt.is_some()).count() as u32;
         for (at, place, hops, from, via) in told {
@@ -307,20 +354,24 @@ impl Cluster<'_> {
         self.script.master(self.run, t0 + self.plan.events.quiet.get().as_nanos() as u64, settled);
     }
 
+    /// Adds the datagrams between `start` and `end` to each node's counters, with their losses and delays.
     fn traffic(&mut self, start: u64, end: u64, loss: f64, delay: f64) {
         for node in self.nodes.iter_mut() {
             let sent = ((end - start) as f64 / 1e6 / INTERVAL_MS) as u64 * (2 * FANOUT as u64 + 1);
             node.datagrams += sent;
             node.counts.judged_out += sent;
             node.counts.judged_in += sent;
+
             if loss > 0.0 {
                 node.counts.loss_trials += sent;
                 node.counts.loss_expected += sent as f64 * loss;
                 node.counts.loss_dropped += (0..sent).filter(|_| unit(self.rng) < loss).count() as u64;
             }
+
             if delay > 0.0 {
                 node.counts.delayed += sent;
                 for _ in 0..sent {
+                    // The delay is uniform, with a standard deviation of 5 ms.
                     let drawn = (delay + 5.0 * (12.0f64).sqrt() * (unit(self.rng) - 0.5)) * 1e6;
                     node.counts.delay_sum_ns += drawn;
                     node.counts.delay_square_sum_ns2 += drawn * drawn;
@@ -330,6 +381,7 @@ impl Cluster<'_> {
         }
     }
 
+    /// Records every node's traffic and fault counters at the time `at`.
     fn snapshots(&mut self, at: u64) {
         for node in self.nodes.iter() {
             let traffic = RecordBody::Traffic {

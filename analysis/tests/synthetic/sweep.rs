@@ -1,4 +1,5 @@
-//! Logs of several clusters with known times, and the command that analyses them.
+//! Builds logs of one or more clusters in which the test chooses every delivery time, and runs `gossip-analysis` on
+//! them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,25 +12,32 @@ use tempfile::TempDir;
 
 use super::{MS, START, Script, addr, manifest};
 
-/// A log under construction. Each cluster is fresh: it has the same names, addresses, event keys and stamps as the one
-/// before, whose nodes never stop, as after a reboot.
+/// A log under construction, with its plan and a temporary result folder.
+///
+/// Each cluster in the log is new, but reuses the node names, addresses, event keys and timestamps of the previous
+/// cluster, whose nodes never record a stop. A real log looks like this after a reboot.
 pub struct Sweep {
     pub plan: ExtendedPlan,
+    /// The part of the plan's runs that this log covers, if the plan was split with `--part`.
     pub part: Option<Part>,
     pub backend: Backend,
+    /// The foreign program that the manifest names as the nodes, if any.
     pub node_program: Option<NodeProgram>,
     pub script: Script,
     pub folder: TempDir,
 }
 
-/// The run begins after five idle seconds, and its events follow at intervals of two.
+/// The time at which each run begins, after five idle seconds.
 pub const BEGIN: u64 = START + 5_000 * MS;
+/// The time at which each run ends.
 pub const END: u64 = BEGIN + 20_000 * MS;
 
+/// Returns the start time of an event. The events of a run are two seconds apart.
 pub fn t0(event: u32) -> u64 {
     BEGIN + (100 + 2_000 * u64::from(event)) * MS
 }
 
+/// Returns a node's traffic counters, with 50 bytes for each datagram sent.
 pub fn traffic(datagrams_sent: u64) -> RecordBody {
     RecordBody::Traffic {
         datagrams_sent,
@@ -43,6 +51,8 @@ pub fn traffic(datagrams_sent: u64) -> RecordBody {
 }
 
 impl Sweep {
+    /// Creates an empty log for a plan with one cluster size and a time limit of 1.5 s for each event. `head` is
+    /// inserted among the plan's top-level keys, and `rest` is appended to its `[events]` table.
     pub fn new(head: &str, size: u32, events: u32, rest: &str) -> Self {
         let text = format!(
             "name = \"p\"\n{head}\n[cluster]\nsizes = [{size}]\n[events]\ncount = {events}\nlimit = \"1500ms\"\n{rest}"
@@ -58,19 +68,23 @@ impl Sweep {
         }
     }
 
-    /// Adds a cluster whose node `node` receives event `event` after `ms(event, node)`. Each node sends 1,000 datagrams
-    /// to join, 3 per idle second, and 10 per second of the run. `more` adds lines before the end.
+    /// Adds a cluster for the plan's run `run`. Node 0 starts all events, and each other node receives an event after
+    /// `ms(event, node)` milliseconds. Each node sends 1,000 datagrams to join, 3 per idle second, and 10 per second of
+    /// the run. `more` adds further records before the run ends.
     pub fn cluster(&mut self, run: u32, ms: impl Fn(u32, u32) -> u64, more: impl Fn(&mut Script)) {
         let (key, script) = (self.plan.runs()[run as usize].key.clone(), &mut self.script);
         let size = key.size;
+
         for node in 0..size {
             script.restart(node);
             script.master(run, START, RecordBody::NodeAdded { name: node_name(node), addr: addr(node) });
         }
         script.master(run, START, RecordBody::Converged { size, took_ns: MS, joined: size });
         (0..size).for_each(|node| script.node(run, node, START, traffic(1_000)));
+
         script.master(run, BEGIN, RecordBody::RunStarted { key, faults: Vec::new() });
         (0..size).for_each(|node| script.node(run, node, BEGIN, traffic(1_015)));
+
         for index in 0..self.plan.plan.events.count {
             let event = EventKey::new(addr(0), index.into());
             script.node(run, 0, t0(index), RecordBody::EventStarted { event: event.clone(), index, payload_bytes: 1 });
@@ -78,6 +92,7 @@ impl Sweep {
                 let what = RecordBody::EventReceived { event: event.clone(), hops: 1, from: addr(0), via: Via::Push };
                 script.node(run, node, t0(index) + ms(index, node) * MS, what);
             }
+
             let missing: Vec<String> = (1..size).filter(|node| ms(index, *node) > 1_500).map(node_name).collect();
             let informed = size - missing.len() as u32;
             script.master(
@@ -86,12 +101,14 @@ impl Sweep {
                 RecordBody::EventCompleted { event, expected: size, informed, missing },
             );
         }
+
         more(script);
         (0..size).for_each(|node| script.node(run, node, END, traffic(1_215)));
         script.master(run, END, RecordBody::RunEnded { complete: true });
     }
 
-    /// Makes a sweep of four nodes whose clusters have these medians.
+    /// Returns a log with one cluster of four nodes for each entry of `medians`. A cluster's three events reach the
+    /// last node after that many milliseconds, 20 ms less, and 20 ms more.
     pub fn of_medians(medians: &[u64]) -> Self {
         let mut sweep = Self::new(&format!("repeat = {}", medians.len()), 4, 3, "");
         for (run, median) in (0..).zip(medians) {
@@ -100,28 +117,34 @@ impl Sweep {
         sweep
     }
 
+    /// Writes the log as `records.jsonl`, and returns the result folder.
     pub fn write(&self) -> PathBuf {
         let manifest = Manifest { backend: self.backend, ..manifest(self.plan.plan.clone()) };
         let mut manifest = ExtendedManifest::new(manifest, self.plan.extensions.clone(), self.part);
         manifest.node_program.clone_from(&self.node_program);
+
         let lines = self.script.lines.iter().map(|line| serde_json::to_string(line).expect("JSON") + "\n");
         let text = serde_json::to_string(&manifest).expect("JSON") + "\n" + &lines.collect::<String>();
         fs::write(self.folder.path().join("records.jsonl"), text).expect("written");
         self.folder.path().to_owned()
     }
 
-    /// Returns the terminal's output with single spaces, and the report as Markdown.
+    /// Writes and analyses the log. Returns the command's output, with runs of spaces collapsed, and the Markdown
+    /// report.
     pub fn analyse(&self) -> (String, String) {
         let (code, said) = run(&[&self.write()]);
         assert_eq!(code, 0, "{said}");
         (said, self.file("report.md"))
     }
 
+    /// Reads a file in the result folder.
     pub fn file(&self, name: &str) -> String {
         fs::read_to_string(self.folder.path().join(name)).expect("the file")
     }
 }
 
+/// Runs `gossip-analysis`. Returns its exit code, and its standard output and standard error with runs of spaces
+/// collapsed.
 pub fn run(arguments: &[&Path]) -> (i32, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_gossip-analysis")).args(arguments).output().expect("it starts");
     let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
@@ -131,6 +154,7 @@ pub fn run(arguments: &[&Path]) -> (i32, String) {
     )
 }
 
+/// Asserts that `text` contains `part`.
 #[track_caller]
 pub fn has(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in:\n{text}");

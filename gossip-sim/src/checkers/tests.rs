@@ -1,4 +1,6 @@
-//! Each checker finds its violation, and not before its bound. The histories are written by hand.
+//! Tests the checkers, which watch a simulated cluster for violations of the protocol's properties. Each test feeds one
+//! checker a scripted history, and checks that it reports the violation, but not before the time that the property
+//! allows.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -15,7 +17,8 @@ use crate::observe::Lifecycle;
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 
-/// A suite, and nodes without a driver.
+/// A suite with one checker, and the nodes that it can inspect. Nothing drives the nodes: the tests report events to
+/// the suite directly.
 struct Bench {
     suite: Suite<u16>,
     nodes: BTreeMap<NodeId, Node<u16>>,
@@ -23,15 +26,17 @@ struct Bench {
 }
 
 impl Bench {
-    /// Makes members 0..`size` that consider each other alive from second 1 on.
+    /// Creates the members 0..`size`, which consider each other alive from second 1 on.
     fn new(checker: impl Checker<u16> + 'static, size: NodeId) -> Self {
         Self::with(checker, size, &Config::lan())
     }
 
+    /// Does the same as `new`, with this protocol configuration.
     fn with(checker: impl Checker<u16> + 'static, size: NodeId, config: &Config) -> Self {
         let suite = Suite::of(vec![Box::new(checker)]);
         let mut bench = Self { suite, nodes: BTreeMap::new(), now: S(1) };
         let members = MemberTable::new((0..size).map(|id| (id as u16, 0, &[][..])));
+
         for id in 0..size {
             let setup = Setup::new(id as u16);
             let node =
@@ -40,9 +45,11 @@ impl Bench {
             bench.suite.on_lifecycle(S(1), id, Lifecycle::Started);
             bench.suite.on_lifecycle(S(1), id, Lifecycle::Joining);
         }
+
         for id in 0..size {
             (0..size).filter(|&about| about != id).for_each(|about| bench.tell(id, about, MemberState::Alive, 0));
         }
+
         bench.tick(S(1));
         bench
     }
@@ -51,23 +58,27 @@ impl Bench {
         self.suite.on_event(self.now, node, event);
     }
 
+    /// Reports that `node` now sees the member `about` in this state.
     fn tell(&mut self, node: NodeId, about: NodeId, state: MemberState, incarnation: u32) {
         let (addr, reported_by, accuser, confirmations) = (about as u16, None, None, 0);
         self.event(node, &Event::MemberChanged { addr, state, incarnation, reported_by, accuser, confirmations });
     }
 
+    /// Advances the time to `now`, and runs the checker's periodic checks.
     fn tick(&mut self, now: Duration) {
         self.now = now;
         let nodes = &self.nodes;
         self.suite.tick(now, &|id| nodes.get(&id));
     }
 
+    /// Reports that `node` has started an event with the payload `event`.
     fn start_event(&mut self, node: NodeId, sequence: u64) -> EventId<u16> {
         let id = EventId { origin: node as u16, sequence };
         self.suite.on_command(self.now, node, &Command::event(b"event"), &Ok(Outcome::Started(id)));
         id
     }
 
+    /// Reports that `node` has received an event.
     fn deliver(&mut self, node: NodeId, id: EventId<u16>, payload: &'static [u8]) {
         self.event(node, &Event::UserEvent { id, payload: payload.into(), hops: 1, from: 0, via: Via::Push });
     }
@@ -81,11 +92,13 @@ impl Bench {
         self.suite.on_lifecycle(self.now, node, Lifecycle::Restarted);
     }
 
+    /// Asserts that the checker has found no violation.
     #[track_caller]
     fn passes(&self) {
         assert_eq!(self.suite.violation(), None);
     }
 
+    /// Asserts that the checker has found a violation whose text contains `part`.
     #[track_caller]
     fn violates(&self, part: &str) {
         let violation = self.suite.violation().expect("a violation").to_string();
@@ -93,6 +106,7 @@ impl Bench {
     }
 }
 
+/// Returns the time limits that the checkers allow in a cluster of this size.
 fn bounds(members: usize, config: &Config) -> Bounds<'_> {
     Bounds { config, members, health: 0 }
 }
@@ -102,6 +116,7 @@ const MS: Duration = Duration::from_millis(1);
 #[test]
 fn a_healthy_member_may_count_as_dead_up_to_the_bound() {
     let config = Config::lan();
+    // `theirs` is the state in which node 1 sees node 0. The limit depends on it.
     for (theirs, bound) in
         [(MemberState::Alive, bounds(3, &config).refuting()), (MemberState::Dead, bounds(3, &config).meeting())]
     {
@@ -109,8 +124,10 @@ fn a_healthy_member_may_count_as_dead_up_to_the_bound() {
         bench.now = S(100);
         bench.tell(0, 1, MemberState::Dead, 0);
         bench.tell(1, 0, theirs, 0);
+
         bench.tick(S(100) + bound);
         bench.passes();
+
         bench.tick(S(100) + bound + MS);
         bench.violates("node 0 considers the healthy node 1");
     }
@@ -119,14 +136,18 @@ fn a_healthy_member_may_count_as_dead_up_to_the_bound() {
 #[test]
 fn a_member_with_a_fault_may_count_as_dead() {
     let mut bench = Bench::new(Accuracy, 3);
+    // `disturb` reports the start of a fault at a node, and `relieve` its end.
     bench.suite.world_mut(S(50)).disturb(1);
     bench.now = S(100);
     bench.tell(0, 1, MemberState::Dead, 0);
+
     bench.tick(S(10_000));
     bench.passes();
+
     bench.suite.world_mut(S(10_000)).relieve(1);
     bench.tick(S(10_010));
     bench.passes();
+
     bench.tick(S(11_000));
     bench.violates("node 0 considers the healthy node 1");
 }
@@ -139,6 +160,7 @@ fn healthy_members_must_not_declare_each_other_dead() {
         bench.suite.world_mut(S(100)).relieve(1);
         bench.now = S(100) + healthy_for;
         bench.tell(0, 1, MemberState::Dead, 0);
+
         if violates { bench.violates("node 0 declared node 1 dead") } else { bench.passes() }
     }
 }
@@ -155,8 +177,10 @@ fn a_crash_must_be_detected_within_the_bound() {
             bench.tell(0, 2, state, 0);
             bench.tell(1, 2, state, 0);
         }
+
         bench.tick(S(100) + bound);
         bench.passes();
+
         bench.tick(S(100) + bound + MS);
         match state {
             Some(MemberState::Dead | MemberState::Left) => bench.passes(),
@@ -167,25 +191,30 @@ fn a_crash_must_be_detected_within_the_bound() {
 
 #[test]
 fn nodes_must_agree_within_the_bound_and_from_then_on() {
-    // Node 2 is up, and the two others do not know it.
+    // Node 2 is up, but the other two nodes do not know it.
     let mut bench = Bench::new(Convergence::default(), 2);
     let stranger = Node::new(gossip_core::Instant::from_millis(1), Config::lan(), &Setup::new(2)).unwrap();
     bench.nodes.insert(2, stranger);
     bench.suite.on_lifecycle(S(1), 2, Lifecycle::Started);
     bench.suite.on_lifecycle(S(1), 2, Lifecycle::Joining);
     bench.tick(S(2));
+
+    // In the calm, all faults are over, and the nodes have a limited time to agree.
     bench.suite.world_mut(S(2)).set_calm(true);
     bench.tick(S(600));
     bench.passes();
+
     bench.tick(S(3_000));
     bench.violates("considers node 2 None, which is up");
 
+    // Once the nodes have agreed, any later difference is a violation.
     let mut bench = Bench::new(Convergence::default(), 2);
     bench.suite.world_mut(S(2)).set_calm(true);
     assert_eq!(difference(bench.suite.world(), &|id| bench.nodes.get(&id)), None);
     bench.suite.world_mut(S(2)).set_settled();
     bench.tick(S(3));
     bench.passes();
+
     bench.nodes.remove(&0);
     bench.suite.on_lifecycle(S(3), 0, Lifecycle::Crashed);
     bench.tick(S(4));
@@ -197,9 +226,11 @@ fn invented_repeated_and_changed_events_are_found() {
     let mut bench = Bench::new(Delivery::default(), 2);
     let id = bench.start_event(0, 7);
     bench.deliver(1, id, b"event");
+    // A node may receive an event again after a fresh restart, but not after a restart from a snapshot.
     bench.restart(1);
     bench.deliver(1, id, b"event");
     bench.passes();
+
     bench.suite.starts_from(1, Start::FromSnapshot);
     bench.restart(1);
     bench.deliver(1, id, b"event");
@@ -226,15 +257,18 @@ fn an_event_must_arrive_within_the_bound_from_any_member_that_keeps_it() {
         bench.deliver(1, id, b"event");
         // The origin crashes, and node 1 keeps the event.
         bench.crash(0);
+
         bench.tick(S(10) + bound);
         bench.passes();
+
         if arrives {
             bench.deliver(2, id, b"event");
         }
         bench.tick(S(10) + bound + MS);
         if arrives { bench.passes() } else { bench.violates("node 2 lacks event 7 of node 0") }
     }
-    // The origin crashes before it told anybody, so the event is lost.
+
+    // The origin crashes before any other node has the event, so the event may be lost.
     let mut bench = Bench::new(Spread::default(), 3);
     bench.start_event(0, 7);
     bench.crash(0);
@@ -245,6 +279,7 @@ fn an_event_must_arrive_within_the_bound_from_any_member_that_keeps_it() {
 #[test]
 fn the_counts_of_a_query_must_agree_with_its_answers() {
     let id = EventId { origin: 0, sequence: 7 };
+    // Node 0 starts a query, and node 1 responds to it.
     let ask = || {
         let mut bench = Bench::new(Queries::new(false), 3);
         let (deadline, options) = (S(50), gossip_core::QueryOptions::default());
@@ -258,8 +293,10 @@ fn the_counts_of_a_query_must_agree_with_its_answers() {
         );
         bench
     };
+
     let answer = |from: u16, payload: &'static [u8]| Event::QueryAnswer { id, from, payload: payload.into() };
     let closed = |received, answered| Event::QueryClosed { id, received, answered, members: 2 };
+
     for (events, wrong) in [
         (vec![answer(1, b"!"), closed(1, 1)], None),
         (vec![answer(1, b"!"), closed(2, 2)], Some("but 1 answers arrived")),
@@ -273,6 +310,7 @@ fn the_counts_of_a_query_must_agree_with_its_answers() {
         events.iter().for_each(|event| bench.event(0, event));
         wrong.map_or_else(|| bench.passes(), |wrong| bench.violates(wrong));
     }
+
     let mut bench = ask();
     bench.tick(S(100));
     bench.violates("was not closed");
@@ -284,10 +322,11 @@ fn decreasing_incarnations_are_found() {
     bench.tell(0, 1, MemberState::Suspect, 5);
     bench.tell(0, 1, MemberState::Alive, 6);
     bench.passes();
+
     bench.tell(0, 1, MemberState::Alive, 4);
     bench.violates("of node 1 from 6 to 4");
 
-    // Restored from a snapshot, but with the same incarnation.
+    // A node that is restored from a snapshot must raise its incarnation, and this one does not.
     let mut bench = Bench::new(Incarnations::default(), 2);
     bench.tick(S(2));
     bench.suite.starts_from(1, Start::FromSnapshot);
@@ -306,6 +345,7 @@ fn too_long_and_too_many_datagrams_are_found() {
 
     let config = Config { datagrams_per_second_max: 40, ..Config::lan() };
     let mut bench = Bench::with(Limits::default(), 2, &config);
+    // The checker allows a burst of a quarter of the rate plus two, which is 12 datagrams.
     (0..12).for_each(|_| bench.suite.on_sent(S(2), 0, 1, &[0; 10], Fate::Sent { delay: MS }));
     bench.passes();
     bench.suite.on_sent(S(2), 0, 1, &[0; 10], Fate::Sent { delay: MS });
@@ -345,8 +385,10 @@ fn refused_datagrams_are_found_unless_the_network_damaged_them() {
         bench.suite.on_delivered(S(2), 0, 1, &[], &refused(error));
         assert_eq!(bench.suite.violation().is_some(), wrong, "{error:?}");
     }
+
     let mut bench = Bench::new(Refusals { damaged: true }, 2);
     bench.suite.world_mut(S(2)).set_calm(true);
+    // More than 30 s after the faults have ended, no refusal is allowed any more.
     bench.suite.on_delivered(S(33), 0, 1, &[], &refused(DecodeError::Replayed));
     bench.violates("received before");
 }
@@ -359,6 +401,7 @@ fn a_member_table_must_agree_with_the_reported_events() {
     bench.tell(0, 1, MemberState::Suspect, 0);
     bench.tick(S(3));
     bench.violates("node 0 has node 1 as Alive and reported Some(Suspect)");
+
     let mut bench = Bench::new(Invariants, 3);
     bench.tell(0, 1, MemberState::Dead, 0);
     bench.tick(S(3));
@@ -372,9 +415,12 @@ fn a_probe_may_fail_only_after_a_request_to_the_helper_that_reached_the_member()
         let len = Encoder::new(&mut buffer, Config::lan().cluster, sender, &message).unwrap().finish();
         buffer[..len].to_vec()
     };
+
     let ask = |bench: &mut Bench, seq, helper| {
         bench.suite.on_sent(S(1), 0, helper, &datagram(Message::PingReq { seq, target: 3 }), Fate::Sent { delay: MS });
     };
+
+    // Node 0 reaches node 3 through the helper 1. It then probes node 3 through `helper`, and that probe fails.
     let second_probe_through = |helper| {
         let mut bench = Bench::new(Helpers::default(), 4);
         bench.suite.world_mut(S(1)).disturb(0);
@@ -385,6 +431,7 @@ fn a_probe_may_fail_only_after_a_request_to_the_helper_that_reached_the_member()
         bench.tick(S(2));
         bench
     };
+
     second_probe_through(1).passes();
     second_probe_through(2).violates("node 0 asked [2] to probe 3, which [1] had reached");
 }

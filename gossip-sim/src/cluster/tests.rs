@@ -1,4 +1,5 @@
-//! Stories about the simulator itself.
+//! Tests the simulated cluster itself: that runs are reproducible, and that crashes, restarts, broken links, slow
+//! processes and drifting clocks behave as documented.
 
 use std::time::Duration;
 
@@ -14,22 +15,25 @@ use crate::{Cluster, Journal, NodeId, Restart, StartOptions};
 const S: fn(u64) -> Duration = Duration::from_secs;
 const MS: fn(u64) -> Duration = Duration::from_millis;
 
+/// A simulated cluster with `u16` addresses, whose observer keeps a journal for each host.
 type Story = Cluster<u16, Journal<u16>>;
 
+/// Returns a cluster of `size` nodes that already know each other.
 fn story(size: u32) -> Story {
     Cluster::with_members(1, &Config::lan(), size, Journal::default())
 }
 
+/// Sends an application message from one node to another.
 fn send(cluster: &mut Story, from: NodeId, to: u16, payload: &[u8]) {
     cluster.command(from, Command::Send { to, payload: Bytes::copy_from_slice(payload) }).expect("a live member");
 }
 
-/// Returns the messages that a host received.
+/// Returns the application messages that a host has received, each with its sender.
 fn got(cluster: &Story, id: NodeId) -> Vec<(u16, Vec<u8>)> {
     cluster.journal(id).messages.clone()
 }
 
-/// A hash of everything that an observer gets (FNV-1a of its printed form).
+/// An observer that hashes the printed form of everything that it sees, with FNV-1a.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Hash(u64);
 
@@ -71,13 +75,15 @@ impl Observer<u16> for Hash {
     }
 }
 
-/// A run with every kind of event.
+/// Runs a cluster through many kinds of faults, with traffic and an event. Returns the hash of all that happened, and
+/// the statistics of the datagrams.
 fn eventful(seed: u64) -> (Hash, super::Stats) {
     let mut cluster = Cluster::<u16, Hash>::converged(seed, &Config::lan(), 12, Hash::default());
     let latency = Latency::Lognormal { floor: MS(1), median: MS(5), sigma: 0.7 };
     cluster.set_network(Network { loss: 0.05, duplicate: 0.02, reorder: MS(3), ..Network::with_latency(latency) });
     cluster.set_traffic(Some(Traffic { every: MS(50), len: 64 }));
     cluster.set_answer(3, Some(b"yes"));
+
     let now = cluster.now();
     cluster.at(now + S(1), |cluster| cluster.block(&[1, 2, 3], &[4, 5, 6]));
     cluster.at(now + S(2), |cluster| {
@@ -93,6 +99,7 @@ fn eventful(seed: u64) -> (Hash, super::Stats) {
     });
     cluster.at(now + S(5), |cluster| cluster.set_clock(4, 200, MS(100)));
     cluster.at(now + S(9), |cluster| cluster.restart(11, &Restart::FromSnapshot).unwrap());
+
     cluster.run_for(S(6));
     cluster.start_event(0, b"something");
     cluster.run_for(S(14));
@@ -104,6 +111,7 @@ fn a_run_depends_on_its_seed() {
     let (one, stats) = eventful(5);
     assert_eq!((one, stats), eventful(5));
     assert_ne!(one, eventful(6).0);
+
     for cause in [Cause::Lost, Cause::Blocked, Cause::Loss, Cause::Nobody] {
         assert!(stats.dropped_by(cause) > 0, "{cause:?} did not happen: {stats:?}");
     }
@@ -115,8 +123,10 @@ fn nodes_join_through_one_and_an_event_reaches_each_once() {
     let mut cluster = Story::converged(2, &Config::lan(), 32, Journal::default());
     let event = cluster.start_event(5, b"news");
     assert!(cluster.run_until(S(5), |cluster| cluster.informed(event) == 32).is_some());
+
     cluster.run_for(S(5));
     cluster.assert_delivered_once(event);
+
     assert_eq!(cluster.deaths().len(), 0);
     assert_eq!(cluster.stats().refused, 0);
     let bytes: u64 = cluster.ids().map(|id| cluster.journal(id).bytes).sum();
@@ -129,9 +139,11 @@ fn all_nodes_notice_a_crash_and_a_restart() {
         let mut cluster = story(8);
         cluster.run_for(S(2));
         cluster.crash(3);
+
         let took =
             cluster.run_until(S(60), |cluster| (0..8).filter(|&by| cluster.deaths().contains(&(by, 3))).count() == 7);
         assert!(took.is_some_and(|took| took > S(1)), "{took:?}");
+
         cluster.restart(3, &how).unwrap();
         if how == Restart::Fresh {
             assert_eq!(cluster.node(3).live_members(), 1);
@@ -149,8 +161,10 @@ fn a_host_restarts_from_its_last_snapshot() {
     cluster.run_for(S(1));
     cluster.crash(2);
     cluster.run_for(S(1));
+
     assert!(cluster.restart(2, &Restart::From { bytes: bytes[1..].into(), taken_ago: S(2) }).is_err());
     assert!(!cluster.is_up(2));
+
     cluster.restart(2, &Restart::FromSnapshot).unwrap();
     assert!(cluster.is_up(2));
     assert!(cluster.run_until(S(10), Cluster::is_complete).is_some());
@@ -162,11 +176,13 @@ fn a_node_that_left_may_join_again() {
     let mut cluster = story(5);
     cluster.run_for(S(1));
     cluster.leave(4);
+
     assert!(cluster.run_until(S(5), |cluster| cluster.has_left(4)).is_some());
     assert!(cluster.run_until(S(5), Cluster::is_complete).is_some());
     assert_eq!(cluster.live().count(), 4);
     let state = cluster.node(0).member(&4).map(|member| member.state);
     assert_eq!(state, Some(MemberState::Left));
+
     cluster.join(4, &[0]);
     assert!(cluster.run_until(S(5), |cluster| cluster.live().count() == 5 && cluster.is_complete()).is_some());
 }
@@ -176,15 +192,18 @@ fn cut_links_drop_datagrams_both_ways_or_one_way() {
     let mut cluster = story(4);
     cluster.block_one_way(&[0], &[1]);
     cluster.block(&[2], &[3]);
+
     for (from, to) in [(0, 1), (1, 0), (2, 3), (3, 2), (0, 2)] {
         send(&mut cluster, from, to, &[from as u8]);
     }
     cluster.run_for(MS(2));
+
     assert_eq!(got(&cluster, 1), []);
     assert_eq!(got(&cluster, 0), [(1, vec![1])]);
     assert_eq!(got(&cluster, 2), [(0, vec![0])]);
     assert_eq!(got(&cluster, 3), []);
     assert_eq!(cluster.stats().dropped_by(Cause::Blocked), 3);
+
     cluster.unblock_all();
     send(&mut cluster, 2, 3, b"now");
     cluster.run_for(MS(2));
@@ -198,12 +217,16 @@ fn a_paused_process_reads_afterwards_as_many_datagrams_as_its_inbox_holds() {
     for n in 0..300_u16 {
         send(&mut cluster, 0, 1, &n.to_be_bytes());
     }
+
     cluster.run_for(MS(99));
     assert_eq!(got(&cluster, 1), []);
+
     cluster.run_for(MS(1));
     assert_eq!(got(&cluster, 1).len(), crate::INBOX_MAX);
+    // The inbox holds 277 datagrams, so the other 23 are lost.
     assert_eq!(got(&cluster, 1)[276].1, 276_u16.to_be_bytes(), "in the order in which they came");
     assert!(cluster.stats().dropped_by(Cause::InboxFull) >= 23);
+
     let lifecycle: Vec<_> = cluster.journal(1).lifecycle.iter().map(|(at, what)| (at.as_millis(), *what)).collect();
     assert_eq!(lifecycle[1..], [(0, Lifecycle::Paused), (100, Lifecycle::Resumed)]);
 }
@@ -214,8 +237,10 @@ fn datagrams_of_a_disconnected_host_are_lost() {
     cluster.disconnect(1, MS(100));
     send(&mut cluster, 0, 1, b"in");
     send(&mut cluster, 1, 2, b"out");
+
     cluster.run_for(MS(150));
     assert_eq!((got(&cluster, 1), got(&cluster, 2)), (vec![], vec![]));
+
     send(&mut cluster, 0, 1, b"later");
     cluster.run_for(MS(1));
     assert_eq!(got(&cluster, 1).len(), 1);
@@ -228,14 +253,18 @@ fn a_slow_process_needs_time_for_each_datagram_and_loses_too_many() {
     for n in 0..8 {
         send(&mut cluster, 0, 1, &[n]);
     }
+
     let mut counts = Vec::new();
     for _ in 0..6 {
         cluster.run_for(MS(10));
         counts.push(got(&cluster, 1).len());
     }
-    // The first one arrives after 1 ms, and the process reads one every 10 ms. Three can wait, so it reads four.
+
+    // The first datagram arrives after 1 ms, and the process reads one every 10 ms. Three more can wait in its inbox,
+    // so it reads four in all.
     assert_eq!(counts, [1, 2, 3, 4, 4, 4]);
     assert!(cluster.stats().dropped_by(Cause::InboxFull) >= 4);
+
     cluster.stop_starving(1);
     (0..3).for_each(|n| send(&mut cluster, 0, 1, &[n]));
     cluster.run_for(MS(12));
@@ -246,12 +275,14 @@ fn a_slow_process_needs_time_for_each_datagram_and_loses_too_many() {
 fn a_starved_process_reads_everything_at_once_after_each_pause() {
     let mut cluster = story(2);
     cluster.starve(1, MS(200), MS(200));
+
     let mut counts = Vec::new();
     for _ in 0..40 {
         send(&mut cluster, 0, 1, b"one");
         cluster.run_for(MS(10));
         counts.push(got(&cluster, 1).len());
     }
+
     let served = counts.windows(2).filter(|pair| pair[1] > pair[0]).count();
     assert_eq!(served, 2, "{counts:?}");
     assert!(counts[39] >= 38, "{counts:?}");
@@ -263,19 +294,23 @@ fn the_fault_models_act_at_both_ends_and_report_their_end() {
     let drop_next = |count, direction| Impairment::DropNext(DropNext { count, direction });
     cluster.impair(0, 1, drop_next(1, Direction::Out));
     cluster.impair(2, 2, drop_next(1, Direction::In));
+
     for to in [1, 2] {
         for n in 0..2 {
             send(&mut cluster, 0, to, &[n]);
         }
     }
     cluster.run_for(MS(1));
+
     assert_eq!(got(&cluster, 1), [(0, vec![1])], "the first was dropped at its sender");
     assert_eq!(got(&cluster, 2), [(0, vec![1])], "the first was dropped at its receiver");
+
     cluster.impair(1, 3, Impairment::Sleep(Sleep { duration: Span::from_millis(50) }));
     cluster.run_for(MS(60));
     let ended = |id| cluster.journal(id).lifecycle.iter().any(|(_, what)| matches!(what, Lifecycle::FaultEnded { .. }));
     assert!(ended(1));
     assert_eq!(cluster.fault_counts(0).unwrap().next_dropped, 1);
+
     let delay = netem::spec::Delay {
         mean: Span::from_millis(20),
         jitter: Span::default(),
@@ -289,6 +324,7 @@ fn the_fault_models_act_at_both_ends_and_report_their_end() {
     assert_eq!(got(&cluster, 1).len(), before);
     cluster.run_for(MS(1));
     assert_eq!(got(&cluster, 1).len(), before + 1);
+
     cluster.heal(1);
     assert!(cluster.journal(1).lifecycle.iter().any(|(_, what)| *what == Lifecycle::Healed));
 }
@@ -296,9 +332,11 @@ fn the_fault_models_act_at_both_ends_and_report_their_end() {
 #[test]
 fn twins_get_the_datagrams_for_their_address_in_turn() {
     let mut cluster = story(3);
+    // A twin is a second host with the same address: here host 9 shares the address of host 1.
     cluster.start_at(9, &Config::lan(), &StartOptions { twin_of: Some(1), ..StartOptions::default() });
     cluster.join(9, &[0]);
     cluster.run_for(MS(500));
+
     (0..6).for_each(|n| send(&mut cluster, 0, 1, &[n]));
     cluster.run_for(MS(5));
     assert_eq!((got(&cluster, 1).len(), got(&cluster, 9).len()), (3, 3));
@@ -309,13 +347,17 @@ fn twins_get_the_datagrams_for_their_address_in_turn() {
 fn a_node_with_a_fast_clock_probes_more_often() {
     let mut cluster = Cluster::<u16>::new(3, ());
     let config = Config { idle_calls: true, ..Config::lan() };
+    // The second node's clock runs 10 % fast.
     for drift_ppm in [0, 100_000] {
         cluster.start(&config, &StartOptions { drift_ppm, ..StartOptions::default() });
     }
     cluster.join(1, &[0]);
     cluster.run_for(S(5));
+
+    // A host's clock starts at 1 s, so this gives the milliseconds that have passed on each clock.
     let rounds = |cluster: &Cluster<u16>| [0, 1].map(|id| (cluster.clock(id).as_nanos() - 1_000_000_000) / 1_000_000);
     assert_eq!(rounds(&cluster), [5_000, 5_500]);
+
     let probes = [0, 1].map(|id| cluster.node(id).counters().probes);
     cluster.run_for(S(100));
     let more = [0, 1].map(|id| cluster.node(id).counters().probes - probes[id as usize]);
@@ -330,11 +372,13 @@ fn datagrams_to_unknown_addresses_are_lost_and_applications_answer_queries() {
     cluster.join(0, &[500]);
     cluster.run_for(MS(10));
     assert!(cluster.stats().dropped_by(Cause::Nobody) > 0);
+
     cluster.set_answer(2, Some(b"here"));
     let command =
         Command::StartQuery { payload: Bytes::from_static(b"who"), deadline: S(2), options: Default::default() };
     cluster.command(0, command).unwrap();
     cluster.run_for(S(2));
+
     let answers: Vec<_> = cluster.journal(0).answers.iter().map(|(.., of, answer)| (*of, answer.clone())).collect();
     assert_eq!(answers, [(2, b"here".to_vec())]);
     assert_eq!(cluster.journal(1).asked.len(), 1);
@@ -351,6 +395,7 @@ fn traffic_has_equal_intervals_and_can_be_ended() {
     assert!(
         cluster.ids().all(|id| got(&cluster, id).iter().all(|(from, bytes)| *from != id as u16 && bytes.len() == 64))
     );
+
     cluster.set_traffic(None);
     cluster.set_traffic(Some(Traffic { every: S(1), len: 1 }));
     cluster.run_for(S(5));
@@ -362,10 +407,12 @@ fn events_of_two_lives_have_different_numbers() {
     let mut cluster = story(4);
     let first: EventId<u16> = cluster.start_event(1, b"first life");
     cluster.run_for(S(2));
+
     cluster.crash(1);
     cluster.restart(1, &Restart::Fresh).unwrap();
     cluster.join(1, &[0]);
     cluster.run_for(S(1));
+
     let second = cluster.start_event(1, b"second life");
     assert!(second.sequence > first.sequence);
     assert!(cluster.run_until(S(5), |cluster| cluster.informed(second) == 4).is_some());
@@ -377,6 +424,7 @@ fn a_host_can_restart_with_another_configuration_and_keeps_it() {
     let options = StartOptions { metadata: b"other", ..StartOptions::default() };
     let config = Config { cluster: ClusterTag(7), ..Config::lan() };
     cluster.restart_with(1, &config, &options).unwrap();
+
     for how in [None, Some(Restart::Fresh)] {
         how.into_iter().for_each(|how| cluster.restart(1, &how).unwrap());
         cluster.join(1, &[0]);
@@ -385,6 +433,7 @@ fn a_host_can_restart_with_another_configuration_and_keeps_it() {
         assert!(cluster.node(0).counters().datagrams_other_cluster > before, "its datagrams are of another cluster");
         assert_eq!(cluster.node(1).member(&1).unwrap().metadata, b"other");
     }
+
     assert_eq!(cluster.clock(1), cluster.clock(0));
 }
 
@@ -394,8 +443,10 @@ fn the_hosts_that_are_up_have_nodes_and_records() {
     cluster.crash(1);
     send(&mut cluster, 0, 2, b"one");
     cluster.run_for(MS(2));
+
     let up: Vec<_> = cluster.up().map(|(id, host)| (id, host.node.local(), host.journal.messages.len())).collect();
     assert_eq!(up, [(0, 0, 0), (2, 2, 1)]);
+
     cluster.clear_journal(2);
     assert_eq!(got(&cluster, 2), []);
 }

@@ -1,10 +1,11 @@
-//! Outages that applications ask for.
+//! Tests outages (sleep, leave and crash) that an application requests from its own agent, instead of the plan ordering
+//! them. An application is a program that the laboratory runs beside each node.
 
 use event_log::record::APPLICATION_FAULTS;
 
 use super::*;
 
-/// Three nodes ask for an outage at once, before the run has begun.
+/// The application. Three nodes request an outage as soon as they start, before the run has begun.
 const SCRIPT: &str = r#"
 api() { curl --silent --show-error --fail --unix-socket "$HEARSAY_API" "http://agent/api/$@"; }
 case $LAB_NODE in
@@ -14,6 +15,8 @@ case $LAB_NODE in
 esac
 "#;
 
+/// Returns a test folder with `SCRIPT` and a plan that runs it on five nodes. `image` is the plan's line that names a
+/// Docker image, or empty.
 fn place(tag: &str, image: &str) -> Place {
     let place =
         Place::new(tag, &format!("{image}\napplication = [\"sh\", \"outage.sh\"]\n{}", PLAN.replace("3, 5", "5")));
@@ -21,12 +24,14 @@ fn place(tag: &str, image: &str) -> Place {
     place
 }
 
+/// Checks that the master has recorded the three outages, and has completed the run without a warning.
 fn assert_outages(log: &Log) {
     let ordered = support::told(log).into_iter().filter_map(|what| match what {
         RecordBody::FaultOrdered { fault, text, .. } if *fault >= APPLICATION_FAULTS => text.split(',').next(),
         _ => None,
     });
     assert_eq!(ordered.collect::<BTreeSet<_>>(), ["crash of n003", "leave of n002", "sleep 300ms of n001"].into());
+
     assert!(support::told(log).contains(&&RecordBody::NodeKilled { name: "n003".to_owned() }));
     assert!(log.lines.iter().any(|line| line.node == "n002" && line.record.what == RecordBody::NodeStopped));
     assert_eq!(support::told(log).last(), Some(&&RecordBody::RunEnded { complete: true }));
@@ -38,6 +43,7 @@ fn the_master_expects_the_outages_that_applications_ask_for() {
     if !require(&[need::CURL]) {
         return;
     }
+
     let place = place("out", "");
     succeed(&mut place.master("local"));
     assert_outages(&place.log());
@@ -48,10 +54,12 @@ fn an_application_runs_in_its_image() {
     if !require(&[need::INTERFACES, need::DOCKER_ENGINE, need::CURL]) {
         return;
     }
+
     let image = format!("hearsay-application:t{}", std::process::id());
     let place = place("img", &format!("image = \"{image}\""));
     let _images = ImageGuard::new(&place, &[&image]);
     import_image(&image, "curl");
+
     let output = place.master("auto").output().unwrap();
     assert!(output.status.success() && text(&output).contains("backend: docker"), "{}", text(&output));
     assert_outages(&place.log());

@@ -1,4 +1,5 @@
-//! Tests the collector with peers that violate the protocol, over real TCP.
+//! Tests the collector, the part of the master that accepts the nodes' control connections, with peers that violate the
+//! protocol. The master sends orders over these TCP connections, and the nodes send reports.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,18 +14,22 @@ use tokio::net::TcpStream;
 
 use crate::support;
 
+/// The timeout for each notice of the collector and each read from it.
 const LIMIT: Duration = Duration::from_secs(10);
 
+/// Returns the gossip address of n001, the only node that the collector expects.
 fn addr() -> SocketAddr {
     SocketAddr::from(([127, 99, 1, 1], 7400))
 }
 
+/// Starts a collector that expects only the node n001.
 async fn collector() -> Collector {
     let roster = Roster::default();
     roster.expect("n001", addr());
     Collector::listen(SocketAddr::from(([127, 0, 0, 1], 0)), roster).await.expect("a port is free")
 }
 
+/// Waits for the collector's next notice.
 async fn next(collector: &mut Collector) -> Notice {
     tokio::time::timeout(LIMIT, collector.next()).await.expect("a notice comes")
 }
@@ -33,34 +38,40 @@ async fn connect(collector: &Collector) -> TcpStream {
     TcpStream::connect(collector.addr()).await.expect("the collector listens")
 }
 
+/// Returns the encoded `Hello` with which a node opens its connection.
 fn hello(name: &str, addr: SocketAddr, schema: Version) -> Vec<u8> {
     line(&Report::Hello { schema, name: name.to_owned(), addr, pid: 1, boot_id: "b".to_owned(), life: 9 })
 }
 
+/// Encodes a report as one line of JSON.
 fn line(report: &Report) -> Vec<u8> {
     let mut line = serde_json::to_vec(report).expect("plain data");
     line.push(b'\n');
     line
 }
 
-/// Connects a node that is accepted.
+/// Connects as n001 and completes the handshake, in which both sides prove that they know the token. Returns the node's
+/// end of the connection, and the link through which the master sends orders to it.
 async fn welcome(collector: &mut Collector) -> (TcpStream, Link) {
     let mut stream = connect(collector).await;
     stream.write_all(&hello("n001", addr(), SCHEMA)).await.expect("written");
+
     let question = order(&mut stream).await;
     let Some(Report::Proof { challenge: ours, proof }) = support::answer(collector.token(), &question) else {
         panic!("{question:?} is no challenge")
     };
     let Order::Challenge { challenge: theirs } = question else { unreachable!("it was answered") };
     stream.write_all(&line(&Report::Proof { challenge: ours, proof })).await.expect("written");
+
     let expected = Order::Proof { proof: collector.token().prove(Side::Master, &ours, &theirs) };
     assert_eq!((order(&mut stream).await, order(&mut stream).await), (expected, Order::Welcome));
+
     let Notice::Hello { name, life, boot_id, link } = next(collector).await else { panic!("it said Hello") };
     assert_eq!((name.as_str(), life, boot_id.as_str()), ("n001", 9, "b"));
     (stream, link)
 }
 
-/// Reads the next order, and not a byte more.
+/// Reads the next order byte by byte, so that later data stays in the stream.
 async fn order(stream: &mut TcpStream) -> Order {
     let mut line = Vec::new();
     while line.last() != Some(&b'\n') {
@@ -69,14 +80,17 @@ async fn order(stream: &mut TcpStream) -> Order {
     serde_json::from_slice(&line).expect("an order")
 }
 
-/// Sends `bytes` as the first data. Returns the collector's complaint and its answer to the peer.
+/// Opens a connection and sends `bytes`, which the collector must refuse. Returns the reason that the collector
+/// reports, and its response to the peer.
 async fn offend(collector: &mut Collector, bytes: &[u8]) -> (String, String) {
     let mut stream = connect(collector).await;
     let local = stream.local_addr().expect("it is connected");
+
     // The collector may close the connection before it has read everything.
     let _ = stream.write_all(bytes).await;
     let Notice::Refused { peer, name, reason } = next(collector).await else { panic!("{bytes:?} is an offence") };
     assert_eq!((peer, name), (local, None), "the warning names the peer");
+
     let mut answer = Vec::new();
     let _ = tokio::time::timeout(LIMIT, stream.read_to_end(&mut answer)).await.expect("the connection is closed");
     (reason, String::from_utf8_lossy(&answer).into_owned())
@@ -86,6 +100,7 @@ async fn offend(collector: &mut Collector, bytes: &[u8]) -> (String, String) {
 async fn each_offence_gets_its_reason_and_disturbs_nobody_else() {
     let mut collector = collector().await;
     let (mut node, link) = welcome(&mut collector).await;
+
     let cases: [(Vec<u8>, &str); 7] = [
         (b"GET / HTTP/1.1\r\n\r\n".to_vec(), "\"GET / HTTP/1.1\\r\", which is no report"),
         (vec![0xff; 100], "which is no report"),
@@ -95,6 +110,7 @@ async fn each_offence_gets_its_reason_and_disturbs_nobody_else() {
         (hello("n001", SocketAddr::from(([127, 99, 1, 2], 7400)), SCHEMA), "is expected at 127.99.1.1:7400"),
         (hello("n001", addr(), Version { major: 2, minor: 0 }), "speaks schema 2.0"),
     ];
+
     for (mut bytes, expected) in cases {
         if bytes.last() != Some(&b'\n') {
             bytes.push(b'\n');
@@ -109,6 +125,7 @@ async fn each_offence_gets_its_reason_and_disturbs_nobody_else() {
     let mut order = String::new();
     BufReader::new(&mut node).read_line(&mut order).await.expect("an order");
     assert_eq!(serde_json::from_str::<Order>(&order).expect("an order"), Order::Heal);
+
     node.write_all(&line(&Report::Collected { next: 3 })).await.expect("written");
     let notice = next(&mut collector).await;
     assert!(
@@ -122,6 +139,7 @@ async fn somebody_who_knows_only_a_name_is_refused() {
     let mut collector = collector().await;
     let known = Report::Collected { next: 0 };
     let replayed = Report::Proof { challenge: [0; 16], proof: Token::random().prove(Side::Node, &[0; 16], &[0; 16]) };
+
     for (second, expected) in [(known, "it sent no proof"), (replayed, "does not know the token")] {
         let mut bytes = hello("n001", addr(), SCHEMA);
         bytes.extend(line(&second));
@@ -137,6 +155,8 @@ async fn a_node_speaks_for_itself_only() {
     let event = |addr: SocketAddr| event_log::record::EventKey::new(addr, 0);
     let other = SocketAddr::from(([127, 99, 1, 11], 7400));
     let started = |addr| RecordBody::EventStarted { event: event(addr), index: 0, payload_bytes: 1 };
+
+    // The flag says whether n001 could have made this record itself.
     for (what, possible) in [
         (started(addr()), true),
         (started(other), false),
@@ -146,6 +166,7 @@ async fn a_node_speaks_for_itself_only() {
     ] {
         let mut collector = collector().await;
         let (mut node, _link) = welcome(&mut collector).await;
+
         let record = Record { number: 0, at_ns: 0, what };
         node.write_all(&line(&Report::Record { record: record.clone() })).await.expect("written");
         match next(&mut collector).await {
@@ -167,13 +188,16 @@ async fn a_stranger_may_not_send_a_long_line() {
 async fn a_node_that_sends_an_oversized_line_is_disconnected_and_may_come_back() {
     let mut collector = collector().await;
     let (mut node, first) = welcome(&mut collector).await;
+
     let _ = node.write_all(&vec![b' '; LINE_MAX + 1]).await;
     let Notice::Refused { name, reason, .. } = next(&mut collector).await else { panic!("it is an offence") };
     assert_eq!(name.as_deref(), Some("n001"));
     assert!(reason.contains(&format!("longer than {LINE_MAX} bytes")), "{reason}");
+
     let Notice::Closed { name, link, .. } = next(&mut collector).await else { panic!("the connection is closed") };
     assert_eq!((name.as_str(), link), ("n001", first.id()));
     assert!(first.send(Order::Heal).is_err(), "there is nobody to take orders");
+
     let (_node, second) = welcome(&mut collector).await;
     assert_ne!(second.id(), first.id());
 }
@@ -183,6 +207,7 @@ async fn garbage_after_a_hello_names_the_node() {
     let mut collector = collector().await;
     let (mut node, _link) = welcome(&mut collector).await;
     node.write_all(b"{\"report\":\"gossip\"}\n").await.expect("written");
+
     let Notice::Refused { name, reason, .. } = next(&mut collector).await else { panic!("it is an offence") };
     assert_eq!(name.as_deref(), Some("n001"));
     assert!(reason.contains("unknown variant `gossip`"), "{reason}");
@@ -192,6 +217,7 @@ async fn garbage_after_a_hello_names_the_node() {
 async fn a_peer_that_says_nothing_is_not_kept() {
     let mut collector = collector().await;
     let silent = connect(&collector).await;
+
     let Notice::Refused { peer, reason, .. } = next(&mut collector).await else { panic!("silence is an offence") };
     assert_eq!(peer, silent.local_addr().expect("it is connected"));
     assert!(reason.contains("no Hello with a proof within 5s"), "{reason}");
@@ -201,7 +227,8 @@ async fn a_peer_that_says_nothing_is_not_kept() {
 async fn a_node_that_does_not_read_its_orders_is_given_up() {
     let mut collector = collector().await;
     let (_node, link) = welcome(&mut collector).await;
-    // The orders fill the socket and then the queue. At some point no more are accepted, so memory is bounded.
+
+    // The orders fill first the socket and then the queue. After that they must be refused, so that memory is bounded.
     let peers = vec![addr(); 4_000];
     let order = Order::Join { seeds: peers };
     let mut taken = 0;
@@ -210,6 +237,8 @@ async fn a_node_that_does_not_read_its_orders_is_given_up() {
         assert!(taken < 10_000, "the queue has no bound");
         tokio::task::yield_now().await;
     }
+
+    // The queue alone holds 256 orders.
     assert!(taken >= 255, "{taken} orders were taken");
 }
 
@@ -219,6 +248,7 @@ async fn hostile_peers_during_an_experiment_leave_warnings_and_nothing_else() {
     let out = tempfile::tempdir().expect("a temporary folder");
     let world = support::World::new(support::Quirks::default());
     let (mut conductor, folder) = support::conductor(&plan, &world, out.path()).await;
+
     let target = conductor.control_addr();
     let attack = tokio::spawn(async move {
         for round in 0..150u32 {
@@ -227,13 +257,16 @@ async fn hostile_peers_during_an_experiment_leave_warnings_and_nothing_else() {
             let _ = stream.read_to_end(&mut Vec::new()).await;
         }
     });
+
     conductor.run_plan().await.expect("the experiment goes on");
     attack.await.expect("the attacker ran to its end");
     conductor.shut_down().await.expect("pretended nodes can be stopped");
+
     let log = support::read(&folder);
     let warnings = support::warnings(&log);
     assert!(warnings[0].contains("control connection of 127.0.0.1:") && warnings[0].contains("garbage 0"));
     assert!(warnings.len() <= 100, "a stranger cannot fill the log: {}", warnings.len());
+
     let settled = |line: &&event_log::record::Line| matches!(&line.record.what, event_log::record::RecordBody::EventCompleted { missing, .. } if missing.is_empty());
     assert_eq!(log.lines.iter().filter(settled).count(), 3);
 }

@@ -1,14 +1,16 @@
-//! The choice of the container engine.
+//! Tests how the master chooses its Docker engine from `DOCKER_HOST` or a Docker context, and that it says why it
+//! refuses an engine.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixListener;
 
 use super::*;
 
-/// Plays a rootless engine at a socket in `folder`, and returns its address.
+/// Starts a mock of a rootless Docker engine on a Unix socket in `folder`, and returns its address for `DOCKER_HOST`.
 fn rootless_engine(folder: &Path) -> String {
     let socket = folder.join("engine.sock");
     let listener = UnixListener::bind(&socket).unwrap();
+
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let head: Vec<String> =
@@ -21,6 +23,7 @@ fn rootless_engine(folder: &Path) -> String {
             let _ = write!(stream, "HTTP/1.0 200 OK\r\n\r\n{body}");
         }
     });
+
     format!("unix://{}", socket.display())
 }
 
@@ -30,6 +33,7 @@ fn docker_host_is_honoured_or_refused_by_name() {
     for host in ["tcp://127.0.0.1:1", "ssh://nobody@127.0.0.1:1"] {
         refuse(place.master("docker").env("DOCKER_HOST", host), &format!("DOCKER_HOST names {host}"));
     }
+    // Only the mock can have said that it is rootless, so this refusal shows that the master has used its address.
     refuse(place.master("docker").env("DOCKER_HOST", rootless_engine(place.folder.path())), "it is rootless");
 }
 
@@ -38,6 +42,7 @@ fn a_context_is_honoured_or_refused_by_name() {
     if !require(&[need::DOCKER_CLIENT]) {
         return;
     }
+
     let place = Place::new("ctx", PLAN);
     let configure = |command: &mut Command| {
         command.env("DOCKER_CONFIG", place.folder.path()).env_remove("DOCKER_HOST").env_remove("DOCKER_CONTEXT");
@@ -52,9 +57,11 @@ fn a_context_is_honoured_or_refused_by_name() {
         configure(&mut command);
         command
     };
+
     docker(&["create", "far", "--docker", "host=tcp://127.0.0.1:1"]);
     docker(&["create", "own", "--docker", &format!("host={}", rootless_engine(place.folder.path()))]);
     docker(&["use", "own"]);
+
     refuse(&mut master(), "it is rootless");
     refuse(master().env("DOCKER_CONTEXT", "far"), "the Docker context \"far\" names tcp://127.0.0.1:1");
     refuse(master().env("DOCKER_CONTEXT", "gone"), "gone");

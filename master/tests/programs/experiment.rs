@@ -1,4 +1,5 @@
-//! Runs whole experiments with simulated nodes over real TCP, and checks orders, waiting and the log.
+//! Runs whole experiments against the mock nodes of `support`, over real TCP. The tests check the orders that the
+//! master sends, what it waits for, and the records in its log.
 
 use std::collections::BTreeSet;
 
@@ -8,6 +9,8 @@ use event_log::plan::node_name;
 use event_log::record::{MASTER, RecordBody};
 use master::experiment::conductor::ExperimentError;
 
+/// Returns a tuple for each completed event: its run, the number of nodes that were expected to receive it, the number
+/// that did, and the names of the missing nodes.
 fn settled(log: &event_log::read::Log) -> Vec<(u32, u32, u32, Vec<String>)> {
     log.lines
         .iter()
@@ -24,6 +27,7 @@ fn settled(log: &event_log::read::Log) -> Vec<(u32, u32, u32, Vec<String>)> {
 async fn without_faults_every_event_settles_at_every_size() {
     let (result, log) = run(&plan("[5, 3]", 4, ""), &World::new(Quirks::default())).await;
     result.expect("nothing goes wrong");
+
     let expected: Vec<_> = (0..4).map(|_| (0, 3, 3, vec![])).chain((0..4).map(|_| (1, 5, 5, vec![]))).collect();
     assert_eq!(settled(&log), expected);
     assert!(warnings(&log).is_empty(), "{:?}", warnings(&log));
@@ -60,10 +64,13 @@ async fn new_nodes_join_through_earlier_ones_and_the_first_through_nobody() {
     let world = World::new(Quirks::default());
     let (result, _) = run(&plan("[6]", 1, ""), &world).await;
     result.expect("nothing goes wrong");
+
     for index in 0..6 {
         let orders = world.orders(&node_name(index));
         let Some(Order::Join { seeds }) = orders.first() else { panic!("the first order is to join: {orders:?}") };
+        // A node gets at most three seeds.
         assert_eq!(seeds.len(), 3.min(index as usize));
+        // Node `index` has the address 127.99.0.(index + 1), so earlier nodes have addresses that sort before it.
         assert!(seeds.iter().all(|seed| seed.to_string() < format!("127.99.0.{}", index + 1)), "{seeds:?}");
         assert!(matches!(orders.last(), Some(Order::Stop)));
     }
@@ -75,12 +82,15 @@ async fn the_same_seed_starts_the_same_events_at_the_same_nodes() {
         let started = |line: &&event_log::record::Line| matches!(line.record.what, RecordBody::EventStarted { .. });
         log.lines.iter().filter(started).map(|line| line.node.clone()).collect()
     };
+
     let (_, one) = run(&plan("[4]", 6, ""), &World::new(Quirks::default())).await;
     let (_, two) = run(&plan("[4]", 6, ""), &World::new(Quirks::default())).await;
+
     assert_eq!(origins(&one), origins(&two));
     assert!(origins(&one).iter().collect::<BTreeSet<_>>().len() > 1, "all events start at one node");
 }
 
+/// Two settings for a plan: one with four kinds of faults, and then one without any.
 const MIXED: &str = r#"
 [[setting]]
 name = "mixed"
@@ -123,7 +133,9 @@ async fn sleepers_are_waited_for_and_the_gone_are_not_and_come_back_for_the_next
         })
         .collect();
     let by_fault = |fault| ordered.iter().filter(|(f, _)| *f == fault).map(|(_, target)| *target).collect::<Vec<_>>();
+    // The loss applies to all eight nodes. Two nodes sleep, one leaves and one crashes.
     assert_eq!([0, 1, 2, 3].map(|fault| by_fault(fault).len()), [8, 2, 1, 1]);
+
     let killed: Vec<&str> = told(&log)
         .into_iter()
         .filter_map(|what| match what {
@@ -133,7 +145,7 @@ async fn sleepers_are_waited_for_and_the_gone_are_not_and_come_back_for_the_next
         .collect();
     assert_eq!(killed, by_fault(3));
 
-    // The last records of the node that left arrived, although it ended at once.
+    // The last records of the node that left have arrived, although it exited at once.
     let stopped: Vec<&str> = log
         .lines
         .iter()
@@ -142,7 +154,7 @@ async fn sleepers_are_waited_for_and_the_gone_are_not_and_come_back_for_the_next
         .collect();
     assert_eq!(stopped, by_fault(2));
 
-    // Nodes that were gone are started again under the same name. The others are not.
+    // Only the two nodes that left or crashed are started again for the second run, under their old names.
     let back = told(&log).into_iter().filter_map(|what| match what {
         RecordBody::Converged { size, joined, .. } => Some((*size, *joined)),
         _ => None,
@@ -165,10 +177,12 @@ async fn a_fault_at_the_start_holds_before_the_first_event_starts() {
     let setting = "[[setting]]\nname = \"loss\"\n[[setting.fault]]\nloss = { probability = 0.5 }\n";
     let (result, log) = run(&plan("[4]", 1, setting), &World::new(Quirks::default())).await;
     result.expect("nothing goes wrong");
+
     let stamps = |wanted: fn(&RecordBody) -> bool| -> Vec<u64> {
         let lines = log.lines.iter().filter(|line| line.node != MASTER && wanted(&line.record.what));
         lines.map(|line| line.record.at_ns).collect()
     };
+
     let applied = stamps(|what| matches!(what, RecordBody::FaultApplied { .. }));
     let started = stamps(|what| matches!(what, RecordBody::EventStarted { .. }));
     assert_eq!((applied.len(), started.len()), (4, 1));
@@ -182,6 +196,7 @@ async fn a_partition_is_ordered_from_one_side_against_all_of_the_other() {
     let world = World::new(Quirks::default());
     let (result, log) = run(&plan("[5]", 3, setting), &world).await;
     result.expect("nothing goes wrong");
+
     for (name, cut) in [("n001", true), ("n002", false), ("n003", true), ("n004", false)] {
         let blocks: Vec<usize> = world
             .orders(name)
@@ -191,8 +206,10 @@ async fn a_partition_is_ordered_from_one_side_against_all_of_the_other() {
                 _ => None,
             })
             .collect();
+        // Each of the two named nodes blocks the three nodes on the other side.
         assert_eq!(blocks, if cut { vec![3] } else { vec![] }, "{name}");
     }
+
     let healed = world.orders("n001").contains(&Order::Heal);
     assert!(healed, "faults end with the run");
     assert!(settled(&log).iter().all(|(_, expected, informed, _)| (*expected, *informed) == (5, 5)));
@@ -203,24 +220,29 @@ async fn an_event_that_a_node_never_learns_settles_at_the_limit_and_names_it() {
     let quirks = Quirks { deaf: BTreeSet::from(["n002".to_owned()]), ..Quirks::default() };
     let mut short = plan("[3]", 1, "");
     short.events.limit = netem::spec::Span::from_millis(300);
+
+    // The seed chooses the origin. Seeds are tried until two events have run into the time limit.
     let mut limits = 0;
     for seed in 0..8 {
         short.seed = seed;
         let (result, log) = run(&short, &World::new(quirks.clone())).await;
         result.expect("a lost event is a result, not an error");
+
         match settled(&log).as_slice() {
             [(0, 3, 2, missing)] => {
                 assert_eq!(missing, &["n002"]);
                 limits += 1;
             }
-            // The deaf node was the origin itself.
+            // The node that receives no events was itself the origin.
             [(0, 3, 3, missing)] => assert!(missing.is_empty()),
             other => panic!("{other:?}"),
         }
+
         if limits == 2 {
             return;
         }
     }
+
     panic!("in eight runs the deaf node was hardly ever told of an event");
 }
 
@@ -230,6 +252,7 @@ async fn a_cluster_that_does_not_converge_says_who_misses_whom() {
     let mut impatient = plan("[4]", 1, "");
     impatient.cluster.convergence_limit = netem::spec::Span::from_millis(400);
     let (result, log) = run(&impatient, &World::new(Quirks { blind, ..Quirks::default() })).await;
+
     let error = result.expect_err("n003 never sees n001").to_string();
     assert_eq!(error, "the cluster of 4 did not converge within 400ms: n003 misses n001");
     assert!(!told(&log).iter().any(|what| matches!(what, RecordBody::RunStarted { .. })));
@@ -239,6 +262,7 @@ async fn a_cluster_that_does_not_converge_says_who_misses_whom() {
 async fn a_node_that_vanishes_ends_the_experiment_and_what_was_recorded_stays() {
     let quirks = Quirks { die_at_collect: [("n002".to_owned(), 3)].into(), ..Quirks::default() };
     let (result, log) = run(&plan("[4]", 5, ""), &World::new(quirks)).await;
+
     let error = result.expect_err("a node is missing");
     assert!(matches!(&error, ExperimentError::Vanished { name, .. } if name == "n002"), "{error}");
     assert!(!settled(&log).is_empty(), "what settled before is in the log");
@@ -251,7 +275,8 @@ async fn a_lost_connection_loses_and_repeats_no_record() {
         Quirks { drop_at_collect: [("n001".to_owned(), 2), ("n003".to_owned(), 3)].into(), ..Quirks::default() };
     let (result, log) = run(&plan("[4]", 4, ""), &World::new(quirks)).await;
     result.expect("the nodes come back");
-    // `support::read` has checked that no record is duplicated. Here none may be missing.
+
+    // `support::read` has already checked for duplicate records, so this loop looks for gaps.
     for name in ["n001", "n002", "n003", "n004"] {
         let numbers: Vec<u64> =
             log.lines.iter().filter(|line| line.node == name).map(|line| line.record.number).collect();
@@ -266,6 +291,7 @@ async fn the_clock_of_another_kernel_is_estimated_within_the_stated_bound() {
     let skew_ns = skews.iter().map(|(name, skew)| ((*name).to_owned(), *skew)).collect();
     let (result, log) = run(&plan("[3]", 1, ""), &World::new(Quirks { skew_ns, ..Quirks::default() })).await;
     result.expect("nothing goes wrong");
+
     let offset = |wanted: &str| {
         let offsets = told(&log).into_iter().filter_map(|what| match what {
             RecordBody::ClockOffset { name, offset_ns, error_ns } if name == wanted => Some((*offset_ns, *error_ns)),
@@ -273,6 +299,7 @@ async fn the_clock_of_another_kernel_is_estimated_within_the_stated_bound() {
         });
         offsets.collect::<Vec<_>>()
     };
+
     for (name, skew) in skews {
         let offsets = offset(name);
         assert_eq!(offsets.len(), 1, "{name}");
@@ -288,6 +315,7 @@ async fn a_refusal_is_noted_and_the_next_event_starts() {
     let refusing = (0..3).map(node_name).collect();
     let mut short = plan("[3]", 2, "");
     short.events.limit = netem::spec::Span::from_millis(100);
+
     let (result, log) = run(&short, &World::new(Quirks { refusing, ..Quirks::default() })).await;
     result.expect("a refusal is a result, not an error");
     let refusals = warnings(&log).iter().filter(|text| text.contains("I would rather not")).count();
@@ -301,6 +329,7 @@ async fn nodes_that_never_connect_are_named() {
     let out = tempfile::tempdir().expect("a temporary folder");
     let world = World::new(Quirks { mute, ..Quirks::default() });
     let (mut conductor, _) = support::conductor(&plan, &world, out.path()).await;
+
     let error = conductor.run_plan().await.expect_err("n002 is mute").to_string();
     assert!(error.contains("n002") && !error.contains("n001"), "{error}");
     conductor.shut_down().await.expect("pretended nodes can be stopped");

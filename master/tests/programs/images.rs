@@ -1,11 +1,11 @@
-//! The Docker images of the tests.
+//! Creates Docker images for the tests, and removes them afterwards.
 
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 
 use crate::{Place, succeed};
 
-/// The tests that use Docker now, and the images that wait for their removal.
+/// The number of running tests that use Docker, and the images to remove when the last of them ends.
 struct Users {
     count: usize,
     images: Vec<String>,
@@ -13,14 +13,14 @@ struct Users {
 
 static USERS: Mutex<Users> = Mutex::new(Users { count: 0, images: Vec::new() });
 
-/// Keeps the images of a test, and has them removed after its end.
+/// A guard that keeps a test's images while the test runs, and has them removed afterwards.
 ///
-/// The images of all instances share their layers, so none may be removed while another test builds. The last of the
-/// tests that run side by side removes them all.
+/// The images of all tests share their layers, so no image may be removed while another test builds one. The last guard
+/// to be dropped therefore removes the images of all concurrent tests.
 pub(crate) struct ImageGuard(());
 
 impl ImageGuard {
-    /// Guards the images that the master builds for an instance, and these others.
+    /// Guards the node and master images that the master builds for the instance of `place`, and the images `others`.
     pub(crate) fn new(place: &Place, others: &[&str]) -> Self {
         let mut users = USERS.lock().unwrap_or_else(PoisonError::into_inner);
 
@@ -43,7 +43,7 @@ impl Drop for ImageGuard {
         let mut remove = Command::new("docker");
         remove.args(["image", "rm", "--force"]).args(users.images.drain(..));
 
-        // A second panic would abort all tests.
+        // A failure is ignored while the test is panicking, because a second panic would abort all tests.
         if std::thread::panicking() {
             let _ = remove.output();
         } else {
@@ -52,7 +52,7 @@ impl Drop for ImageGuard {
     }
 }
 
-/// Makes an image of this machine's shell and one more program.
+/// Creates a Docker image that contains this machine's `/bin/sh`, `program`, and their shared libraries.
 pub(crate) fn import_image(image: &str, program: &str) {
     let import = "set -- /bin/sh $(command -v $1); { echo $@; ldd $@ | grep -o '/[^ :]* '; } | tr ' ' '\\n' | \
                   sort -u | grep . | tar --create --dereference --files-from - | docker import - \"$0\"";

@@ -1,22 +1,28 @@
-//! Programs for Maelstrom's broadcast workload as nodes.
+//! Tests experiments whose nodes are programs for Maelstrom's broadcast workload. Such a program reads and writes JSON
+//! lines, and an adapter beside it carries its messages over UDP and through the faults.
 
 use super::*;
 
+/// The example program, which sends each new value to its neighbours. Several tests run a modified copy.
 const FLOOD: &str = include_str!("../../../experiments/plans/flood.py");
 
-/// Returns a place with `flood.py` and a plan of a few events on a line.
+/// Returns a test folder with `flood.py` and a plan of eight events from n001, in a cluster of `size` nodes. `head` is
+/// inserted among the plan's top-level keys, and `rest` is appended to its `[events]` table.
 fn place(tag: &str, head: &str, size: u32, rest: &str) -> Place {
     let plan = format!(
         "name = \"own\"\n{head}\n[cluster]\nsizes = [{size}]\n[events]\ncount = 8\nevery = \"100ms\"\n\
          quiet = \"500ms\"\nidle = \"0s\"\norigin = \"n001\"\n{rest}"
     );
+
     let place = Place::new(tag, &plan);
     fs::write(place.folder.path().join("flood.py"), FLOOD).unwrap();
     place
 }
 
+/// The lines of a plan that run `flood.py` on nodes that are connected in a line.
 const ON_A_LINE: &str = "program = [\"python3\", \"flood.py\"]\ntopology = \"line\"";
 
+/// Returns the number of informed nodes for each completed event of this run.
 fn informed(log: &Log, run: u32) -> Vec<u32> {
     let completed = log.lines.iter().filter(|line| line.run == run).filter_map(|line| match line.record.what {
         RecordBody::EventCompleted { informed, .. } => Some(informed),
@@ -25,7 +31,7 @@ fn informed(log: &Log, run: u32) -> Vec<u32> {
     completed.collect()
 }
 
-/// Returns the last count of this name at each node.
+/// Returns each node's last value of the counter `name`, in the order of the nodes' names.
 fn counted(log: &Log, name: &str) -> Vec<u64> {
     let each = log.lines.iter().filter_map(|line| match &line.record.what {
         RecordBody::Counters { counts } => Some((&line.node, counts.get(name).copied().unwrap_or(0))),
@@ -39,17 +45,22 @@ fn a_flood_passes_the_faults_hop_by_hop_and_is_counted() {
     if !require(&[need::PYTHON]) {
         return;
     }
+
     let place = place("fl", ON_A_LINE, 4, "[sweep]\ndelay = [\"20ms\"]");
     succeed(&mut place.master("local"));
+
     let log = place.log();
     assert_complete(&log, &[4], 8);
     assert_eq!(counted(&log, "messages_sent"), [8, 8, 8, 0]);
     assert_eq!(counted(&log, "messages_received"), [0, 8, 8, 8]);
+
     let mut started = BTreeMap::new();
+    // The origin's records are read first, so that the start of each event is known before its receipts.
     for line in log.lines.iter().filter(|line| line.node == "n001").chain(&log.lines) {
         match &line.record.what {
             RecordBody::EventStarted { event, .. } => drop(started.insert(event, line.record.at_ns)),
             RecordBody::EventReceived { event, .. } => {
+                // On a line that begins at the origin, a node's index is its number of hops. Each hop takes 20 ms.
                 let hops = u64::from(event_log::plan::node_index(&line.node).unwrap());
                 assert!(line.record.at_ns >= started[event] + hops * 20_000_000, "{line:?}");
             }
@@ -63,6 +74,7 @@ fn a_program_that_takes_one_buffered_line_for_each_select_is_not_declared_hung()
     if !require(&[need::PYTHON]) {
         return;
     }
+
     let place = place("buf", ON_A_LINE, 3, "[sweep]\ndelay = [\"20ms\"]");
     let lines =
         "import select\nfor line in iter(lambda: select.select([sys.stdin], [], []) and sys.stdin.readline(), ''):";
@@ -94,14 +106,18 @@ fn under_loss_only_a_program_that_repeats_is_complete_and_hearsay_runs_beside_it
     if !require(&[need::PYTHON]) {
         return;
     }
+
     let settings = "limit = \"6s\"\n[sweep]\nloss = [0.3]\n[[setting]]\nname = \"once\"\n\
                     [[setting]]\nname = \"again\"\nprogram = [\"python3\", \"flood.py\", \"--repeat\"]\n\
                     [[setting]]\nname = \"Hearsay\"\nprotocol = { preset = \"local\" }";
     let place = place("lo", ON_A_LINE, 4, settings);
+
     succeed(&mut place.master("local"));
     let log = place.log();
     assert!(informed(&log, 0).iter().any(|informed| *informed < 4));
     assert_eq!([informed(&log, 1), informed(&log, 2)], [[4; 8], [4; 8]]);
+
+    // Only Hearsay, in the third run, records changes of membership.
     let has_members = |run| {
         log.lines.iter().any(|line| line.run == run && matches!(line.record.what, RecordBody::MemberChanged { .. }))
     };
@@ -113,6 +129,8 @@ fn a_failing_program_is_named_with_its_node_and_cause() {
     if !require(&[need::PYTHON]) {
         return;
     }
+
+    // Each case is a Python expression that the second node evaluates for each new value, and the expected error.
     for (misdeed, cause) in [
         ("1 / 0", "ended with exit status: 1; its last line on standard error: `ZeroDivisionError"),
         ("time.sleep(60)", "did not respond to read within 5 s"),
@@ -120,15 +138,17 @@ fn a_failing_program_is_named_with_its_node_and_cause() {
         ("print('got it', flush=True)", "printed `got it`, which is not JSON"),
         ("send('n0', text='x' * 70000)", "sent 70044 bytes to n0, and a datagram holds 65507"),
     ] {
-        // The limit ends the wait before a hang is certain.
+        // With this short limit, the master stops waiting for an event before a hang can be detected.
         let place = place("bad", ON_A_LINE, 3, "limit = \"1s\"");
         let script = FLOOD.replace("values.add(value)", &format!("values.add(value); me == 'n1' and ({misdeed})"));
         fs::write(place.folder.path().join("flood.py"), script).unwrap();
         let words = format!("error: n002: the program `python3 flood.py` (node n1 to itself) {cause}");
+
         refuse(&mut place.master("local"), &words);
         assert_eq!(support::told(&place.log()).last(), Some(&&RecordBody::RunEnded { complete: false }));
         assert_eq!(place.agents(), Vec::<String>::new());
     }
+
     refuse(&mut place("none", "program = [\"./missing\"]", 2, "").master("local"), "`./missing` cannot be started");
 }
 
@@ -137,21 +157,25 @@ fn invented_values_fail_and_a_way_around_the_adapter_gets_a_warning() {
     if !require(&[need::PYTHON]) {
         return;
     }
+
     let place = place("inv", ON_A_LINE, 2, "");
     let script = place.folder.path().join("flood.py");
     fs::write(&script, FLOOD.replace("list(values)", "list(range(99))")).unwrap();
     refuse(&mut place.master("local"), "n001, n002: the program returned values that nobody broadcast");
     assert!(informed(&place.log(), 0).is_empty());
 
+    // This version shares its values through the file system instead of sending messages.
     let shared = FLOOD.replace("values.add(value)", "os.mkdir(f'v{value}'); neighbours = []");
     let shared = shared.replace("list(values)", "[int(it[1:]) for it in os.listdir() if it[0] == 'v']");
     fs::write(&script, format!("import os\n{shared}")).unwrap();
+
     let latest = place.folder.path().join("out/latest");
     refuse(place.master("local").arg("--resume").arg(latest), "another version of flood.py");
     assert!(succeed(&mut place.master("local")).contains("n002 got values without a message through the adapter"));
 }
 
-/// A node in the shell, so that its image is small. It floods to the whole cluster of two.
+/// A node written as a shell script, so that its image is small. It floods a cluster of two by sending each value to
+/// the second node.
 const SHELL_NODE: &str = r#"
 while read -r line; do
     field() { rest=${line#*\"$1\":}; rest=${rest%%[,\}]*}; echo "$rest"; }
@@ -172,15 +196,18 @@ fn a_program_runs_in_its_image_behind_the_reflector_with_a_file_of_edges() {
     if !require(&[need::INTERFACES, need::DOCKER_ENGINE]) {
         return;
     }
+
     let image = format!("hearsay-program:t{}", std::process::id());
     let head =
         format!("program = [\"sh\", \"node.sh\"]\ntopology = \"edges.csv\"\nimage = {image:?}\nplace = \"network\"");
     let fault = "[[setting]]\nname = \"a\"\nfault = [{ bandwidth = { rate = \"1Mbit/s\", direction = \"in\" } }]";
     let place = place("pim", &head, 2, fault);
     fs::write(place.folder.path().join("node.sh"), SHELL_NODE).unwrap();
+    // The file has a byte order mark, a header, semicolons and CRLF, and numbers its nodes from 1.
     fs::write(place.folder.path().join("edges.csv"), "\u{feff}from;to\r\n1;2\r\n").unwrap();
     let _images = ImageGuard::new(&place, &[&image]);
     import_image(&image, "tr");
+
     let output = place.master("auto").output().unwrap();
     assert!(output.status.success() && text(&output).contains("backend: docker"), "{}", text(&output));
     assert_complete(&place.log(), &[2], 8);
@@ -191,6 +218,9 @@ fn a_program_runs_in_its_image_behind_the_reflector_with_a_file_of_edges() {
 #[test]
 fn a_foreign_node_is_named_in_the_manifest_and_refused_what_it_cannot_do() {
     use std::os::unix::fs::PermissionsExt as _;
+    // Runs `plan` with a script around the real node that prints `version` as its program name. Returns the name and
+    // the length of the hash that the manifest has for a foreign program, or the master's output if there is no
+    // manifest.
     let run = |plan: &str, version: &str| {
         let place = Place::new("for", plan);
         let script = place.folder.path().join("mine.sh");
@@ -198,13 +228,16 @@ fn a_foreign_node_is_named_in_the_manifest_and_refused_what_it_cannot_do() {
         fs::write(&script, format!("#!/bin/sh\n[ $1 != --version ] || exec echo {version} 1\nexec {node} \"$@\"\n"))
             .unwrap();
         fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
+
         let output = text(&place.master_with(&script).args(["--backend", "local"]).output().unwrap());
         let manifest = event_log::read::extended_manifest_of(&place.folder.path().join("out/latest/records.jsonl"));
         manifest.map(|it| it.node_program.map(|it| (it.name, it.sha256.len()))).map_err(|_| output)
     };
+
     let plan = PLAN.replace("3, 5", "2");
     assert_eq!(run(&plan, "mine"), Ok(Some(("mine.sh".to_owned(), 64))));
     assert_eq!(run(&plan, "hearsay-node"), Ok(None));
+
     let plan = plan + "[[setting]]\nname = \"a\"\nfault = [{ loss = { probability = 0.1, duration = \"1s\" } }]";
     assert!(run(&plan, "mine").is_err_and(|error| error.contains("give this fault place = \"network\"")));
 }

@@ -1,7 +1,9 @@
-//! Tests `gossip-master` with real agents, on each backend that this machine allows.
+//! Tests `gossip-master`, the program that conducts laboratory experiments, with real agents. The tests use each
+//! backend that this machine allows: local processes, network namespaces and Docker containers.
 //!
-//! The tests mostly wait, so they run side by side. Their instance names and addresses keep them apart from each other,
-//! and from an experiment on the same machine.
+//! The tests mostly wait, so they run concurrently. Each has its own instance name (`--instance`), from which the
+//! master derives its addresses. This keeps the tests apart from each other, and from an experiment on the same
+//! machine.
 
 mod application;
 mod collector;
@@ -33,9 +35,10 @@ use crate::images::{ImageGuard, import_image};
 
 const MASTER_PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-master");
 
-/// Time until the first events of an experiment, enough for a debug build on a busy machine.
+/// The timeout for the first events of an experiment. It is long enough for a debug build on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// A short plan with three events at each of two cluster sizes. Tests change the sizes by replacing `3, 5`.
 const PLAN: &str = "name = \"short\"\n[cluster]\nsizes = [3, 5]\n[protocol]\npreset = \"local\"\n\
                     [events]\ncount = 3\nquiet = \"300ms\"\nlimit = \"20s\"\nidle = \"200ms\"\n";
 
@@ -47,7 +50,7 @@ const LONG_PLAN: &str = "name = \"long\"\n[cluster]\nsizes = [4]\n[protocol]\npr
 const WORK_PLAN: &str = "name = \"work\"\n[cluster]\nsizes = [3]\n[protocol]\npreset = \"local\"\n\
                          [events]\ncount = 4\nquiet = \"1s\"\nlimit = \"20s\"\nidle = \"10s\"\n";
 
-/// A plan with constant loss, a killed node, and a second run for which it is started again.
+/// A plan with constant loss and two runs. The node n004 is killed in the first run, and restarted for the second.
 const LOSSY_PLAN: &str = "name = \"lossy\"\n[cluster]\nsizes = [8]\n[protocol]\npreset = \"local\"\n\
                           [record]\ninputs = true\n\
                           [events]\ncount = 3\nquiet = \"300ms\"\nlimit = \"20s\"\nidle = \"200ms\"\n\
@@ -55,22 +58,23 @@ const LOSSY_PLAN: &str = "name = \"lossy\"\n[cluster]\nsizes = [8]\n[protocol]\n
                           [[setting.fault]]\ncrash = {}\nnodes = { named = [\"n004\"] }\nat = \"1s\"\n\
                           [[setting]]\nname = \"loss\"\n[[setting.fault]]\nloss = { probability = 0.2 }\n";
 
-/// Returns the agent's program beside the tested master.
+/// Returns the path of the agent's program `hearsay-node`, which lies beside the master under test.
 ///
-/// It belongs to another package, so Cargo builds it only for `cargo test --workspace`.
+/// The program belongs to another package, so Cargo builds it only for `cargo test --workspace`.
 fn node_program() -> PathBuf {
     let path = Path::new(MASTER_PROGRAM).with_file_name("hearsay-node");
     assert!(path.is_file(), "there is no {}: build it with `cargo test --workspace --no-run`", path.display());
     path
 }
 
-/// A folder for results with a plan in it, and a unique instance name.
+/// The environment of one test: a temporary folder for its plan and results, and a unique instance name.
 struct Place {
     folder: tempfile::TempDir,
     instance: String,
 }
 
 impl Place {
+    /// Creates a temporary folder with `plan` as its `plan.toml`. `tag` becomes part of the instance name.
     fn new(tag: &str, plan: &str) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
         fs::write(folder.path().join("plan.toml"), plan).expect("written");
@@ -82,6 +86,7 @@ impl Place {
         octet(&self.instance)
     }
 
+    /// Returns a command that runs the plan on this backend.
     fn master(&self, backend: &str) -> Command {
         let mut command = self.master_without_backend();
         command.args(["--backend", backend]);
@@ -92,16 +97,19 @@ impl Place {
         self.master_with(&node_program())
     }
 
+    /// Returns a command that runs the plan with the program `node` as its nodes.
     fn master_with(&self, node: &Path) -> Command {
         let mut command = Command::new(MASTER_PROGRAM);
         command.arg("run").arg(self.folder.path().join("plan.toml"));
         command.args(["--instance", &self.instance, "--out"]).arg(self.folder.path().join("out"));
-        // The folder of notes is part of the test's folder.
+
+        // The master keeps its state under `XDG_RUNTIME_DIR`, so this puts the state in the test's folder.
         command.env("XDG_RUNTIME_DIR", self.folder.path());
         command.arg("--node-binary").arg(node).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }
 
+    /// Runs `gossip-master clean`, which removes what the instance has left behind, and returns its output.
     fn clean(&self) -> String {
         let mut command = Command::new(MASTER_PROGRAM);
         command.args(["clean", "--instance", &self.instance]).env("XDG_RUNTIME_DIR", self.folder.path());
@@ -110,11 +118,12 @@ impl Place {
         text(&output)
     }
 
+    /// Reads the records of the latest result.
     fn log(&self) -> Log {
         support::read(&self.folder.path().join("out/latest"))
     }
 
-    /// Waits until the log has this number of completed events.
+    /// Waits until the log has at least `count` completed events. Panics if the master exits before that.
     fn await_events(&self, master: &mut Child, count: usize) {
         let records = self.folder.path().join("out/latest/records.jsonl");
         let completed = || {
@@ -127,6 +136,7 @@ impl Place {
     /// Returns the command lines of this instance's running agents, which are recognised by their addresses.
     fn agents(&self) -> Vec<String> {
         let address = format!("127.{}.0.", self.octet());
+
         let mut found = Vec::new();
         for entry in fs::read_dir("/proc").expect("/proc is there").flatten() {
             let command = fs::read(entry.path().join("cmdline")).unwrap_or_default();
@@ -135,6 +145,7 @@ impl Place {
                 found.push(command);
             }
         }
+
         found
     }
 }
@@ -151,19 +162,20 @@ fn octet(instance: &str) -> u8 {
     master::backend::Instance::parse(instance).expect("the name is valid").octet()
 }
 
-/// Runs a command that must succeed, and returns its output.
+/// Runs a command that must succeed, and returns its standard output and standard error.
 fn succeed(command: &mut Command) -> String {
     let output = command.output().expect("it starts");
     assert!(output.status.success(), "{}", text(&output));
     text(&output)
 }
 
-/// Runs a command that must fail with these words.
+/// Runs a command that must fail, with `words` in its output.
 fn refuse(command: &mut Command, words: &str) {
     let output = command.output().expect("it starts");
     assert!(!output.status.success() && text(&output).contains(words), "{words}: {}", text(&output));
 }
 
+/// Returns the standard output, followed by the standard error.
 fn text(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
@@ -173,11 +185,13 @@ fn signal(child: &Child, signal: rustix::process::Signal) {
     rustix::process::kill_process(pid, signal).expect("it runs");
 }
 
-/// Checks that every event reached every node exactly once, and that there are no warnings.
+/// Checks that every event reached every node exactly once, and that there are no warnings. `sizes` has the cluster
+/// size of each run, and `events` is the number of events per run.
 fn assert_complete(log: &Log, sizes: &[u32], events: u32) {
     let told: Vec<&RecordBody> = support::told(log);
     assert!(support::warnings(log).is_empty(), "{:?}", support::warnings(log));
     assert_eq!(told.last(), Some(&&RecordBody::RunEnded { complete: true }));
+
     for (run, size) in (0u32..).zip(sizes) {
         let lines = || log.lines.iter().filter(move |line| line.run == run);
         let started: BTreeSet<&EventKey> = lines()
@@ -187,6 +201,7 @@ fn assert_complete(log: &Log, sizes: &[u32], events: u32) {
             })
             .collect();
         assert_eq!(started.len(), events as usize, "run {run}");
+
         // A node that is new in this run also receives events of earlier runs. They are ignored.
         let learnt: Vec<(&EventKey, &str)> = lines()
             .filter_map(|line| match &line.record.what {
@@ -196,6 +211,7 @@ fn assert_complete(log: &Log, sizes: &[u32], events: u32) {
             .collect();
         let distinct: BTreeSet<_> = learnt.iter().collect();
         assert_eq!((learnt.len(), distinct.len()), (((size - 1) * events) as usize, learnt.len()), "run {run}");
+
         for line in lines().filter(|line| line.node == MASTER) {
             if let RecordBody::EventCompleted { expected, informed, missing, .. } = &line.record.what {
                 assert_eq!((*expected, *informed, missing.len()), (*size, *size, 0), "run {run}");
@@ -204,7 +220,8 @@ fn assert_complete(log: &Log, sizes: &[u32], events: u32) {
     }
 }
 
-/// Replays every recorded life and compares the bytes. Returns the end of each recording by file name.
+/// Replays the recorded inputs of every life (one run of a node, from start to exit), and compares the datagrams with
+/// the recorded ones. Returns how each recording ends, by file name.
 fn replayed(place: &Place) -> BTreeMap<String, End> {
     let files = recordings(&place.folder.path().join("out/latest")).expect("there are recordings");
     let play = |path: &PathBuf| {
@@ -217,7 +234,7 @@ fn replayed(place: &Place) -> BTreeMap<String, End> {
     files.iter().map(play).collect()
 }
 
-/// Returns `count` nodes, each with one life that ended regularly.
+/// Returns what `replayed` yields for `count` nodes that each ran once and exited regularly.
 fn lives(count: usize) -> BTreeMap<String, End> {
     (1..=count).map(|number| (format!("n{number:03}.1.rec"), End::Regular)).collect()
 }
@@ -227,6 +244,7 @@ fn what_the_nodes_of_a_lossy_cluster_were_given_replays_to_the_same_datagrams() 
     let place = Place::new("rec", LOSSY_PLAN);
     let output = place.master("local").output().expect("it starts");
     assert!(output.status.success(), "{}", text(&output));
+
     let mut expected = lives(8);
     // This node was killed, and started again for the second run.
     expected.insert("n004.1.rec".to_owned(), End::CutOff { rest: 0 });
@@ -240,9 +258,11 @@ fn local_processes_run_a_plan_to_its_end() {
     let output = place.master("local").output().expect("it starts");
     assert!(output.status.success(), "{}", text(&output));
     assert!(text(&output).contains("result: "), "{}", text(&output));
+
     assert_complete(&place.log(), &[3, 5], 3);
     assert!(place.agents().is_empty(), "{:?}", place.agents());
     assert_eq!(place.clean(), "removed: nothing\n");
+
     let out = place.folder.path().join("out/latest");
     assert!(
         out.join("nodes/n005.log").is_file() && out.join("plan.toml").is_file() && out.join("master.log").is_file()
@@ -254,22 +274,27 @@ fn the_applications_of_a_cluster_do_their_work_together() {
     if !require(&[need::PYTHON]) {
         return;
     }
+
     let place = Place::new("app", &format!("application = [\"python3\", \"worker.py\"]\n{WORK_PLAN}"));
     let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("../experiments/plans/worker.py");
     fs::copy(program, place.folder.path().join("worker.py")).expect("it is there");
     let output = place.master("local").output().expect("it starts");
     assert!(output.status.success(), "{}", text(&output));
+
     let log = place.log();
     let notes = log.lines.iter().filter_map(|line| match &line.record.what {
         RecordBody::Noted { text } => Some((line.node.as_str(), text.as_str())),
         _ => None,
     });
     let notes: Vec<(&str, &str)> = notes.collect();
+
     let workers: BTreeSet<&str> =
         notes.iter().filter(|(_, text)| text.starts_with("work from")).map(|note| note.0).collect();
     assert_eq!(workers.len(), 3, "{notes:?}");
+    // There are 78,498 primes below one million.
     assert!(notes.iter().any(|(_, text)| *text == "78498 primes, counted by 3 workers"), "{notes:?}");
 
+    // An application that fails at its start makes the experiment fail.
     fs::write(place.folder.path().join("worker.py"), "import nothing_like_this").expect("written");
     let output = place.master("local").output().expect("it starts");
     assert!(!output.status.success() && text(&output).contains("\"python3\": it ended early"), "{}", text(&output));
@@ -282,6 +307,7 @@ fn the_applications_of_a_cluster_do_their_work_together() {
 fn after_a_kill_of_the_master_its_agents_are_found_and_its_records_can_be_read() {
     let place = Place::new("kill", LONG_PLAN);
     let mut master = place.master("local").spawn().expect("it starts");
+
     place.await_events(&mut master, 1);
 
     let second = place.master("local").output().expect("it starts");
@@ -301,8 +327,10 @@ fn a_signal_ends_the_experiment_in_good_order() {
     let place = Place::new("term", LONG_PLAN);
     let mut master = place.master("local").spawn().expect("it starts");
     place.await_events(&mut master, 1);
+
     signal(&master, rustix::process::Signal::TERM);
     let output = master.wait_with_output().expect("it is our child");
+
     assert_eq!(output.status.code(), Some(130), "{}", text(&output));
     assert!(place.agents().is_empty(), "{:?}", place.agents());
     assert_eq!(place.clean(), "removed: nothing\n");
@@ -314,10 +342,12 @@ fn namespaces_run_a_plan_to_its_end_and_leave_nothing() {
     if !require(&[need::INTERFACES, need::MOUNTS]) {
         return;
     }
+
     let place = Place::new("ns", PLAN);
     let mut master = place.master("netns");
     let output = master.arg("--record-inputs").output().expect("it starts");
     assert!(output.status.success(), "{}", text(&output));
+
     assert_complete(&place.log(), &[3, 5], 3);
     assert_eq!(replayed(&place), lives(5));
     assert_eq!(place.clean(), "removed: nothing\n");
@@ -328,10 +358,12 @@ fn containers_run_a_plan_to_its_end_and_leave_nothing() {
     if !require(&[need::INTERFACES, need::DOCKER_ENGINE]) {
         return;
     }
+
     let place = Place::new("dk", PLAN);
     let _images = ImageGuard::new(&place, &[]);
     let output = place.master("docker").arg("--record-inputs").output().expect("it starts");
     assert!(output.status.success(), "{}", text(&output));
+
     assert_complete(&place.log(), &[3, 5], 3);
     assert_eq!(replayed(&place), lives(5));
     let nodes = place.folder.path().join("out/latest/nodes");
@@ -344,14 +376,16 @@ fn containers_run_a_plan_to_its_end_and_leave_nothing() {
     resume.arg("--node-binary").arg(node_program()).env("XDG_RUNTIME_DIR", place.folder.path());
     assert!(succeed(&mut resume).contains("2 runs are finished"));
 
-    // The same again, but the host's master is killed. The containers are found by their labels.
+    // In a second experiment the master's process on the host is killed. `clean` finds the containers by their labels.
     let long = Place { instance: place.instance.clone(), ..Place::new("dk", LONG_PLAN) };
     let mut host = long.master("docker").spawn().expect("it starts");
     long.await_events(&mut host, 1);
+
     let rights = "{{.Config.User}} {{.HostConfig.ReadonlyRootfs}} {{.HostConfig.CapDrop}} {{.HostConfig.SecurityOpt}}";
     let node = format!("{}-n001", place.instance);
     let found = Command::new("docker").args(["inspect", "--format", rights, &node]).output().expect("it starts");
     assert_eq!(text(&found), "65534:65534 true [ALL] [no-new-privileges]\n");
+
     host.kill().expect("it runs");
     host.wait().expect("it is our child");
     let removed = long.clean();

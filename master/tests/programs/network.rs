@@ -1,9 +1,11 @@
-//! Faults in the network.
+//! Tests faults that are injected in the network instead of in the nodes (`--place network`). All datagrams then pass
+//! the reflector, which drops or delays them.
 
 use event_log::record::{FaultCounts, MemberState};
 
 use super::*;
 
+/// A plan with bursts of loss and a delay of 20 ms at all nodes, and with one sleep, one leave and one crash.
 const PLAN: &str = r#"name = "network"
 [cluster]
 sizes = [6]
@@ -24,7 +26,8 @@ fault = [
 ]
 "#;
 
-/// Returns the last counts of the fault models under each name that begins with `prefix`.
+/// Returns the last counts of the fault models for each name in the log that begins with `prefix`. The reflector's
+/// counts are under `network/NODE`, and a node's own counts under its name.
 fn counts(log: &Log, prefix: &str) -> Vec<FaultCounts> {
     let each =
         log.lines.iter().filter(|line| line.node.starts_with(prefix)).filter_map(|line| match line.record.what {
@@ -34,8 +37,10 @@ fn counts(log: &Log, prefix: &str) -> Vec<FaultCounts> {
     each.collect::<BTreeMap<_, _>>().into_values().collect()
 }
 
+/// Runs `PLAN` on this backend with the faults in the network, and checks that each fault has had its effect.
 fn the_network_carries_out_all_faults(place: &Place, backend: &str) {
     succeed(place.master(backend).args(["--place", "network"]));
+
     let log = place.log();
     let network = counts(&log, "network/");
     assert_eq!(network.len(), 6);
@@ -54,6 +59,7 @@ fn the_network_carries_out_all_faults(place: &Place, backend: &str) {
             assert!(line.record.at_ns >= started[event] + 20_000_000, "{line:?}");
         }
     }
+
     let has = |node: &str, wanted: &dyn Fn(&RecordBody) -> bool| {
         log.lines.iter().any(|line| line.node == node && wanted(&line.record.what))
     };
@@ -61,6 +67,7 @@ fn the_network_carries_out_all_faults(place: &Place, backend: &str) {
     assert!(has("n002", &|what| *what == RecordBody::NodeStopped), "it left");
     assert!(has(MASTER, &|what| *what == RecordBody::NodeKilled { name: "n003".to_owned() }));
     assert!(has("n004", &|what| matches!(what, RecordBody::MemberChanged { state: MemberState::Dead, .. })));
+
     assert_eq!(place.clean(), "removed: nothing\n");
 }
 
@@ -77,6 +84,7 @@ fn between_containers() {
     if !require(&[need::INTERFACES, need::DOCKER_ENGINE]) {
         return;
     }
+
     let place = Place::new("do", PLAN);
     let _images = ImageGuard::new(&place, &[]);
     the_network_carries_out_all_faults(&place, "docker");
@@ -87,16 +95,19 @@ fn an_echo_pair_suffers_the_faults_and_tcp_passes() {
     if !require(&[need::INTERFACES, need::MOUNTS, need::IPV6, need::PYTHON]) {
         return;
     }
+
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../experiments/reflector.py");
     let output = succeed(Command::new("python3").arg(script).args([MASTER_PROGRAM, "--count=12000", "--rate=3000"]));
     assert!(output.contains("loss: asked 10.00 %") && output.contains("delay: asked 20.000 ms"), "{output}");
     assert!(output.contains("were not UDP, and no fault judged them: add --judge ip"), "{output}");
+    // The script measures the delay with a fifth of `--count` round trips.
     assert!(output.contains("datagrams: 4800\n"), "2,400 round trips, with each datagram counted once: {output}");
 }
 
 #[test]
 fn places_without_a_reflector_are_refused_by_name() {
     let place = Place::new("no", PLAN);
+
     refuse(place.master("local").args(["--place", "network"]), "backend local");
     refuse(place.master("docker").args(["--place", "network", "--parent", "none0"]), "omit --parent");
     refuse(place.master_without_backend().args(["--place", "network", "--await-nodes"]), "one machine only");
@@ -104,6 +115,7 @@ fn places_without_a_reflector_are_refused_by_name() {
     refuse(Command::new(MASTER_PROGRAM).args(["reflect", "--loss", "0.9", "--burst", "2"]), "raise burst to 9");
     let mut node = Command::new(node_program());
     refuse(node.args(["--bind", "127.0.0.1:1", "--obey", "network"]).env_remove("HEARSAY_TOKEN"), "needs a token");
+
     assert!(!place.folder.path().join("out").exists());
 }
 

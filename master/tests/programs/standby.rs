@@ -1,12 +1,15 @@
-//! A cluster whose nodes another engine starts.
+//! Tests clusters whose processes the master does not start itself (`--await-nodes`). Something else, such as Docker
+//! Swarm, starts *standbys*: processes that connect to the master and each run one node for it.
 
 use std::net::TcpListener;
 
 use super::*;
 
+/// The secret that the master and its standbys share.
 const TOKEN: &str = "0123456789abcdef";
 
-/// Returns an address whose port and the next one are free.
+/// Returns an address for the master whose port and the next port are free. Standbys connect to the first port, and
+/// nodes to the second.
 fn free_address(place: &Place) -> String {
     let host = format!("127.{}.0.1", place.octet());
     let port =
@@ -14,7 +17,8 @@ fn free_address(place: &Place) -> String {
     format!("{host}:{}", port.unwrap())
 }
 
-/// Starts a standby behind the words of `wrapper`.
+/// Starts a standby for the master at the address `master`. `number` selects the address of its node, and `wrapper` is
+/// a command such as `unshare` that runs the standby, or empty.
 fn standby(place: &Place, master: &str, number: u8, token: &str, wrapper: &[&str]) -> Child {
     let mut command = Command::new("env");
     let bind = format!("127.{}.0.{}:7400", place.octet(), 10 + number);
@@ -23,6 +27,7 @@ fn standby(place: &Place, master: &str, number: u8, token: &str, wrapper: &[&str
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
+/// Returns the command of a master that waits for standbys at `address`.
 fn master(place: &Place, address: &str) -> Command {
     let mut command = place.master_without_backend();
     command.arg(format!("--await-nodes={address}")).env("HEARSAY_TOKEN", TOKEN);
@@ -35,13 +40,18 @@ fn standbys_start_crash_and_restart_their_nodes_whatever_their_clocks_show() {
                     [[setting]]\nname = \"after\"\n";
     let place = Place::new("sb", &(PLAN.replace("3, 5", "4") + settings));
     let address = free_address(&place);
+
+    // If the machine allows it, the fourth standby runs with a boot clock that is 1,000 s ahead.
     let shifted = ["unshare", "--time", "--boottime", "1000", "--fork"];
     let has_time_namespaces = require(&[need::TIME_NAMESPACES]);
     let wrapper = |number| if number == 4 && has_time_namespaces { &shifted[..] } else { &[] };
-    // The standbys come first, as they may under any engine.
+
+    // Three standbys start before the master, because any order must work.
     let mut standbys: Vec<Child> =
         (1..=3).map(|number| standby(&place, &address, number, TOKEN, wrapper(number))).collect();
     let master = master(&place, &address).spawn().unwrap();
+
+    // A standby with another token is refused, while the master still waits for its fourth standby.
     let stranger = standby(&place, &address, 9, "fedcba9876543210", &[]).wait_with_output().unwrap();
     assert!(!stranger.status.success() && text(&stranger).contains("token differs"), "{}", text(&stranger));
     standbys.push(standby(&place, &address, 4, TOKEN, wrapper(4)));
@@ -50,21 +60,25 @@ fn standbys_start_crash_and_restart_their_nodes_whatever_their_clocks_show() {
         let output = process.wait_with_output().unwrap();
         assert!(output.status.success(), "{}", text(&output));
     }
+
     let log = place.log();
     let told = support::told(&log);
     assert!(support::warnings(&log).is_empty(), "{:?}", support::warnings(&log));
     assert!(told.contains(&&RecordBody::NodeKilled { name: "n002".to_owned() }));
+
     let informed = told.iter().filter_map(|what| match what {
         RecordBody::EventCompleted { informed, .. } => Some(*informed),
         _ => None,
     });
     assert_eq!(informed.collect::<Vec<_>>(), [3, 3, 3, 4, 4, 4]);
+
     for what in told {
         if let RecordBody::ClockOffset { name, offset_ns, error_ns } = what {
             let truth = if name == "n004" && has_time_namespaces { -1_000_000_000_000 } else { 0 };
             assert!(offset_ns.abs_diff(truth) <= *error_ns, "{what:?}");
         }
     }
+
     let manifest =
         event_log::read::extended_manifest_of(&place.folder.path().join("out/latest/records.jsonl")).unwrap();
     assert!(manifest.awaited.unwrap().ends_with("on 1 machine"));
@@ -75,8 +89,11 @@ fn too_few_standbys_are_an_error_for_both_sides() {
     let place = Place::new("few", PLAN);
     let address = free_address(&place);
     refuse(master(&place, &address).env_remove("HEARSAY_TOKEN"), "--token-file");
+
+    // Both standbys ask for the same address, so the master accepts only one of them.
     let twins = [1, 1].map(|number| standby(&place, &address, number, TOKEN, &[]));
     refuse(master(&place, &address).args(["--await-timeout", "5s"]), "only 1 have connected");
+
     let outputs = twins.map(|twin| twin.wait_with_output().unwrap());
     assert!(outputs.iter().all(|output| !output.status.success()));
     assert!(outputs.iter().any(|output| text(output).contains("its own --port")), "{outputs:?}");

@@ -1,5 +1,8 @@
-//! A cluster of simulated nodes in this process. They speak the control protocol over real TCP and accept the
-//! agent's command line, but their gossip is a table in memory. [`Quirks`] has their faults.
+//! A cluster of mock nodes in this process, for tests of the master, and helpers that run a plan and read its log.
+//!
+//! The nodes accept the agent's command line and speak the control protocol over real TCP: they obey the master's
+//! orders, and return their records when the master collects them. Their gossip is only a table in memory. [`Quirks`]
+//! makes them misbehave.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -24,48 +27,57 @@ use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// Faults of the simulated nodes.
+/// The ways in which the mock nodes misbehave. Nodes are given by name.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Quirks {
-    /// These never receive an event of another node.
+    /// Nodes that never receive an event of another node.
     pub deaf: BTreeSet<String>,
-    /// These miss members: names by observer.
+    /// For each observing node, the members that are missing from its view of the cluster.
     pub blind: BTreeMap<String, BTreeSet<String>>,
-    /// These have another clock, with this offset, and run under another kernel.
+    /// Nodes that claim to run under another kernel, each with the offset of its clock.
     pub skew_ns: BTreeMap<String, i64>,
-    /// These close their connection instead of finishing the n-th collection (counted from 1), and connect again.
+    /// Nodes that close their connection in the middle of their n-th collection of records (counted from 1), and then
+    /// reconnect.
     pub drop_at_collect: BTreeMap<String, u32>,
-    /// These end by themselves at the n-th collection.
+    /// Nodes that exit by themselves at their n-th collection of records.
     pub die_at_collect: BTreeMap<String, u32>,
-    /// These never connect.
+    /// Nodes that never connect to the master.
     pub mute: BTreeSet<String>,
-    /// These refuse to start events.
+    /// Nodes that refuse to start events.
     pub refusing: BTreeSet<String>,
-    /// Survivors never detect a death.
+    /// If true, the survivors never declare a killed node dead.
     pub immortal: bool,
 }
 
-/// Time in which the simulated gossip informs all nodes.
+/// The time that the mock gossip takes to inform all nodes.
 const SPREAD: Duration = Duration::from_millis(20);
-/// Time that the simulated failure detection takes.
+/// The time that the mock failure detection takes to declare a killed node dead.
 const DETECTION: Duration = Duration::from_millis(150);
 
+/// The state of one mock node.
 #[derive(Debug, Default)]
 struct Node {
     addr: Option<SocketAddr>,
+    /// The number that identifies this start of the node. It is unique in the cluster.
     life: u64,
     running: bool,
     joined: bool,
+    /// The number of times that the master has collected this node's records.
     collects: u32,
     asleep_until: Option<Instant>,
+    /// The records that the master has not acknowledged yet.
     records: Vec<Record>,
+    /// The number of the next record.
     next: u64,
+    /// The number of events that the node has started, including those before a restart.
     events: u64,
+    /// All orders since the node's last start, except challenges.
     orders: Vec<Order>,
+    /// True after an order to leave. The node exits when the master has acknowledged all its records.
     leaving: bool,
 }
 
-/// Shared state of all simulated nodes.
+/// The state that all mock nodes and the test share.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct World(Arc<Mutex<Inner>>);
 
@@ -73,6 +85,7 @@ pub(crate) struct World(Arc<Mutex<Inner>>);
 struct Inner {
     nodes: BTreeMap<String, Node>,
     quirks: Quirks,
+    /// The number of node starts so far.
     lives: u64,
 }
 
@@ -87,7 +100,8 @@ impl World {
         self.0.lock().expect("no test panics with the lock held")
     }
 
-    /// Returns the orders that `name` received in its present life, without collections and views.
+    /// Returns the orders that the node `name` has received since its last start, without the handshake and the routine
+    /// requests for records and views.
     pub(crate) fn orders(&self, name: &str) -> Vec<Order> {
         let dull = |order: &Order| {
             matches!(order, Order::Collect { .. } | Order::View { .. } | Order::Proof { .. } | Order::Welcome)
@@ -95,16 +109,19 @@ impl World {
         self.lock().nodes[name].orders.iter().filter(|order| !dull(order)).cloned().collect()
     }
 
+    /// Returns the number of running nodes.
     pub(crate) fn running(&self) -> usize {
         self.lock().nodes.values().filter(|node| node.running).count()
     }
 }
 
 impl Inner {
+    /// Returns the time on the clock of the node `name`, including its skew.
     fn now_ns(&self, name: &str) -> u64 {
         clock::now_ns().wrapping_add_signed(self.quirks.skew_ns.get(name).copied().unwrap_or(0))
     }
 
+    /// Appends a record to those that the node `name` holds for the master.
     fn record(&mut self, name: &str, what: RecordBody) {
         let at_ns = self.now_ns(name);
         let node = self.nodes.get_mut(name).expect("the node was started");
@@ -112,6 +129,7 @@ impl Inner {
         node.next += 1;
     }
 
+    /// Returns the addresses of the members that the node `name` sees.
     fn view(&self, name: &str) -> Vec<SocketAddr> {
         let missed = self.quirks.blind.get(name);
         let seen = |other: &str| missed.is_none_or(|missed| !missed.contains(other));
@@ -119,12 +137,13 @@ impl Inner {
         members.filter_map(|(_, node)| node.addr).collect()
     }
 
+    /// Returns the names of all running nodes other than `except`.
     fn survivors(&self, except: &str) -> Vec<String> {
         self.nodes.iter().filter(|(name, node)| node.running && *name != except).map(|(name, _)| name.clone()).collect()
     }
 }
 
-/// A backend whose nodes are tasks of this process.
+/// A backend for the master whose nodes are mock nodes, each a task of this process.
 #[derive(Debug)]
 pub(crate) struct Pretended {
     pub(crate) world: World,
@@ -156,12 +175,15 @@ impl Backend for Pretended {
                 let at = spec.arguments.iter().position(|argument| argument == flag);
                 spec.arguments[at.unwrap_or_else(|| panic!("{flag} is missing")) + 1].clone()
             };
+
             assert_eq!(flag("--name"), spec.name);
             let addr: SocketAddr = flag("--bind").parse().expect("an address");
             let master: SocketAddr = flag("--master").parse().expect("an address");
+            // The mock does not use these arguments, but a real agent must be able to parse them.
             flag("--seed").parse::<u64>().expect("a seed");
             serde_json::from_str::<event_log::protocol::Protocol>(&flag("--protocol")).expect("a configuration");
             flag("--orphan-timeout").parse::<netem::spec::Span>().expect("a time");
+
             let mute = {
                 let mut inner = self.world.lock();
                 inner.lives += 1;
@@ -169,12 +191,14 @@ impl Backend for Pretended {
                 let node = inner.nodes.entry(spec.name.clone()).or_default();
                 assert!(!node.running, "{} is started while it runs", spec.name);
                 *node = Node { addr: Some(addr), life, running: true, events: node.events, ..Node::default() };
+
                 inner.record(
                     &spec.name,
                     RecordBody::NodeStarted { addr, version: "fake".into(), receive_buffer_bytes: 1 },
                 );
                 inner.quirks.mute.contains(&spec.name)
             };
+
             if !mute {
                 let task = tokio::spawn(agent(self.world.clone(), spec.name.clone(), master, spec.token.clone()));
                 self.tasks.insert(spec.name.clone(), task);
@@ -187,6 +211,7 @@ impl Backend for Pretended {
         let task = self.tasks.remove(name).ok_or_else(|| BackendError::new("kill", "not started"))?;
         task.abort();
         let _ = task.await;
+
         let (member, survivors) = {
             let mut inner = self.world.lock();
             let immortal = inner.quirks.immortal;
@@ -194,6 +219,8 @@ impl Backend for Pretended {
             node.running = false;
             (node.addr.expect("it has one"), if immortal { Vec::new() } else { inner.survivors(name) })
         };
+
+        // The survivors declare the node dead after a while, as the failure detection would.
         let world = self.world.clone();
         tokio::spawn(async move {
             tokio::time::sleep(DETECTION).await;
@@ -222,6 +249,7 @@ impl Backend for Pretended {
     }
 }
 
+/// Runs one mock node, which connects and reconnects to the master until it has to exit.
 async fn agent(world: World, name: String, master: SocketAddr, token: Token) {
     loop {
         let Ok(stream) = TcpStream::connect(master).await else {
@@ -233,10 +261,11 @@ async fn agent(world: World, name: String, master: SocketAddr, token: Token) {
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+
     world.lock().nodes.get_mut(&name).expect("it was started").running = false;
 }
 
-/// Serves one connection. Returns true if the node shall end.
+/// Serves one connection to the master. Returns true if the node must exit, and false if it must reconnect.
 async fn serve(world: &World, name: &str, token: &Token, stream: TcpStream) -> bool {
     let (read, mut write) = stream.into_split();
     let hello = {
@@ -250,6 +279,7 @@ async fn serve(world: &World, name: &str, token: &Token, stream: TcpStream) -> b
     if send(&mut write, &[hello]).await.is_err() {
         return false;
     }
+
     let mut lines = BufReader::new(read).lines();
     while let Ok(Some(line)) = lines.next_line().await {
         let order: Order = serde_json::from_str(&line).expect("the master speaks the protocol");
@@ -259,6 +289,7 @@ async fn serve(world: &World, name: &str, token: &Token, stream: TcpStream) -> b
             }
             continue;
         }
+
         match obey(world, name, &order) {
             Then::Answer(reports) => {
                 if send(&mut write, &reports).await.is_err() {
@@ -275,13 +306,14 @@ async fn serve(world: &World, name: &str, token: &Token, stream: TcpStream) -> b
     false
 }
 
-/// Returns the answer to a challenge. `None` for other orders.
+/// Returns the node's proof that it knows `token` if `order` is a challenge, and otherwise `None`.
 pub(crate) fn answer(token: &Token, order: &Order) -> Option<Report> {
     let Order::Challenge { challenge: theirs } = order else { return None };
     let challenge = challenge();
     Some(Report::Proof { challenge, proof: token.prove(Side::Node, &challenge, theirs) })
 }
 
+/// Writes the reports as lines of JSON.
 async fn send(write: &mut tokio::net::tcp::OwnedWriteHalf, reports: &[Report]) -> std::io::Result<()> {
     let mut bytes = Vec::new();
     for report in reports {
@@ -291,15 +323,21 @@ async fn send(write: &mut tokio::net::tcp::OwnedWriteHalf, reports: &[Report]) -
     write.write_all(&bytes).await
 }
 
+/// What a mock node does after an order.
 enum Then {
+    /// It sends these reports, and waits for the next order.
     Answer(Vec<Report>),
+    /// It sends these reports, closes the connection and connects again.
     Reconnect(Vec<Report>),
+    /// It exits.
     End,
 }
 
+/// Carries out an order of the master at the node `name`.
 fn obey(world: &World, name: &str, order: &Order) -> Then {
     let mut inner = world.lock();
     inner.nodes.get_mut(name).expect("it runs").orders.push(order.clone());
+
     match order {
         Order::Challenge { .. } | Order::Proof { .. } | Order::Welcome | Order::Heal => {}
         Order::Reject { reason } => panic!("{name} is rejected: {reason}"),
@@ -332,17 +370,22 @@ fn obey(world: &World, name: &str, order: &Order) -> Then {
     Then::Answer(Vec::new())
 }
 
+/// Starts an event at the node `name`. The other nodes record its receipt after `SPREAD`, which for a sleeping node
+/// counts from when it wakes.
 fn start_event(world: &World, inner: &mut Inner, name: &str, index: u32, payload_bytes: u32) {
     let node = inner.nodes.get_mut(name).expect("it runs");
     assert!(node.asleep_until.is_none_or(|until| until <= Instant::now()), "{name} starts an event in its sleep");
+
     let from = node.addr.expect("it has one");
     let event = EventKey::new(from, node.events);
     node.events += 1;
     inner.record(name, RecordBody::EventStarted { event: event.clone(), index, payload_bytes });
+
     for other in inner.survivors(name) {
         if inner.quirks.deaf.contains(&other) {
             continue;
         }
+
         let wake = inner.nodes[&other].asleep_until.unwrap_or_else(Instant::now);
         let (world, event, life) = (world.clone(), event.clone(), inner.nodes[&other].life);
         tokio::spawn(async move {
@@ -356,11 +399,14 @@ fn start_event(world: &World, inner: &mut Inner, name: &str, index: u32, payload
     }
 }
 
+/// Records the start of a fault at the node `name`. Only a sleep and a block have an effect: both put the node to sleep
+/// for their duration.
 fn impair(world: &World, inner: &mut Inner, name: &str, fault: u32, impairment: &Impairment) {
     inner.record(name, RecordBody::FaultApplied { fault, active: true });
     let (Impairment::Sleep(netem::spec::Sleep { duration }) | Impairment::Block { duration, .. }) = impairment else {
         return;
     };
+
     let until = Instant::now() + duration.get();
     inner.nodes.get_mut(name).expect("it runs").asleep_until = Some(until);
     let (world, name) = (world.clone(), name.to_owned());
@@ -376,11 +422,14 @@ fn reports(node: &Node) -> Vec<Report> {
     records.chain([Report::Collected { next: node.next }]).collect()
 }
 
+/// Handles the master's request for records: adds the current counters, discards the records with numbers below
+/// `acknowledged`, and returns the others, unless a quirk interferes.
 fn collect(inner: &mut Inner, name: &str, acknowledged: u64) -> Then {
     let node = &inner.nodes[name];
     if node.leaving && acknowledged >= node.next {
         return Then::End;
     }
+
     let zero = RecordBody::Traffic {
         datagrams_sent: 0,
         bytes_sent: 0,
@@ -393,14 +442,17 @@ fn collect(inner: &mut Inner, name: &str, acknowledged: u64) -> Then {
     inner.record(name, zero);
     inner.record(name, RecordBody::Faults(FaultCounts::default()));
     inner.record(name, RecordBody::Counters { counts: BTreeMap::new() });
+
     let (drop_at, die_at) =
         (inner.quirks.drop_at_collect.get(name).copied(), inner.quirks.die_at_collect.get(name).copied());
     let node = inner.nodes.get_mut(name).expect("it runs");
     node.collects += 1;
     node.records.retain(|record| record.number >= acknowledged);
+
     if die_at == Some(node.collects) {
         return Then::End;
     }
+
     let mut all = reports(node);
     if drop_at == Some(node.collects) {
         all.truncate(all.len() / 2);
@@ -411,7 +463,7 @@ fn collect(inner: &mut Inner, name: &str, acknowledged: u64) -> Then {
 
 // ---- running a plan ----
 
-/// Returns a plan that ends soon, with `extra` appended.
+/// Returns a short plan with these cluster sizes (a TOML array) and this number of events, with `extra` appended.
 pub(crate) fn plan(sizes: &str, events: u32, extra: &str) -> Plan {
     let text = format!(
         "name = \"test\"\nseed = 7\n[cluster]\nsizes = {sizes}\nconvergence_limit = \"2s\"\n\
@@ -420,13 +472,15 @@ pub(crate) fn plan(sizes: &str, events: u32, extra: &str) -> Plan {
     Plan::parse("test plan", &text).expect("the plan is valid")
 }
 
-/// Makes a conductor with simulated nodes, and the folder that it writes to.
+/// Creates a conductor, the part of the master that runs a plan, with the mock nodes of `world`. Returns it with its
+/// result folder, which is inside `out`.
 pub(crate) async fn conductor(plan: &Plan, world: &World, out: &Path) -> (Conductor<Pretended>, PathBuf) {
     let name = "result".to_owned();
     let folder = create_folder(out, &name, "").expect("the folder is new");
     let build = Build { commit: "unknown".to_owned(), dirty: false };
     let manifest = describe(name, plan, Kind::Local, build, std::time::SystemTime::now());
     let store = Store::create(&folder, &manifest).expect("the file is new");
+
     let options = Options {
         reconnect_limit: Duration::from_millis(500),
         connect_limit: Duration::from_secs(1),
@@ -437,23 +491,27 @@ pub(crate) async fn conductor(plan: &Plan, world: &World, out: &Path) -> (Conduc
     (conductor.expect("a port is free"), folder)
 }
 
-/// Runs the plan to its end and reads the log.
+/// Runs the plan on mock nodes and shuts them down. Returns the outcome of the experiment, and its log.
 pub(crate) async fn run(plan: &Plan, world: &World) -> (Result<(), ExperimentError>, Log) {
     let out = tempfile::tempdir().expect("a temporary folder");
     let (mut conductor, folder) = conductor(plan, world, out.path()).await;
+
     let result = conductor.run_plan().await;
     if result.is_err() {
         conductor.break_off().await;
     }
+
     conductor.shut_down().await.expect("pretended nodes can be stopped");
     assert_eq!(world.running(), 0, "a node still runs");
     (result, read(&folder))
 }
 
-/// Reads the log in `folder` and checks what holds for every log.
+/// Reads the log in `folder`, and checks that no record appears twice.
 pub(crate) fn read(folder: &Path) -> Log {
     let log = event_log::read::read(&folder.join("records.jsonl")).expect("the log is valid");
+
     let mut seen = BTreeSet::new();
+    // A restarted node numbers its records from 0 again, so the starts of each node are counted.
     let mut lives: BTreeMap<&str, u32> = BTreeMap::new();
     for line in &log.lines {
         if matches!(line.record.what, RecordBody::NodeStarted { .. }) {
@@ -462,6 +520,7 @@ pub(crate) fn read(folder: &Path) -> Log {
         let life = lives.get(line.node.as_str()).copied().unwrap_or(0);
         assert!(seen.insert((line.node.clone(), life, line.record.number)), "a record appears twice: {line:?}");
     }
+
     log
 }
 

@@ -1,9 +1,11 @@
-//! Repetitions, resumed results and parts on real nodes, and the measurements that real and simulated runs share.
+//! Tests sweeps on real nodes: repeating runs, resuming an interrupted result, and running a plan in parts that are
+//! merged afterwards. Further tests cover the measurements that real and simulated runs have in common.
 
 use event_log::plan::{ExtendedPlan, origins};
 
 use super::*;
 
+/// Returns the numbers of the runs that ended complete.
 fn complete_runs(log: &Log) -> Vec<u32> {
     let ends = log.lines.iter().filter(|line| line.record.what == RecordBody::RunEnded { complete: true });
     ends.map(|line| line.run).collect()
@@ -18,8 +20,10 @@ fn a_killed_sweep_is_resumed_after_its_last_complete_run() {
         command.arg("--resume").arg(&result);
         command
     };
+
     let mut master = place.master("local").args(["--seed", "9"]).spawn().unwrap();
     let read = || fs::read_to_string(result.join("records.jsonl")).unwrap_or_default();
+    // A run has three events, so the master is killed during the second run.
     place.await_events(&mut master, 4);
     master.kill().unwrap();
     master.wait().unwrap();
@@ -38,6 +42,8 @@ fn a_killed_sweep_is_resumed_after_its_last_complete_run() {
     assert_eq!(complete_runs(&place.log()), [0, 1, 2, 3]);
     let discarded = fs::read_to_string(result.join("discarded.jsonl")).unwrap();
     assert!(before.lines().all(|line| read().contains(line) || discarded.contains(line)), "nothing is lost");
+
+    // Resuming a finished result changes nothing.
     let finished = read();
     succeed(&mut resume());
     assert_eq!(read(), finished);
@@ -47,10 +53,12 @@ fn a_killed_sweep_is_resumed_after_its_last_complete_run() {
 fn parts_of_real_runs_merge_into_the_whole() {
     let place = Place::new("part", &PLAN.replace("3, 5", "3, 4, 5"));
     let out = place.folder.path().join("out");
+
     let parts = ["2/2", "1/2"].map(|part| {
         succeed(place.master("local").args(["--part", part]));
         out.join("latest").canonicalize().unwrap()
     });
+
     assert_eq!(complete_runs(&place.log()), [0, 2]);
     event_log::sweep::merge(&parts, &out).unwrap();
     assert_complete(&place.log(), &[3, 4, 5], 3);
@@ -58,9 +66,11 @@ fn parts_of_real_runs_merge_into_the_whole() {
 
 #[test]
 fn a_failed_run_of_a_sweep_is_tried_once_more() {
+    // The application fails only the first time, when it can still create the folder.
     let application = "application = [\"sh\", \"-c\", \"! mkdir once\"]\nrepeat = 2\n";
     let place = Place::new("retry", &format!("{application}{}", PLAN.replace("3, 5", "3")));
     succeed(&mut place.master("local"));
+
     let log = place.log();
     assert_eq!(complete_runs(&log), [0, 1]);
     let warnings = support::warnings(&log);
@@ -70,6 +80,7 @@ fn a_failed_run_of_a_sweep_is_tried_once_more() {
     let mut copy = Command::new(MASTER_PROGRAM);
     refuse(copy.arg("run").arg(result.join("plan.toml")).arg("--resume").arg(&result), "name the original plan");
 
+    // An application that always fails ends the experiment.
     let place = Place::new("retry", &format!("{}{PLAN}", application.replace("! mkdir once", "false")));
     refuse(&mut place.master("local"), "ended early");
 }
@@ -79,6 +90,7 @@ fn real_and_simulated_runs_have_the_same_origins_and_victims() {
     let fault = "[[setting]]\nname = \"s\"\nfault = [{ loss = { probability = 0.1 }, nodes = { random = 2 } }, \
                  { leave = {}, nodes = { random = 1 } }]\n";
     let place = Place::new("same", &format!("{}{fault}", PLAN.replace("3, 5", "6").replace("count = 3", "count = 8")));
+
     succeed(&mut place.master("local"));
     let plan = ExtendedPlan::load(&place.folder.path().join("plan.toml")).unwrap();
     let request = gossip_sim::run::Request {
@@ -90,6 +102,7 @@ fn real_and_simulated_runs_have_the_same_origins_and_victims() {
         show: gossip_sim::run::Show::No,
     };
     let (real, simulated) = (place.log(), support::read(&gossip_sim::run::run(&request).unwrap().folder));
+
     let choices = |log: &Log| -> BTreeSet<String> {
         let each = log.lines.iter().filter_map(|line| match &line.record.what {
             RecordBody::EventStarted { index, .. } => Some(format!("event {index} at {}", line.node)),
@@ -98,10 +111,12 @@ fn real_and_simulated_runs_have_the_same_origins_and_victims() {
         });
         each.collect()
     };
+
+    // There are eight events, two nodes with loss, and one node that leaves.
     assert_eq!(choices(&real).len(), 8 + 3);
     assert_eq!(choices(&real), choices(&simulated));
 
-    // Each event waits for its own part of a round after the end of the one before.
+    // After the previous event has completed, each event waits for its own fraction of a gossip round.
     let (key, round) = (&plan.runs()[0].key, plan.plan.protocol.config().unwrap().gossip_interval);
     let mut completed_ns = 0;
     for line in &real.lines {
@@ -121,7 +136,9 @@ fn idle_traffic_is_measured_after_the_news_of_the_joins() {
                 [[setting]]\nname = \"first\"\n[[setting]]\nname = \"later\"\n";
     let place = Place::new("idle", plan);
     succeed(&mut place.master("local"));
+
     let log = place.log();
+    // Sums the bytes that the nodes have sent between their first two traffic records of a run.
     let idle_bytes = |run: u32| -> u64 {
         let of_node = |node: String| {
             let lines = log.lines.iter().filter(|line| line.run == run && line.node == node);
@@ -134,5 +151,6 @@ fn idle_traffic_is_measured_after_the_news_of_the_joins() {
         };
         (0..12).map(event_log::plan::node_name).map(of_node).sum()
     };
+
     assert!(0 < idle_bytes(0) && idle_bytes(0) < 2 * idle_bytes(1), "{} and {}", idle_bytes(0), idle_bytes(1));
 }

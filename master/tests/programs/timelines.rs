@@ -1,12 +1,15 @@
-//! Faults that end, repeat or affect single links, restarts, and application traffic, on real nodes.
+//! Tests timelines on real nodes: faults that end, repeat or affect single links, and crashes with a restart. One test
+//! spreads events on the application's traffic alone.
 
 use event_log::record::Via;
 
 use super::*;
 
+/// The start of a plan with five nodes, in which n001 starts ten events, one every 300 ms.
 const HEAD: &str = "name = \"t\"\n[cluster]\nsizes = [5]\n[protocol]\npreset = \"local\"\n\
                     [events]\ncount = 10\nevery = \"300ms\"\nquiet = \"500ms\"\nidle = \"0s\"\norigin = \"n001\"\n";
 
+/// A setting with six faults. The assertions refer to them by their index in this list.
 const FAULTS: &str = r#"[[setting]]
 name = "faults"
 fault = [
@@ -19,7 +22,7 @@ fault = [
 ]
 "#;
 
-/// Returns the beginnings (true) and ends of a fault at a node.
+/// Returns the starts (true) and ends (false) of the fault `index` at a node, in order.
 fn changes(log: &Log, node: &str, index: u32) -> Vec<bool> {
     let own = log.lines.iter().filter(|line| line.node == node).filter_map(|line| match line.record.what {
         RecordBody::FaultApplied { fault, active } if fault == index => Some(active),
@@ -28,13 +31,18 @@ fn changes(log: &Log, node: &str, index: u32) -> Vec<bool> {
     own.collect()
 }
 
+/// Checks that the faults of `FAULTS` started and ended as planned, and that all events completed. `prefix` precedes a
+/// node's name in the records of its loss and partition: it is `network/` if the reflector injects them, and otherwise
+/// empty.
 fn assert_timeline(log: &Log, prefix: &str) {
     assert!(support::warnings(log).is_empty(), "{:?}", support::warnings(log));
     assert_eq!(changes(log, &format!("{prefix}n001"), 1), [true, false]);
     assert_eq!(changes(log, "n003", 2), [true, false].repeat(3));
     assert_eq!(changes(log, &format!("{prefix}n005"), 4), [true, false]);
+
     let of_n004 = || log.lines.iter().filter(|line| line.node == "n004");
     assert_eq!(of_n004().filter(|line| matches!(line.record.what, RecordBody::NodeStarted { .. })).count(), 2);
+
     let completed = support::told(log).into_iter().filter_map(|what| match what {
         RecordBody::EventCompleted { expected, informed, .. } => Some((*expected, *informed)),
         _ => None,
@@ -49,6 +57,7 @@ fn nodes_carry_out_a_timeline_and_a_restarted_one_keeps_its_faults() {
     let place = Place::new("tl", &format!("{HEAD}{FAULTS}"));
     succeed(&mut place.master("local"));
     assert_timeline(&place.log(), "");
+    // The delay starts again when n004 restarts, and ends only once, with the run.
     assert_eq!(changes(&place.log(), "n004", 0), [true, true, false]);
 }
 
@@ -57,6 +66,7 @@ fn the_network_carries_out_a_timeline() {
     if !require(&[need::INTERFACES, need::MOUNTS]) {
         return;
     }
+
     let place = Place::new("tn", &format!("judge = \"ip\"\n{HEAD}{FAULTS}"));
     refuse(&mut place.master("netns"), "add place = \"network\"");
     succeed(place.master("netns").args(["--place", "network"]));
@@ -68,12 +78,15 @@ fn news_travels_on_requests_and_responses_alone() {
     let traffic = "[traffic]\nrate = 20\nexclusive = true\n[[setting]]\nname = \"a\"\n\
                    [[setting]]\nname = \"b\"\nfault = [{ leave = {}, nodes = { named = [\"n005\"] }, at = \"1s\" }]";
     let place = Place::new("tr", &format!("{HEAD}{traffic}"));
+
     succeed(&mut place.master("local"));
     let log = place.log();
     assert_complete(&log, &[5], 10);
+
     for line in log.lines.iter().filter(|line| line.run == 0) {
         assert!(!matches!(line.record.what, RecordBody::EventReceived { via, .. } if via != Via::Message), "{line:?}");
     }
+
     assert!(
         log.lines
             .iter()
