@@ -1,4 +1,5 @@
-//! Tests the core's use of the heap: no allocations in steady state, and little memory per member.
+//! Tests how `gossip-core` uses the heap: a node allocates nothing in its steady state, and needs little memory per
+//! member.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -11,12 +12,13 @@ use gossip_core::{
     ClusterTag, Command, Config, Event, Input, Instant, Key, Keyring, MemberState, MemberTable, Node, Setup,
 };
 
-/// Counts the calls of the system's allocator.
+/// An allocator that counts allocations and live bytes per thread, and passes each call on to the system's allocator.
 struct Counting;
 
 thread_local! {
     /// Allocations of this thread. Other threads, such as the test runner's, allocate as well.
     static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
+    // The bytes that this thread has allocated and not freed.
     static BYTES: Cell<i64> = const { Cell::new(0) };
 }
 
@@ -40,14 +42,15 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
+/// Returns the number of allocations that this thread makes during `work`.
 fn allocations_of(work: impl FnOnce()) -> u64 {
     let before = ALLOCATIONS.get();
     work();
     ALLOCATIONS.get() - before
 }
 
-/// Takes all output of a node and answers its probes. Without answers it would suspect members, which is no steady
-/// state.
+/// Takes all output of a node, and answers its probes. Without answers the node would suspect members, and so leave its
+/// steady state.
 fn answer_pings(node: &mut Node<SocketAddr>, now: Instant, sender: Sender) {
     let (mut buffer, mut answer) = ([0; 1400], [0; 64]);
     while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
@@ -67,6 +70,7 @@ fn a_settled_node_serves_messages_and_timers_without_allocating() {
     let mut now = node.poll_timeout().unwrap();
     let digest = node.digest();
     let sender = Sender { incarnation: 0, digest };
+
     let ping = datagram(sender, &Message::Ping { seq: 9 }, []).0;
     let known = datagram(sender, &Message::Gossip { answer: false }, (1..1_000).map(|index| update(index, 0))).0;
     let fresh: Vec<_> = (1..=30)
@@ -76,31 +80,36 @@ fn a_settled_node_serves_messages_and_timers_without_allocating() {
         })
         .collect();
     let known_rumors = datagram(sender, &Message::Gossip { answer: true }, (0..10).map(rumor)).0;
+
     let mut turn = |node: &mut Node<_>, fresh: &[Vec<u8>]| {
         for bytes in fresh.iter().chain([&ping, &known, &known_rumors]) {
             node.handle(now, Input::Datagram { from: address(1), bytes }).unwrap();
             drain(node, now);
         }
-        // Runs for some seconds, because the list of free places begins to grow when the first events expire after
-        // a minute.
+
+        // Run the timers for only a few seconds, because the list of free slots begins to grow when the first events
+        // expire, after a minute.
         for _ in 0..8 {
             now = node.poll_timeout().unwrap().max(now);
             node.handle(now, Input::Timeout).unwrap();
             answer_pings(node, now, sender);
         }
     };
-    // The first turns fill structures that grow only once: queues, the list of drawn members, the events.
+
+    // The first two turns fill the structures that grow only once: the queues, the list of drawn members and the store
+    // of events.
     turn(&mut node, &fresh[..10]);
     turn(&mut node, &fresh[10..20]);
     assert_eq!(allocations_of(|| turn(&mut node, &fresh[20..])), 0);
 }
 
-/// Lets one probe fail: helpers are asked, the target is suspected, the suspicion spreads in gossip rounds and is
-/// refuted.
+/// Lets one probe fail, so that the node asks helpers, suspects the target and gossips about it. Then refutes the
+/// suspicion with `incarnation`, and runs 40 more timers.
 fn fail_a_probe(node: &mut Node<SocketAddr>, now: &mut Instant, sender: Sender, incarnation: u32) {
     let before = node.counters();
     let mut buffer = [0; 1400];
     let mut suspect = None;
+
     while suspect.is_none() {
         *now = node.poll_timeout().unwrap().max(*now);
         node.handle(*now, Input::Timeout).unwrap();
@@ -111,15 +120,19 @@ fn fail_a_probe(node: &mut Node<SocketAddr>, now: &mut Instant, sender: Sender, 
             }
         }
     }
+
     let after = node.counters();
     assert!(after.probes_indirect > before.probes_indirect && after.suspicions == before.suspicions + 1);
+
     let SocketAddr::V4(suspect) = suspect.unwrap() else { panic!("all are of version 4") };
+    // The addresses of the members count up from 10.0.0.0.
     let index = suspect.ip().to_bits() - 0x0a00_0000;
     let gossip: Message<'_, SocketAddr> = Message::Gossip { answer: false };
     let mut encoder = Encoder::new(&mut buffer, ClusterTag::default(), sender, &gossip).unwrap();
     assert!(encoder.push(&update(index, incarnation)));
     let len = encoder.finish();
     node.handle(*now, Input::Datagram { from: address(1), bytes: &buffer[..len] }).unwrap();
+
     for _ in 0..40 {
         *now = node.poll_timeout().unwrap().max(*now);
         node.handle(*now, Input::Timeout).unwrap();
@@ -137,8 +150,9 @@ fn failed_probes_and_gossip_rounds_allocate_almost_nothing() {
             fail_a_probe(&mut node, &mut now, sender, incarnation);
         }
     };
+
     turn(1..40);
-    // The list of round trips grows until every member was probed once.
+    // Two allocations are allowed, because the list of round-trip times grows until every member has been probed once.
     let allocations = allocations_of(|| turn(40..80));
     assert!(allocations <= 2, "{allocations} allocations in 40 failed probes");
 }
@@ -148,6 +162,7 @@ fn a_member_costs_at_most_64_bytes_of_heap() {
     let start = Instant::from_millis(1);
     let mut node = Node::new(start, Config::lan(), &Setup { seed: 1, ..Setup::new(address(0)) }).unwrap();
     let sender = Sender { incarnation: 0, digest: 0 };
+
     let before = BYTES.get();
     introduce(&mut node, start, address(1));
     let mut index = 1;
@@ -157,13 +172,15 @@ fn a_member_costs_at_most_64_bytes_of_heap() {
         while node.poll_event().is_some() {}
         index += count as u32;
     }
-    // Every member was probed once, so its round trips are known.
+
+    // Run until every member has been probed once, so that the memory for its round-trip times is included.
     let sender = Sender { digest: node.digest(), ..sender };
     while node.counters().probes < 10_000 {
         let now = node.poll_timeout().unwrap();
         node.handle(now, Input::Timeout).unwrap();
         answer_pings(&mut node, now, sender);
     }
+
     assert!(node.members().skip(1).all(|member| node.round_trip(&member.addr).is_some()));
     let per_member = (BYTES.get() - before) as f64 / 10_000.0;
     assert!(per_member <= 64.0, "{per_member:.1} bytes per member");
@@ -175,12 +192,14 @@ fn nodes_that_share_a_table_cost_little_until_they_learn_something_else() {
     let (nodes, members) = (1_000, 10_000);
     let start = Instant::from_millis(1);
     let table = MemberTable::new((0..members).map(|index| (address(index), 0, &[][..])));
+
     let before = BYTES.get();
     let mut cluster = Vec::with_capacity(nodes);
     for index in 0..nodes as u32 {
         let setup = Setup { seed: u64::from(index), ..Setup::new(address(index)) };
         cluster.push(Node::with_members(start, Config::lan(), &setup, &table).unwrap());
     }
+
     let per_node = (BYTES.get() - before) / nodes as i64;
     println!("{per_node} bytes per node with a shared table");
     assert!(per_node <= 4 * 1024, "{per_node} bytes per node");
@@ -189,10 +208,12 @@ fn nodes_that_share_a_table_cost_little_until_they_learn_something_else() {
 
 const KEY: Key = Key::new(1, [7; 32]);
 
-/// Takes all output of a node with a keyring and answers its probes.
+/// Takes all output of a node with a keyring, and answers its probes with encrypted datagrams. `counter` is the counter
+/// of the last answer's nonce.
 fn answer_sealed_pings(node: &mut Node<SocketAddr>, now: Instant, sender: Sender, counter: &mut u64) {
     let (mut buffer, mut opened, mut answer) = ([0; 1400], [0; 1400], [0; 128]);
     let key = SenderKey::new(&KEY, &address(0), 1);
+
     while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
         let bytes = &buffer[..transmit.len];
         let seal = Seal::read(bytes, ClusterTag::default()).unwrap();
@@ -200,6 +221,7 @@ fn answer_sealed_pings(node: &mut Node<SocketAddr>, now: Instant, sender: Sender
         let Message::Ping { seq } = decode_body::<SocketAddr>(seal.version, &opened[..len]).unwrap().message else {
             continue;
         };
+
         let ack: Message<'_, SocketAddr> = Message::Ack { seq };
         let len = Encoder::body(&mut answer[SEALED_HEADER_LEN..], sender, &ack).unwrap().finish();
         *counter += 1;
@@ -218,9 +240,11 @@ fn a_settled_node_with_a_keyring_does_not_allocate_either() {
     let keyring = Keyring::new(&[KEY]).unwrap();
     node.handle(now, Input::Command(Command::SetKeyring { keyring: Some(keyring) })).unwrap();
     let sender = Sender { incarnation: 0, digest: node.digest() };
+
     let pings = |counter| -> Vec<_> {
         (1..50).map(|from| sealed(&KEY, address(from), counter, sender, &Message::Ping { seq: 9 })).collect()
     };
+
     let mut turn = |node: &mut Node<_>, mut counter: u64, pings: &[Vec<u8>]| {
         for (from, bytes) in (1..).zip(pings) {
             node.handle(now, Input::Datagram { from: address(from), bytes }).unwrap();
@@ -233,12 +257,16 @@ fn a_settled_node_with_a_keyring_does_not_allocate_either() {
             answer_sealed_pings(node, now, sender, &mut counter);
         }
     };
-    // The first turns fill structures that grow only once, and end the earlier probes without an answer.
+
+    // The first two turns fill the structures that grow only once. They also end the earlier probes, which got no
+    // answer.
     turn(&mut node, 0, &pings(0));
     turn(&mut node, 10_000, &pings(10_000));
+
     let before = node.counters();
     let third = pings(20_000);
     assert_eq!(allocations_of(|| turn(&mut node, 20_000, &third)), 0);
+
     let after = node.counters();
     assert_eq!(after.datagrams_replayed - before.datagrams_replayed, 49);
     assert_eq!(after.probes_failed, before.probes_failed, "the answers were understood");
@@ -252,12 +280,14 @@ fn a_sender_of_sealed_datagrams_costs_at_most_160_bytes_of_heap() {
     let keyring = Keyring::new(&[KEY]).unwrap();
     node.handle(now, Input::Command(Command::SetKeyring { keyring: Some(keyring) })).unwrap();
     let sender = Sender { incarnation: 0, digest: node.digest() };
+
     let before = BYTES.get();
     for from in 1..10_000 {
         let bytes = sealed(&KEY, address(from), 0, sender, &Message::Nack { seq: 9 });
         node.handle(now, Input::Datagram { from: address(from), bytes: &bytes }).unwrap();
         drain(&mut node, now);
     }
+
     let per_sender = (BYTES.get() - before) as f64 / 10_000.0;
     assert!(per_sender <= 160.0, "{per_sender:.1} bytes per sender");
     println!("{per_sender:.1} bytes of heap per sender at 10,000");

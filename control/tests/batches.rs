@@ -1,4 +1,5 @@
-//! The rules of batches, one case each. Restarts are among the faults of `faults.rs`.
+//! Tests the rules of batches, with one case for each rule. A batch runs one command for each of many items, on
+//! whichever host has a free slot. Restarts of the server are tested among the faults of `faults.rs`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,20 +13,28 @@ use control::model::time::{Now, Time};
 use control::session::{Hello, Outcome, TaskResult, ToHost, VERSION};
 use serde_json::{Value, json};
 
+/// A fleet, which is the server's state machine, with stand-ins for its clock, its database and its hosts.
 #[derive(Default)]
 struct Server {
     fleet: Fleet,
+    /// The current time.
     seconds: u64,
+    /// The batches as the database would store them.
     batches: BTreeMap<BatchId, SavedBatch>,
-    /// The last word of each order that has not ended, by host and number.
+    /// The open orders by host and order number, each as the last word of its command. An order tells a host to run one
+    /// item or task.
     orders: BTreeMap<(String, u64), String>,
+    /// The number of the last order that was sent to each host.
     last_orders: BTreeMap<String, u64>,
+    /// The number of cancellations that were sent to hosts.
     cancelled: usize,
+    /// The kinds of the events that were saved in the history.
     events: Vec<String>,
 }
 
 impl Server {
-    /// Has the hosts h1, h2 and so on, with these numbers of processors.
+    /// Returns a server with the connected hosts h1, h2 and so on, which have these numbers of processors and therefore
+    /// of slots.
     fn new(processors: &[u32]) -> Self {
         let mut server = Self::default();
         for (i, processors) in processors.iter().enumerate() {
@@ -34,6 +43,7 @@ impl Server {
             server.connect(&host, 0);
             server.handle(Input::Facts { host, json: json!({ "processors": processors }).to_string() }).unwrap();
         }
+
         server.events.clear();
         server
     }
@@ -42,11 +52,13 @@ impl Server {
         Now { wall: Time(self.seconds * 1000), steady: Duration::from_secs(self.seconds) }
     }
 
-    /// Saves all changes, and returns the last answer. The database has lost all lists.
+    /// Carries out all decisions of the fleet, and returns the last answer. If the fleet asks for the items of a list,
+    /// it gets none, as if the database had lost them.
     fn flush(&mut self) -> Result<Answer, Refusal> {
         while let Some(wanted) = self.fleet.poll_wanted() {
             self.fleet.supply(self.now(), &wanted, Vec::new());
         }
+
         let mut last = Ok(Answer::Done);
         while let Some(effect) = self.fleet.poll_effect() {
             match effect {
@@ -62,6 +74,7 @@ impl Server {
                 _ => {}
             }
         }
+
         while let Some(change) = self.fleet.poll_change() {
             match change {
                 fleet::Change::Batch(Change::Add(saved, _)) => drop(self.batches.insert(saved.batch.id, *saved)),
@@ -70,6 +83,7 @@ impl Server {
                 _ => {}
             }
         }
+
         last
     }
 
@@ -78,10 +92,12 @@ impl Server {
         self.flush()
     }
 
+    /// Sends a request about hosts or jobs, which must succeed.
     fn ask(&mut self, request: engine::Request) {
         self.handle(Input::Request { id: 1, request }).unwrap();
     }
 
+    /// Sends a request about a batch, and returns the answer.
     fn request(&mut self, request: Request) -> Result<Answer, Refusal> {
         self.fleet.request_batch(self.now(), 1, request);
         self.flush()
@@ -93,7 +109,8 @@ impl Server {
         self.ask(engine::Request::Enrol(new));
     }
 
-    /// The agent has had `ahead` orders more than the server knows.
+    /// Opens a session for `host`. Its agent claims to have received `ahead` more orders than the server has sent, as
+    /// happens when the database was restored from an old backup.
     fn connect(&mut self, host: &str, ahead: u64) {
         let last_order = self.last_orders.get(host).unwrap_or(&0) + ahead;
         let open_orders = self.orders.keys().filter(|(name, _)| name == host).map(|&(_, number)| number).collect();
@@ -111,6 +128,7 @@ impl Server {
         self.last_orders.remove(host);
     }
 
+    /// Advances the clock, and lets the fleet handle its timeout if that is due.
     fn sleep(&mut self, seconds: u64) {
         self.seconds += seconds;
         if self.fleet.poll_timeout().is_some_and(|at| at <= self.now().steady) {
@@ -118,12 +136,13 @@ impl Server {
         }
     }
 
-    /// Starts a batch whose orders end with its letter and their number.
+    /// Starts a batch of `count` items. The command of each item ends with `letter` and the item's number, as in `a0`.
     fn start(&mut self, letter: char, count: u32, retries: u32) {
         self.request(Request::Start(Box::new(start(letter, count, retries)))).unwrap();
     }
 
-    /// Reports the end of the oldest order of a host.
+    /// Reports that the oldest open order of `host` has ended, with a log of `log_bytes` bytes that the server does not
+    /// have yet.
     fn report(&mut self, host: &str, outcome: Outcome, log_bytes: u64) {
         let key = self.orders.keys().find(|(name, _)| name == host).unwrap().clone();
         self.orders.remove(&key);
@@ -139,21 +158,25 @@ impl Server {
         self.report(host, Outcome::Failed, 0);
     }
 
+    /// Returns the open orders as `host:word`, separated by spaces.
     fn running(&self) -> String {
         self.orders.iter().map(|((host, _), word)| format!("{host}:{word}")).collect::<Vec<_>>().join(" ")
     }
 
+    /// Returns the progress of the first batch.
     fn progress(&self) -> &Progress {
         &self.batches[&1].progress
     }
 
-    /// Returns the state of the first batch, and its successful, failed and cancelled items.
+    /// Returns the state of the first batch, and its numbers of successful, failed and cancelled items.
     fn outcome(&self) -> (State, [u32; 3]) {
         let Progress { state, successful, failed, canceled, .. } = *self.progress();
         (state, [successful, failed, canceled])
     }
 }
 
+/// Returns the request for a batch of `count` items on all hosts. Its command is `echo` with `letter` and the item's
+/// number.
 fn start(letter: char, count: u32, retries: u32) -> Start {
     let body = json!({"on": "all", "command": ["echo", format!("{letter}{{}}")], "count": count, "retries": retries});
     Start::new("olga".to_owned(), serde_json::from_value(body).unwrap())
@@ -164,8 +187,10 @@ fn items_spread_over_the_slots_and_leave_two_events() {
     let mut server = Server::new(&[2, 1]);
     server.start('a', 4, 0);
     assert_eq!(server.running(), "h1:a0 h1:a2 h2:a1");
+
     server.succeed("h2");
     assert_eq!(server.running(), "h1:a0 h1:a2 h2:a3");
+
     ["h1", "h1", "h2"].into_iter().for_each(|host| server.succeed(host));
     assert_eq!(server.outcome(), (State::Successful, [4, 0, 0]));
     assert_eq!(server.events, ["batch.started", "batch.ended"]);
@@ -178,13 +203,16 @@ fn a_label_sets_the_slots_and_an_exclusive_job_takes_them() {
         let labels = [("slots".to_owned(), slots.to_owned())].into();
         engine::Request::Label { who: "ivan".into(), host: "h1".into(), labels }
     };
+
     server.ask(label("0"));
     server.start('a', 9, 0);
     assert_eq!((server.running().as_str(), server.progress().reason.as_deref()), ("", Some("waits for a free slot")));
+
     server.ask(label("1"));
     let job = json!({"exclusive": true, "stage": [{"on": "h1", "exec": {"command": ["job"]}}]});
     let job = serde_json::from_value(job).unwrap();
     server.ask(engine::Request::Submit(Submission { author: "ivan".into(), job, key: None, former: None }));
+
     server.succeed("h1");
     assert_eq!(server.running(), "h1:job");
     server.succeed("h1");
@@ -206,10 +234,13 @@ fn a_further_attempt_waits_for_another_host_while_there_is_one() {
     server.start('a', 2, 2);
     server.fail("h1");
     assert_eq!(server.running(), "h2:a1");
+
     server.succeed("h2");
     assert_eq!(server.running(), "h2:a0");
+
     server.fail("h2");
     assert_eq!(server.running(), "h1:a0");
+
     server.fail("h1");
     assert_eq!(server.outcome(), (State::Failed, [1, 1, 0]));
 }
@@ -220,10 +251,13 @@ fn a_host_rests_after_five_failures_only_while_another_succeeds() {
     server.start('a', 99, 0);
     (0..6).for_each(|_| server.fail("h1"));
     assert_eq!(server.running(), "h1:a7 h2:a1");
+
     server.succeed("h2");
     server.fail("h1");
+    // A host rests for 60 s.
     server.sleep(59);
     assert_eq!((server.running().as_str(), server.events[1].as_str()), ("h2:a8", "batch.host_resting"));
+
     server.sleep(1);
     (0..4).for_each(|_| server.fail("h1"));
     assert_eq!(server.running(), "h1:a13 h2:a8");
@@ -234,9 +268,12 @@ fn the_item_of_an_absent_host_moves_only_with_retries() {
     for (retries, expected) in [(0, "h1:a0"), (1, "h1:a0 h2:a0")] {
         let mut server = Server::new(&[1, 1]);
         server.start('a', 1, retries);
+
         server.disconnect("h1");
+        // The item of a host without a session may move after 60 s.
         server.sleep(59);
         assert_eq!(server.running(), "h1:a0");
+
         server.sleep(1);
         assert_eq!(server.running(), expected);
     }
@@ -246,12 +283,15 @@ fn the_item_of_an_absent_host_moves_only_with_retries() {
 fn an_item_succeeds_when_its_output_has_arrived_or_its_time_is_over() {
     let mut server = Server::new(&[1]);
     server.start('a', 2, 0);
+
     server.report("h1", Outcome::Successful, 10);
     for (saved, successful) in [(9, 0), (10, 1)] {
         server.handle(Input::Log { host: "h1".into(), order: 1, saved }).unwrap();
         assert_eq!(server.progress().successful, successful);
     }
+
     server.report("h1", Outcome::Successful, 10);
+    // This is the item's timeout of one hour, plus a grace period of one minute.
     server.sleep(3660);
     assert_eq!(server.outcome(), (State::Successful, [2, 0, 0]));
 }
@@ -260,14 +300,18 @@ fn an_item_succeeds_when_its_output_has_arrived_or_its_time_is_over() {
 fn cancelling_ends_the_batch_after_its_running_items() {
     let mut server = Server::new(&[2]);
     server.start('a', 1000, 5);
+
     let retry = |server: &Server| Request::Retry { who: "ivan".into(), batch: Box::new(server.batches[&1].clone()) };
     assert!(server.request(retry(&server)).unwrap_err().detail.contains("still open"));
+
     let cancel = Request::Cancel { who: "ivan".into(), batch: 1 };
     server.request(cancel.clone()).unwrap();
     assert_eq!((server.cancelled, server.outcome()), (2, (State::Running, [0, 0, 998])));
+
     server.fail("h1");
     server.report("h1", Outcome::Canceled, 0);
     assert_eq!((server.running().as_str(), server.outcome()), ("", (State::Canceled, [0, 1, 999])));
+
     assert_eq!(server.request(cancel).unwrap_err().problem, Problem::Conflict);
 }
 
@@ -277,6 +321,7 @@ fn an_old_database_cancels_open_batches() {
     server.disconnect("h1");
     server.start('a', 5, 1);
     assert_eq!(server.progress().reason.as_deref(), Some("waits for one of its hosts to connect"));
+
     server.connect("h1", 3);
     assert_eq!((server.running().as_str(), server.outcome()), ("", (State::Canceled, [0, 0, 5])));
 }
@@ -285,10 +330,12 @@ fn an_old_database_cancels_open_batches() {
 fn a_namesake_in_another_cluster_gets_no_item_and_a_batch_without_hosts_fails() {
     let mut server = Server::new(&[1, 1]);
     server.start('a', 5, 0);
+
     server.remove("h1");
     server.enrol("h1", "db");
     server.connect("h1", 0);
     assert_eq!(server.running(), "h2:a1");
+
     server.remove("h2");
     assert_eq!(server.outcome(), (State::Failed, [0, 2, 3]));
     assert_eq!(server.progress().reason.as_deref(), Some("all its hosts were removed"));
@@ -301,6 +348,8 @@ fn a_lost_list_fails_its_batch_and_open_batches_are_limited() {
     listed.list = Some(("lost".to_owned(), 7));
     server.request(Request::Start(Box::new(listed))).unwrap();
     assert_eq!(server.outcome(), (State::Failed, [0, 0, 7]));
+
+    // At most 100 batches may be open.
     (0..100).for_each(|_| server.start('b', 1, 0));
     assert_eq!(server.request(Request::Start(Box::new(start('c', 1, 0)))).unwrap_err().problem, Problem::Full);
 }
@@ -311,14 +360,18 @@ fn the_failure_limit_cancels_what_waits_and_counts_anew_in_a_retry() {
     let mut start = start('a', 9, 1);
     start.batch.max_failures = Some(1);
     server.request(Request::Start(Box::new(start))).unwrap();
+
     server.fail("h1");
     server.succeed("h1");
     assert_eq!(server.running(), "h1:a0 h1:a2", "an item with an attempt left has not failed");
+
     server.fail("h1");
     assert_eq!((server.running().as_str(), server.cancelled), ("h1:a2", 0));
+
     server.fail("h1");
     assert_eq!((server.running().as_str(), server.outcome()), ("", (State::Failed, [1, 2, 6])));
     assert_eq!(server.progress().reason.as_deref(), Some("stopped after 1 failed item"));
+
     let batch = Box::new(server.batches[&1].clone());
     server.request(Request::Retry { who: "olga".into(), batch }).unwrap();
     server.succeed("h1");
@@ -329,9 +382,11 @@ fn the_failure_limit_cancels_what_waits_and_counts_anew_in_a_retry() {
 fn no_two_running_items_share_a_slot() {
     let mut server = Server::new(&[2, 1]);
     let mut start = start('a', 9, 0);
+    // `{#}` expands to the item's position and `{%}` to its slot, both counted from 1.
     (start.batch.command[1], start.batch.expand) = ("{#}@{%}".to_owned(), true);
     server.request(Request::Start(Box::new(start))).unwrap();
     assert_eq!(server.running(), "h1:1@1 h1:3@3 h2:2@2");
+
     ["h2", "h1", "h1"].into_iter().for_each(|host| server.succeed(host));
     assert_eq!(server.running(), "h1:5@1 h1:6@3 h2:4@2");
 }

@@ -1,4 +1,5 @@
-//! Server and hosts among random faults. `gossip-sim control seeds` runs many more of these worlds.
+//! Simulates the control server and its hosts under random faults, and checks that jobs, updates and batches keep their
+//! guarantees. `gossip-sim control seeds` runs many more of these simulations.
 
 use gossip_sim::control::{Tally, run, run_batches, run_updates};
 use test_support::size;
@@ -18,6 +19,8 @@ fn updates_end_all_new_or_all_old_among_faults() {
         assert_eq!(outcome.violation, None, "gossip-sim updates replay {seed}");
         tally.add(&outcome.tally);
     }
+
+    // The seeds must between them cover each of these outcomes.
     for kind in [
         "updates that succeeded",
         "updates that were rolled back",
@@ -37,6 +40,8 @@ fn batches_keep_their_promises_among_faults() {
         assert_eq!(outcome.violation, None, "gossip-sim batches replay {seed}");
         tally.add(&outcome.tally);
     }
+
+    // The seeds must between them cover each of these outcomes.
     for kind in ["batches that succeeded", "batches that failed", "batches that were cancelled", "items that ran again"]
     {
         assert!(tally.counts.contains_key(kind), "{kind}:\n{}", tally.report());

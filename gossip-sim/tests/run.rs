@@ -1,4 +1,6 @@
-//! Plans as experiments in virtual time.
+//! Tests `gossip_sim::run`, which carries out the plan of an experiment in virtual time. Its records must be
+//! repeatable, and must look like those that real agents and their master, the program that conducts an experiment,
+//! would write.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -11,6 +13,7 @@ use event_log::record::{MASTER, MemberState, RecordBody};
 use gossip_sim::run::rerun::rerun;
 use gossip_sim::run::{Finished, Request, Show, SimError, run};
 
+/// Returns a fixed description of the build, for the manifests of the results.
 fn build() -> Build {
     Build { commit: "of-a-test".to_owned(), dirty: false }
 }
@@ -30,7 +33,7 @@ fn simulate(text: &str, out: &Path, threads: usize) -> (Finished, Log) {
     (finished, log)
 }
 
-/// Four runs with several kinds of faults.
+/// A plan of four runs: two cluster sizes, each once without faults and once with several kinds of faults.
 const FAULTS: &str = r#"
 name = "faults"
 seed = 5
@@ -75,13 +78,17 @@ fn the_log_does_not_depend_on_threads_and_can_be_repeated_from_the_result() {
     let out = tempfile::tempdir().expect("a temporary folder");
     let (one, log) = simulate(FAULTS, out.path(), 1);
     let (two, other) = simulate(FAULTS, out.path(), 2);
+
     assert_ne!(one.folder, two.folder, "a result is never overwritten");
     assert_eq!(log.lines, other.lines);
     assert_eq!(one.manifest.trace_hash, two.manifest.trace_hash);
+
     let again = rerun(&one.folder, out.path(), build(), 2, Show::No).expect("it can be run again");
     assert!(again.is_same() && again.warnings.is_empty() && again.difference.is_none(), "{again:?}");
+
     let seed = FAULTS.replace("seed = 5", "seed = 6");
     assert_ne!(simulate(&seed, out.path(), 2).0.manifest.trace_hash, one.manifest.trace_hash);
+
     let left: BTreeSet<_> =
         std::fs::read_dir(&one.folder).expect("a folder").map(|entry| entry.expect("a file").file_name()).collect();
     assert_eq!(left, BTreeSet::from(["plan.toml".into(), RECORDS.into()]), "nothing else is left behind");
@@ -91,15 +98,18 @@ fn the_log_does_not_depend_on_threads_and_can_be_repeated_from_the_result() {
 fn a_rerun_with_another_result_shows_the_first_different_line() {
     let out = tempfile::tempdir().expect("a temporary folder");
     let (finished, _) = simulate(FAULTS, out.path(), 2);
+
     let path = finished.folder.join(RECORDS);
     let text = std::fs::read_to_string(&path).expect("a file");
     let hash = finished.manifest.trace_hash.expect("a hash");
+    // Change one record, and the commit and the hash in the manifest.
     let changed = text.replacen("\"hops\":1", "\"hops\":9", 1).replacen("of-a-test", "another-o", 1).replacen(
         &hash,
         &"f".repeat(64),
         1,
     );
     std::fs::write(&path, changed).expect("written");
+
     let again = rerun(&finished.folder, out.path(), build(), 2, Show::No).expect("it can be run again");
     assert!(!again.is_same());
     assert!(again.warnings.iter().any(|warning| warning.contains("commit another-o")), "{:?}", again.warnings);
@@ -122,6 +132,7 @@ fn the_records_are_those_of_agents_and_a_master() {
     let out = tempfile::tempdir().expect("a temporary folder");
     let (finished, log) = simulate(FAULTS, out.path(), 2);
     let kinds = kinds(&log);
+
     let everywhere = [
         "converged",
         "counters",
@@ -139,12 +150,14 @@ fn the_records_are_those_of_agents_and_a_master() {
     ];
     for run in 0..4 {
         let mut expected: BTreeSet<String> = everywhere.map(str::to_owned).into();
+        // The odd runs have the setting with faults.
         if run % 2 == 1 {
             expected.extend(["fault_applied", "fault_ordered", "node_killed"].map(str::to_owned));
         }
         assert_eq!(kinds[&run], expected, "run {run}");
     }
-    // The numbers of each life have no gap, and times never decrease.
+
+    // The records of each life of a node, from its start to its end, are numbered without gaps. Times never decrease.
     let mut next: BTreeMap<&str, u64> = BTreeMap::new();
     let mut last = 0;
     for line in &log.lines {
@@ -161,32 +174,37 @@ fn the_records_are_those_of_agents_and_a_master() {
         assert!(line.record.at_ns >= last, "{line:?}");
         last = line.record.at_ns;
     }
-    // Every event reached all expected nodes, and all nodes detected the crash.
+
+    // Every event reached all expected nodes. There is no warning, so all nodes also detected the crash.
     for line in &log.lines {
         if let RecordBody::EventCompleted { expected, informed, missing, .. } = &line.record.what {
             assert!(informed == expected && missing.is_empty(), "{line:?}");
         }
         assert!(!matches!(line.record.what, RecordBody::Warning { .. }), "{line:?}");
     }
+
     let manifest = finished.manifest;
     assert_eq!((manifest.started_ns, manifest.clock_error_ns), (0, 0));
     assert_eq!(manifest.simulation.map(|simulation| simulation.records), Some(log.lines.len() as u64));
 }
 
-/// The waits of this plan are multiples of the interval, so without a random pause all events would have the same
-/// phase.
+/// The waiting times of this plan are multiples of the gossip interval. Without a random pause, all events would
+/// therefore start at the same phase of a round.
 #[test]
 fn events_fall_at_any_phase_of_a_round() {
     let text = "name = \"phases\"\n[cluster]\nsizes = [4]\n[protocol]\npreset = \"local\"\n[events]\ncount = 200\nquiet = \"1s\"\n";
     let out = tempfile::tempdir().expect("a temporary folder");
     let (_, log) = simulate(text, out.path(), 1);
+
     let interval = plan(text).protocol.config().expect("a configuration").gossip_interval.as_nanos() as u64;
     let starts = log.lines.iter().filter(|line| matches!(line.record.what, RecordBody::EventStarted { .. }));
     let phases: Vec<u64> = starts.map(|line| line.record.at_ns % interval).collect();
     assert_eq!(phases.len(), 200);
+
     for quarter in 0..4 {
         let within = phases.iter().filter(|&&phase| phase * 4 / interval == quarter).count();
-        // 50 are expected, with a standard deviation of 6. The bounds are four of these away.
+        // 50 events are expected in each quarter, with a standard deviation of 6. The bounds are four standard
+        // deviations away.
         assert!((26..=74).contains(&within), "{within} of 200 in quarter {quarter}");
     }
 }
@@ -196,15 +214,18 @@ fn the_targets_of_faults_are_those_that_a_master_draws() {
     let out = tempfile::tempdir().expect("a temporary folder");
     let (_, log) = simulate(FAULTS, out.path(), 2);
     let plan = plan(FAULTS);
+
     for (run, key) in (0..).zip(plan.runs()) {
         let names: Vec<String> = (0..key.size).map(node_name).collect();
         let setting = plan.setting(&key.setting).expect("its own");
         let strikes = schedule::draw(plan.seed, &key, setting, &names).expect("drawn");
         let drawn = strikes.iter().flat_map(|strike| strike.victims.iter().map(|name| (strike.fault, name.clone())));
+
         let ordered = log.lines.iter().filter(|line| line.run == run).filter_map(|line| match &line.record.what {
             RecordBody::FaultOrdered { fault, target, .. } => Some((*fault, target.clone())),
             _ => None,
         });
+
         assert_eq!(ordered.collect::<BTreeSet<_>>(), drawn.collect::<BTreeSet<_>>(), "run {run}");
     }
 }
@@ -235,24 +256,30 @@ crash = { restart = "3s", snapshot = true }
 nodes = { named = ["n004"] }
 at = "1s"
 "#;
+
     let out = tempfile::tempdir().expect("a temporary folder");
     let (_, log) = simulate(text, out.path(), 1);
+
     let count = |is: &dyn Fn(&RecordBody) -> bool| log.lines.iter().filter(|line| is(&line.record.what)).count();
     assert_eq!(count(&|what| matches!(what, RecordBody::Converged { .. })), 0, "nobody joined before the run");
+
     let plan = plan(text);
     let churn = plan.settings[0].faults[0].churn.expect("it has one");
     let arrivals = schedule::arrivals(plan.seed, &plan.runs()[0], 0, &churn);
     let of = |turn| arrivals.iter().filter(|arrival| arrival.turn == turn).count();
     let (joins, leaves, crashes) = (of(schedule::Turn::Join), of(schedule::Turn::Leave), of(schedule::Turn::Crash));
     assert!(joins > 1 && leaves > 0 && crashes > 0, "the seed is of no use: {joins} {leaves} {crashes}");
-    // Twelve at the beginning, and two that restarted.
+
+    // Besides the nodes that joined, twelve nodes were added at the beginning, and two when they restarted.
     assert_eq!(count(&|what| matches!(what, RecordBody::NodeAdded { .. })), 12 + 2 + joins);
     assert_eq!(count(&|what| matches!(what, RecordBody::NodeKilled { .. })), 2 + crashes);
+
     let heard = log.lines.iter().filter_map(|line| match line.record.what {
         RecordBody::MemberChanged { state: MemberState::Left, member, .. } => Some(member),
         _ => None,
     });
     assert_eq!(heard.collect::<BTreeSet<_>>().len(), leaves, "every goodbye is heard");
+
     for line in &log.lines {
         if let RecordBody::EventCompleted { expected, informed, .. } = &line.record.what {
             assert_eq!(informed, expected, "{line:?}");
@@ -267,11 +294,13 @@ fn a_cluster_that_cannot_form_is_an_error_with_the_counts_of_its_nodes() {
     let out = tempfile::tempdir().expect("a temporary folder");
     let error = try_simulate(text, out.path(), 1).expect_err("nothing arrives").to_string();
     assert!(error.contains("did not converge within 2s") && error.contains("n001 sees 1"), "{error}");
+
     // The records up to the error are kept.
     let folder = out.path().join("latest");
     let log = read(&folder.join(RECORDS)).unwrap_or_else(|error| panic!("{error}"));
     let ended = |what: &RecordBody| matches!(what, RecordBody::RunEnded { .. });
     assert!(!log.lines.is_empty() && !log.lines.iter().any(|line| ended(&line.record.what)));
+
     let again = rerun(&folder, out.path(), build(), 1, Show::No);
     assert!(again.is_err_and(|error| error.to_string().contains("not finished")));
 }

@@ -1,4 +1,5 @@
-//! Folds short logs, and checks what the page would show. The plan has two runs with one event each.
+//! Feeds short logs into the state of `gossip-page`, the live view of an experiment, and checks what the page would
+//! show. The plan in the manifest has two runs with one event each.
 
 use std::net::SocketAddr;
 
@@ -9,9 +10,12 @@ use event_log::record::{EventKey, Line, MASTER, MemberState, Record, RecordBody,
 use crate::beliefs::{Table, Truth};
 use crate::state::{Phase, State};
 
+/// A log that a test writes record by record, and the page's state that results from it.
 struct Log {
     state: State,
+    /// The run to which the next record belongs.
     run: u32,
+    /// The time of the next record, in milliseconds.
     ms: u64,
 }
 
@@ -25,6 +29,7 @@ impl Log {
         Self { state: State::new(manifest.expect("a manifest")), run: 0, ms: 0 }
     }
 
+    /// Returns a log in which `size` nodes have converged and the first run has begun.
     fn begun(size: u32) -> Self {
         let mut log = Self::new();
         (0..size).for_each(|node| log.add(node));
@@ -32,6 +37,7 @@ impl Log {
         log
     }
 
+    /// Appends a record of the named node.
     fn tell(&mut self, node: &str, what: RecordBody) {
         let record = Record { number: 0, at_ns: self.ms * 1_000_000, what };
         self.state.apply(Line { run: self.run, node: node.to_owned(), record });
@@ -41,12 +47,14 @@ impl Log {
         self.tell(MASTER, RecordBody::NodeAdded { name: node_name(node), addr: addr(node) });
     }
 
+    /// Records that the cluster has converged, and that a run starts.
     fn begin(&mut self, size: u32) {
         self.tell(MASTER, RecordBody::Converged { size, took_ns: 0, joined: size });
         let key = RunKey { size, setting: "no faults".to_owned() };
         self.tell(MASTER, RecordBody::RunStarted { key, faults: Vec::new() });
     }
 
+    /// Records that `observer` now considers `member` to be in `state`.
     fn believe(&mut self, observer: u32, member: u32, state: MemberState) {
         self.tell(
             &node_name(observer),
@@ -54,6 +62,7 @@ impl Log {
         );
     }
 
+    /// Records that the master has ordered the fault with the index `fault` for `node`.
     fn order(&mut self, fault: u32, text: &str, node: u32) {
         self.tell(MASTER, RecordBody::FaultOrdered { fault, text: text.to_owned(), target: node_name(node) });
     }
@@ -66,7 +75,10 @@ impl Log {
         self.tell(MASTER, RecordBody::RunEnded { complete: true });
     }
 
-    /// Returns the truth and the rows, separated by spaces.
+    /// Returns the table of beliefs as words: first the true state of each node, then a row for each running observer.
+    ///
+    /// A row has a letter for each member: `a` for alive, `s` for suspect, `d` for dead, `l` for left and `u` for
+    /// unknown. A capital letter marks a wrong belief.
     fn matrix(&self) -> String {
         let Table::Matrix { members, rows, .. } = self.state.view().beliefs else { panic!("counts") };
         let truths = members.iter().map(|(_, truth)| format!("{truth:?}"));
@@ -81,8 +93,10 @@ fn other_programs_have_no_beliefs_unless_they_record_some() {
         let manifest = extended_manifest_from("manifest", text.as_bytes()).expect("a manifest");
         Log { state: State::new(manifest), run: 0, ms: 0 }
     };
+
     assert!(Log::begun(3).state.view().has_membership);
     assert!(!with(r#""repeat":2"#, r#""program":["./node"]"#).state.view().has_membership);
+
     let mut log = with(r#""seed""#, r#""node_program":{"name":"mine","sha256":""},"seed""#);
     assert!(!log.state.view().has_membership);
     log.believe(0, 1, MemberState::Alive);
@@ -93,14 +107,17 @@ fn other_programs_have_no_beliefs_unless_they_record_some() {
 fn a_crash_makes_beliefs_wrong_until_each_observer_has_noticed() {
     let mut log = Log::begun(3);
     assert_eq!(log.matrix(), "Alive Alive Alive aaa aaa aaa");
+
     log.kill(2);
     assert_eq!(log.matrix(), "Alive Alive Dead aaA aaA");
+
     log.ms = 1_000;
     log.believe(0, 2, MemberState::Suspect);
     log.ms = 4_000;
     log.believe(1, 2, MemberState::Dead);
     log.believe(1, 0, MemberState::Suspect);
     assert_eq!(log.matrix(), "Alive Alive Dead aaS Sad");
+
     let Table::Matrix { rows, wrong, .. } = log.state.view().beliefs else { panic!("counts") };
     assert_eq!((rows[0].age_s, rows[1].age_s, wrong), (3.0, 0.0, 2));
 }
@@ -116,15 +133,18 @@ fn preloaded_nodes_know_each_other_when_their_run_begins() {
 #[test]
 fn faults_are_listed_while_they_last_also_in_the_network() {
     let mut log = Log::begun(3);
+
     log.order(0, "sleep 3s of 1 node", 0);
     log.order(1, "leave of 1 node", 1);
     log.tell("n002", RecordBody::NodeStopped);
     log.believe(2, 1, MemberState::Left);
     assert_eq!(log.matrix(), "Asleep Left Alive aAa ala");
     assert_eq!(log.state.view().faults[0].named, ["n001"]);
+
     log.tell("network/n001", RecordBody::FaultApplied { fault: 0, active: false });
     assert_eq!(log.matrix(), "Alive Left Alive aAa ala");
     assert_eq!(log.state.view().faults.iter().map(|fault| &fault.text).collect::<Vec<_>>(), ["leave of 1 node"]);
+
     log.end();
     assert!(log.state.view().faults.is_empty());
 }
@@ -151,19 +171,24 @@ fn a_replaced_node_joins_the_old_cluster_and_a_fresh_cluster_begins_anew() {
 fn the_phases_follow_each_other_and_the_last_picture_stays() {
     let mut log = Log::new();
     assert_eq!((log.state.view().phase, log.state.view().run), (Phase::Starting, Some((3, "no faults".to_owned()))));
+
     for (run, after) in [(0, Phase::Between), (1, Phase::Finished)] {
         log.run = run;
         log.add(0);
         assert_eq!(log.state.view().phase, Phase::Starting);
+
         log.begin(1);
         assert_eq!((log.state.view().phase, log.state.view().events), (Phase::Events, (0, 1)));
+
         let event = EventKey::new(addr(0), 0);
         log.tell(MASTER, RecordBody::EventCompleted { event, expected: 1, informed: 1, missing: Vec::new() });
         assert_eq!(log.state.view().phase, Phase::Settling);
+
         log.end();
         log.tell("n001", RecordBody::NodeStopped);
         assert_eq!((log.state.view().phase, log.state.view().runs), (after, (run as usize + 1, 2)));
     }
+
     assert_eq!(log.matrix(), "Alive a");
 }
 
@@ -173,7 +198,9 @@ fn the_curve_is_that_of_the_last_start_in_any_order_and_on_any_clock() {
     let key = |index: u32| EventKey::new(addr(0), index.into());
     let started = |index| RecordBody::EventStarted { event: key(index), index, payload_bytes: 1 };
     let received = |index| RecordBody::EventReceived { event: key(index), hops: 1, from: addr(0), via: Via::Push };
+    // The clock of n003 is one second ahead of the master's.
     log.tell(MASTER, RecordBody::ClockOffset { name: node_name(2), offset_ns: -1_000_000_000, error_ns: 0 });
+
     for (ms, node, what) in [
         (230, "n002", received(1)),
         (200, "n001", started(1)),
@@ -184,6 +211,7 @@ fn the_curve_is_that_of_the_last_start_in_any_order_and_on_any_clock() {
         log.ms = ms;
         log.tell(node, what);
     }
+
     let curve = log.state.view().event.expect("an event");
     assert_eq!((curve.index, curve.nodes, curve.points), (1, 3, vec![(0.0, 1), (10.0, 2), (30.0, 3)]));
 }
@@ -191,17 +219,21 @@ fn the_curve_is_that_of_the_last_start_in_any_order_and_on_any_clock() {
 #[test]
 fn above_64_nodes_beliefs_are_counted_and_the_misjudged_come_first() {
     assert!(matches!(Log::begun(64).state.view().beliefs, Table::Matrix { .. }));
+
     let mut log = Log::begun(300);
     log.kill(299);
     (0..10).for_each(|observer| log.believe(observer, 299, MemberState::Dead));
     log.believe(10, 299, MemberState::Suspect);
     log.believe(0, 7, MemberState::Suspect);
+
     let Table::Counts { members, hidden, wrong, .. } = log.state.view().beliefs else { panic!("a matrix") };
     let first: Vec<_> = members[..3].iter().map(|it| (it.name.as_str(), it.truth, it.counts, it.wrong)).collect();
+    // The counts are those of the beliefs alive, suspect, dead, left, forgotten and unknown.
     let expected = [
         ("n300", Truth::Dead, [288, 1, 10, 0, 0, 0], 289),
         ("n008", Truth::Alive, [297, 1, 0, 0, 0, 0], 1),
         ("n001", Truth::Alive, [298, 0, 0, 0, 0, 0], 0),
     ];
+    // The page shows at most 256 of the 300 members, so 44 are hidden.
     assert_eq!((first, hidden, wrong), (expected.to_vec(), 44, 290));
 }

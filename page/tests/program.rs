@@ -1,4 +1,5 @@
-//! Runs the program, and asks it over HTTP while its log grows and is replaced.
+//! Runs `gossip-page`, the live view of an experiment, and queries it over HTTP while the experiment's log grows and is
+//! replaced.
 
 #[path = "../../released/support.rs"]
 mod released;
@@ -16,12 +17,14 @@ use test_support::http::{Request, Response, connect};
 const PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-page");
 const MANIFEST: &str = include_str!("manifest.json");
 
+/// A running `gossip-page`, which is killed when it goes out of scope.
 struct Page {
     process: Child,
     address: String,
 }
 
 impl Page {
+    /// Starts the program for `folder`, and reads its address from the first line that it prints.
     fn start(folder: &Path, flags: &[&str]) -> Self {
         let process = Command::new(PROGRAM).arg(folder).args(flags).stdout(Stdio::piped()).spawn().unwrap();
         let (mut page, mut url) = (Self { process, address: String::new() }, String::new());
@@ -31,6 +34,7 @@ impl Page {
         page
     }
 
+    /// Sends a request with `host` in its `Host` header.
     fn ask(&self, method: &str, path: &str, host: &str) -> Response {
         Request::new(method, path).host(host).send(connect(&self.address))
     }
@@ -39,6 +43,7 @@ impl Page {
         self.ask("GET", "/state", &self.address).json()
     }
 
+    /// Returns the members in the table of beliefs, each as its name and its true state.
     fn members(&self) -> Value {
         self.state()["result"]["beliefs"]["members"].take()
     }
@@ -51,6 +56,7 @@ impl Drop for Page {
     }
 }
 
+/// Returns a line of the log in which the master adds the node `name`.
 fn added(name: &str) -> String {
     let line = json!({"run": 0, "node": "master", "number": 0, "at_ns": 0,
         "what": "node_added", "name": name, "addr": "10.0.0.1:1"});
@@ -71,12 +77,13 @@ fn it_follows_the_latest_result_as_its_log_grows_and_is_replaced() {
         fs::File::options().create(true).append(true).open(&log).unwrap().write_all(text.as_bytes()).unwrap();
     };
     let line = added("a");
+    // The page must wait for the rest of an incomplete line, without reporting a problem.
     append(&format!("{MANIFEST}{}", &line[..20]));
     assert_eq!((page.members(), page.state()["problem"].take()), (json!([]), Value::Null));
     append(&line[20..]);
     assert_eq!(page.members(), json!([["a", "alive"]]));
 
-    // Rewritten in place, first longer and then shorter.
+    // The log is rewritten in place, first to a longer text and then to a shorter one.
     fs::write(&log, format!("{MANIFEST}{}{}", added("b"), added("c"))).unwrap();
     assert_eq!(page.members(), json!([["b", "alive"], ["c", "alive"]]));
     fs::write(&log, MANIFEST).unwrap();
@@ -96,6 +103,7 @@ fn a_long_log_is_read_in_portions() {
         json!({"run": 0, "node": "master", "number": 0, "at_ns": 0, "what": "warning", "text": "w".repeat(1000)});
     let log = format!("{MANIFEST}{}{}", format!("{warning}\n").repeat(5_000), added("a"));
     fs::write(result.path().join("records.jsonl"), log).unwrap();
+
     let page = Page::start(result.path(), &[]);
     assert!(page.state()["reading"].as_f64().is_some_and(|share| share < 1.0));
     assert_eq!((page.members(), page.state()["reading"].take()), (json!([["a", "alive"]]), Value::Null));
@@ -107,6 +115,7 @@ fn it_serves_only_its_own_files_to_its_own_name_and_ends_on_a_signal() {
         let result = TempDir::new().unwrap();
         fs::write(result.path().join("records.jsonl"), MANIFEST).unwrap();
         let mut page = Page::start(result.path(), &[]);
+
         for (method, path, host, status) in [
             ("GET", "/", "localhost:8080", 200),
             ("GET", "/page.js", "127.0.0.1", 200),
@@ -117,9 +126,11 @@ fn it_serves_only_its_own_files_to_its_own_name_and_ends_on_a_signal() {
         ] {
             assert_eq!(page.ask(method, path, host).status, status, "{method} {path} {host}");
         }
+
         fs::write(result.path().join("report.html"), "<p>report").unwrap();
         let report = page.ask("GET", "/report.html", "localhost");
         assert!(report.body == "<p>report" && report.head.contains("sandbox") && page.state()["report"] == true);
+
         kill_process(Pid::from_child(&page.process), signal).unwrap();
         assert!(page.process.wait().unwrap().success());
     }
@@ -130,6 +141,7 @@ fn a_missing_folder_and_a_port_in_use_are_named() {
     let folder = TempDir::new().unwrap();
     let page = Page::start(folder.path(), &[]);
     let port = page.address.split_once(':').unwrap().1;
+
     for (path, remedy) in
         [(folder.path().join("none"), "Give a result folder"), (folder.path().into(), "another --port")]
     {

@@ -1,4 +1,5 @@
-//! The runner behind `.ci/long`, with checks that the tests write, and the script paths that released manuals name.
+//! Tests `.ci/long`, the runner of the slow checks, with small check scripts that the tests write. Also tests that the
+//! script paths named in released manuals still work.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -9,6 +10,7 @@ use tempfile::TempDir;
 use test_support::need::GIT_CHECKOUT;
 use test_support::{require, require_that, until};
 
+/// Returns whether this machine has Python 3.11 or later and a Git checkout, which the runner needs.
 fn can_run() -> bool {
     let probe = Command::new("python3").args(["-c", "import sys; sys.exit(sys.version_info < (3, 11))"]).status();
     require_that(probe.is_ok_and(|status| status.success()), "Python 3.11") && require(&[GIT_CHECKOUT])
@@ -24,13 +26,13 @@ fn write_script(path: &Path, text: &str) {
     fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
 }
 
-/// Returns the exit code and all output.
+/// Runs `command`, and returns its exit code and its standard output followed by its standard error.
 fn run(command: &mut Command) -> (i32, String) {
     let output = command.stdin(Stdio::null()).output().unwrap();
     (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
-/// Returns the names and results of the final table.
+/// Returns the rows of the runner's final table, each as the name of a check and the first word of its result.
 fn table(output: &str) -> Vec<String> {
     let rows = output.lines().skip_while(|line| !line.starts_with("CHECK ")).skip(1);
     rows.take_while(|row| !row.is_empty())
@@ -42,28 +44,34 @@ fn is_running(pid: &str) -> bool {
     fs::read(format!("/proc/{}/cmdline", pid.trim())).is_ok_and(|arguments| !arguments.is_empty())
 }
 
-/// A repository in `source`. Its checks run in the folder above, where each appends its name to `ran`.
+/// A temporary folder with a Git repository of checks in its subfolder `source`. The checks run in the temporary folder
+/// itself, where each appends its name to the file `ran`.
 struct Tree(TempDir);
 
 impl Tree {
+    /// Creates and commits the checks, each given as its name and the text of its script.
     fn new(checks: &[(&str, &str)]) -> Self {
         let tree = Self(TempDir::new().unwrap());
         for (name, text) in checks {
             tree.write(name, text);
         }
         fs::create_dir(tree.0.path().join("tmp")).unwrap();
+
         let commit = "git init -q && git add . && git -c user.name=test -c user.email=test@localhost commit -qm checks";
         let mut git = Command::new("sh");
         git.args(["-c", commit]).current_dir(tree.0.path().join("source")).env("GIT_CONFIG_GLOBAL", "/dev/null");
         assert_eq!(run(&mut git).0, 0);
+
         tree
     }
 
+    /// Writes the script of the check `name`, with the header that the runner requires.
     fn write(&self, name: &str, text: &str) {
         let path = self.0.path().join(format!("source/checks/{name}.sh"));
         write_script(&path, &format!("# A check.\n# minutes: 1\necho {name} >>ran\n{text}"));
     }
 
+    /// Prepares a command that runs `.ci/long` on this repository.
     fn long(&self, arguments: &[&str]) -> Command {
         let (mut command, folder) = (Command::new(repository().join(".ci/long")), self.0.path());
         command.arg("--repository").arg(folder.join("source")).args(arguments).current_dir(folder);
@@ -82,6 +90,7 @@ fn the_table_tells_passed_failed_and_skipped_apart() {
     if !can_run() {
         return;
     }
+
     let tree = Tree::new(&[("a/bad", "exit 3"), ("a/good", ""), ("b/partly", "echo 'SKIPPED: needs a tape drive'")]);
     let (code, output) = run(&mut tree.long(&[]));
     assert_eq!(table(&output), ["a/bad failed", "a/good passed", "b/partly skipped"], "{output}");
@@ -98,8 +107,11 @@ fn jobs_run_side_by_side_and_count_for_a_later_run() {
     if !can_run() {
         return;
     }
+
+    // Each of the two checks waits for the other to start, so they pass only if they run at the same time.
     let meet = |other| format!("timeout 30 sh -c 'until grep -q {other} ran; do sleep 0.1; done'");
     let tree = Tree::new(&[("a/one", &meet("two")), ("a/two", &meet("one")), ("b/bad", "exit 3")]);
+
     let (code, output) = run(&mut tree.long(&["--jobs", "2"]));
     assert_eq!(table(&output), ["a/one passed", "a/two passed", "b/bad failed"], "{output}");
     assert_eq!((code, run(&mut tree.long(&["--resume", "a"])).0, tree.read("ran").lines().count()), (1, 0, 3));
@@ -111,12 +123,14 @@ fn a_failure_or_skip_counts_although_the_script_goes_on() {
     if !can_run() {
         return;
     }
+
     let script = |text| format!(". '{}/checks/lib/common.sh'\n{text}", repository().display());
     let tree = Tree::new(&[
         ("a/background", &script("fail late & wait")),
         ("a/quiet", &script("quietly skip 'needs a tape drive'")),
         ("a/substitution", &script("echo \"$(fail 'no response')\"")),
     ]);
+
     let (code, output) = run(&mut tree.long(&[]));
     assert_eq!(table(&output), ["a/background failed", "a/quiet skipped", "a/substitution failed"], "{output}");
     assert_eq!(code, 1);
@@ -127,6 +141,7 @@ fn a_mistake_in_a_check_or_an_option_is_named_before_anything_runs() {
     if !can_run() {
         return;
     }
+
     for (mistake, message) in [
         ("echo '# need: isolated' >>x.sh", "x.sh has the unknown field '# need:'"),
         ("echo '#Programs: hearsay' >>x.sh", "x.sh has the unknown field '#Programs:'"),
@@ -139,6 +154,7 @@ fn a_mistake_in_a_check_or_an_option_is_named_before_anything_runs() {
         let tree = Tree::new(&[("a/x", "# programs: hearsay")]);
         let folder = tree.0.path().join("source/checks/a");
         assert_eq!(run(Command::new("sh").args(["-c", mistake]).current_dir(folder)).0, 0);
+
         let (code, output) = run(&mut tree.long(&["--program", "hersay=/bin/sh", "source/checks/a/x.sh"]));
         assert!(code == 2 && output.contains(message) && tree.read("ran").is_empty(), "{mistake}: {output}");
     }
@@ -149,8 +165,10 @@ fn a_check_does_not_pass_without_its_program_or_with_an_unknown_need() {
     if !can_run() {
         return;
     }
+
     let tree = Tree::new(&[("a/need", "# needs: dokcer"), ("a/program", "# programs: unknown")]);
     let (code, output) = run(&mut tree.long(&[]));
+    // The result `not` is the first word of "not run".
     assert_eq!(table(&output), ["programs/unknown failed", "a/need failed", "a/program not"], "{output}");
     assert_eq!((code, tree.read("ran")), (1, String::new()));
 }
@@ -160,16 +178,20 @@ fn a_run_resumes_only_after_whole_checks_of_the_same_sources() {
     if !can_run() {
         return;
     }
+
     let tree = Tree::new(&[("a/first", ""), ("a/second", "[ -e mended ] || { touch mended; exit 1; }")]);
+    // Runs the runner, and returns the names of the checks that it ran.
     let ran = |arguments: &[&str]| {
         fs::write(tree.0.path().join("ran"), "").unwrap();
         run(&mut tree.long(arguments));
         tree.read("ran")
     };
+
     assert_eq!(ran(&["a/first", "--", "one-part"]), "a/first\n");
     assert_eq!(ran(&["--resume"]), "a/first\na/second\n");
     assert_eq!(ran(&["--resume"]), "a/second\n");
     assert_eq!(ran(&["--resume"]), "");
+
     tree.write("a/first", "# Changed, and not committed.");
     assert_eq!(ran(&["--resume"]), "a/first\na/second\n");
 }
@@ -179,6 +201,7 @@ fn a_process_that_is_left_behind_fails_its_check_and_is_ended() {
     if !can_run() {
         return;
     }
+
     let tree = Tree::new(&[("a/untidy", "(cd / && exec env -i setsid sleep 600) &\necho $! >pid")]);
     let (code, output) = run(&mut tree.long(&[]));
     assert!(code == 1 && output.contains("left behind: process sleep 600"), "{output}");
@@ -190,10 +213,12 @@ fn a_running_check_is_left_alone_and_one_of_a_killed_runner_is_cleaned_up() {
     if !can_run() {
         return;
     }
+
     let tree =
         Tree::new(&[("a/first", ""), ("a/slow", "[ -e pid ] || { echo $$ >pid; exec sleep 600; }"), ("b/c", "")]);
     let mut runner = tree.long(&["a"]).stdout(Stdio::null()).spawn().unwrap();
     until("the slow check runs", || tree.read("pid").ends_with('\n'));
+
     assert_eq!(run(&mut tree.long(&["b"])).0, 0);
     assert!(is_running(&tree.read("pid")));
 
@@ -210,11 +235,13 @@ fn each_script_path_of_a_released_manual_leads_to_its_checks() {
     if !can_run() {
         return;
     }
-    // In this copy, `.ci/long` lists the checks that it would run.
+
+    // In this copy of the scripts, `.ci/long` only lists the checks that it would run.
     let (copy, repository) = (TempDir::new().unwrap(), repository());
     let forward = copy.path().join("checks/lib/forward");
     write_script(&forward, &fs::read_to_string(repository.join("checks/lib/forward")).unwrap());
     write_script(&copy.path().join(".ci/long"), "exec \"$REPOSITORY/.ci/long\" --list \"$@\"");
+
     for (line, check) in [
         (".ci/acceptance /bin/true", "agent/clients"),
         (".ci/compat", "compat/interfaces"),
@@ -236,12 +263,15 @@ fn each_script_path_of_a_released_manual_leads_to_its_checks() {
     ] {
         let words: Vec<&str> = line.split(' ').collect();
         assert_eq!(repository.join(words[0]).canonicalize().unwrap(), repository.join("checks/lib/forward"));
+
         let link = copy.path().join(words[0]);
         fs::create_dir_all(link.parent().unwrap()).unwrap();
+        // The link exists already if its script occurs several times in the list.
         symlink(&forward, &link).ok();
         let (code, output) = run(Command::new(link).args(&words[1..]).env("REPOSITORY", &repository));
         assert!(code == 0 && output.lines().any(|row| row.starts_with(check)), "{line}: {output}");
     }
+
     for path in
         [".ci/updates/crash.sh", "docs/control/compare.sh", "docs/control/compare-updates.sh", "page/browser.py"]
     {

@@ -1,11 +1,14 @@
-//! A case for each rule. The server simulates whole years with its real calendar.
+//! Tests each rule about which due times of a schedule start a run and which are skipped. The server's own tests
+//! simulate whole years with its real calendar.
 
 use super::*;
 
 const HOUR: u64 = 3600;
 const YEAR: u64 = 8760 * HOUR;
+/// The situation of a schedule that has no open job from an earlier run.
 const IDLE: Situation<'_> = Situation { id: "a1", owner: "olga", open: None };
 
+/// A calendar that is due at every full hour.
 struct Hourly;
 
 impl Calendar for Hourly {
@@ -18,7 +21,8 @@ fn at(seconds: u64) -> Time {
     Time(seconds * 1000)
 }
 
-/// Polls on a server that has been running for long, and accepts the claim. Returns its second and the causes of skips.
+/// Polls at the given second, on a server that has been running for a long time, and reports that any claimed run was
+/// accepted. Returns the due time of that run in seconds, and the causes of all skips.
 fn poll(progress: &mut Progress, second: u64) -> (Option<u64>, Vec<Cause>) {
     let skips = progress.poll(Now { wall: at(second), steady: Duration::MAX }, &Hourly, IDLE);
     let due = progress.claim().and_then(|claim| claim.due);
@@ -26,6 +30,7 @@ fn poll(progress: &mut Progress, second: u64) -> (Option<u64>, Vec<Cause>) {
     (due.map(|due| due.0 / 1000), skips.into_iter().map(|skip| skip.cause).collect())
 }
 
+/// Returns the skip for `count` missed times, the last of which was due at the second `last`.
 fn missed(count: u32, last: u64) -> Vec<Cause> {
     vec![Cause::Missed { count, last: Some(at(last)) }]
 }
@@ -35,6 +40,7 @@ fn a_time_starts_once_and_up_to_a_minute_late() {
     let mut progress = Progress::default();
     assert_eq!(progress.poll_timeout(at(HOUR - 1), &Hourly), Duration::from_secs(1));
     assert_eq!(progress.poll_timeout(at(1), &Hourly), POLL_INTERVAL);
+
     assert_eq!(poll(&mut progress, HOUR - 1), (None, vec![]));
     assert_eq!(poll(&mut progress, HOUR), (Some(HOUR), vec![]));
     assert_eq!(poll(&mut progress, HOUR), (None, vec![]));
@@ -45,6 +51,7 @@ fn a_time_starts_once_and_up_to_a_minute_late() {
 
 #[test]
 fn nothing_starts_that_was_due_before_the_server_started() {
+    // The poll comes 5 s after the due time, so only a server with a longer uptime was running then.
     for (uptime, starts) in [(4, false), (6, true)] {
         let mut progress = Progress::default();
         let skips = progress.poll(Now { wall: at(HOUR + 5), steady: Duration::from_secs(uptime) }, &Hourly, IDLE);
@@ -58,10 +65,12 @@ fn a_clock_that_was_years_ahead_costs_only_the_times_that_started_there() {
     poll(&mut progress, HOUR);
     let uncounted = vec![Cause::Missed { count: COUNTED_MAX, last: None }];
     assert_eq!(poll(&mut progress, 5 * YEAR), (Some(5 * YEAR), uncounted));
+
     assert_eq!(poll(&mut progress, HOUR - 30), (None, vec![]));
     assert_eq!(progress.upcoming(at(HOUR - 30), &Hourly).next(), Some(at(2 * HOUR)));
     assert_eq!(poll(&mut progress, HOUR), (None, vec![Cause::Repeated]));
     assert_eq!(poll(&mut progress, 2 * HOUR), (Some(2 * HOUR), vec![]));
+
     progress.begin(at(5 * YEAR - 1));
     assert_eq!(poll(&mut progress, 5 * YEAR), (None, vec![Cause::Repeated]));
 }

@@ -1,4 +1,5 @@
-//! The rules for jobs with options.
+//! Tests the rules for jobs with options, such as `keep_going` or `cwd`, and for hosts whose agents are too old for
+//! them. This is a module of `states.rs`, whose `World` is a server with hosts that do what a test says.
 
 use control::engine::{Answer, Call, Effect, Input, Refusal, Submission};
 use control::model::job::JobId;
@@ -8,9 +9,10 @@ use control::session::{Outcome, ToHost};
 
 use super::World;
 
-/// Returns the response to a call, and the actions of the orders that it causes.
+/// Makes a call to the engine. Returns its response, and the actions, as JSON, of the orders that it sends to hosts.
 fn call(world: &mut World, call: Call) -> (Result<Answer, Refusal>, Vec<String>) {
     world.server.engine.call(world.server.now, 1, call);
+
     let (mut response, mut actions) = (None, Vec::new());
     for effect in world.server.handle([]) {
         match effect {
@@ -19,9 +21,11 @@ fn call(world: &mut World, call: Call) -> (Result<Answer, Refusal>, Vec<String>)
             _ => {}
         }
     }
+
     (response.unwrap(), actions)
 }
 
+/// Submits the job file `text`. Returns the actions of the orders that are sent at once, or the refusal.
 fn submit(world: &mut World, text: &str) -> Result<Vec<String>, Refusal> {
     let JobSpec { job, options, .. } = toml::from_str(text).unwrap();
     let submission = Submission { author: "olga".to_owned(), job, key: None, former: None };
@@ -29,6 +33,7 @@ fn submit(world: &mut World, text: &str) -> Result<Vec<String>, Refusal> {
     response.map(|_| actions)
 }
 
+/// Returns the saved state of a stage, counted from 1, and the states of its tasks.
 fn states(world: &World, job: JobId, stage: u32) -> (State, Vec<State>) {
     let saved = world.server.store.job(job);
     let tasks = saved.tasks.iter().filter(|task| task.stage == stage).map(|task| task.state);
@@ -45,8 +50,10 @@ fn keep_going_runs_all_hosts_skips_failed_ones_and_fails_the_job() {
             { on = 'h1', exec.command = ['three'] },
         ]";
     submit(&mut world, job).unwrap();
+
     world.result("h1", 1, Outcome::Failed);
     assert_eq!(states(&world, 1, 1), (Running, vec![Failed, Running, Pending]));
+
     world.result("h2", 1, Outcome::Successful);
     world.result("h3", 1, Outcome::Successful);
     assert_eq!(states(&world, 1, 1), (Failed, vec![Failed, Successful, Successful]));
@@ -100,11 +107,12 @@ fn hosts_that_are_too_old_are_named_before_anything_runs() {
             "stage = [{{ on = 'h1', exec.command = ['a'] }}, {{ on = '{on}', exec = {{ shell = 'b', cwd = '/srv' }} }}]"
         )
     };
+
     let refusal = submit(&mut world, &job("all")).unwrap_err();
     assert!(refusal.detail.starts_with("the agent is too old for `cwd` on h2, h3:"), "{refusal}");
     assert!(world.server.store.jobs.is_empty());
 
-    // The options stay with their stage, which is the first one of the retry.
+    // A stage keeps its options in a retry, although the second stage becomes the first one there.
     submit(&mut world, &job("h1")).unwrap();
     world.result("h1", 1, Outcome::Successful);
     world.result("h1", 2, Outcome::Failed);
@@ -120,6 +128,7 @@ fn relabelling_keeps_the_other_labels() {
         let changes = changes.map(|(name, value)| (name.to_owned(), value.map(str::to_owned))).into();
         call(&mut world, Call::Relabel { who: "olga".to_owned(), host: "h1".to_owned(), changes }).0.unwrap();
     }
+
     let labels = serde_json::to_string(&world.server.store.hosts["h1"].labels).unwrap();
     assert_eq!(labels, r#"{"env":"test","role":"web"}"#);
 }
@@ -130,10 +139,12 @@ fn a_host_by_ssh_gets_one_file_as_an_artifact_if_its_agent_can_send_it() {
     for (host, json) in [("h1", r#"{"ssh":"a@h1","ssh_put":1}"#), ("h2", r#"{"ssh":"a@h2"}"#)] {
         world.input(Input::Facts { host: host.to_owned(), json: json.to_owned() });
     }
+
     let mut put = |on: &str, folder: bool| {
         let file = format!("{{ to = '/a', artifact = '{}', folder = {folder} }}", "0".repeat(64));
         submit(&mut world, &format!("stage = [{{ on = '{on}', file = {file} }}]"))
     };
+
     assert!(put("h1", true).unwrap_err().detail.contains("there is only SSH to h1"));
     let refusal = put("all", false).unwrap_err();
     assert!(refusal.detail.contains("too old") && refusal.detail.contains(" on h2:"), "{refusal}");

@@ -1,10 +1,14 @@
-//! Methods against each other.
+//! Checks that different methods of simulating the same strategy agree.
+//!
+//! The kernel can simulate every node, or draw from a Markov chain that tracks only the number of informed nodes. These
+//! tests compare the two methods with each other, and with the naive simulations in `brute.rs`.
 
 use gossip_sim::kernel::{Detail, HeavyTail, Options, Outcome, Spec, Strategy, Stream, simulate_chain, simulate_nodes};
 
 use crate::brute;
 use crate::stats::{counts, kolmogorov, passes, runs as scaled, same};
 
+/// The strategies that have a Markov chain. The order matters, because some tests take only the first eight or nine.
 const ALL: [Strategy; 10] = [
     Strategy::Push { fanout: 1 },
     Strategy::Push { fanout: 3 },
@@ -18,15 +22,18 @@ const ALL: [Strategy; 10] = [
     Strategy::Poisson,
 ];
 
+/// Simulates every node of one run, on one thread.
 fn nodes(spec: &Spec, run: u64, detail: Detail) -> Outcome {
     simulate_nodes(spec, run, &Options { threads: 1, detail }, &mut |_, _| {}).expect("a sound spec")
 }
 
+/// Draws one run from the Markov chain.
 fn chain(spec: &Spec, run: u64) -> Outcome {
     simulate_chain(spec, run).expect("a count")
 }
 
-/// Compares when all and when 99 % knew, and what it cost.
+/// Asserts that two samples of runs agree in the time until all nodes knew, the time until 99 % knew, and the traffic.
+/// `continuous` says that the times are not whole rounds, as with Poisson clocks.
 fn compare(name: &str, a: &[Outcome], b: &[Outcome], continuous: bool) {
     for (what, time) in
         [("all", (|o| o.reached.all) as fn(&Outcome) -> Option<f64>), ("99 %", |o| o.reached.ninety_nine)]
@@ -37,11 +44,13 @@ fn compare(name: &str, a: &[Outcome], b: &[Outcome], continuous: bool) {
         let p = if continuous { kolmogorov(x, y) } else { same(&whole(x), &whole(y)) };
         passes(&format!("{name}: rounds to {what}"), p);
     }
+
     for (what, cost) in
         [("copies", (|o| o.traffic.rumor) as fn(&Outcome) -> u128), ("datagrams", |o| o.traffic.datagrams)]
     {
         let costs = |of: &[Outcome]| of.iter().map(|o| cost(o) as f64).collect::<Vec<f64>>();
-        // The chain of Poisson clocks has no fluctuation of its own in what it sends: of order 1/√N, not compared.
+        // The chain of Poisson clocks counts expected datagrams, and so lacks their fluctuation of the order of 1/√N.
+        // Its traffic is therefore not compared.
         if !continuous {
             passes(&format!("{name}: {what}"), kolmogorov(costs(a), costs(b)));
         }
@@ -51,14 +60,18 @@ fn compare(name: &str, a: &[Outcome], b: &[Outcome], continuous: bool) {
 #[test]
 #[ignore = "a long test of a frozen study: run it before a release"]
 fn the_chain_agrees_with_every_node_from_a_hundred_to_a_million() {
-    // Two of forty runs tell nothing apart, so the small size plays more of smaller clusters. They still fill two chunks.
+    // The small test size would make only two of the forty runs, which can show no difference. It therefore makes more
+    // runs of smaller clusters, which still span two of the kernel's chunks of 65,536 nodes.
     let largest = test_support::size((70_000, 500, 5000), (1_000_000, 40, 1000));
+
+    // Each case has the cluster size, the number of runs that simulate every node, and the number of runs of the chain.
     for (size, played, drawn) in [(100, 8000, 8000), (1000, 2000, 4000), (10_000, 400, 2000), largest] {
         for strategy in ALL {
             for loss in [0.0, 0.1] {
                 let spec = Spec { strategy, nodes: size, loss, seed: size };
                 let played: Vec<Outcome> = (0..scaled(played)).map(|run| nodes(&spec, run, Detail::Fast)).collect();
                 let drawn: Vec<Outcome> = (0..scaled(drawn)).map(|run| chain(&spec, run)).collect();
+
                 let name = format!("{strategy}, N = {size}, p = {loss}: nodes and chain");
                 compare(&name, &played, &drawn, strategy == Strategy::Poisson);
             }
@@ -75,19 +88,21 @@ fn calls_that_are_left_out_would_have_changed_nothing() {
             let fast: Vec<Outcome> = (0..scaled(2000)).map(|run| nodes(&spec, run, Detail::Fast)).collect();
             let every: Vec<Outcome> =
                 (2000..2000 + scaled(2000)).map(|run| nodes(&spec, run, Detail::EveryCall)).collect();
+
             compare(&format!("{strategy}, p = {loss}: fast and every call"), &fast, &every, false);
         }
     }
 }
 
-/// A strategy as the naive simulation plays it.
+/// Makes one run of `strategy` with its naive simulation.
 fn naive(strategy: Strategy, n: usize, loss: f64, stream: &mut Stream) -> brute::Naive {
     let same = |fanout: u32| vec![fanout as usize; n];
     match strategy {
         Strategy::Push { fanout } => brute::calls(&same(fanout), true, false, loss, stream),
         Strategy::Pull { fanout } => brute::calls(&same(fanout), false, true, loss, stream),
         Strategy::PushPull { fanout } => brute::calls(&same(fanout), true, true, loss, stream),
-        // At 100 nodes (100^(1/log2 log2 100) − 1)/2 = 2.2 by hand.
+        // The fan-out is worked out by hand for 100 nodes: (100^(1/log2 log2 100) − 1)/2 = 2.2, which is rounded up
+        // to 3.
         Strategy::PushPullGrow => brute::calls(&same(3), true, true, loss, stream),
         Strategy::PushPullAging => brute::aging(n, loss, stream),
         Strategy::HeavyTail(tail) => {
@@ -111,6 +126,7 @@ fn every_strategy_does_what_its_naive_simulation_does() {
         Strategy::SqrtTree { split_max: None, repair: true },
         Strategy::SqrtTree { split_max: Some(4), repair: true },
     ];
+
     for strategy in ALL[..9].iter().chain(&more).copied() {
         for loss in [0.0, 0.15] {
             let spec = Spec { strategy, nodes: 100, loss, seed: 3 };
@@ -118,11 +134,14 @@ fn every_strategy_does_what_its_naive_simulation_does() {
             let mut stream = Stream::new(17);
             let theirs: Vec<brute::Naive> =
                 (0..scaled(5000)).map(|_| naive(strategy, 100, loss, &mut stream)).collect();
+
             let all = counts(ours.iter().map(|o| o.reached.all.map_or(0, |all| all as u64)));
             let name = format!("{strategy}, p = {loss}: nodes and naive");
             passes(&format!("{name}: rounds"), same(&all, &counts(theirs.iter().map(|n| n.all))));
+
             let costs = ours.iter().map(|o| o.traffic.rumor as f64).collect();
             passes(&format!("{name}: copies"), kolmogorov(costs, theirs.iter().map(|n| n.rumor as f64).collect()));
+
             let costs = ours.iter().map(|o| o.traffic.datagrams as f64).collect();
             passes(
                 &format!("{name}: datagrams"),
@@ -140,6 +159,7 @@ fn clocks_that_ring_by_themselves_give_the_same_times() {
         let ours = (0..scaled(5000)).map(|run| time(nodes(&spec, run, Detail::Fast))).collect();
         let mut stream = Stream::new(1);
         let theirs = (0..scaled(5000)).map(|_| brute::poisson(50, loss, &mut stream)).collect();
+
         passes(&format!("Poisson clocks, p = {loss}: nodes and naive"), kolmogorov(ours, theirs));
     }
 }
@@ -147,14 +167,16 @@ fn clocks_that_ring_by_themselves_give_the_same_times() {
 #[test]
 fn a_run_is_the_same_on_any_number_of_threads() {
     let more = [Strategy::MedianCounter, Strategy::SqrtTree { split_max: Some(32), repair: true }];
-    // Poisson clocks and clusters are played by one thread whatever is asked for.
+
+    // Poisson clocks and the cluster strategy are left out, because they always run on one thread.
     for strategy in ALL.into_iter().filter(|strategy| *strategy != Strategy::Poisson).chain(more) {
         for detail in [Detail::Fast, Detail::Loads] {
-            // Two or three chunks, the last of them not full.
+            // These sizes make two or three of the kernel's chunks of 65,536 nodes, and the last chunk is not full.
             let nodes = test_support::size(70_000, 140_000);
             let spec = Spec { strategy, nodes, loss: 0.05, seed: 9 };
             let run =
                 |threads| simulate_nodes(&spec, 1, &Options { threads, detail }, &mut |_, _| {}).expect("a sound spec");
+
             let alone = run(1);
             assert_eq!(run(2), alone, "{strategy}");
             assert_eq!(run(5), alone, "{strategy}");
@@ -162,13 +184,14 @@ fn a_run_is_the_same_on_any_number_of_threads() {
     }
 }
 
-/// What stands here was drawn on one machine: another, or another build, must draw the same.
+/// The expected hashes were recorded on one machine. Every other machine and build must produce the same runs.
 #[test]
 fn a_run_is_a_function_of_its_seed() {
     let spec = Spec { strategy: Strategy::PushPull { fanout: 1 }, nodes: 100_000, loss: 0.05, seed: 1 };
     let played = nodes(&spec, 0, Detail::Fast);
     let drawn = chain(&Spec { nodes: 1_000_000_000_000_000_000, ..spec }, 0);
     assert_eq!(nodes(&spec, 0, Detail::Fast), played);
+
     let hash = |outcome: &Outcome| {
         outcome
             .curve
@@ -178,8 +201,8 @@ fn a_run_is_a_function_of_its_seed() {
     assert_eq!((hash(&played), hash(&drawn)), (14_570_593_502_049_027_362, 18_001_490_529_760_933_783));
 }
 
-/// There is no second implementation of the clusters: what is asserted is what their authors promise. Rounds hardly grow with N, the
-/// datagrams per node do not, and loss stops nobody.
+/// The cluster strategy has no second implementation, so this test asserts what its authors promise: the rounds hardly
+/// grow with N, the datagrams per node do not grow, and every node is informed even under loss.
 #[test]
 fn clusters_inform_all_in_rounds_that_hardly_grow() {
     const RUNS: u64 = 4;
@@ -187,9 +210,11 @@ fn clusters_inform_all_in_rounds_that_hardly_grow() {
         for size in [1_000, 10_000, 100_000] {
             let spec = Spec { strategy: Strategy::Cluster, nodes: size, loss, seed: 3 };
             let runs: Vec<Outcome> = (0..RUNS).map(|run| nodes(&spec, run, Detail::Fast)).collect();
+
             let rounds =
                 crate::stats::mean(&runs.iter().map(|o| o.reached.all.expect("it ends")).collect::<Vec<_>>()).0;
             let datagrams = runs.iter().map(|o| o.traffic.datagrams).sum::<u128>() as f64 / (RUNS * size) as f64;
+
             println!("clusters, N = {size}, p = {loss}: {rounds:.1} rounds, {datagrams:.1} datagrams per node");
             assert!((30.0..60.0).contains(&rounds) && (10.0..25.0).contains(&datagrams));
         }

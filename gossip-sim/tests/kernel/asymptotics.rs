@@ -1,24 +1,31 @@
-//! The leading terms that theorems give, with intervals.
+//! Checks the kernel's Markov chains against the leading terms that theorems give for the time until all nodes know a
+//! rumor. The tolerances allow for the sampling error.
 
 use gossip_sim::kernel::{Spec, Strategy, simulate_chain};
 
 use crate::stats::{mean, runs};
 
+/// Returns the mean number of rounds until all nodes know, and its standard error. `full` is the number of runs at the
+/// full test size.
 fn rounds(strategy: Strategy, nodes: u64, loss: f64, full: u64) -> (f64, f64) {
     let spec = Spec { strategy, nodes, loss, seed: 2 };
     let all = |run| simulate_chain(&spec, run).expect("a count").reached.all.expect("it ends");
     mean(&(0..runs(full)).map(all).collect::<Vec<f64>>())
 }
 
-/// From 10⁸ to 10¹⁸ the mean must rise by what the theorem says, within its o(1): lattice effects of a few hundredths of a
-/// round at each end and four standard errors.
+/// From 10⁸ to 10¹⁸ nodes, the mean must rise by the amount that the theorem predicts, up to its o(1) term. The
+/// tolerance is four standard errors, plus a few hundredths of a round at each end because rounds are whole numbers
+/// (the lattice effect).
 #[test]
 fn the_time_grows_from_decade_to_decade_as_the_theorems_say() {
     let (small, large) = (100_000_000_u64, 1_000_000_000_000_000_000_u64);
     let ln = |n: u64| libm::log(n as f64);
     let log = |base: f64, n: u64| ln(n) / libm::log(base);
+    // `p` is the loss, and `q` is the probability that a pull loses its request or its answer.
     let (p, q) = (0.05, 1.0 - 0.95 * 0.95);
+
     type Law<'a> = Box<dyn Fn(u64) -> f64 + 'a>;
+    // Each entry has a strategy, a loss, and the predicted rounds as a function of the number of nodes.
     let laws: [(Strategy, f64, Law<'_>); 7] = [
         (Strategy::Push { fanout: 1 }, 0.0, Box::new(|n| log(2.0, n) + ln(n))),
         (Strategy::Pull { fanout: 1 }, 0.0, Box::new(|n| log(2.0, n) + libm::log2(ln(n)))),
@@ -32,18 +39,22 @@ fn the_time_grows_from_decade_to_decade_as_the_theorems_say() {
         ),
         (Strategy::OneAnswer, 0.0, Box::new(|n| log(3.0 - 2.0 / std::f64::consts::E, n) + ln(n) / 2.0)),
     ];
+
     for (strategy, loss, law) in laws {
         let ((low, e1), (high, e2)) = (rounds(strategy, small, loss, 2000), rounds(strategy, large, loss, 2000));
         let (rise, error) = (high - low, (e1 * e1 + e2 * e2).sqrt());
         let theory = law(large) - law(small);
         println!("{strategy}, p = {loss}: rise {rise:.3} ± {error:.3}, theory {theory:.3}");
-        // With several calls a round the end is a staircase: its mean moves by up to half a round around the law.
+
+        // With several calls per round, the time of the end grows in steps, so its mean deviates from the formula by up
+        // to half a round.
         let lattice = if matches!(strategy, Strategy::PushPull { fanout: 3 }) { 0.5 } else { 0.15 };
         assert!((rise - theory).abs() < lattice + 4.0 * error, "{strategy}: {rise} ± {error}, not {theory}");
     }
 }
 
-/// ((n−1)/n)·H(n−1), exactly, at every size.
+/// The expected time is exactly ((n−1)/n)·H(n−1) at every size, where H is the harmonic number. The figures below are
+/// the values of this formula.
 #[test]
 fn poisson_clocks_take_a_harmonic_number() {
     for (nodes, mean) in

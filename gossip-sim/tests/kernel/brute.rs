@@ -1,21 +1,30 @@
-//! The strategies once more, as naively as they are told: lists of nodes, every call drawn, nothing shared with the kernel but the
-//! generator. For small clusters.
+//! Naive second implementations of the kernel's strategies for spreading a rumor, against which other tests check the
+//! kernel.
+//!
+//! They follow the descriptions of the strategies literally: they keep lists of nodes and draw every call, so they suit
+//! only small clusters. They share nothing with the kernel except the random number generator.
 
 use gossip_sim::kernel::Stream;
 
-/// What a naive run came to.
+/// The result of a naive run.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Naive {
+    /// The rounds until all nodes knew the rumor.
     pub(crate) all: u64,
+    /// The rounds until 99 % of the nodes knew the rumor.
     pub(crate) ninety_nine: u64,
+    /// The number of sent datagrams that carried the rumor.
     pub(crate) rumor: u64,
+    /// The number of all sent datagrams, including lost ones.
     pub(crate) datagrams: u64,
 }
 
-/// A rumor among nodes that know it or not.
+/// The state of one rumor while it spreads.
 pub(crate) struct Rumor {
+    /// For each node, whether it knows the rumor.
     pub(crate) knows: Vec<bool>,
     pub(crate) loss: f64,
+    /// The result so far.
     pub(crate) naive: Naive,
     round: u64,
 }
@@ -27,31 +36,36 @@ impl Rumor {
         Self { knows, loss, naive: Naive::default(), round: 0 }
     }
 
-    /// Plays rounds by `round`, which is given who knew before and returns who is told, until all know.
+    /// Simulates rounds until all nodes know the rumor. `round` sees the state at the start of a round, and returns the
+    /// nodes that receive the rumor in that round.
     pub(crate) fn play(mut self, mut round: impl FnMut(&mut Self) -> Vec<usize>) -> Naive {
         while self.knows.contains(&false) {
             self.round += 1;
             round(&mut self).into_iter().for_each(|node| self.knows[node] = true);
+
             let informed = self.knows.iter().filter(|&&knows| knows).count();
             if self.naive.ninety_nine == 0 && informed * 100 >= self.knows.len() * 99 {
                 self.naive.ninety_nine = self.round;
             }
         }
+
         self.naive.all = self.round;
         self.naive
     }
 
+    /// Draws whether a datagram is lost.
     pub(crate) fn lost(&self, stream: &mut Stream) -> bool {
         stream.unit() < self.loss
     }
 
+    /// Counts one sent datagram. `rumor` says whether the datagram carries the rumor.
     pub(crate) fn send(&mut self, rumor: bool) {
         self.naive.datagrams += 1;
         self.naive.rumor += u64::from(rumor);
     }
 }
 
-/// Somebody other than `me`: by rejection, as one would at a table.
+/// Returns a random node other than `me`, by rejection sampling.
 pub(crate) fn somebody_else(me: usize, nodes: usize, stream: &mut Stream) -> usize {
     loop {
         let other = stream.below(nodes as u64) as usize;
@@ -61,19 +75,23 @@ pub(crate) fn somebody_else(me: usize, nodes: usize, stream: &mut Stream) -> usi
     }
 }
 
-/// Push, pull or both, node i calling `fanouts[i]` others.
+/// Simulates push, pull or both. In each round, node `i` calls `fanouts[i]` other nodes.
 pub(crate) fn calls(fanouts: &[usize], push: bool, pull: bool, loss: f64, stream: &mut Stream) -> Naive {
     calls_by_round(fanouts.len(), push, pull, loss, |me, _, _| fanouts[me], stream)
 }
 
-/// Push-pull whose informed nodes call more and more. At 100 nodes the root is 10, and 3·5·9 > 100: the growth is over after six rounds.
+/// Simulates push-pull in which informed nodes make more calls from round to round.
+///
+/// The fan-outs are worked out for 100 nodes. They are capped at √100 = 10. The growth lasts six rounds, which is twice
+/// the three rounds that it needs to inform all nodes (3·5·9 > 100).
 pub(crate) fn aging(n: usize, loss: f64, stream: &mut Stream) -> Naive {
     assert_eq!(n, 100);
     let calls = |round: u64| [1, 2, 4, 8, 10, 10].get(round as usize - 1).copied().unwrap_or(1);
     calls_by_round(n, true, true, loss, |_, knows, round| if knows { calls(round) } else { 1 }, stream)
 }
 
-/// The same, `fanout` saying how many others a node calls, given whether it knows the rumor and the number of the round.
+/// Simulates push, pull or both. `fanout` returns how many calls a node makes, given the node, whether it knows the
+/// rumor, and the number of the round.
 fn calls_by_round(
     n: usize,
     push: bool,
@@ -108,11 +126,12 @@ fn calls_by_round(
                 }
             }
         }
+
         told
     })
 }
 
-/// Fan-outs of powers of two by repeated coins: twice as large with probability 2^−(β−1).
+/// Draws a fan-out for each node. A fan-out starts at 1, and doubles again and again with probability 2^−(β−1).
 pub(crate) fn heavy_tail(nodes: usize, beta: f64, stream: &mut Stream) -> Vec<usize> {
     (0..nodes)
         .map(|_| {
@@ -125,7 +144,7 @@ pub(crate) fn heavy_tail(nodes: usize, beta: f64, stream: &mut Stream) -> Vec<us
         .collect()
 }
 
-/// Push-pull with one call taken per node; calls may go to the caller.
+/// Simulates push-pull in which each node accepts only one incoming call per round. A node may call itself.
 pub(crate) fn one_answer(n: usize, loss: f64, stream: &mut Stream) -> Naive {
     Rumor::new(n, loss).play(|rumor| {
         let mut incoming = vec![Vec::new(); n];
@@ -136,11 +155,13 @@ pub(crate) fn one_answer(n: usize, loss: f64, stream: &mut Stream) -> Naive {
                 incoming[other].push(me);
             }
         }
+
         let mut told = Vec::new();
         for (me, callers) in incoming.iter().enumerate() {
             if callers.is_empty() {
                 continue;
             }
+
             let caller = callers[stream.below(callers.len() as u64) as usize];
             match (rumor.knows[caller], rumor.knows[me]) {
                 (true, false) => told.push(me),
@@ -153,47 +174,58 @@ pub(crate) fn one_answer(n: usize, loss: f64, stream: &mut Stream) -> Naive {
                 _ => {}
             }
         }
+
         told
     })
 }
 
+/// The state of a node in the median counter algorithm.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Median {
     Unaware,
+    /// The node knows the rumor, and its counter has this value.
     Counting(u32),
+    /// The node has finished counting, and is in this round of its final spreading.
     Spreading(u32),
     Silent,
 }
 
-/// The median counter to its silence: rounds until all knew (0: never), and what it cost. Told once more from the paper's rules.
+/// Simulates the median counter of Karp et al., by the rules of their paper, until no node spreads the rumor any more.
+/// In the result, `all` is 0 if some node never learned the rumor.
 pub(crate) fn median_counter(n: usize, loss: f64, stream: &mut Stream) -> Naive {
     let ln = (n as f64).ln();
     let most = ln.ln().ceil().max(1.0) as u32;
     let mut states = vec![Median::Unaware; n];
     states[0] = Median::Counting(1);
     let mut rumor = Rumor::new(n, loss);
+
     for round in 1.. {
         let active = |state: &Median| matches!(state, Median::Counting(_) | Median::Spreading(_));
         if !states.iter().any(active) {
             break;
         }
+
+        // For each node, the states of the partners that it has heard from in this round.
         let mut heard: Vec<Vec<Median>> = vec![Vec::new(); n];
         for me in 0..n {
             if states[me] == Median::Silent {
                 continue;
             }
+
             let other = somebody_else(me, n, stream);
             rumor.send(states[me] != Median::Unaware);
             let silence = states[other] == Median::Silent;
             if rumor.lost(stream) || silence || (states[me], states[other]) == (Median::Unaware, Median::Unaware) {
                 continue;
             }
+
             heard[other].push(states[me]);
             rumor.send(states[other] != Median::Unaware);
             if !rumor.lost(stream) {
                 heard[me].push(states[other]);
             }
         }
+
         for (state, heard) in states.iter_mut().zip(heard) {
             let spreading = heard.iter().any(|other| matches!(other, Median::Spreading(_)));
             *state = match *state {
@@ -213,27 +245,34 @@ pub(crate) fn median_counter(n: usize, loss: f64, stream: &mut Stream) -> Naive 
                 Median::Spreading(rounds) => Median::Spreading(rounds + 1),
                 other => other,
             };
+
             if round >= 4 * ln.ceil() as u64 && *state != Median::Unaware {
                 *state = Median::Silent;
             }
         }
+
         if rumor.naive.all == 0 && !states.contains(&Median::Unaware) {
             rumor.naive.all = round;
         }
     }
+
     rumor.naive
 }
 
-/// Push-pull with a clock per node, each ringing by itself: the next ring of each is kept, and the earliest is searched for.
+/// Simulates push-pull in which each node calls whenever its own Poisson clock rings. Returns the time at which the
+/// last node learns the rumor.
 pub(crate) fn poisson(n: usize, loss: f64, stream: &mut Stream) -> f64 {
+    // For each node, the time at which its clock rings next.
     let mut rings: Vec<f64> = (0..n).map(|_| -(1.0 - stream.unit()).ln()).collect();
     let mut knows = vec![false; n];
     knows[0] = true;
     let mut last = 0.0;
+
     while knows.contains(&false) {
         let me = (0..n).min_by(|&a, &b| rings[a].total_cmp(&rings[b])).expect("nodes");
         last = rings[me];
         rings[me] -= (1.0 - stream.unit()).ln();
+
         let other = somebody_else(me, n, stream);
         let (request, answer) = (stream.unit() >= loss, stream.unit() >= loss);
         if knows[me] && request {
@@ -242,20 +281,26 @@ pub(crate) fn poisson(n: usize, loss: f64, stream: &mut Stream) -> f64 {
             knows[me] = true;
         }
     }
+
     last
 }
 
-/// The √-tree by recursion on lists of names, with push-pull(1) of everybody beside it.
+/// Simulates the √-tree, in which a node splits its list of m members into ⌈√m⌉ parts, at most `split_max`, and hands
+/// each part to a random head in it. All nodes also run push-pull with a fan-out of 1.
 pub(crate) fn sqrt_tree(n: usize, loss: f64, split_max: usize, stream: &mut Stream) -> Naive {
+    /// The duty of `node` to spread the rumor among `members`.
     struct Task {
         node: usize,
         members: Vec<usize>,
+        /// Whether this is a second attempt to hand over a part, because its first head did not acknowledge it.
         retry: bool,
     }
+
     let mut rumor = Rumor::new(n, loss);
     let root = n / 2;
     rumor.knows = (0..n).map(|node| node == root).collect();
     let mut tasks = vec![Task { node: root, members: (0..n).collect(), retry: false }];
+
     rumor.play(|rumor| {
         let (mut told, mut later) = (Vec::new(), Vec::new());
         for task in std::mem::take(&mut tasks) {
@@ -268,11 +313,13 @@ pub(crate) fn sqrt_tree(n: usize, loss: f64, split_max: usize, stream: &mut Stre
                 let groups = ((m as f64).sqrt().ceil() as usize).min(split_max);
                 (0..groups).map(|g| task.members[m * g / groups..m * (g + 1) / groups].to_vec()).collect()
             };
+
             for part in parts {
                 let others: Vec<usize> = part.iter().copied().filter(|&node| node != task.node).collect();
                 if others.is_empty() {
                     continue;
                 }
+
                 let head = others[stream.below(others.len() as u64) as usize];
                 rumor.send(true);
                 let mut acknowledged = false;
@@ -284,12 +331,15 @@ pub(crate) fn sqrt_tree(n: usize, loss: f64, split_max: usize, stream: &mut Stre
                         later.push(Task { node: head, members: part.clone(), retry: false });
                     }
                 }
+
                 if !acknowledged && !task.retry && part.len() > 1 {
                     later.push(Task { node: task.node, members: part, retry: true });
                 }
             }
         }
         tasks = later;
+
+        // This is the push-pull that runs beside the tree.
         for me in 0..n {
             let other = somebody_else(me, n, stream);
             rumor.send(rumor.knows[me]);
@@ -305,6 +355,7 @@ pub(crate) fn sqrt_tree(n: usize, loss: f64, split_max: usize, stream: &mut Stre
                 }
             }
         }
+
         told
     })
 }

@@ -1,4 +1,5 @@
-//! Strategies that choose their partners: the quick computations against every node.
+//! Tests the strategies whose partners are not uniformly random: skewed partners, where nodes are ranked and the first
+//! ranks get most calls, and the √-tree. Their fast computations must agree with a simulation of every node.
 
 use gossip_sim::kernel::skewed::Skewed;
 use gossip_sim::kernel::tree::tree_rounds;
@@ -15,6 +16,7 @@ fn the_chain_of_ranks_has_the_rounds_of_every_node() {
             let skewed = Skewed::new(nodes, loss, 5).unwrap();
             let played: Vec<Outcome> = (0..runs(count)).map(|run| skewed.node_by_node(run)).collect();
             let drawn: Vec<Outcome> = (0..runs(40_000)).map(|run| skewed.chain(run)).collect();
+
             let half = |all: &[Outcome]| counts(all.iter().map(|one| one.reached.half.unwrap() as u64));
             let all = |all: &[Outcome]| counts(all.iter().map(|one| one.reached.all.unwrap() as u64));
             passes(&format!("skewed, {nodes} nodes, loss {loss}, half"), same(&half(&played), &half(&drawn)));
@@ -26,6 +28,7 @@ fn the_chain_of_ranks_has_the_rounds_of_every_node() {
 #[test]
 fn the_first_rank_receives_n_to_the_power_of_four_fifths() {
     let load = Skewed::new(100_000, 0.0, 1).unwrap().node_by_node(0).traffic.in_max.unwrap();
+    // 100,000^(4/5) is 10,000.
     assert!((9_900..10_400).contains(&load), "{load}");
 }
 

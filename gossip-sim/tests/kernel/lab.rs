@@ -1,10 +1,13 @@
-//! The real core in virtual time, preset `lab`, against the models.
+//! Compares the real protocol code (`gossip-core` with the preset `lab`), run in virtual time, with two models.
 //!
-//! Synchronous rounds are not what real nodes do, even when all begin their round together: a call is answered with what the called
-//! knows when it comes, and that includes what other calls of the same round have told it by then. So there are two comparisons.
-//! One is of agreement: the order of events of a round is modelled as it is (every datagram takes a random time, within a round),
-//! and the distributions must be the same. The other tells how far that is from synchronous rounds: never slower than the chain, by
-//! up to a round quicker.
+//! Real nodes do not work in synchronous rounds, even if they all begin their rounds together. A node answers a call
+//! with what it knows when the call arrives, and that includes news from other calls of the same round. So there are
+//! two comparisons:
+//!
+//! - The first model has the real order of events: every datagram takes a random time within its round. The real code
+//!   must have the same distribution of rounds as this model.
+//! - The second model is the kernel's Markov chain of synchronous rounds. The real code must never be slower than the
+//!   chain. It is usually faster, by a margin that grows with the size of the cluster.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +19,7 @@ use gossip_sim::{Cluster, Latency, Network, NodeId, Observer};
 use crate::brute::somebody_else;
 use crate::stats::{Counts, counts, mean, passes, runs, same};
 
-/// When each node heard of the event.
+/// Records the time at which each node first received the event.
 #[derive(Default)]
 struct Hearing(BTreeMap<NodeId, Duration>);
 
@@ -28,24 +31,30 @@ impl Observer<u16> for Hearing {
     }
 }
 
+/// The least and the greatest one-way latency. A call and its answer both arrive well within a round of one second.
 const LATENCY: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(200));
 
-/// Rounds to 99 % and to all of one event among real nodes, by the round in which each heard of it.
+/// Spreads one event among real nodes. Returns the rounds until 99 % of the nodes knew it, and the rounds until all
+/// did.
 fn real(seed: u64, size: u32, loss: f64) -> (u64, u64) {
     let config = Config { strategy: gossip_core::Strategy::PushPull, fanout: Fanout::Fixed(1), ..Config::lab() };
     let mut cluster: Cluster<u16, Hearing> = Cluster::with_members(seed, &config, size, Hearing::default());
     let latency = Latency::Uniform { min: LATENCY.0, max: LATENCY.1 };
     cluster.set_network(Network { loss, ..Network::with_latency(latency) });
-    // Between two rounds, which begin at whole seconds of the clocks.
+
+    // Rounds begin at whole seconds, so the event starts between two rounds.
     cluster.run_for(Duration::from_millis(2_700));
     let start = cluster.now();
     cluster.command(0, Command::event(b"x")).expect("a node starts an event");
+
     let all = |cluster: &Cluster<u16, Hearing>| {
         let heard = &cluster.observer().0;
+        // Node 0 is the origin, and counts as informed even if it has not reported the event.
         heard.len() + usize::from(!heard.contains_key(&0)) == size as usize
     };
     let took = cluster.run_until_every(Duration::from_millis(100), Duration::from_secs(300), all);
     assert!(took.is_some(), "{} of {size} know it after 300 rounds", cluster.observer().0.len());
+
     let first_round = Duration::from_millis(start.as_millis() as u64 / 1000 * 1000);
     let mut rounds: Vec<u64> = cluster
         .observer()
@@ -54,17 +63,21 @@ fn real(seed: u64, size: u32, loss: f64) -> (u64, u64) {
         .filter(|&(&node, _)| node != 0)
         .map(|(_, &at)| (at - first_round).as_secs())
         .collect();
+    // The origin knew the event from the start.
     rounds.push(0);
     rounds.sort_unstable();
+
     (rounds[(size as usize * 99).div_ceil(100) - 1], rounds[size as usize - 1])
 }
 
-/// The same by its model: all call at the beginning of a round and tell what they know then; a datagram takes a uniform time; the
-/// called answers at once if it can tell what the caller did not know.
+/// Returns the same two numbers as `real`, but from a model. All nodes call at the beginning of a round, and send the
+/// rumor if they know it then. A datagram takes a uniformly distributed time. The called node answers at once if it
+/// knows the rumor and the caller did not.
 fn modelled(size: usize, loss: f64, stream: &mut Stream) -> (u64, u64) {
     let mut knows = vec![false; size];
     knows[0] = true;
     let (mut round, mut most) = (0, None);
+
     loop {
         let informed = knows.iter().filter(|&&knows| knows).count();
         if most.is_none() && informed * 100 >= size * 99 {
@@ -73,8 +86,10 @@ fn modelled(size: usize, loss: f64, stream: &mut Stream) -> (u64, u64) {
         if informed == size {
             return (most.expect("all are more than 99 %"), round);
         }
+
         round += 1;
-        // Time of arrival, whom, the caller if it asks, and whether the rumor is in it.
+        // The datagrams in flight, by their time of arrival and a serial number. Each has its receiver, the caller if
+        // it is a call and not an answer, and whether it carries the rumor.
         let mut flights: BTreeMap<(u64, usize), (usize, Option<usize>, bool)> = BTreeMap::new();
         let span = (LATENCY.1 - LATENCY.0).as_nanos() as u64;
         let mut serial = 0;
@@ -84,9 +99,11 @@ fn modelled(size: usize, loss: f64, stream: &mut Stream) -> (u64, u64) {
                 flights.insert((at + LATENCY.0.as_nanos() as u64 + stream.below(span), serial), flight);
             }
         };
+
         for (me, &tells) in knows.iter().enumerate() {
             send(&mut flights, 0, (somebody_else(me, size, stream), Some(me), tells), stream);
         }
+
         while let Some(((at, _), (to, caller, rumor))) = flights.pop_first() {
             knows[to] |= rumor;
             if let Some(caller) = caller.filter(|_| !rumor && knows[to]) {
@@ -98,7 +115,8 @@ fn modelled(size: usize, loss: f64, stream: &mut Stream) -> (u64, u64) {
 
 #[test]
 fn the_real_core_takes_the_rounds_of_its_model() {
-    // Two runs of the largest cluster, which is what the small size would play, tell nothing apart.
+    // The small test size leaves out the largest cluster, because it would make only two runs, which can show no
+    // difference.
     let largest = test_support::size(None, Some((10_000, 0.0, 40)));
     let medium = test_support::size(256, 1024);
 
@@ -111,6 +129,7 @@ fn the_real_core_takes_the_rounds_of_its_model() {
         let chain: Vec<f64> = (0..runs(8000))
             .map(|run| simulate_chain(&spec, run).expect("a count").reached.all.expect("it ends"))
             .collect();
+
         let all = |of: &[(u64, u64)]| -> Counts { counts(of.iter().map(|rounds| rounds.1)) };
         let most = |of: &[(u64, u64)]| -> Counts { counts(of.iter().map(|rounds| rounds.0)) };
         let means = [&played, &model].map(|of| mean(&of.iter().map(|rounds| rounds.1 as f64).collect::<Vec<_>>()));
@@ -119,11 +138,14 @@ fn the_real_core_takes_the_rounds_of_its_model() {
             "N = {size}, p = {loss}: core {:.3} ± {:.3}, model {:.3} ± {:.3}, synchronous chain {:.3} ± {:.3}",
             means[0].0, means[0].1, means[1].0, means[1].1, synchronous.0, synchronous.1
         );
+
         passes(&format!("N = {size}, p = {loss}: core and model, all"), same(&all(&played), &all(&model)));
         passes(&format!("N = {size}, p = {loss}: core and model, 99 %"), same(&most(&played), &most(&model)));
+
         let lead = synchronous.0 - means[0].0;
         let error = 4.0 * (synchronous.1.powi(2) + means[0].1.powi(2)).sqrt();
-        // How far ahead it is grows with N; the model above says how far. It is never behind.
+        // The core's lead grows with N, and the comparison with the model above covers its size. This assertion checks
+        // only that the core is never behind.
         assert!(lead > -error, "the core is {lead} rounds ahead of the synchronous model");
     }
 }

@@ -1,4 +1,8 @@
-//! Chain and samplers against exact laws.
+//! Checks the kernel's Markov chain and its samplers against the exact probability distributions ("laws") from
+//! `exact.rs`.
+//!
+//! An occupancy is the number of distinct bins that are hit when balls fall at random into bins. The kernel has three
+//! methods of drawing it, and chooses one by the numbers of balls and bins.
 
 use gossip_sim::kernel::chain::{Method, Occupancy};
 use gossip_sim::kernel::{Spec, Strategy, Stream, simulate_chain};
@@ -14,24 +18,27 @@ fn the_chain_follows_the_exact_law_of_the_time_to_all() {
             (Strategy::Pull { fanout }, false, true),
             (Strategy::PushPull { fanout }, true, true),
         ];
+
         for (strategy, push, pull) in strategies {
             let law = rounds_to_all(nodes, fanout as usize, loss, push, pull);
             let spec = Spec { strategy, nodes: nodes as u64, loss, seed: 11 };
             let all = |run| simulate_chain(&spec, run).expect("a count").reached.all.expect("it ends") as u64;
             let seen = counts((0..runs(40_000)).map(all));
+
             let p = fits(&seen, |t| law.get(t as usize).copied().unwrap_or(0.0));
             passes(&format!("{strategy}, N = {nodes}, p = {loss}: chain and exact law"), p);
         }
     }
 }
 
-/// Where a method takes over from another, both must draw the law that dynamic programming gives.
+/// Where one method takes over from another, both must draw from the distribution that dynamic programming gives.
 #[test]
 fn occupancies_follow_their_law_on_both_sides_of_every_border() {
     let cases = [(100, 100), (1000, 30), (30, 1000), (3000, 4000), (4000, 400), (1500, 100_000), (9000, 1000)];
     for (balls, bins) in cases {
         let law = occupancy(balls, bins as usize);
-        // The matched binomial is an approximation for thousands of bins and balls: asked for there only.
+
+        // The matched binomial is an approximation for thousands of bins and balls, so it is tested only at such sizes.
         let large = balls.min(bins as usize) >= 1000;
         let methods = [Method::Thrown, Method::Collected, Method::Matched];
         for method in methods.into_iter().take(if large { 3 } else { 2 }) {
@@ -44,7 +51,8 @@ fn occupancies_follow_their_law_on_both_sides_of_every_border() {
     }
 }
 
-/// At the sizes where the matched binomial is used in earnest, balls are thrown for comparison.
+/// At the sizes where the kernel really uses the matched binomial, the reference is to throw the balls one by one.
+/// 131,073 balls and 16,385 bins are just beyond the limits of the two exact methods.
 #[test]
 fn the_matched_occupancy_is_the_thrown_one_where_it_takes_over() {
     for (balls, bins) in
@@ -52,6 +60,7 @@ fn the_matched_occupancy_is_the_thrown_one_where_it_takes_over() {
     {
         let this = Occupancy { balls, bins };
         assert_eq!(this.method(), Method::Matched);
+
         let draw = |method, seed| {
             let mut stream = Stream::new(seed);
             counts((0..runs(3_000)).map(|_| this.sample_by(method, &mut stream)))

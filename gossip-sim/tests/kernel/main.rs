@@ -1,11 +1,14 @@
-//! The kernel against other methods: every comparison is one of distributions and prints its p-value (`--nocapture`).
+//! Tests of the kernel, the model that computes how a rumor spreads in synchronous rounds. The tests compare its
+//! distributions with those of other methods, and print their p-values (see them with `--nocapture`).
 //!
-//! - `laws`: chain against dynamic programming (`exact`), and the occupancy's regimes against its law and each other;
-//! - `agreement`: chain against every node, every node against naive simulations (`brute`), threads against each other;
-//! - `chosen`: skewed partners and the tree against every node;
-//! - `asymptotics`: the coefficients of the theorems;
-//! - `reference`: the table of an independent prototype;
-//! - `lab`: the real core in virtual time.
+//! - `laws` compares the Markov chain with dynamic programming (`exact`). It also compares the methods of drawing an
+//!   occupancy with the exact distribution and with each other.
+//! - `agreement` compares the simulation of every node with the chain, with naive simulations (`brute`), and with
+//!   itself on other numbers of threads.
+//! - `chosen` compares the computations for skewed partners and for the √-tree with the simulation of every node.
+//! - `asymptotics` checks the coefficients that theorems give.
+//! - `reference` checks the table of an independent prototype.
+//! - `lab` compares the models with the real protocol code in virtual time.
 
 #![forbid(unsafe_code)]
 

@@ -1,12 +1,15 @@
-//! The table of a prototype in another language, whose figures were handed down to a tenth of a round.
+//! Checks that the kernel reproduces the mean rounds of an independent prototype, written in another language. The
+//! prototype's figures are known to a tenth of a round.
 
 use gossip_sim::kernel::{HeavyTail, Options, Outcome, Spec, Strategy, simulate_chain, simulate_nodes};
 
 use crate::stats::{mean, runs};
 
+/// The cluster sizes of the table's columns.
 const SIZES: [f64; 8] = [1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e12, 1e18];
 
-/// Rounds to all and, up to 10⁷, to 99 %.
+/// A strategy, its mean rounds until all nodes know at each of `SIZES`, and its mean rounds until 99 % know at the
+/// sizes up to 10⁷.
 type Row = (Strategy, [f64; 8], [f64; 6]);
 
 const TABLE: [Row; 7] = [
@@ -35,13 +38,17 @@ const TABLE: [Row; 7] = [
     (Strategy::PushPullGrow, [4.0, 4.9, 5.0, 5.0, 6.0, 6.0, 6.0, 7.0], [3.8, 4.2, 5.0, 5.0, 5.0, 5.2]),
 ];
 
-/// The prototype's number of runs was not handed down; its standard errors are taken as those of a hundred runs.
+/// The assumed number of runs behind each of the prototype's figures, which gives their standard errors. The real
+/// number is not known.
 const RUNS_THERE: f64 = 100.0;
 
+/// Returns whether the mean of `times` agrees with the prototype's figure `there`, and prints both.
 fn check(name: &str, times: &[f64], there: f64) -> bool {
     let (here, error) = mean(times);
     let error_there = error * (times.len() as f64 / RUNS_THERE).sqrt();
+    // The bound allows for the rounding of the prototype's figure, and for 3.5 standard errors of the difference.
     let bound = 0.05 + 3.5 * (error * error + error_there * error_there).sqrt();
+
     println!("{name}: {here:.3} ± {error:.3}, there {there}, bound ±{bound:.2}");
     (here - there).abs() <= bound
 }
@@ -56,6 +63,7 @@ fn the_table_of_the_prototype_is_reproduced() {
                 (0..runs(2000)).map(|run| simulate_chain(&spec, run).expect("a count")).collect();
             let times =
                 |time: fn(&Outcome) -> Option<f64>| outcomes.iter().map(|o| time(o).expect("ends")).collect::<Vec<_>>();
+
             let name = format!("{strategy}, N = {nodes:e}");
             if !check(&format!("{name}, all"), &times(|o| o.reached.all), all[column]) {
                 wrong.push(format!("{name}, all"));
@@ -67,6 +75,7 @@ fn the_table_of_the_prototype_is_reproduced() {
             }
         }
     }
+
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
@@ -82,8 +91,10 @@ fn the_trees_of_the_prototype_are_reproduced() {
             };
             let count = if nodes < 100_000 { runs(1200) } else { runs(160) };
             let times: Vec<f64> = (0..count).map(all).collect();
+
             let agrees = check(&format!("√-tree, N = {nodes}, p = {loss}"), &times, there);
-            // How a lost head is tried again differs from the prototype's way, to the better: under loss it may be quicker, not slower.
+            // The kernel replaces a subtree's head that was not reached in a better way than the prototype. Under loss
+            // it may therefore be faster, but not slower.
             let mean = times.iter().sum::<f64>() / times.len() as f64;
             assert!(agrees || repair && mean < there, "√-tree, N = {nodes}, p = {loss}: {mean} rounds, there {there}");
         }

@@ -1,4 +1,5 @@
-//! The keys of extended plans in the simulator.
+//! Tests how the simulator handles the keys of extended experiment plans, such as `repeat`, `events.idle`, bursts of
+//! loss and `network.time_per_byte`.
 
 use std::collections::BTreeSet;
 
@@ -7,6 +8,7 @@ use event_log::record::{Line, RecordBody};
 
 use crate::Desk;
 
+/// Runs a plan, which gets its name here, verifies the result, and returns its log.
 fn simulate(plan: &str) -> Log {
     let desk = Desk::with_plan(&format!("name = 'p'\n{plan}"));
     desk.run("run p.toml --out .", 0);
@@ -14,6 +16,7 @@ fn simulate(plan: &str) -> Log {
     desk.log("latest")
 }
 
+/// Returns the index of the first record that satisfies `is`. Panics if there is none.
 fn position(log: &Log, is: fn(&RecordBody) -> bool) -> usize {
     log.lines.iter().position(|line| is(&line.record.what)).unwrap()
 }
@@ -31,15 +34,18 @@ fn traffic(lines: &[Line]) -> Vec<(u64, u64)> {
 fn idle_traffic_is_measured_after_the_news_of_the_joins() {
     let plan = "cluster.sizes = [32]\nprotocol = { strategy = 'push-pull', fanout = 1 }\nevents.count = 1\n";
     let log = simulate(plan);
+
     let converged = position(&log, |what| matches!(what, RecordBody::Converged { .. }));
     let started = position(&log, |what| matches!(what, RecordBody::RunStarted { .. }));
     let between = &log.lines[converged + 1..started];
     assert_eq!(between.iter().filter(|line| matches!(line.record.what, RecordBody::Traffic { .. })).count(), 32);
+
     let [(first_ns, first), (second_ns, second), _] = traffic(&log.lines)[..] else { panic!("three counts") };
     assert!(first_ns > log.lines[converged].record.at_ns);
     assert_eq!((second_ns - first_ns, second_ns), (5_000_000_000, log.lines[started].record.at_ns));
-    // Five pings and about as many answers, without updates.
+    // In the five idle seconds, the node sends five pings and about as many answers, which carry no membership updates.
     assert!((50..500).contains(&(second - first)), "{} bytes", second - first);
+
     assert_eq!(traffic(&simulate(&format!("{plan}events.idle = '0s'")).lines).len(), 2);
 }
 
@@ -47,6 +53,7 @@ fn idle_traffic_is_measured_after_the_news_of_the_joins() {
 fn news_that_does_not_end_in_time_gives_a_warning() {
     let log =
         simulate("cluster = { sizes = [4], convergence_limit = '10s' }\nprotocol.preset = 'lab'\nevents.count = 1");
+    // `position` panics if the log has no such warning.
     position(&log, |what| matches!(what, RecordBody::Warning { text } if text.contains("still spread news")));
 }
 
@@ -54,6 +61,7 @@ fn news_that_does_not_end_in_time_gives_a_warning() {
 fn repetitions_differ_and_settings_keep_to_their_sizes() {
     let plan = "cluster.sizes = [4, 6]\nevents.count = 1\nsetting = [{ name = 'a' }, { name = 'b', sizes = [6] }]\n";
     let log = simulate(&format!("repeat = 2\n{plan}"));
+
     let (mut keys, mut events) = (Vec::new(), BTreeSet::new());
     for line in &log.lines {
         match &line.record.what {
@@ -62,10 +70,12 @@ fn repetitions_differ_and_settings_keep_to_their_sizes() {
             _ => {}
         }
     }
+
     assert_eq!((keys.join(" ").as_str(), events.len()), ("0:4a 1:6a 2:6b 3:4a 4:6a 5:6b", 6));
     assert!(log.lines.starts_with(&simulate(plan).lines), "the first repetition is the plan without `repeat`");
 }
 
+/// Returns the times of all receipts of events, in nanoseconds.
 fn receipts(log: &Log) -> Vec<u64> {
     let is_receipt = |line: &&Line| matches!(line.record.what, RecordBody::EventReceived { .. });
     log.lines.iter().filter(is_receipt).map(|line| line.record.at_ns).collect()
@@ -78,6 +88,7 @@ fn the_place_changes_nothing_and_bursts_lengthen_the_outages() {
         simulate(&format!("{plan}\n[[setting]]\nname = 'a'\n[[setting.fault]]\n{fault}"))
     };
     let longest_gap = |log: &Log| receipts(log).windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();
+
     let plain = with("loss.probability = 0.3");
     assert_eq!(receipts(&plain), receipts(&with("loss.probability = 0.3\nplace = 'network'")));
     assert!(longest_gap(&with("loss = { probability = 0.3, burst = 30 }")) > 2 * longest_gap(&plain));
@@ -92,5 +103,6 @@ fn each_byte_adds_its_time() {
         receipts(&log)[0]
             - log.lines[position(&log, |what| matches!(what, RecordBody::EventStarted { .. }))].record.at_ns
     };
+
     assert_eq!(one_way(700) - one_way(300), 400_000);
 }

@@ -1,10 +1,14 @@
-//! The gate against planted regressions and against chance.
+//! Tests `gossip-sim gate`, which simulates a plan and compares the result with a stored table. The gate must detect
+//! planted regressions, and must not fail by chance.
+//!
+//! Its exit code is 0 if the plan passes, 1 if it is worse than the table, and 2 if the gate cannot decide.
 
 use test_support::size;
 
 use crate::{Desk, assert_contains, rows};
 
-/// Returns a plan of preloaded nodes. `protocol` and `rest` are lines of TOML.
+/// Returns a plan of preloaded nodes, which know each other from the start. `events` has the keys of an inline table,
+/// and `protocol` and `rest` are lines of TOML.
 fn plan(nodes: u32, events: &str, protocol: &str, rest: &str) -> String {
     format!(
         "name = 'p'\nseed = 1\ncluster = {{ sizes = [{nodes}], start = 'preloaded' }}\nevents = {{ {events} }}\n\
@@ -12,20 +16,22 @@ fn plan(nodes: u32, events: &str, protocol: &str, rest: &str) -> String {
     )
 }
 
-/// Stores the table of a plan with the default protocol.
+/// Returns a test folder in which the gate has stored its table for the default protocol. `plan` builds the plan from
+/// the lines of its `[protocol]` section.
 fn baseline(plan: impl Fn(&str) -> String) -> Desk {
     let desk = Desk::with_plan(&plan(""));
     desk.run("gate p.toml --store", 0);
     desk
 }
 
-/// Returns the complaints about a plan.
+/// Runs the gate on `plan`, asserts that it fails, and returns the regressions that it lists.
 #[track_caller]
 fn complaints(desk: &Desk, plan: &str) -> String {
     desk.write("p.toml", plan);
     desk.run("gate p.toml", 1).split_once("worse than the table says:").unwrap().1.to_owned()
 }
 
+/// Returns the TOML of a setting in which `fault` affects one random node.
 fn fault(fault: &str) -> String {
     format!("[[setting]]\nname = 's'\n[[setting.fault]]\nnodes = {{ random = 1 }}\n{fault}")
 }
@@ -45,7 +51,9 @@ fn nodes_with_a_cut_link_count_as_awake() {
     let link = "[[setting]]\nname = 's'\nfault = [{ partition = { duration = '1m' }, nodes = { random = 18 }, \
                 peers = { named = ['n001'] } }]";
     let table = baseline(|_| plan(20, "count = 10, every = '500ms'", "", link)).read("p.csv");
+
     let row = &rows(&table, "20,")[0];
+    // The median times of the awake nodes (`awake_half_know_ms`, `awake_all_know_ms`) equal those of all nodes.
     assert_eq!(row[6..8], row[2..4], "{table}");
 }
 
@@ -54,9 +62,11 @@ fn a_table_with_the_first_six_columns_is_judged_by_them_alone() {
     let plan =
         |protocol: &str| plan(20, "count = 10, every = '500ms'", protocol, &fault("sleep = { duration = '3s' }"));
     let desk = baseline(plan);
+
     let table = desk.read("p.csv");
     desk.write("p.csv", rows(&table, "").iter().map(|row| row[..6].join(",") + "\n").collect::<String>());
     desk.write("p.toml", plan("fanout = 4"));
+
     assert_contains(&desk.run("gate p.toml", 0), "not judged, because the table lacks them: awake_half_know_ms");
 }
 
@@ -74,11 +84,13 @@ fn slower_detection_and_false_deaths_fail() {
     let crash = |protocol: &str| plan(20, "count = 5", protocol, &fault("crash = {}"));
     let desk = baseline(crash);
     assert_contains(&complaints(&desk, &crash("suspicion_min = '15s'")), "crashes are detected after ms");
+
     desk.write("p.toml", plan(20, "count = 2", "", &fault("leave = {}")));
     assert_contains(&desk.run("gate p.toml", 2), "crash_detection_ms has a value, but no node crashes");
 
     let sleep = |protocol: &str| plan(20, "count = 5", protocol, &fault("sleep = { duration = '3s' }"));
     let desk = baseline(sleep);
+    // The last three columns are `unfinished_events`, `crash_detection_ms` and `false_deaths`.
     assert_eq!(rows(&desk.read("p.csv"), "20,")[0][9..], ["0", "", "0"]);
     assert_contains(&complaints(&desk, &sleep("suspicion_min = '1s'")), "false deaths");
 }
@@ -87,19 +99,23 @@ fn slower_detection_and_false_deaths_fail() {
 fn a_restart_is_neither_a_lost_event_nor_a_false_death() {
     let desk =
         baseline(|_| plan(10, "count = 30, every = '500ms'", "", &fault("at = '1s'\ncrash = { restart = '9s' }")));
+
     let table = desk.read("p.csv");
     let row = &rows(&table, "10,")[0];
+    // The columns with the indices 9 to 11 are `unfinished_events`, `crash_detection_ms` and `false_deaths`.
     assert_eq!([row[9], row[11]], ["0", "0"], "{table}");
     assert!((4_000.0..9_000.0).contains(&row[10].parse::<f64>().unwrap()), "{table}");
 }
 
-/// Constant latency makes the times fall into groups, between which quantiles jump.
+/// This is a hard case, because a constant latency makes the times fall into groups, and quantiles jump between these
+/// groups.
 #[test]
 fn other_seeds_raise_no_alarm() {
     let rest = format!("[network]\nloss = 0.3\n{}", fault("crash = {}"));
     let plan =
         |protocol: &str| plan(10, "count = 10, every = '200ms', limit = '300ms', quiet = '300ms'", protocol, &rest);
     let desk = baseline(plan);
+
     for set in 1..=size(4, 20) {
         desk.write("p.toml", plan("").replace("seed = 1", &format!("seed = {}", 1 + 40 * set)));
         desk.run("gate p.toml", 0);
@@ -111,6 +127,7 @@ fn a_latency_file_is_never_taken_for_the_table() {
     let desk = Desk::with_plan(&plan(4, "count = 1", "", "[network]\nlatency.file = 'p.csv'"));
     desk.write("p.csv", "1ms\n2ms\n");
     assert_contains(&desk.run("gate p.toml --store", 2), "name another file with --table");
+
     desk.run("gate p.toml --store --table t.csv", 0);
     desk.run("gate p.toml --table t.csv", 0);
     assert_eq!(desk.read("p.csv"), "1ms\n2ms\n");

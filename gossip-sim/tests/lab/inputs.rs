@@ -1,9 +1,12 @@
-//! Inputs that were edited, saved by a spreadsheet, or are too large.
+//! Tests how `gossip-sim` handles awkward input files: tables and results that were edited or saved by a spreadsheet,
+//! files of latencies, and plans that are too large for the memory.
 
 use std::process::Command;
 
 use crate::{Desk, PROGRAM, assert_contains, finish};
 
+/// A small plan. The comma in a setting's name and the latency of 1.25 ms expose mistakes with separators and decimal
+/// commas in the gate's table.
 const GATE: &str = "name = 'p'\ncluster = { sizes = [4], start = 'preloaded' }\nevents.count = 2\n\
                     network.latency = '1250us'\nsetting = [{ name = 'loss, 10 %' }, { name = 'Plain' }]\n";
 
@@ -12,8 +15,10 @@ fn the_gate_reads_its_table_as_spreadsheets_save_it() {
     let desk = Desk::with_plan(GATE);
     desk.run("gate p.toml --store", 0);
     let stored = desk.read("p.csv");
+
     let semicolons = stored.replace(',', ";").replace("\"loss; 10 %\"", "loss, 10 %");
     let utf16 = format!("\u{feff}{}", semicolons.replace(';', "\t"));
+
     for table in [
         stored.clone().into_bytes(),
         format!("\u{feff}{}\r\n,,,,,\r\n", stored.replace('\n', "\r\n")).into_bytes(),
@@ -26,6 +31,7 @@ fn the_gate_reads_its_table_as_spreadsheets_save_it() {
         desk.run("gate p.toml", 0);
         assert_eq!(std::fs::read(desk.path("p.csv")).unwrap(), table);
     }
+
     desk.write("p.csv", semicolons.replace("1.25", "1,1").replace('.', ","));
     assert_contains(&desk.run("gate p.toml", 1), "half know after ms 1.25, stored 1.1");
 }
@@ -35,6 +41,7 @@ fn a_table_that_cannot_decide_is_refused_without_advice_to_overwrite_it() {
     let desk = Desk::with_plan(GATE);
     let head = "nodes,setting,half_know_ms,all_know_ms,bytes_per_node_and_event,incomplete_events\n\
                 4,\"loss, 10 %\",9,9,9999,0\n";
+
     for (rest, part) in [
         ("4,Plain,NaN,9,9,0", "line 3: half_know_ms: \"NaN\" is not a finite number"),
         ("\n4,Plain,9,inf,9,0", "line 4: all_know_ms"),
@@ -55,6 +62,7 @@ fn a_table_that_cannot_decide_is_refused_without_advice_to_overwrite_it() {
 fn an_edited_record_is_not_the_same() {
     let desk = Desk::with_plan(GATE);
     desk.run("run p.toml --out .", 0);
+
     desk.write("latest/records.jsonl", desk.read("latest/records.jsonl").replacen("\"hops\":1", "\"hops\":2", 1));
     let text = desk.run("rerun latest", 1);
     assert_contains(&text, "its records were altered");
@@ -91,8 +99,10 @@ fn latencies_without_their_unit_give_a_warning_on_the_terminal_and_in_the_result
     desk.write("ms.txt", "34\n123\n");
     assert_contains(&desk.run("run p.toml --out .", 0), "warning: p.toml: the median latency is 123ns");
     assert_contains(&desk.read("latest/records.jsonl"), "the median latency is 123ns");
+
     desk.write("p.toml", desk.read("p.toml") + "\nnetwork.latency.unit = 'ms'");
     assert!(!desk.run("run p.toml --out .", 0).contains("warning"));
+
     desk.run("verify latest", 0);
 }
 
@@ -103,7 +113,9 @@ fn a_result_with_many_sites_is_repeated_without_its_file() {
         Desk::with_plan(&format!("name = 'p'\ncluster.sizes = [3]\nevents.count = 1\nnetwork.latency = {latency}"));
     let row = |from: u32| (0..99).map(|to: u32| format!("{} ", from.abs_diff(to))).collect::<String>() + "\n";
     desk.write("square.txt", (0..99).map(row).collect::<String>());
+
     assert_contains(&desk.run("run p.toml --out .", 0), "square.txt: 99 sites, 9702 times, median 14.50ms one way");
+
     std::fs::remove_file(desk.path("square.txt")).unwrap();
     desk.run("verify latest", 0);
     desk.run("rerun latest", 0);
@@ -117,6 +129,7 @@ fn a_plan_that_cannot_fit_is_refused_before_anything_is_written() {
         let desk = Desk::with_plan(&format!("name = 'p'\ncluster = {cluster}\nprotocol.members_max = 1000000"));
         let mut shell = Command::new("sh");
         shell.args(["-c", "ulimit -v 1000000 && exec \"$0\" run p.toml --out out", PROGRAM]).current_dir(desk.path(""));
+
         let text = finish(&mut shell, 1);
         assert_contains(&text, part);
         assert_contains(&text, "(ulimit -v)");

@@ -1,4 +1,5 @@
-//! The laboratory's commands, as processes.
+//! Tests the laboratory's commands by running the program `gossip-sim` as a process. This file has the helpers that the
+//! test modules share.
 
 mod answer;
 mod extended;
@@ -39,10 +40,13 @@ impl Desk {
         std::fs::read_to_string(self.path(name)).unwrap()
     }
 
+    /// Reads the records of the result folder `result`.
     fn log(&self, result: &str) -> Log {
         read(&self.path(result).join("records.jsonl")).unwrap()
     }
 
+    /// Prepares a command for `gossip-sim` in this folder, with a fixed commit for its manifest. `arguments` is split
+    /// at spaces.
     fn command(&self, arguments: &str) -> Command {
         let mut command = Command::new(PROGRAM);
         command.args(arguments.split(' ')).current_dir(self.0.path());
@@ -57,6 +61,7 @@ impl Desk {
     }
 }
 
+/// Runs `command`, checks its exit code, and returns standard output followed by standard error.
 #[track_caller]
 fn finish(command: &mut Command, code: i32) -> String {
     let output = command.output().unwrap();
@@ -70,7 +75,7 @@ fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in: {text}");
 }
 
-/// Returns the cells of the lines that have commas and begin with `start`.
+/// Returns the comma-separated cells of each line that begins with `start`.
 fn rows<'a>(text: &'a str, start: &str) -> Vec<Vec<&'a str>> {
     text.lines().filter(|line| line.starts_with(start)).map(|line| line.split(',').collect()).collect()
 }

@@ -1,4 +1,7 @@
-//! `experiments/answer.sh`, with commands that stand in for the computations, and `experiments/run.sh`.
+//! Tests the shell scripts `experiments/answer.sh` and `experiments/run.sh`.
+//!
+//! `answer.sh` recomputes the numbers in `FINDINGS.md` with the commands that `answer.csv` lists. Here, a `cat` of a
+//! prepared file stands in for those computations.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,15 +10,18 @@ use crate::{Desk, PROGRAM, assert_contains, finish};
 
 const EXPERIMENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../experiments");
 
+/// The contents of `answer.csv`: the expected values, and the commands that compute them.
 const TABLE: &str = "section,label,value,tolerance,command,row,column,needs
 Laws,push,1200.5,0.1,cat out.csv,push/0,rounds,
 Laws,push,log N,0,cat out.csv,push/0,law,
 Laws,real,7,10%,cat out.csv,push/0,rounds,docker
 ";
 const FINDINGS: &str = "## Laws\n\n| name | rounds | law |\n|---|---|---|\n| push | 1,200.5 | **log N** |\n|real|7||\n";
+/// The contents of `out.csv`, which the commands in `TABLE` print as their result.
 const OUTPUT: &str = "strategy,loss,rounds,law\npush,0.2,9,between\npush,0,1200.58,log N\n";
 
-/// Runs the script after replacing a text in the files that it is in.
+/// Runs `answer.sh` on `TABLE`, `FINDINGS` and `OUTPUT`, after replacing `old` with `new` in all three. Checks the exit
+/// code, and returns the script's output.
 #[track_caller]
 fn check(old: &str, new: &str, code: i32) -> String {
     let desk = Desk::with_plan("");
@@ -25,6 +31,7 @@ fn check(old: &str, new: &str, code: i32) -> String {
     {
         desk.write(name, text.replace(old, new));
     }
+
     let arguments = ["experiments/answer.sh", "--no-docker", "--bin", ".", "--limit", "2"];
     finish(Command::new("bash").args(arguments).current_dir(desk.path("")), code)
 }
@@ -54,6 +61,7 @@ fn a_moved_or_missing_number_fails() {
 #[test]
 fn the_findings_are_one_page_and_state_the_numbers_of_the_table() {
     finish(Command::new("bash").arg(Path::new(EXPERIMENTS).join("answer.sh")).arg("--text-only"), 0);
+
     let findings = std::fs::read_to_string(Path::new(EXPERIMENTS).join("FINDINGS.md")).unwrap();
     let words = findings.split([' ', '\n', '|']).filter(|word| word.contains(char::is_alphanumeric)).count();
     assert!(words <= 900, "{words} words");

@@ -1,4 +1,5 @@
-//! Interrupted sweeps, and sweeps in parts.
+//! Tests that a sweep, which is a plan with many runs, gives the same records when it is interrupted and resumed, or
+//! when it is run in parts that are then merged.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
@@ -9,7 +10,7 @@ use event_log::sweep::merge;
 
 use crate::{Desk, assert_contains, finish};
 
-/// 30 runs.
+/// A plan of 30 runs: ten repetitions of three combinations of size and setting.
 const PLAN: &str = r#"
 name = "sweep"
 repeat = 10
@@ -32,7 +33,7 @@ fn complete_runs(desk: &Desk, result: &str) -> usize {
     desk.log(result).lines.iter().filter(|line| line.record.what == RecordBody::RunEnded { complete: true }).count()
 }
 
-/// Starts the program and waits until it has reported two runs. Its pipe stays open.
+/// Starts the program, and waits until it has reported two runs. The pipe of its standard error stays open.
 fn after_two_runs(desk: &Desk, arguments: &str) -> Child {
     let mut child = desk.command(arguments).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     let lines = BufReader::new(child.stderr.as_mut().unwrap()).lines().map(Result::unwrap);
@@ -40,6 +41,7 @@ fn after_two_runs(desk: &Desk, arguments: &str) -> Child {
     child
 }
 
+/// Sends the signal `name`, such as `TERM`, to the child process.
 fn signal(child: &Child, name: &str) {
     finish(Command::new("sh").args(["-c", &format!("kill -{name} {}", child.id())]), 0);
 }
@@ -48,24 +50,30 @@ fn signal(child: &Child, name: &str) {
 fn killed_five_times_a_sweep_gives_the_records_of_an_undisturbed_one() {
     let desk = Desk::with_plan(PLAN);
     desk.run("run p.toml --out whole", 0);
+
     let mut saved = 0;
     for (sitting, name) in ["KILL", "TERM", "KILL", "KILL", "TERM"].into_iter().enumerate() {
         let place = if sitting == 0 { "--out cut" } else { "--resume cut/latest" };
         let mut child = after_two_runs(&desk, &format!("run p.toml --threads 1 {place}"));
         signal(&child, name);
         assert!(!child.wait().unwrap().success(), "the sweep ended before the signal");
+
         let now = complete_runs(&desk, "cut/latest");
         assert!(now >= saved + 2, "{now} runs after {saved}");
-        // The last run may be in the log without being confirmed.
+        // The last run may be in the log although it is not yet confirmed as finished, so it does not count as saved.
         saved = now - 1;
     }
+
     assert_contains(&desk.run("run --resume cut/latest --threads 2", 0), "runs are saved already");
     assert!(records(&desk, "cut/latest") == records(&desk, "whole/latest"));
     assert_contains(&desk.run("verify cut/latest", 0), "30 of 30 runs");
     assert_eq!(std::fs::read_dir(desk.path("cut/latest")).unwrap().count(), 2, "only the plan and the records");
+
+    // Resuming a finished sweep changes nothing.
     let finished = desk.read("cut/latest/records.jsonl");
     desk.run("run p.toml --resume cut/latest", 0);
     assert!(desk.read("cut/latest/records.jsonl") == finished);
+
     desk.write("cut/latest/records.jsonl", finished.split_inclusive('\n').take(20).collect::<String>());
     assert_contains(&desk.run("run --resume cut/latest", 1), "were cut or changed");
 }
@@ -74,13 +82,16 @@ fn killed_five_times_a_sweep_gives_the_records_of_an_undisturbed_one() {
 fn a_damaged_tail_is_run_again_and_a_running_sweep_is_not_shared() {
     let desk = Desk::with_plan(PLAN);
     desk.run("run p.toml --out whole", 0);
+
     let mut child = after_two_runs(&desk, "run p.toml --threads 1 --out cut");
     signal(&child, "STOP");
     let second = desk.command("run --resume cut/latest").output().unwrap();
     child.kill().unwrap();
     child.wait().unwrap();
     assert_contains(&String::from_utf8_lossy(&second.stderr), "another process works on this result");
+
     let log = desk.read("cut/latest/records.jsonl");
+    // Damage the records of run 2, and append half a line.
     desk.write("cut/latest/records.jsonl", log.replace("\"run\":2,", "\"run\":7,") + "{\"run\":");
     assert_contains(&desk.run("run --resume cut/latest", 0), "1 runs are saved already");
     assert!(records(&desk, "cut/latest") == records(&desk, "whole/latest"));
@@ -93,22 +104,26 @@ fn a_failed_run_is_tried_once_more_and_another_sweep_is_refused_by_name() {
     let desk = Desk::with_plan(plan);
     desk.run("run p.toml --out .", 1);
     let first = records(&desk, "latest");
+
     let again = desk.run("run p.toml --resume latest", 1);
     assert_eq!((again.matches("deaf: failed").count(), again.matches("fine:").count()), (1, 0), "{again}");
     assert!(records(&desk, "latest") == first);
+
     assert_contains(&desk.run("run p.toml --resume latest --seed 7", 1), "seed 1 instead of 7");
     assert_contains(&desk.run("run p.toml --resume latest --part 1/2", 1), "all runs instead of part 1/2");
     let other = finish(desk.command("run --resume latest").env("HEARSAY_COMMIT", "def"), 1);
     assert_contains(&other, "commit abc instead of def");
     desk.write("p.toml", plan.replace("count = 1", "count = 2"));
     assert_contains(&desk.run("run p.toml --resume latest", 1), "another plan (events.count = 1 instead of 2)");
+
     assert_contains(&desk.run("run --resume nowhere", 1), "--resume needs a result folder");
     std::fs::remove_file(desk.path("latest/finished-runs.jsonl")).unwrap();
     assert_contains(&desk.run("run --resume latest", 1), "finished-runs.jsonl is missing");
     assert!(records(&desk, "latest") == first);
 }
 
-/// Runs all parts at once into the folder `out`.
+/// Runs all `count` parts of the plan at the same time, with their results in the folder `out`. Returns the entries of
+/// that folder.
 fn run_parts(desk: &Desk, count: u32, out: &str) -> Vec<PathBuf> {
     let start = |number| {
         let mut command = desk.command(&format!("run p.toml --part {number}/{count} --out {out}"));
@@ -117,6 +132,7 @@ fn run_parts(desk: &Desk, count: u32, out: &str) -> Vec<PathBuf> {
     for mut child in (1..=count).map(start).collect::<Vec<Child>>() {
         assert!(child.wait().unwrap().success());
     }
+
     std::fs::read_dir(desk.path(out)).unwrap().map(|entry| entry.unwrap().path()).collect()
 }
 
@@ -124,12 +140,14 @@ fn run_parts(desk: &Desk, count: u32, out: &str) -> Vec<PathBuf> {
 fn four_merged_parts_give_the_records_of_the_whole() {
     let desk = Desk::with_plan(PLAN);
     desk.run("run p.toml --out whole", 0);
+
     let parts = run_parts(&desk, 4, "parts");
     merge(&parts, &desk.path("merged")).unwrap();
     assert!(records(&desk, "merged/latest") == records(&desk, "whole/latest"));
     assert_contains(&desk.run("verify merged/latest", 0), "30 of 30 runs");
     desk.run("verify parts/latest", 0);
     assert_contains(&desk.run("rerun parts/latest", 0), "the same");
+
     desk.write(
         "parts/latest/records.jsonl",
         desk.read("parts/latest/records.jsonl").replacen("hops\":1", "hops\":2", 1),

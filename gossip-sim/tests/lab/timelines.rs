@@ -1,4 +1,5 @@
-//! Faults that end, repeat or affect single links, bandwidth, sweeps and application traffic, in virtual time.
+//! Runs plans in the simulator and checks the timing in their records. The tests cover faults that end, repeat or
+//! affect single links, limits on bandwidth, sweeps over a parameter, and traffic of applications.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,8 @@ use event_log::record::{RecordBody, Via};
 
 use super::*;
 
-/// Simulates preloaded nodes with these further keys.
+/// Simulates `size` nodes that know each other from the start, with `rest` as the remainder of the plan. Checks that
+/// the result can be verified and repeated, and returns its log.
 fn simulate(size: u32, rest: &str) -> Log {
     let desk = Desk::with_plan(&format!("name = \"p\"\n[cluster]\nsizes = [{size}]\nstart = \"preloaded\"\n{rest}"));
     desk.run("run p.toml --out r", 0);
@@ -15,7 +17,8 @@ fn simulate(size: u32, rest: &str) -> Log {
     desk.log("r/latest")
 }
 
-/// Returns for each node of a run its receipts: microseconds since the event's start, and the kind of message.
+/// Returns the events that each node received in a run. Each receipt has the microseconds since the event's start, and
+/// the kind of message that brought it.
 fn receipts(log: &Log, run: u32) -> BTreeMap<&str, Vec<(u64, Via)>> {
     let (mut started, mut receipts) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
     for line in log.lines.iter().filter(|line| line.run == run) {
@@ -31,6 +34,7 @@ fn receipts(log: &Log, run: u32) -> BTreeMap<&str, Vec<(u64, Via)>> {
     receipts
 }
 
+/// Returns how many microseconds each event of a run took to reach `node`.
 fn times(log: &Log, run: u32, node: &str) -> Vec<u64> {
     receipts(log, run)[node].iter().map(|(took, ..)| *took).collect()
 }
@@ -49,7 +53,10 @@ fn a_fault_of_one_link_has_one_direction_and_ends() {
         fault("cut", "partition = { duration = \"1500ms\" }"),
         fault("slow", "delay = { mean = \"400us\" }"),
     ];
+
     let log = simulate(3, &format!("{FOUR_EVENTS}{}", settings.concat()));
+
+    // The times are in microseconds, and a hop takes 1 ms. Each row belongs to one of the settings.
     let expected = [[2_000, 2_000, 1_000, 1_000], [1_000; 4], [2_000, 2_000, 1_000, 1_000], [1_400; 4]];
     assert_eq!([0, 1, 2, 3].map(|run| times(&log, run, "n002")), expected, "the detour takes two hops");
     assert_eq!([0, 1, 2, 3].map(|run| times(&log, run, "n003")), [[1_000; 4]; 4]);
@@ -61,6 +68,7 @@ fn a_one_way_partition_lets_the_other_direction_pass() {
         let fault = format!("partition = {{ duration = \"800ms\", direction = {direction:?} }}");
         format!("[[setting]]\nname = {direction:?}\nfault = [{{ {fault}, nodes = {{ named = [\"n002\"] }} }}]\n")
     };
+
     let log = simulate(4, &format!("{FOUR_EVENTS}{}{}", setting("out"), setting("in")));
     assert_eq!(times(&log, 0, "n002")[0], 1_000);
     assert!(times(&log, 1, "n002")[0] > 800_000);
@@ -78,6 +86,7 @@ fault = [
     { drop_next = { count = 1 }, nodes = { share = 0.5 } },
 ]"#,
     );
+
     let ordered = |index| {
         let each = log.lines.iter().filter_map(|line| match &line.record.what {
             RecordBody::FaultOrdered { fault, .. } if *fault == index => Some(line.record.at_ns),
@@ -86,7 +95,9 @@ fault = [
         each.collect::<Vec<u64>>()
     };
     let seconds = |index| Vec::from_iter(ordered(index).iter().map(|at| (at - ordered(2)[0]) as f64 / 1e9));
+
     assert_eq!([0, 1, 2].map(seconds), [vec![1.0, 3.0, 5.0], vec![10.0, 15.0], vec![0.0; 4]]);
+
     let lives =
         log.lines.iter().filter(|it| it.node == "n002" && matches!(it.record.what, RecordBody::NodeStarted { .. }));
     assert_eq!(lives.count(), 3);
@@ -99,17 +110,23 @@ fn a_hub_pays_for_each_copy_and_its_queue_is_bounded() {
             "[[setting]]\nname = \"{queue}\"\nfault = [{{ bandwidth = {{ rate = \"1Mbit/s\", queue = {queue} }} }}]\n"
         )
     };
-    // Only the origin's copies count, so the way through another node is long.
+
+    // Only the copies that the origin sends should count, so the latency is high: a path through another node then
+    // takes much longer.
     let plan = "[network]\nlatency = \"100ms\"\n[protocol]\npreset = \"lab\"\nstrategy = \"eager\"\nfanout = 8\n\
                 idle_calls = false\n[events]\ncount = 1\npayload_bytes = 1000\nidle = \"0s\"\n";
     let log = simulate(9, &format!("{plan}{}{}", setting(100), setting(2)));
+
+    // Returns how long the origin's copies took beyond the latency of 100 ms, in microseconds and in ascending order.
     let direct = |run| {
         let mut times: Vec<u64> = receipts(&log, run).values().map(|it| it[0].0 - 100_000).collect();
         times.sort_unstable();
         Vec::from_iter(times.into_iter().filter(|time| *time < 100_000))
     };
+
     let copy = direct(0)[0];
-    // A byte takes 8 µs. A datagram has the payload, 28 bytes of UDP and IP, and a few of its own.
+    // At 1 Mbit/s a byte takes 8 µs. A datagram has the payload, 28 bytes of UDP and IP headers, and a few bytes of the
+    // protocol.
     assert!(copy % 8 == 0 && (1_028..1_070).contains(&(copy / 8)), "{copy}");
     assert_eq!(direct(0), Vec::from_iter((1..=8).map(|copies| copies * copy)));
     assert_eq!(direct(1), [copy, 2 * copy, 3 * copy]);
@@ -120,6 +137,7 @@ fn each_value_of_a_sweep_runs_its_own_protocol() {
     let plan = "[protocol]\nstrategy = \"push\"\n[events]\ncount = 5\nidle = \"0s\"\n[sweep]\nfanout = [1, 8]\n\
                 [[setting]]\nname = \"rounds\"\n[[setting]]\nname = \"at once\"\nprotocol = { strategy = \"eager\" }";
     let log = simulate(9, plan);
+
     let slowest = [0, 1, 2, 3].map(|run| receipts(&log, run).values().flatten().map(|it| it.0).max().unwrap());
     assert!(slowest[0] > 2 * slowest[1] && slowest[1] > 10_000 && slowest[2] > 10_000, "{slowest:?}");
     assert_eq!(slowest[3], 2_000);
@@ -131,9 +149,12 @@ fn exclusive_traffic_is_all_that_is_sent() {
                 [[setting]]\nname = \"beside\"\ntraffic = { rate = 5, partners = \"skewed\" }\n\
                 [[setting]]\nname = \"leave\"\nfault = [{ leave = {}, nodes = { random = 1 } }]";
     let log = simulate(32, plan);
+
     let by_message = |run| receipts(&log, run).values().flatten().filter(|it| it.1 == Via::Message).count();
+    // Each of the 20 events reaches the 31 nodes other than its origin.
     assert_eq!(by_message(0), 31 * 20);
     assert!(by_message(1) < 20, "forwarding is quicker");
+
     let sent = log.lines.iter().filter(|line| line.run == 0).filter_map(|line| match line.record.what {
         RecordBody::Traffic { datagrams_sent, .. } => Some((line.record.at_ns as f64 / 1e9, datagrams_sent as f64)),
         _ => None,
@@ -142,6 +163,7 @@ fn exclusive_traffic_is_all_that_is_sent() {
     let last = &sent[sent.len() - 32..];
     let rate = last.iter().map(|it| it.1).sum::<f64>() / 32.0 / (last[0].0 - sent[0].0);
     assert!((rate / 10.0 - 1.0).abs() < 0.05, "five requests and five responses, not {rate}");
+
     let left = |line: &&event_log::record::Line| {
         matches!(line.record.what, RecordBody::MemberChanged { state: event_log::record::MemberState::Left, .. })
     };

@@ -1,4 +1,5 @@
-//! `times`, `cost`, and the comparison of real clusters with simulated ones.
+//! Tests the commands `times` and `cost`, which report how long the events of a plan take and how much traffic they
+//! cause. Also tests `ladder containers`, which compares real clusters with simulated ones.
 
 use event_log::record::RecordBody;
 
@@ -12,7 +13,8 @@ protocol = { strategy = "push-pull", fanout = 1, idle_calls = true }
 events = { count = 21, limit = "3s" }
 "#;
 
-/// Simulates the plan as one machine would run it, and labels the result as real.
+/// Simulates the plan with the latency of a single machine, and edits the result so that it seems to come from Docker
+/// containers.
 fn pretend_real(desk: &Desk, plan: &str) {
     desk.write("real.toml", format!("{plan}\nnetwork.latency = '100us'"));
     desk.run("run real.toml --out .", 0);
@@ -20,6 +22,7 @@ fn pretend_real(desk: &Desk, plan: &str) {
     edit(desk, "{\"constant\":\"100us\"}", "\"1s\"");
 }
 
+/// Replaces the first `old` with `new` in the records of the latest result. Panics if there is none.
 fn edit(desk: &Desk, old: &str, new: &str) {
     let log = desk.read("latest/records.jsonl");
     assert!(log.contains(old), "{old}");
@@ -31,6 +34,7 @@ fn sleepers_do_not_count_as_they_do_not_in_a_report() {
     let setting = "setting = [{ name = 'asleep', fault = [{ sleep.duration = '10m', nodes.random = 1 }] }]";
     let text = Desk::with_plan(&format!("{PLAN}{setting}")).run("times p.toml --clusters 1", 0);
     let last = rows(&text, "16,asleep,").pop().unwrap();
+    // The last two columns are `informed` and `ms`.
     assert!(last[3] == "15" && last[4].parse::<f64>().unwrap() < 1_000.0, "{last:?}");
 }
 
@@ -40,9 +44,11 @@ fn each_cluster_has_a_rising_curve_that_is_infinite_beyond_the_limit() {
                     { name = 'apart', fault = [{ partition.duration = '10m', nodes.random = 1 }] }]";
     let desk = Desk::with_plan(&format!("{PLAN}{settings}"));
     let text = desk.run("times p.toml --clusters 3", 0);
+
     assert!(text.starts_with("size,setting,cluster,informed,ms\n16,none,1,1,0.000\n"), "{text}");
     assert_eq!(rows(&text, "16,"), rows(&desk.run("times p.toml --clusters 3 --threads 1", 0), "16,"));
     assert_ne!(rows(&text, "16,"), rows(&desk.run("times p.toml --clusters 3 --seed 2", 0), "16,"));
+
     for (setting, cluster) in ["none", "apart"].into_iter().flat_map(|name| (1..=3).map(move |it| (name, it))) {
         let rows = rows(&text, &format!("16,{setting},{cluster},"));
         assert!(rows.iter().map(|row| row[3].parse::<u32>().unwrap()).eq(1..=16));
@@ -58,8 +64,10 @@ fn a_real_result_gets_its_band_unless_it_cannot_be_simulated() {
     pretend_real(&desk, "name = 'p'\ncluster.sizes = [2]\nevents.count = 3");
     desk.run("times latest --clusters 1", 0);
     assert_eq!(desk.read("latest/simulated.csv").lines().last(), Some("2,no faults,1,2,0.100"));
+
     edit(&desk, "\"events\":", "\"application\":[\"python3\",\"worker.py\"],\"events\":");
     assert_contains(&desk.run("times latest", 1), "the application `python3 worker.py`");
+
     desk.write("p.toml", "name = 'p'\napplication = ['worker']\ncluster.sizes = [2]");
     assert_contains(&desk.run("times p.toml", 1), "application");
 }
@@ -69,8 +77,10 @@ fn real_clusters_hold_against_their_own_protocol_and_fail_against_a_quicker_one(
     let desk = Desk::with_plan(PLAN);
     pretend_real(&desk, PLAN);
     assert_contains(&desk.run("ladder containers latest --clusters 10", 0), "holds");
+
     edit(&desk, "\"fanout\":1", "\"fanout\":2");
     assert_contains(&desk.run("ladder containers latest --clusters 10", 1), "FAILS");
+
     pretend_real(&desk, &PLAN.replace("repeat = 5", "repeat = 2"));
     assert_contains(&desk.run("ladder containers latest", 2), "has 2 complete clusters");
 }
@@ -79,6 +89,7 @@ fn real_clusters_hold_against_their_own_protocol_and_fail_against_a_quicker_one(
 fn the_cost_is_that_of_the_records() {
     let desk = Desk::with_plan(&PLAN.replace("count = 21", "count = 1").replace("repeat = 5", "repeat = 3"));
     desk.run("run p.toml --out .", 0);
+
     let (mut counts, mut events) = (Vec::new(), Vec::new());
     for line in desk.log("latest").lines {
         match line.record.what {
@@ -88,11 +99,15 @@ fn the_cost_is_that_of_the_records() {
             _ => {}
         }
     }
+
+    // Each of the 3 runs has three traffic counts of its 16 nodes. The first two counts enclose the 5 idle seconds.
     let idle = |run: &[f64]| run[16..32].iter().sum::<f64>() - run[..16].iter().sum::<f64>();
     let idle_bytes = counts.chunks(3 * 16).map(idle).sum::<f64>() / (3.0 * 16.0 * 5.0);
     let all_know_ms = events.iter().map(|(start, last)| (last - start) as f64).sum::<f64>() / 3e6;
+
     let text = desk.run("cost p.toml --csv", 0);
     let row = &rows(&text, "p,")[0];
+    // These columns are `all_know_ms` and `idle_bytes`.
     assert_eq!([row[2], row[9]], [format!("{all_know_ms:.2}"), format!("{idle_bytes:.2}")]);
 }
 
@@ -102,6 +117,7 @@ fn the_cost_of_a_swept_loss_names_that_loss() {
                 network = { loss = 0.2 }\nsweep = { loss = [0, 0.25] }";
     let table = Desk::with_plan(plan).run("cost p.toml --csv", 0);
     let losses: Vec<&str> = rows(&table, "p,").iter().map(|row| row[1]).collect();
+    // The swept loss comes on top of the network's: 1 − 0.8 · 0.75 = 0.4.
     assert_eq!(losses, ["0.2", "0.4"]);
 }
 
@@ -113,5 +129,6 @@ fn a_sleep_after_the_limit_does_not_excuse_a_node_that_lacked_the_event() {
                 { loss = { probability = 1, direction = 'in', duration = '3s' }, nodes = { named = ['n003'] } },\n\
                 { sleep = { duration = '1s' }, at = '3s', nodes = { named = ['n003'] } }]";
     let table = Desk::with_plan(plan).run("cost p.toml --csv", 0);
+    // The column with index 5 is `slowest_ms`.
     assert_eq!(rows(&table, "p,")[0][5], "inf", "{table}");
 }

@@ -1,4 +1,4 @@
-//! Network coordinates and the round trips that they predict.
+//! Tests in simulated clusters that the nodes' network coordinates predict the round-trip times between them.
 
 use std::time::Duration;
 
@@ -9,28 +9,31 @@ use crate::{Cluster, newcomer};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 
+/// Returns a configuration in which coordinates are switched on.
 fn on() -> Config {
     Config { coordinates_max: 256, ..Config::lan() }
 }
 
-/// One-way latency in microseconds: four regions, up to 60 ms apart, and an access link of 0.3 to 4.7 ms for each
-/// node.
+/// Returns the one-way latency between two nodes in microseconds. The nodes are in four regions that are up to 60 ms
+/// apart, and each node has an access link of 0.3 to 4.7 ms.
 fn micros(a: NodeId, b: NodeId) -> u64 {
     const REGIONS: [[u64; 4]; 4] = [[1, 20, 45, 60], [20, 1, 30, 55], [45, 30, 1, 40], [60, 55, 40, 1]];
     let access = |id: NodeId| 300 + u64::from(id * 7 % 12) * 400;
     REGIONS[a as usize % 4][b as usize % 4] * 1_000 + access(a) + access(b)
 }
 
+/// Returns the latency of `micros` as a duration.
 fn regions(a: NodeId, b: NodeId) -> Duration {
     Duration::from_micros(micros(a, b))
 }
 
-/// The same, but the latency of one pair is many times longer than the way over any third node.
+/// Returns the same latencies as `regions`, except between nodes 1 and 5. Their latency is longer than the path through
+/// any third node, which no coordinates can represent.
 fn detour(a: NodeId, b: NodeId) -> Duration {
     if a.min(b) == 1 && a.max(b) == 5 { Duration::from_millis(200) } else { regions(a, b) }
 }
 
-/// Returns the relative errors of all pairs in ascending order.
+/// Returns the relative errors of the predicted round-trip times of all pairs of nodes, in ascending order.
 fn errors(cluster: &Cluster, latency: fn(NodeId, NodeId) -> Duration) -> Vec<f64> {
     let places: Vec<_> = cluster.up().map(|(addr, host)| (addr, host.node.coordinate().expect("on"))).collect();
     let mut errors = Vec::new();
@@ -40,6 +43,7 @@ fn errors(cluster: &Cluster, latency: fn(NodeId, NodeId) -> Duration) -> Vec<f64
             errors.push((told - real).abs() / real);
         }
     }
+
     errors.sort_by(f64::total_cmp);
     errors
 }
@@ -48,6 +52,7 @@ fn quantile(errors: &[f64], share: f64) -> f64 {
     errors[(errors.len() as f64 * share) as usize]
 }
 
+/// Starts a cluster with coordinates, whose network has the given latencies.
 fn spread_out(seed: u64, size: NodeId, latency: fn(NodeId, NodeId) -> Duration) -> Cluster {
     let mut cluster = Cluster::new(seed, Journal::default());
     cluster.set_latency(Latency::Between(latency));
@@ -60,9 +65,11 @@ fn after_a_hundred_probes_the_coordinates_predict_all_round_trips() {
     let mut cluster = spread_out(1, 48, regions);
     cluster.run_for(S(5));
     let before = quantile(&errors(&cluster, regions), 0.5);
+
     cluster.run_for(S(95));
     let after = errors(&cluster, regions);
     let median = quantile(&after, 0.5);
+
     println!("median relative error {before:.3} after 5 probes, {median:.3} after 100");
     assert!(before > 0.3, "all began at the origin: {before}");
     assert!(median < 0.08, "{median}");
@@ -77,9 +84,11 @@ fn coordinates_stay_in_place_and_keep_their_accuracy() {
         cluster.up().map(|(_, host)| host.node.coordinate().expect("on")).collect()
     };
     let early = places(&cluster);
+
     cluster.run_for(S(1_200));
     let late = errors(&cluster, regions);
     let moved = early.iter().zip(places(&cluster)).map(|(early, late)| early.distance_to(&late)).max().expect("many");
+
     println!("median {:.3} after 1,500 probes; the farthest moved {moved:?} in 1,200", quantile(&late, 0.5));
     assert!(quantile(&late, 0.5) < 0.03, "{}", quantile(&late, 0.5));
     assert!(moved < Duration::from_millis(40), "{moved:?}");
@@ -100,6 +109,7 @@ fn a_node_without_coordinates_ignores_those_of_others() {
         let coordinates_max = if addr <= 4 { 16 } else { 0 };
         newcomer(&mut cluster, addr, &Config { coordinates_max, ..on() }, &[1]);
     }
+
     cluster.run_for(S(30));
     assert!(cluster.is_complete() && cluster.stats().refused == 0);
     for addr in 1..=8 {
@@ -108,6 +118,7 @@ fn a_node_without_coordinates_ignores_those_of_others() {
         let known: Vec<u16> = (1..=8).filter(|other| node.coordinate_of(other).is_some()).collect();
         assert_eq!(known, if addr <= 4 { vec![1, 2, 3, 4] } else { Vec::new() }, "at {addr}");
     }
+
     cluster.crash(3);
     cluster.run_for(S(30));
     assert_eq!(cluster.node(1).coordinate_of(&3), None, "it is no longer a member");

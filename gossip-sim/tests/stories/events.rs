@@ -1,4 +1,5 @@
-//! Every event reaches every member once, whatever the network does.
+//! Tests in simulated clusters that every event reaches every member exactly once, whatever the network does. Further
+//! tests cover the traffic, the lifetimes and the priorities of events.
 
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use crate::{Cluster, converged, newcomer, suspend};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 
+/// Returns configurations that cover all strategies for spreading events.
 fn strategies() -> [Config; 7] {
     let lan = Config::lan();
     [
@@ -28,12 +30,14 @@ fn strategies() -> [Config; 7] {
 fn every_event_reaches_every_node_once_under_every_strategy() {
     for (seed, config) in strategies().into_iter().enumerate() {
         let mut cluster = converged(seed as u64, &config, 32);
+
         let ids: Vec<_> = (0..20)
             .map(|i| {
                 cluster.run_for(Duration::from_millis(150));
                 cluster.start_event(1 + i % 32, format!("event {i}").as_bytes())
             })
             .collect();
+
         cluster.run_for(S(10));
         ids.iter().for_each(|&id| cluster.assert_delivered_once(id));
     }
@@ -45,12 +49,14 @@ fn every_event_reaches_every_node_once_under_loss() {
         for config in strategies() {
             let mut cluster = converged(7, &config, 32);
             cluster.set_loss(loss);
+
             let ids: Vec<_> = (0..10)
                 .map(|i| {
                     cluster.run_for(Duration::from_millis(300));
                     cluster.start_event(1 + i % 32, b"event")
                 })
                 .collect();
+
             cluster.run_for(S(25));
             ids.iter().for_each(|&id| cluster.assert_delivered_once(id));
         }
@@ -62,15 +68,18 @@ fn a_hundred_events_reach_64_nodes_once_under_loss() {
     for (seed, loss) in [(22, 0.1), (23, 0.25)] {
         let mut cluster = converged(seed, &Config::lan(), 64);
         cluster.set_loss(loss);
+
         let ids: Vec<_> = (0..100)
             .map(|i| {
                 cluster.run_for(Duration::from_millis(20));
                 cluster.start_event(1 + i * 7 % 64, b"one of a hundred")
             })
             .collect();
+
         let all = cluster.run_until(S(15), |cluster| ids.iter().all(|&id| cluster.informed(id) == 64));
         assert!(all.is_some(), "loss {loss}");
-        // Later copies would be repeated deliveries.
+
+        // Keep running, so that a late copy would show as a repeated delivery.
         cluster.run_for(S(3));
         ids.iter().for_each(|&id| cluster.assert_delivered_once(id));
         assert!(cluster.deaths().is_empty());
@@ -82,9 +91,11 @@ fn a_disconnected_node_catches_up_afterwards() {
     for config in strategies() {
         let mut cluster = converged(8, &config, 16);
         cluster.disconnect(5, S(3));
+
         let ids: Vec<_> = (0..5).map(|_| cluster.start_event(1, b"during the pause")).collect();
         cluster.run_for(Duration::from_millis(2_999));
         assert!(ids.iter().all(|&id| cluster.informed(id) == 15), "all other nodes know them");
+
         cluster.run_for(S(3));
         ids.iter().for_each(|&id| cluster.assert_delivered_once(id));
     }
@@ -97,8 +108,10 @@ fn a_new_member_receives_the_events_that_are_still_kept() {
     cluster.run_for(S(70));
     let recent = cluster.start_event(1, b"recent");
     cluster.run_for(S(20));
+
     newcomer(&mut cluster, 9, &Config::lan(), &[4]);
     cluster.run_for(S(5));
+
     let got: Vec<_> = cluster.journal(9).delivered.iter().map(|delivery| delivery.id).collect();
     assert_eq!(got, [recent], "the lifetime of {old:?} is over");
 }
@@ -107,10 +120,12 @@ fn a_new_member_receives_the_events_that_are_still_kept() {
 fn eager_forwarding_takes_latencies_and_not_rounds() {
     let config = Config { strategy: Strategy::Eager, fanout: Fanout::Fixed(4), ..Config::lan() };
     let mut cluster = converged(16, &config, 64);
+
     let id = cluster.start_event(1, b"event");
-    // Eight hops of a millisecond. No gossip round is necessary.
+    // This is enough for eight hops of one millisecond each. No gossip round is necessary.
     cluster.run_for(Duration::from_millis(8));
     assert!(cluster.informed(id) >= 58, "{} of 64", cluster.informed(id));
+
     cluster.run_for(S(2));
     cluster.assert_delivered_once(id);
 }
@@ -121,13 +136,17 @@ fn a_heavy_tail_and_a_growing_fanout_reach_every_node() {
         let config = Config { strategy: Strategy::PushPull, fanout, idle_calls: true, ..Config::lan() };
         let mut cluster = converged(21, &config, 150);
         cluster.run_for(S(5));
+
         cluster.clear_stats();
         cluster.run_for(S(20));
+
         let members = 150;
         let calls: u32 = cluster.up().map(|(_, host)| fanout.calls(&host.node.local(), members)).sum();
+        // There are five rounds per second. Each node also sends one probe per second, and answers one on average.
         let expected = f64::from(calls) * 5.0 / 150.0 + 2.0;
         let rate = cluster.stats().datagrams as f64 / 150.0 / 20.0;
         assert!((rate / expected - 1.0).abs() < 0.05, "{rate} datagrams per node and second, expected {expected}");
+
         let id = cluster.start_event(1, b"event");
         cluster.run_for(Duration::from_millis(1_200));
         assert_eq!(cluster.informed(id), 150, "{fanout:?}: within six rounds");
@@ -139,12 +158,15 @@ fn a_heavy_tail_and_a_growing_fanout_reach_every_node() {
 fn the_bound_on_forwarding_holds_and_the_rounds_reach_the_other_nodes() {
     let config = Config { strategy: Strategy::Eager, fanout: Fanout::Fixed(3), forwards_max: 6, ..Config::lan() };
     let mut cluster = converged(17, &config, 16);
+
     let ids: Vec<_> = (0..40).map(|_| cluster.start_event(1, b"burst")).collect();
     cluster.run_for(Duration::from_millis(150));
+
     let most = cluster.up().map(|(_, host)| host.node.counters().events_forwarded).max();
     assert!(most <= Some(2 * 6), "two intervals at most have begun, {most:?} datagrams");
     let refused = cluster.node(1).counters().events_not_forwarded;
     assert!((1..=40).contains(&refused), "{refused} events, each counted once");
+
     cluster.run_for(S(5));
     ids.iter().for_each(|&id| cluster.assert_delivered_once(id));
 }
@@ -157,13 +179,16 @@ fn nodes_with_permanent_differences_ask_ever_more_rarely() {
     let ids: Vec<_> = (0..10).map(|_| cluster.start_event(1, b"event")).collect();
     cluster.run_for(S(5));
     assert!(ids.iter().all(|&id| cluster.informed(id) == 8));
+
     newcomer(&mut cluster, 9, &forgetful, &[1]);
     cluster.run_for(S(10));
+
     let opened = |cluster: &Cluster| cluster.up().map(|(_, host)| host.node.counters().syncs_opened).sum::<u64>();
     let before = opened(&cluster);
     cluster.run_for(S(30));
+    // There are 9 nodes, and the measurement took 30 seconds.
     let rate = (opened(&cluster) - before) as f64 / 9.0 / 30.0;
-    // Without the back-off it is 0.36.
+    // Without the back-off, the rate would be 0.36.
     assert!(rate < 0.15, "{rate} exchanges per node and second");
 }
 
@@ -173,13 +198,16 @@ fn nodes_with_different_event_lifetimes_ask_each_other_rarely_and_only_until_the
     let mut cluster = converged(1, &config(10), 10);
     (11..21).for_each(|id| newcomer(&mut cluster, id, &config(60), &[1]));
     cluster.run_for(S(5));
+
     (1..21).for_each(|id| _ = cluster.start_event(id, b"event"));
     let opened = |cluster: &Cluster| cluster.up().map(|(_, host)| host.node.counters().syncs_opened).sum::<u64>();
     cluster.run_for(S(10));
     let before = opened(&cluster);
+
     cluster.run_for(S(51));
     let all = opened(&cluster);
     assert!((1..=10 * 20).contains(&(all - before)), "{} exchanges", all - before);
+
     cluster.run_for(S(60));
     assert_eq!(opened(&cluster), all, "the events have ended everywhere");
 }
@@ -190,8 +218,10 @@ fn a_cluster_without_news_sends_only_probes() {
     let mut cluster = converged(10, &Config::lan(), 32);
     cluster.start_event(1, b"event");
     cluster.run_for(S(10));
+
     cluster.clear_stats();
     cluster.run_for(S(20));
+
     let rate = cluster.stats().datagrams as f64 / 32.0 / 20.0;
     assert!((1.9..=2.1).contains(&rate), "{rate} datagrams per node and second");
 }
@@ -201,8 +231,10 @@ fn an_idle_push_pull_cluster_calls_and_hardly_answers() {
     let config = Config { strategy: Strategy::PushPull, fanout: Fanout::Fixed(1), idle_calls: true, ..Config::lan() };
     let mut cluster = converged(11, &config, 32);
     cluster.run_for(S(10));
+
     cluster.clear_stats();
     cluster.run_for(S(20));
+
     let rate = cluster.stats().datagrams as f64 / 32.0 / 20.0;
     assert!((6.8..=7.2).contains(&rate), "5 calls and 2 of probing, got {rate} per node and second");
 }
@@ -211,10 +243,12 @@ fn an_idle_push_pull_cluster_calls_and_hardly_answers() {
 fn push_pull_spreads_events_by_calls_and_by_answers() {
     let config = Config { strategy: Strategy::PushPull, fanout: Fanout::Fixed(1), idle_calls: true, ..Config::lan() };
     let mut cluster = converged(12, &config, 64);
+
     for _ in 0..10 {
         cluster.start_event(1, b"event");
         cluster.run_for(S(3));
     }
+
     let deliveries: Vec<_> = cluster.up().flat_map(|(_, host)| host.journal.delivered.iter()).collect();
     let share = |via| deliveries.iter().filter(|delivery| delivery.via == via).count() as f64 / deliveries.len() as f64;
     assert!(share(Via::Push) > 0.2 && share(Via::Pull) > 0.2, "push {} pull {}", share(Via::Push), share(Via::Pull));
@@ -226,10 +260,12 @@ fn push_pull_spreads_events_by_calls_and_by_answers() {
 fn under_pull_no_call_carries_an_event() {
     let config = Config { strategy: Strategy::Pull, fanout: Fanout::Fixed(1), ..Config::lan() };
     let mut cluster = converged(21, &config, 64);
+
     let id = cluster.start_event(1, b"event");
-    // Ten rounds. In theory (log2 n + log2 ln n) eight are enough.
+    // Two seconds are ten rounds. In theory, log2 n + log2 ln n = 8 rounds are enough.
     cluster.run_for(S(2));
     cluster.assert_delivered_once(id);
+
     let of =
         |via| cluster.up().flat_map(|(_, host)| &host.journal.delivered).filter(|delivery| delivery.via == via).count();
     assert_eq!(of(Via::Push), 0);
@@ -247,17 +283,21 @@ fn messages_between_applications_carry_events() {
         fanout: Fanout::Fixed(3),
         ..Config::lan()
     };
+
     let mut cluster = Cluster::new(13, Journal::default());
     for addr in 1..=3 {
         newcomer(&mut cluster, addr, &config, &[1]);
         cluster.run_for(S(1));
     }
+
     let id = cluster.start_event(1, b"event");
     cluster.command(1, Command::Send { to: 2, payload: Bytes::from_static(b"data") }).unwrap();
     cluster.run_for(S(1));
+
     assert_eq!(cluster.journal(2).messages, [(1, b"data".to_vec())]);
     assert_eq!(cluster.journal(2).delivered.iter().map(|d| (d.id, d.via)).collect::<Vec<_>>(), [(id, Via::Message)]);
     assert_eq!(cluster.informed(id), 2);
+
     assert!(
         cluster.command(1, Command::Send { to: 99, payload: Bytes::from_static(b"data") }).is_err(),
         "nobody there"
@@ -266,15 +306,18 @@ fn messages_between_applications_carry_events() {
 
 #[test]
 fn an_event_comes_once_although_a_machine_was_suspended() {
+    // The machine is suspended for `span` seconds, when the events are `2 + before` seconds old.
     for (seed, span) in [(1, 20), (2, 40), (3, 100), (4, 600), (5, 3_600)] {
         for before in test_support::size(vec![0, 58], vec![0, 30, 58]) {
             let mut cluster = converged(seed, &Config::lan(), 6);
             let events = [1, 6].map(|id| cluster.start_event(id, b"deploy"));
             cluster.run_for(S(2 + before));
+
             suspend(&mut cluster, 6, S(span));
             cluster.run_for(S(span / 2));
             let meanwhile = cluster.start_event(2, b"meanwhile");
             cluster.run_for(S(span + 300));
+
             events.into_iter().for_each(|event| cluster.assert_delivered_once(event));
             let most =
                 cluster.up().map(|(_, host)| host.journal.delivered.iter().filter(|it| it.id == meanwhile).count());
@@ -289,6 +332,7 @@ fn an_event_comes_once_although_a_clock_leapt_forward() {
         let mut cluster = converged(1, &Config::lan(), 3);
         cluster.run_for(S(30));
         let event = cluster.start_event(1, b"deploy");
+
         cluster.run_for(S(5));
         cluster.set_clock(3, 0, S(leap));
         cluster.run_for(S(200));
@@ -308,27 +352,32 @@ fn the_traffic_of_applications_alone_spreads_events() {
         probe_timeout: timeout,
         ..Config::lan()
     };
+
     let mut cluster = Cluster::new(22, Journal::default());
     for addr in 1..=12 {
         newcomer(&mut cluster, addr, &config, &[1]);
         cluster.run_for(Duration::from_millis(100));
     }
-    // Each node sends to the next two and to the opposite one. There are no calls and no probes.
+
+    // Each node sends messages to the next two nodes and to the opposite one. There are no gossip calls and no probes.
     let id = cluster.start_event(5, b"event");
     for _ in 0..8 {
         for addr in 0..12 {
             for to in [1, 2, 6].map(|step| 1 + (addr + step) % 12) {
-                // The first members may not know the last ones yet. They learn of them by these messages as well.
+                // The command may fail, because the first members may not know the last ones yet. They learn of them
+                // through these messages as well.
                 let _ =
                     cluster.command(1 + addr, Command::Send { to: u16::of(to), payload: Bytes::from_static(b"data") });
             }
         }
         cluster.run_for(Duration::from_millis(10));
     }
+
     cluster.assert_delivered_once(id);
     let ways: Vec<_> =
         cluster.up().flat_map(|(_, host)| host.journal.delivered.iter().map(|delivery| delivery.via)).collect();
-    // A message with another digest may open an exchange. A sender that the receiver does not know has to show that it is there.
+    // Two other ways are possible. A message with a different digest may open an anti-entropy exchange, and a sender
+    // that the receiver does not know has to validate its address.
     assert!(ways.iter().all(|via| matches!(via, Via::Message | Via::Sync | Via::Probe)), "{ways:?}");
     assert!(ways.iter().filter(|via| **via == Via::Message).count() >= 6, "{ways:?}");
     assert!(cluster.is_complete(), "members spread as well: {:?}", cluster.sizes());
@@ -338,9 +387,11 @@ fn the_traffic_of_applications_alone_spreads_events() {
 fn the_largest_payload_arrives_and_one_more_byte_is_refused() {
     let mut cluster = converged(14, &Config::lan(), 4);
     let max = event_payload_max::<u16>(&Config::lan());
+
     let id = cluster.start_event(1, &vec![7; max]);
     cluster.run_for(S(3));
     cluster.assert_delivered_once(id);
+
     let error = cluster.command(1, Command::event(&vec![7; max + 1])).unwrap_err();
     assert!(matches!(error, InputError::Command(_)));
     assert!(error.to_string().contains(&max.to_string()), "{error}");
@@ -361,12 +412,14 @@ fn a_hundred_large_events_arrive_without_false_deaths() {
 fn events_beyond_the_remembered_identities_are_delivered_once() {
     let config = Config { events_max: 8, event_ids_max: 64, ..Config::lan() };
     let mut cluster = converged(20, &config, 24);
+
     let ids: Vec<_> = (0..200)
         .map(|i| {
             cluster.run_for(Duration::from_millis(30));
             cluster.start_event(1 + i % 24, b"one of many")
         })
         .collect();
+
     cluster.run_for(S(8));
     for (addr, host) in cluster.up() {
         assert!(host.node.counters().event_ids_evicted > 0, "the bound was reached");
@@ -384,11 +437,13 @@ fn an_event_has_its_own_lifetime() {
     let short = cluster.start_event_with(1, b"short", EventOptions { lifetime: Some(S(3)), ..EventOptions::default() });
     let long = cluster.start_event(1, b"long");
     cluster.run_for(S(10));
+
     let got: Vec<_> = cluster.journal(5).delivered.iter().map(|delivery| delivery.id).collect();
     assert_eq!(got, [long], "a node that is away for longer does not receive {short:?}");
     assert_eq!((cluster.informed(short), cluster.informed(long)), (7, 8));
     let digests: Vec<_> = cluster.up().map(|(_, host)| host.node.digest()).collect();
     assert!(digests.iter().all(|digest| *digest == digests[0]), "all nodes forgot the short-lived event");
+
     for (lifetime, max) in [(Duration::ZERO, S(60)), (S(61), S(60))] {
         let options = EventOptions { lifetime: Some(lifetime), ..EventOptions::default() };
         let error = cluster.command(1, Command::StartEvent { payload: Bytes::from_static(b"x"), options }).unwrap_err();
@@ -402,11 +457,13 @@ fn urgent_events_overtake_a_flood() {
     for i in 0..200 {
         cluster.start_event(1 + i % 32, &[7; 600]);
     }
-    // They are as large as the others, so that none fits into the rest of a datagram.
+
+    // These events are as large as those of the flood, so that none of them fits into the space left in a datagram.
     let mut start =
         |priority| cluster.start_event_with(1, &[7; 600], EventOptions { priority, ..EventOptions::default() });
     let [low, normal, urgent] = [Priority::Low, Priority::Normal, Priority::Urgent].map(&mut start);
     cluster.run_for(S(60));
+
     let last = |id| {
         cluster.assert_delivered_once(id);
         cluster
@@ -425,6 +482,7 @@ fn events_of_low_priority_are_forgotten_first() {
     let config = Config { events_max: 10, ..Config::lan() };
     let mut cluster = converged(38, &config, 2);
     let with = |priority| EventOptions { priority, ..EventOptions::default() };
+
     let high: Vec<_> = (0..6).map(|_| cluster.start_event_with(1, b"high", with(Priority::High))).collect();
     let normal: Vec<_> = (0..20)
         .map(|_| {
@@ -432,13 +490,17 @@ fn events_of_low_priority_are_forgotten_first() {
             cluster.start_event(1, b"normal")
         })
         .collect();
+
     // A new member receives the events that are still kept.
     cluster.run_for(S(8));
     newcomer(&mut cluster, 3, &config, &[1]);
     cluster.run_for(S(8));
+
     let got: Vec<_> = cluster.journal(3).delivered.iter().map(|delivery| delivery.id).collect();
     assert!(high.iter().all(|id| got.contains(id)), "{got:?}");
+    // The store holds ten events: the six of high priority, and the last four normal ones.
     assert!(normal[16..].iter().all(|id| got.contains(id)) && got.len() == 10, "{got:?}");
+
     for _ in 0..4 {
         cluster.start_event_with(1, b"high", with(Priority::High));
     }
@@ -446,15 +508,21 @@ fn events_of_low_priority_are_forgotten_first() {
     assert_eq!(refused, InputError::Command(CommandError::NoRoom));
 }
 
-/// Returns the sorted times until all of 50 nodes have each of 200 events, in milliseconds. A hop takes one.
+/// Spreads 200 events among 50 nodes, and returns the milliseconds until all nodes had each event, in ascending order.
+/// A hop takes one millisecond.
+///
+/// With `has_ring`, each node also forwards an event to its successor by address. Otherwise the nodes emulate wire
+/// version 1, and forward only to random members.
 fn times_until_all_know(has_ring: bool) -> Vec<u128> {
     let mut cluster = crate::with_members(5, &Config::lan(), 50);
     (1..=50).filter(|_| !has_ring).for_each(|id| cluster.emulate_version_1(id));
+
     let spread = |turn: u32| {
         cluster.run_for(S(1));
         let id = cluster.start_event(1 + turn % 50, b"event");
         cluster.run_until(S(5), |cluster| cluster.informed(id) == 50).unwrap().as_millis()
     };
+
     let mut times: Vec<_> = (0..200).map(spread).collect();
     times.sort_unstable();
     times

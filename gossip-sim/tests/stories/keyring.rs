@@ -1,4 +1,5 @@
-//! Sealed datagrams: clusters with keys, changes of keys under traffic, and attacks from the network.
+//! Tests sealed, that is encrypted and authenticated, datagrams in simulated clusters: clusters with keys, changes of
+//! keys under traffic, and replays and forgeries from the network.
 
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ fn key(id: u8) -> Key {
     Key::new(id, [id ^ 0x5a; 32])
 }
 
+/// Returns a keyring with the keys of these ids. The first key is the one that seals.
 fn keyring(ids: &[u8]) -> Keyring {
     Keyring::new(&ids.iter().map(|&id| key(id)).collect::<Vec<_>>()).expect("different ids")
 }
@@ -25,11 +27,12 @@ fn sealed_cluster(seed: u64, size: NodeId, keyring: &Keyring) -> Cluster {
     for addr in 1..=size {
         stranger(&mut cluster, addr, Config::lan().cluster, Some(keyring));
     }
+
     assert!(cluster.run_until(S(60), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
     cluster
 }
 
-/// Starts a node that joins through node 1 with its own tag and keyring.
+/// Starts a node that joins through node 1, with the given cluster tag and keyring.
 fn stranger(cluster: &mut Cluster, addr: NodeId, tag: ClusterTag, keyring: Option<&Keyring>) {
     let config = Config { cluster: tag, ..Config::lan() };
     cluster.start_at(addr, &config, &StartOptions { keyring, ..StartOptions::default() });
@@ -40,7 +43,8 @@ fn counters(cluster: &Cluster, addr: NodeId) -> Counters {
     cluster.node(addr).counters()
 }
 
-/// Does `work` at one node after the other, every 100 ms, while another node starts an event every 20 ms.
+/// Calls `work` for one node after another, every 100 ms. Meanwhile changing nodes start an event every 20 ms, and the
+/// ids of these events are added to `events`.
 fn under_traffic(
     cluster: &mut Cluster,
     size: NodeId,
@@ -61,9 +65,11 @@ fn set_keyring(cluster: &mut Cluster, addr: NodeId, keyring: &Keyring) {
     cluster.command(addr, Command::SetKeyring { keyring: Some(keyring.clone()) }).unwrap();
 }
 
-/// Checks that no datagram was refused, no member suspected, and every event delivered once.
+/// Runs for ten more seconds. Then asserts that no datagram was refused, no member was suspected, and every event was
+/// delivered once.
 fn assert_nothing_lost(cluster: &mut Cluster, size: NodeId, events: &[EventId<u16>]) {
     cluster.run_for(S(10));
+
     assert_eq!(cluster.stats().refused, 0);
     for addr in 1..=size {
         let counters = counters(cluster, addr);
@@ -77,18 +83,23 @@ fn assert_nothing_lost(cluster: &mut Cluster, size: NodeId, events: &[EventId<u1
 fn a_sealed_cluster_converges_and_delivers_events_once() {
     let mut cluster = sealed_cluster(1, 16, &keyring(&[1]));
     let longest = vec![b'!'; event_payload_max::<u16>(&Config::lan())];
+
     let captured = cluster.capture(|cluster| {
         let ids: Vec<_> = (1..=16).map(|addr| cluster.start_event(addr, &longest)).collect();
         cluster.command(1, Command::Send { to: 2, payload: Bytes::copy_from_slice(&longest) }).unwrap();
         assert_nothing_lost(cluster, 16, &ids);
     });
+
     assert_eq!(cluster.journal(2).messages, [(1, longest.clone())]);
     assert!(cluster.stats().largest <= Config::lan().datagram_max, "{}", cluster.stats().largest);
+
     assert!(captured.len() > 1_000);
     for Captured { bytes, .. } in &captured {
         assert_eq!(bytes[0], MAGIC_SEALED);
         assert!(!bytes.windows(4).any(|window| window == b"!!!!"), "plain text");
     }
+
+    // The bytes from 5 to the end of the header are the session and the counter, which make up the nonce.
     let mut seals: Vec<_> = captured.iter().map(|it| (it.from, &it.bytes[5..SEALED_HEADER_LEN])).collect();
     seals.sort_unstable();
     seals.dedup();
@@ -100,13 +111,17 @@ fn a_key_is_replaced_under_traffic_without_losing_a_datagram() {
     const SIZE: NodeId = 16;
     let mut cluster = sealed_cluster(2, SIZE, &keyring(&[1]));
     let mut events = Vec::new();
+
+    // The three steps are: add the new key, move it to the front, and remove the old key.
     for step in [&[1, 2][..], &[2, 1], &[2]] {
         let keyring = keyring(step);
         under_traffic(&mut cluster, SIZE, &mut events, |cluster, addr| set_keyring(cluster, addr, &keyring));
-        // Datagrams on their way are sealed with the key that was in front when they were sent.
+        // Let the datagrams in flight arrive, because they are sealed with the key that was in front when they were
+        // sent.
         cluster.run_for(MS(10));
     }
     assert_nothing_lost(&mut cluster, SIZE, &events);
+
     set_keyring(&mut cluster, 1, &keyring(&[1]));
     cluster.run_for(S(3));
     assert!(counters(&cluster, 1).datagrams_unknown_key > 0, "the first key is removed");
@@ -119,16 +134,18 @@ fn encryption_is_introduced_without_losing_a_datagram() {
     const SIZE: NodeId = 16;
     let mut cluster = converged(3, &Config::lan(), SIZE);
     let mut events = Vec::new();
+
     for plain in [Plain::Sent, Plain::Accepted, Plain::Refused] {
         let keyring = keyring(&[1]).with_plain(plain);
         under_traffic(&mut cluster, SIZE, &mut events, |cluster, addr| set_keyring(cluster, addr, &keyring));
         cluster.run_for(MS(10));
     }
+
     assert_nothing_lost(&mut cluster, SIZE, &events);
     let captured = cluster.capture(|cluster| cluster.run_for(S(2)));
     assert!(captured.len() > 60 && captured.iter().all(|it| it.bytes[0] == MAGIC_SEALED));
 
-    // The way back.
+    // Switch the encryption off again, by the same steps in reverse.
     let mut events = Vec::new();
     for plain in [Some(Plain::Accepted), Some(Plain::Sent), None] {
         let keyring = plain.map(|plain| keyring(&[1]).with_plain(plain));
@@ -151,11 +168,13 @@ fn every_replayed_datagram_is_refused() {
         cluster.run_for(MS(500));
     });
     assert!(captured.len() > 300, "{}", captured.len());
+
     let before: Vec<_> = (1..=8).map(|addr| counters(&cluster, addr)).collect();
     let sent = cluster.stats().datagrams;
     for it in &captured {
         replay(&mut cluster, it);
     }
+
     assert_eq!(cluster.stats().datagrams, sent, "there is no answer");
     for addr in 1..=8 {
         let came = captured.iter().filter(|it| it.to.id() == Some(addr)).count() as u64;
@@ -163,7 +182,8 @@ fn every_replayed_datagram_is_refused() {
         expected.datagrams_replayed += came;
         assert_eq!(counters(&cluster, addr), expected, "at {addr}");
     }
-    // To another receiver, and from another address.
+
+    // The datagrams are also refused if they go to another receiver, or come from another address.
     for Captured { from, to, bytes, .. } in captured.iter().take(100) {
         let (from, to) = (u16::of(*from), NodeId::from(*to));
         let (other_to, other_from) = (to % 8 + 1, from % 8 + 1);
@@ -172,6 +192,7 @@ fn every_replayed_datagram_is_refused() {
         let after = counters(&cluster, other_to);
         let refused = |of: &Counters| of.datagrams_forged + of.datagrams_replayed;
         assert_eq!((refused(&after), after.datagrams_accepted), (refused(&before.0) + 1, before.0.datagrams_accepted));
+
         let before = counters(&cluster, to);
         _ = cluster.inject(to, other_from, bytes);
         let after = counters(&cluster, to);
@@ -184,7 +205,7 @@ fn replay(cluster: &mut Cluster, captured: &Captured<u16>) {
     _ = cluster.inject(captured.to.into(), u16::of(captured.from), &captured.bytes);
 }
 
-/// Returns a datagram from node 2 to node 1 that did not arrive.
+/// Returns a datagram with the message `secret`, which node 2 sent to node 1 and which did not arrive.
 fn intercepted(cluster: &mut Cluster) -> Vec<u8> {
     cluster.block(&[1], &[2]);
     cluster.command(2, Command::Send { to: 1, payload: Bytes::from_static(b"secret") }).unwrap();
@@ -210,6 +231,7 @@ fn a_datagram_with_a_changed_byte_is_refused_and_counted() {
         ]
     };
     let before = counters(&cluster, 1);
+
     for at in 0..bytes.len() {
         let mut changed = bytes.clone();
         changed[at] ^= 0x80;
@@ -217,21 +239,26 @@ fn a_datagram_with_a_changed_byte_is_refused_and_counted() {
         _ = cluster.inject(1, 2, &changed);
         let after = refusals(&counters(&cluster, 1));
         let which: Vec<_> = (0..6).filter(|&i| after[i] != before[i]).collect();
+
+        // The position of the changed byte decides which counter of `refusals` rises. Byte 0 is the magic, 1 the
+        // version, 2 and 3 the cluster tag, and 4 the key's id.
         let expected = match at {
             0 => 0,
             1 => 1,
             2 | 3 => 2,
             4 => 3,
-            // A lower session or counter is refused as a replay without a check of the tag, unless it is within the
-            // window.
+            // A lower session or counter is refused as a replay without a check of the authentication tag, unless it
+            // lies within the replay window.
             5..SEALED_HEADER_LEN if bytes[at] & 0x80 != 0 && which == [4] => 4,
             _ => 5,
         };
         assert_eq!(which, [expected], "byte {at}");
     }
+
     let after = counters(&cluster, 1);
     assert_eq!(after.datagrams_accepted, before.datagrams_accepted);
     assert!(cluster.journal(1).messages.is_empty());
+
     _ = cluster.inject(1, 2, &bytes);
     assert_eq!(cluster.journal(1).messages, [(2, b"secret".to_vec())], "the original is accepted after all forgeries");
     _ = cluster.inject(1, 2, &bytes);
@@ -240,6 +267,7 @@ fn a_datagram_with_a_changed_byte_is_refused_and_counted() {
 
 #[test]
 fn nodes_with_other_keys_or_tags_are_refused_and_counted() {
+    // Lets node 9 try to join a sealed cluster, and returns the counters of the seed and of node 9.
     let count = |keyring: Option<Keyring>, cluster: ClusterTag| {
         let mut inside = sealed_cluster(6, 3, &self::keyring(&[1]));
         stranger(&mut inside, 9, cluster, keyring.as_ref());
@@ -247,7 +275,9 @@ fn nodes_with_other_keys_or_tags_are_refused_and_counted() {
         assert_eq!(inside.sizes(), [3, 3, 3, 1]);
         (counters(&inside, 1), counters(&inside, 9))
     };
+
     let same = Config::lan().cluster;
+    // In five seconds, node 9 sends at least this many requests to join.
     let joins = 5;
     assert!(count(None, same).0.datagrams_plain >= joins);
     assert!(count(Some(keyring(&[2])), same).0.datagrams_unknown_key >= joins);
@@ -275,14 +305,17 @@ fn a_restarted_node_is_accepted_at_once_and_its_former_life_is_refused() {
         cluster.start_event(3, b"of the former life");
         cluster.run_for(S(2));
     });
+
     cluster.restart(3, &Restart::Fresh).unwrap();
     cluster.join(3, &[1]);
     cluster.run_for(MS(10));
     let id = cluster.start_event(3, b"of the new life");
     cluster.run_for(S(2));
+
     assert_eq!(cluster.informed(id), 8);
     assert!(cluster.is_complete() && cluster.deaths().is_empty(), "only the incarnation changed");
     assert_eq!(cluster.stats().refused, 0);
+
     let of_third: Vec<_> = former.iter().filter(|it| it.from == 3).collect();
     assert!(of_third.len() >= 5, "{}", of_third.len());
     for it in of_third {
@@ -296,9 +329,11 @@ fn a_restarted_node_is_accepted_at_once_and_its_former_life_is_refused() {
 fn a_restarted_node_takes_no_replay_in_before_it_knows_the_sender() {
     let mut cluster = sealed_cluster(9, 4, &keyring(&[1]));
     let bytes = intercepted(&mut cluster);
+
     cluster.restart(1, &Restart::Fresh).unwrap();
     _ = cluster.inject(1, 2, &bytes);
     assert!(cluster.journal(1).messages.is_empty());
+
     cluster.join(1, &[2]);
     cluster.run_for(S(3));
     cluster.restart(2, &Restart::Fresh).unwrap();
@@ -310,7 +345,7 @@ fn a_restarted_node_takes_no_replay_in_before_it_knows_the_sender() {
 
 #[test]
 fn reordered_datagrams_are_accepted() {
-    // The order of a burst of 150 datagrams is reversed.
+    // A burst of 150 datagrams arrives in reverse order.
     let mut cluster = sealed_cluster(10, 2, &keyring(&[1]));
     cluster.block(&[1], &[2]);
     let mut captured = cluster.capture(|cluster| {
@@ -319,9 +354,11 @@ fn reordered_datagrams_are_accepted() {
         }
     });
     captured.retain(|it| (it.from, it.to) == (2, 1));
+
     for it in captured.iter().rev() {
         replay(&mut cluster, it);
     }
+
     let came: Vec<u8> = cluster.journal(1).messages.iter().map(|(_, payload)| payload[0]).collect();
     assert_eq!(came, (0..150).rev().collect::<Vec<u8>>());
 }
@@ -338,6 +375,7 @@ fn a_sealed_member_returns_after_restarts_with_any_clock() {
             cluster.join(3, &[1, 2]);
             let took = cluster.run_until(S(60), Cluster::is_complete);
             assert!(took.is_some_and(|took| took <= S(10)), "{how:?}: {took:?}");
+
             let event = cluster.start_event(3, b"of another life");
             cluster.run_for(S(2));
             assert_eq!(cluster.informed(event), 5);
@@ -352,13 +390,16 @@ fn a_sealed_member_returns_after_another_process_had_its_address() {
     for (size, span) in [(3, 2), (3, 100), (7, 10), (7, 100)] {
         let mut cluster = sealed_cluster(13, size, &keys);
         cluster.run_for(S(20));
-        // The address moves to another machine, and back.
+
+        // For `span` seconds, host 50 runs a process with the address of node 3. Then node 3 has its address back.
         cluster.disconnect(3, S(span));
         let options = StartOptions { keyring: Some(&keys), twin_of: Some(3), ..StartOptions::default() };
         cluster.start_at(50, &Config::lan(), &options);
         cluster.join(50, &[1]);
+
         cluster.run_for(S(span));
         cluster.crash(50);
+
         cluster.run_for(S(10));
         assert!(cluster.is_complete(), "{size} nodes, {span} s: {:?}", cluster.sizes());
         cluster.run_for(S(60));
@@ -375,10 +416,12 @@ fn the_first_message_of_a_restarted_member_arrives_and_those_of_its_former_lives
         cluster.restart(2, &Restart::Fresh).unwrap();
         cluster.join(2, &[1]);
         cluster.run_for(S(2));
+
         recorded.extend(cluster.capture(|cluster| {
             (3..=30).for_each(|to| _ = cluster.command(2, Command::Send { to, payload: "hello".into() }).unwrap());
         }));
         cluster.run_for(S(1));
+
         recorded.iter().for_each(|datagram| _ = cluster.inject(datagram.to.into(), 2, &datagram.bytes));
         (3..=30).for_each(|id| assert_eq!(cluster.journal(id).messages.len(), lives, "at node {id}"));
     }
@@ -391,13 +434,16 @@ fn a_replay_does_not_pass_for_a_restart_during_the_handshake_of_a_later_life() {
         cluster.restart(id, &Restart::Fresh).unwrap();
         cluster.join(id, &[seed]);
     };
+
     restart(&mut cluster, 3, 2);
     cluster.run_for(S(10));
     let old = cluster.capture(|cluster| _ = cluster.command(3, Command::Send { to: 2, payload: "once".into() }));
     cluster.run_for(S(10));
+
     cluster.crash(3);
     restart(&mut cluster, 2, 1);
     cluster.run_for(MS(100));
+
     let join = cluster.capture(|cluster| restart(cluster, 3, 2));
     cluster.clear_journal(2);
     join.iter().chain(&old).for_each(|datagram| _ = cluster.inject(2, 3, &datagram.bytes));

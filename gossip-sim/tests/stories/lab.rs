@@ -1,4 +1,6 @@
-//! The preset `lab` compared with the theory of synchronous push-pull.
+//! Compares simulated clusters with the preset `lab`, whose nodes all begin their rounds together, with the theory of
+//! synchronous push-pull. Also tests two things that experiments rely on: anti-entropy can be switched off, and the
+//! gossip about joins ends.
 
 use std::time::Duration;
 
@@ -16,20 +18,25 @@ fn rounds(seed: u64, size: NodeId) -> u32 {
         cluster.up().all(|(_, host)| host.node.poll_timeout().is_some_and(|due| due <= beat)),
         "all have the same phase"
     );
+
     let event = cluster.start_event(1, b"x");
-    // Half a second after each round all its calls and answers have arrived.
+    // Check half a second after each round, when all its calls and answers have arrived.
     let all = |cluster: &crate::Cluster| cluster.informed(event) == size as usize;
     let took = cluster.run_until_every(Duration::from_secs(1), Duration::from_secs(100), all);
     took.expect("all know it within a hundred rounds").as_secs() as u32
 }
 
-/// Simulates the model: in a round every node calls a random other one. If one of the two knew the event when the
-/// round began, both know it at the end (Karp, Schindelhauer, Shenker, Vöcking, FOCS 2000). With `fresh_answers` the
-/// called node also answers with events of the same round, as real nodes do.
+/// Simulates the theoretical model, and returns the rounds until all nodes know the event. In a round, every node calls
+/// a random other node. If one of the two knew the event when the round began, both know it at the end (Karp,
+/// Schindelhauer, Shenker, Vöcking, FOCS 2000).
+///
+/// With `fresh_answers`, the called node also answers with an event that it received in the same round, as real nodes
+/// do. `random(n)` returns a random number below n.
 fn model(size: usize, fresh_answers: bool, random: &mut impl FnMut(usize) -> usize) -> u32 {
     let mut informed = vec![false; size];
     informed[0] = true;
     let mut round = 0;
+
     while !informed.iter().all(|known| *known) {
         round += 1;
         let before = informed.clone();
@@ -38,6 +45,7 @@ fn model(size: usize, fresh_answers: bool, random: &mut impl FnMut(usize) -> usi
         let told = if fresh_answers { informed.clone() } else { before };
         called.iter().enumerate().for_each(|(caller, &called)| informed[caller] |= told[called]);
     }
+
     round
 }
 
@@ -53,8 +61,9 @@ fn the_rounds_are_those_of_synchronous_push_pull() {
         let ours = mean((1..=runs).map(|seed| rounds(seed.into(), size)).sum(), runs);
         let [theory, fresh] =
             [false, true].map(|fresh| mean((0..200).map(|_| model(size as usize, fresh, &mut random)).sum(), 200));
-        // Some of the calls that inform the called node arrive before the call that it answers, so the real number
-        // lies between the two models.
+
+        // Of the calls that inform the called node, only some arrive before the call that it answers. The real number
+        // therefore lies between the two models.
         let bracket = fresh - 0.3..theory + 0.3;
         assert!(bracket.contains(&ours), "{size} nodes: {ours} rounds, in theory {bracket:?}");
         assert!(theory - ours < 1.2, "{size} nodes: {ours} rounds, in theory {theory}");
@@ -66,12 +75,15 @@ fn a_sync_interval_of_zero_switches_anti_entropy_off() {
     let exchanges = |sync_interval| {
         let config = Config { strategy: gossip_core::Strategy::Push, sync_interval, ..Config::lab() };
         let mut cluster = with_members(1, &config, 64);
-        // A caller that has only one of two events shows the called node a difference.
+
+        // There are two events, so that a caller with only one of them shows the called node a difference, which starts
+        // anti-entropy.
         let events = [1, 2].map(|origin| cluster.start_event(origin, b"x"));
         cluster.run_for(Duration::from_secs(40));
         assert_eq!(events.map(|event| cluster.informed(event)), [64, 64]);
         cluster.ids().map(|id| cluster.node(id).counters().syncs_opened).sum::<u64>()
     };
+
     assert!(exchanges(Config::lab().sync_interval) > 0);
     assert_eq!(exchanges(Duration::ZERO), 0);
 }
@@ -81,6 +93,7 @@ fn the_news_of_joins_ends() {
     let mut cluster = crate::converged(1, &Config::lan(), 32);
     let pending = |cluster: &crate::Cluster| cluster.ids().any(|id| cluster.node(id).member_updates_pending() > 0);
     assert!(pending(&cluster));
+
     assert!(cluster.run_until(Duration::from_secs(30), |cluster| !pending(cluster)).is_some());
     cluster.leave(7);
     assert!(pending(&cluster));

@@ -1,4 +1,5 @@
-//! The limit on datagrams per second.
+//! Tests the limit on the datagrams that a node sends per second (`datagrams_per_second_max`). The limit must hold
+//! under load, and must not break failure detection or joining.
 
 use std::time::Duration;
 
@@ -14,12 +15,15 @@ fn the_limit_holds_under_a_flood_without_false_deaths() {
         let config = Config { datagrams_per_second_max: 12, strategy, fanout: Fanout::Fixed(3), ..Config::lan() };
         let mut cluster = converged(40, &config, 16);
         cluster.clear_stats();
+
         let ids: Vec<_> = (0..40).map(|i| cluster.start_event(1 + i % 16, &[7; 700])).collect();
         cluster.run_for(S(10));
-        // Each of the 16 nodes may send twelve datagrams per second, and three at once.
+
+        // Each of the 16 nodes may send twelve datagrams per second, plus a burst of three.
         assert!(cluster.stats().datagrams <= 16 * (12 * 10 + 3), "{} datagrams", cluster.stats().datagrams);
         assert!(cluster.stats().datagrams > 16 * 100, "the limit is used: {} datagrams", cluster.stats().datagrams);
         assert!(cluster.up().map(|(_, host)| host.node.counters().calls_rate_limited).sum::<u64>() > 0);
+
         cluster.run_for(S(40));
         ids.iter().for_each(|&id| cluster.assert_delivered_once(id));
         assert!(cluster.deaths().is_empty(), "{:?}", cluster.deaths());
@@ -31,10 +35,12 @@ fn a_crash_is_detected_during_a_flood() {
     let config = Config { datagrams_per_second_max: 12, ..Config::lan() };
     let mut cluster = converged(41, &config, 16);
     cluster.crash(5);
+
     for i in 0..120 {
         cluster.start_event(1 + i % 4, &[7; 700]);
         cluster.run_for(Duration::from_millis(250));
     }
+
     assert!(cluster.is_complete(), "{:?}", cluster.sizes());
     assert!(cluster.deaths().iter().all(|&(_, of)| of == 5), "{:?}", cluster.deaths());
 }
@@ -46,9 +52,11 @@ fn newcomers_find_their_way_into_a_cluster_with_a_low_limit() {
             let config = Config { datagrams_per_second_max: limit, ..Config::lan() };
             let mut cluster = with_members(1, &config, size);
             cluster.run_for(S(60));
+
             (100..100 + new).for_each(|id| newcomer(&mut cluster, id, &config, &[1 + id % size]));
             let took = cluster.run_until(S(300), Cluster::is_complete);
             assert!(took.is_some_and(|took| took <= S(30)), "{limit} a second, {new} join {size}: {took:?}");
+
             cluster.run_for(S(60));
             assert!(cluster.deaths().is_empty(), "{limit} a second, {new} join {size}: {:?}", cluster.deaths());
         }

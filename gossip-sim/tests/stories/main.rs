@@ -1,7 +1,7 @@
-//! Stories of the protocol: clusters in virtual time, written with the vocabulary of [`gossip_sim::Cluster`]. Each
-//! one checks a promise, or a bug that was found.
+//! Scenario tests ("stories") of the gossip protocol. Each runs a cluster in virtual time with [`gossip_sim::Cluster`],
+//! and checks a guarantee of the protocol or a bug that was found. This file has the helpers that they share.
 //!
-//! Hosts count from 1, so "node 3" is the third. Behaviour of a single node is tested in `gossip-core`.
+//! Hosts are numbered from 1, so "node 3" is the third. The behaviour of a single node is tested in `gossip-core`.
 
 mod coordinates;
 mod events;
@@ -30,7 +30,8 @@ use std::time::Duration;
 use gossip_core::Config;
 use gossip_sim::{Journal, NodeId, StartOptions};
 
-/// A cluster with short addresses, equal to the numbers of the hosts, and a record of everything.
+/// A simulated cluster whose addresses are the numbers of the hosts, and whose journal records all that the nodes
+/// report.
 type Cluster = gossip_sim::Cluster<u16, Journal<u16>>;
 
 /// Starts nodes 1..=`size`, which join through node 1, and runs until all know each other.
@@ -42,22 +43,23 @@ fn converged(seed: u64, config: &Config, size: NodeId) -> Cluster {
     cluster
 }
 
-/// Starts nodes 1..=`size` that know each other from birth.
+/// Starts nodes 1..=`size` that know each other from the start, without joining.
 fn with_members(seed: u64, config: &Config, size: NodeId) -> Cluster {
     let mut cluster = Cluster::new(seed, Journal::default());
     cluster.start_with_members(config, 1..size + 1);
     cluster
 }
 
-/// Starts a node that joins through others.
+/// Starts node `id`, which joins through `seeds`.
 fn newcomer(cluster: &mut Cluster, id: NodeId, config: &Config, seeds: &[NodeId]) {
     cluster.start_at(id, config, &StartOptions::default());
     cluster.join(id, seeds);
 }
 
-/// Suspends a machine: nothing is sent or received, and its monotonic clock stands still.
+/// Suspends a machine for `span`: it sends and receives nothing, and its monotonic clock stands still.
 fn suspend(cluster: &mut Cluster, id: NodeId, span: Duration) {
     cluster.disconnect(id, span);
+    // A drift of −999,999 ppm all but stops the clock.
     cluster.set_clock(id, -999_999, Duration::ZERO);
     cluster.at(cluster.now() + span, move |cluster| cluster.set_clock(id, 0, Duration::ZERO));
 }

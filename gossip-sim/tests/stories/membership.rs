@@ -1,4 +1,4 @@
-//! Joining, leaving and returning.
+//! Tests in simulated clusters how members join, leave, are removed and return, and how their metadata spread.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::{Cluster, converged, newcomer, with_members};
 const S: fn(u64) -> Duration = Duration::from_secs;
 const MS: fn(u64) -> Duration = Duration::from_millis;
 
-/// Starts a node with metadata that joins through node 1.
+/// Starts a node that has `metadata` and joins through node 1.
 fn named(cluster: &mut Cluster, addr: NodeId, metadata: &[u8]) {
     cluster.start_at(addr, &Config::lan(), &StartOptions { metadata, ..StartOptions::default() });
     cluster.join(addr, &[1]);
@@ -35,9 +35,11 @@ fn a_node_keeps_asking_seeds_that_do_not_run_yet() {
     newcomer(&mut cluster, 5, &Config::lan(), &[99, 1]);
     cluster.run_for(S(3));
     assert_eq!(cluster.sizes(), [1]);
+
     newcomer(&mut cluster, 1, &Config::lan(), &[]);
     cluster.run_for(S(2));
     assert!(cluster.is_complete());
+
     newcomer(&mut cluster, 7, &Config::lan(), &[5]);
     cluster.run_for(S(2));
     assert!(cluster.is_complete() && cluster.sizes() == [3, 3, 3]);
@@ -51,6 +53,7 @@ fn two_hundred_nodes_join_within_seconds_under_loss() {
         newcomer(&mut cluster, addr, &Config::lan(), &[1]);
         cluster.run_for(Duration::from_millis(5));
     }
+
     let took = cluster.run_until(S(20), Cluster::is_complete);
     assert!(took.is_some_and(|took| took < S(8)), "{took:?}");
     assert!(cluster.deaths().is_empty());
@@ -59,9 +62,11 @@ fn two_hundred_nodes_join_within_seconds_under_loss() {
 #[test]
 fn a_departure_reaches_all_and_is_no_death() {
     let mut cluster = converged(4, &Config::lan(), 20);
+
     cluster.leave(7);
     assert!(cluster.command(7, Command::event(b"late")).is_err());
     cluster.run_for(S(3));
+
     let left = |host: Host<'_, u16>| host.node.member(&7).map(|member| member.state);
     for (addr, host) in cluster.up().filter(|(addr, _)| *addr != 7) {
         assert_eq!(left(host), Some(MemberState::Left), "at {addr}");
@@ -69,6 +74,7 @@ fn a_departure_reaches_all_and_is_no_death() {
     }
     assert!(cluster.journal(7).events.contains(&gossip_core::Event::Left));
     assert_eq!(cluster.node(7).poll_timeout(), None, "a node that left is silent");
+
     cluster.run_for(S(61));
     assert!(cluster.up().filter(|(addr, _)| *addr != 7).all(|(_, host)| host.node.member(&7).is_none()), "forgotten");
     assert!(cluster.deaths().is_empty());
@@ -80,16 +86,20 @@ fn a_removed_member_counts_as_left_where_it_is_dead_and_a_live_one_cannot_be_rem
     let state = |cluster: &Cluster, at, of| cluster.node(at).member(&of).map(|member| member.state);
     let remove = |cluster: &mut Cluster, member| cluster.command(1, Command::Remove { member });
     let refused = Err(InputError::Command(CommandError::NotDead));
+
     assert_eq!([7, 1, 99].map(|member| remove(&mut cluster, member)), [refused; 3], "alive, itself, unknown");
+
     cluster.crash(7);
     let is_dead = |cluster: &Cluster| cluster.up().all(|(at, _)| state(cluster, at, 7) == Some(MemberState::Dead));
     assert!(cluster.run_until(S(30), is_dead).is_some());
+
     remove(&mut cluster, 7).unwrap();
     assert_eq!((state(&cluster, 1, 7), remove(&mut cluster, 7)), (Some(MemberState::Left), refused));
     let is_removed = |cluster: &Cluster| cluster.up().all(|(at, _)| state(cluster, at, 7) == Some(MemberState::Left));
     assert!(cluster.run_until(S(3), is_removed).is_some(), "all learn it");
 
-    // To who holds a member alive, its removal is a reported death, which it refutes.
+    // A node that considers a member alive treats its removal like a reported death. It suspects the member, which then
+    // refutes the suspicion.
     let removal = Item::Removal { addr: 5, incarnation: 0 };
     let bytes = forge(&Message::Nack { seq: 0 }, &[removal]);
     _ = cluster.inject(2, 3, &bytes);
@@ -116,13 +126,16 @@ fn a_restarted_node_raises_its_incarnation_and_its_events_are_new() {
     let mut cluster = converged(6, &Config::lan(), 8);
     let before = cluster.start_event(3, b"first life");
     cluster.run_for(S(2));
+
     cluster.crash(3);
     cluster.run_for(S(30));
     assert!(cluster.is_complete(), "all know the restarted node: {:?}", cluster.sizes());
+
     cluster.restart(3, &Restart::Fresh).unwrap();
     cluster.join(3, &[1]);
     assert!(cluster.run_until(S(5), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
     assert!(cluster.node(1).member(&3).unwrap().incarnation > 0);
+
     let after = cluster.start_event(3, b"second life");
     cluster.run_for(S(3));
     assert_ne!(before, after);
@@ -147,16 +160,20 @@ fn metadata_and_their_changes_reach_all_members() {
     for addr in 1..=12 {
         named(&mut cluster, addr, format!("node {addr}").as_bytes());
     }
+
     let all_know = |cluster: &Cluster, addr, metadata: &[u8]| {
         cluster.up().all(|(_, host)| host.node.member(&addr).is_some_and(|member| member.metadata == metadata))
     };
     let done = |cluster: &Cluster| (1..=12).all(|addr| all_know(cluster, addr, format!("node {addr}").as_bytes()));
     assert!(cluster.run_until(S(10), done).is_some());
+
     cluster.command(4, Command::SetMetadata { metadata: Bytes::from_static(b"renamed") }).unwrap();
     assert!(cluster.run_until(S(5), |cluster| all_know(cluster, 4, b"renamed")).is_some());
     cluster.command(4, Command::SetMetadata { metadata: Bytes::from_static(b"") }).unwrap();
     assert!(cluster.run_until(S(5), |cluster| all_know(cluster, 4, b"")).is_some());
+
     assert!(cluster.command(4, Command::SetMetadata { metadata: Bytes::copy_from_slice(&[0; 257]) }).is_err());
+
     for (_, host) in cluster.up() {
         let member = host.node.member(&4).unwrap();
         assert_eq!((member.metadata_version, member.incarnation), (3, 0), "metadata do not change the incarnation");
@@ -174,10 +191,12 @@ fn metadata_of_a_suspect_can_change_and_outlive_its_death() {
         let member = cluster.node(addr).member(&5).unwrap();
         (member.state, member.metadata.to_vec())
     };
+
     cluster.crash(5);
     let suspected = |cluster: &Cluster| at(cluster, 2).0 == MemberState::Suspect;
     assert!(cluster.run_until(S(10), suspected).is_some());
-    // The last datagram of the silent member arrives late.
+
+    // The last update of the crashed member arrives late.
     let said = Update {
         addr: 5,
         claim: Claim { incarnation: 0, state: MemberState::Alive },
@@ -186,6 +205,7 @@ fn metadata_of_a_suspect_can_change_and_outlive_its_death() {
     };
     let bytes = forge(&Message::Nack { seq: 0 }, &[Item::Update(said)]);
     _ = cluster.inject(2, 3, &bytes);
+
     assert_eq!(at(&cluster, 2), (MemberState::Suspect, b"new".to_vec()));
     assert!(cluster.run_until(S(3), |cluster| at(cluster, 6).1 == b"new").is_some(), "anti-entropy spreads it");
     assert!(cluster.run_until(S(30), |cluster| at(cluster, 2).0 == MemberState::Dead).is_some());
@@ -199,6 +219,7 @@ fn clusters_with_different_names_do_not_merge() {
         let tag = ClusterTag::from_name(if addr % 2 == 0 { "even" } else { "odd" });
         newcomer(&mut cluster, addr, &Config { cluster: tag, ..Config::lan() }, &[1, 2]);
     }
+
     cluster.run_for(S(5));
     assert_eq!(cluster.sizes(), [2, 2, 2, 2]);
     for addr in [1, 2] {
@@ -209,6 +230,8 @@ fn clusters_with_different_names_do_not_merge() {
 
 #[test]
 fn the_metadata_of_a_new_life_replace_the_old_ones() {
+    // A restarted node's incarnation jumps to 256, and the version of its metadata to 64 times that. A node that starts
+    // without metadata has version 0.
     for (metadata, version) in [(&b""[..], 0), (b"second life", 256 * 64)] {
         let mut cluster = converged(10, &Config::lan(), 7);
         named(&mut cluster, 8, b"first life");
@@ -217,10 +240,12 @@ fn the_metadata_of_a_new_life_replace_the_old_ones() {
             cluster.command(8, Command::SetMetadata { metadata: Bytes::copy_from_slice(&[change]) }).unwrap();
         }
         cluster.run_for(S(5));
+
         let options = StartOptions { metadata, ..StartOptions::default() };
         cluster.restart_with(8, &Config::lan(), &options).unwrap();
         cluster.join(8, &[1]);
         cluster.run_for(S(5));
+
         for (addr, host) in cluster.up() {
             let member = host.node.member(&8).expect("a member");
             assert_eq!((member.metadata, member.metadata_version), (metadata, version), "at {addr}");
@@ -239,9 +264,11 @@ fn old_suspicions_of_a_returning_node_cause_no_deaths() {
         cluster.up().any(|(addr, host)| addr == 1 && host.node.members().any(|m| m.state == MemberState::Suspect))
     };
     assert!(cluster.run_until(S(20), suspects).is_some(), "node 1 suspects node 3");
+
     cluster.leave(1);
     cluster.unblock_all();
     cluster.run_for(S(50));
+
     cluster.join(1, &[2]);
     assert!(cluster.run_until(S(10), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
     assert!(cluster.deaths().is_empty(), "{:?}", cluster.deaths());
@@ -251,11 +278,13 @@ fn old_suspicions_of_a_returning_node_cause_no_deaths() {
 fn preloaded_nodes_are_a_cluster_at_once() {
     let mut cluster = with_members(9, &Config::lan(), 50);
     assert!(cluster.is_complete());
+
     let before = cluster.stats().bytes;
     cluster.run_for(S(20));
     assert!(cluster.is_complete() && cluster.deaths().is_empty());
     let idle = (cluster.stats().bytes - before) / 20 / 50;
     assert!(idle <= 80, "there is no news: {idle} B/s per node");
+
     let id = cluster.start_event(3, b"news");
     cluster.crash(7);
     for addr in 60..70 {
@@ -264,44 +293,56 @@ fn preloaded_nodes_are_a_cluster_at_once() {
     cluster.leave(8);
     cluster.run_for(S(2));
     cluster.crash(8);
+
     assert!(cluster.run_until(S(60), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
     assert!(cluster.deaths().iter().all(|&(_, of)| of == 7), "{:?}", cluster.deaths());
+    // These are the 50 original nodes and the 10 newcomers, without nodes 7 and 8.
     assert_eq!(cluster.informed(id), 58);
-    // The dead members are forgotten, and then return into other slots.
+
+    // After this time the former members are forgotten, so they return into other slots of the member tables.
     cluster.run_for(S(70));
     for addr in [8, 7] {
         cluster.restart(addr, &Restart::Fresh).unwrap();
         cluster.join(addr, &[60]);
     }
+
     assert!(cluster.run_until(S(10), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
     let digests: Vec<_> = cluster.up().map(|(_, host)| host.node.digest()).collect();
     assert!(digests.windows(2).all(|pair| pair[0] == pair[1]), "equal tables have equal digests");
 }
 
-/// The sketch takes eight datagrams, which are sent at once and arrive in any order.
+/// The sketch with which anti-entropy finds the differences takes eight datagrams. They are sent at once, and arrive in
+/// any order.
 #[test]
 fn two_nodes_with_hundreds_of_different_members_reconcile_in_any_order() {
+    /// The number of members that both nodes know.
     const COMMON: u16 = 6_000;
+    /// The number of members that only one node knows, for each of the two nodes.
     const EACH: u16 = 350;
     let setups = |range: std::ops::Range<u16>| range.map(|id| (id, 0, &[][..]));
+
     for seed in 1..=5 {
         let mut cluster = Cluster::new(seed, Journal::default());
         let uniform = Latency::Uniform { min: MS(1), max: MS(3) };
         cluster.set_network(Network::with_latency(uniform));
+
         for id in 0..2 {
             let own = COMMON + EACH * id..COMMON + EACH * (id + 1);
             let members = MemberTable::new(setups(0..COMMON).chain(setups(own)));
             let options = StartOptions { members: Some(&members), ..StartOptions::default() };
             cluster.start_at(id.into(), &Config::lan(), &options);
         }
+
         let all = u32::from(COMMON + 2 * EACH);
         for _ in 0..10 {
-            // They send messages, because their calls to the other members, which do not exist, would have no effect.
+            // The two nodes exchange application messages, because their gossip calls mostly go to other members, which
+            // do not exist.
             for (from, to) in [(0, 1), (1, 0)] {
                 cluster.command(from, Command::Send { to, payload: Bytes::from_static(b"x") }).unwrap();
             }
             cluster.run_for(MS(100));
         }
+
         let known = [0, 1].map(|id| cluster.node(id).live_members());
         assert_eq!(known, [all; 2], "seed {seed}");
     }

@@ -1,4 +1,5 @@
-//! Metadata belong to one life of an address.
+//! Tests that metadata, and so a member's name, belong to one life of an address. When another process takes over the
+//! address, the members must not confuse it with the former one.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use crate::Cluster;
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 
-/// Returns six members, of which the last is named `web`.
+/// Returns a cluster of six members, of which node 6 is named `web`.
 fn cluster(seed: u64) -> Cluster {
     let mut cluster = Cluster::new(seed, Journal::default());
     for id in 1..=6 {
@@ -22,6 +23,7 @@ fn cluster(seed: u64) -> Cluster {
     cluster
 }
 
+/// Restarts node 6 with the name `name`, and lets it join through the node `seed`.
 fn restart_as(cluster: &mut Cluster, name: &str, seed: NodeId) {
     let metadata = with_name(name, b"").unwrap();
     cluster.restart_with(6, &Config::lan(), &StartOptions { metadata: &metadata, ..StartOptions::default() }).unwrap();
@@ -34,8 +36,10 @@ fn no_member_holds_the_former_name_alive_again() {
         let mut cluster = cluster(seed);
         cluster.crash(6);
         cluster.run_for(S(22));
+
         cluster.set_loss(0.3);
         restart_as(&mut cluster, "db", 1);
+
         let has_all = |cluster: &Cluster| {
             let live = (1..=5).filter_map(|id| cluster.node(id).member(&6)).filter(|member| member.state.is_live());
             let names: Vec<_> = live.map(|member| member.name()).collect();
@@ -50,8 +54,10 @@ fn no_member_holds_the_former_name_alive_again() {
 fn a_restart_with_the_same_metadata_changes_none() {
     let mut cluster = cluster(1);
     (1..=5).for_each(|id| cluster.clear_journal(id));
+
     restart_as(&mut cluster, "web", 1);
     cluster.run_for(S(5));
+
     for id in 1..=5 {
         let events = cluster.journal(id).events.iter().filter(|event| !matches!(event, Event::Rtt { .. }));
         assert_eq!(events.collect::<Vec<_>>(), [&Event::MemberRestarted { addr: 6 }], "node {id}");
@@ -64,17 +70,21 @@ fn a_takeover_that_nobody_notices_as_a_restart_is_no_renaming() {
         let mut cluster = cluster(1);
         cluster.crash(6);
         cluster.run_for(S(away));
-        // The first member that it meets does not know its address.
+
+        // The first member that the restarted node meets is the new node 7, which does not know its address and so
+        // cannot notice the restart.
         cluster.start_at(7, &Config::lan(), &StartOptions::default());
         restart_as(&mut cluster, name, 7);
         cluster.run_for(Duration::from_millis(10));
         cluster.join(7, &[1]);
+
         let has_all = |cluster: &Cluster| {
             let mut members = (1..=5).map(|id| cluster.node(id).member(&6).unwrap());
             assert!(away == 0 || !members.clone().any(|it| it.state.is_live() && it.name() == Some("web")));
             members.all(|member| member.state.is_live() && member.name() == Some(name))
         };
         assert!(cluster.run_until(S(30), has_all).is_some(), "{name} after {away} s");
+
         let member = cluster.node(1).member(&6).unwrap();
         assert!(member.life() == u32::from(away > 0) && !is_same_process(1, member.metadata_version), "{member:?}");
     }

@@ -1,4 +1,5 @@
-//! Paths that lose long datagrams.
+//! Tests clusters whose network silently drops all datagrams above a size (an MTU black hole). The nodes must fall back
+//! to shorter datagrams there, and only there.
 
 use std::time::Duration;
 
@@ -17,9 +18,12 @@ fn long_datagrams_that_get_lost_delay_members_and_events_but_stop_neither() {
         cluster.start_and_join(&Config::lan(), 1..301);
         let joined = cluster.run_until(S(10), Cluster::is_complete);
         assert!(joined.is_some(), "{mtu} bytes: {:?}", cluster.sizes());
+
         (1..41).for_each(|id| _ = cluster.command(id, Command::event(&[7; 200])).unwrap());
         cluster.run_for(S(5));
+
         assert!(
+            // Nodes 1 to 40 have each started one of the 40 events, and do not receive their own.
             cluster.up().all(|(id, host)| host.node.counters().events_received == 40 - u64::from(id <= 40)),
             "{mtu} bytes"
         );

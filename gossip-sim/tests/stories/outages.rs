@@ -1,4 +1,5 @@
-//! A member that was away must not harm those that were well.
+//! Tests that a member that was disconnected, paused or partitioned off does not cause healthy members to be declared
+//! dead or to seem to have left.
 
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use crate::{Cluster, converged};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 
-/// Returns the deaths that members declared of each other, without those by or of one node.
+/// Returns the reported deaths as (reporting node, dead member), without those in which the node `odd` takes part.
 fn deaths_between_others(cluster: &Cluster, odd: NodeId) -> Vec<(NodeId, NodeId)> {
     cluster.deaths().into_iter().filter(|&(by, of)| by != odd && of != odd).collect()
 }
@@ -21,8 +22,10 @@ fn members_that_were_well_are_not_declared_dead_because_another_was_away() {
             for seed in 1..=test_support::size(2, 6) {
                 let mut cluster = converged(seed, &Config::lan(), size);
                 cluster.run_for(S(60));
+
                 cluster.disconnect(size, S(away));
                 cluster.run_for(S(away + 60));
+
                 let wrong = deaths_between_others(&cluster, size);
                 assert!(wrong.is_empty(), "{size} nodes, {away} s, seed {seed}: (by, of) {wrong:?}");
                 assert!(cluster.is_complete(), "{size} nodes, {away} s, seed {seed}: {:?}", cluster.sizes());
@@ -37,10 +40,12 @@ fn a_side_of_a_partition_declares_none_of_its_own_dead_when_the_other_returns() 
         let mut cluster = converged(seed, &Config::lan(), size);
         cluster.run_for(S(60));
         let ours: Vec<NodeId> = (1..=side).collect();
+
         cluster.partition(&ours);
         cluster.run_for(S(100));
         cluster.unblock_all();
         cluster.run_for(S(100));
+
         let is_same_side = |&(by, of): &(NodeId, NodeId)| (by <= side) == (of <= side);
         let wrong: Vec<_> = cluster.deaths().into_iter().filter(is_same_side).collect();
         assert!(wrong.is_empty(), "{side} of {size}: (by, of) {wrong:?}");
@@ -61,9 +66,11 @@ fn a_node_that_only_one_other_hears_gets_nobody_else_declared_dead() {
 fn a_death_is_reported_once_although_a_member_that_missed_it_returns() {
     let mut cluster = converged(2, &Config::lan(), 8);
     cluster.run_for(S(60));
+
     cluster.pause(5, S(150));
     cluster.crash(3);
     cluster.run_for(S(400));
+
     for id in [1, 2, 4, 6, 7, 8] {
         let deaths = cluster.journal(id).changes.iter().filter(|change| change.1 == 3 && change.2 == MemberState::Dead);
         assert_eq!(deaths.count(), 1, "at node {id}");
@@ -79,14 +86,17 @@ fn two_groups_that_reach_each_other_through_a_third_soon_stop_suspecting() {
         cluster.run_for(S(60));
         let (ours, theirs): (Vec<NodeId>, Vec<NodeId>) = ((1..=group).collect(), (group + 1..=2 * group).collect());
         cluster.block(&ours, &theirs);
-        // A node's own suspicions, and those that it was told.
+
+        // Counts how often any node saw a member become a suspect, by its own probe or by gossip.
         let suspicions = |cluster: &Cluster| {
             let changes = cluster.ids().flat_map(|id| &cluster.journal(id).changes);
             changes.filter(|change| change.2 == MemberState::Suspect).count() as u64
         };
+
         cluster.run_for(S(300));
         let before = suspicions(&cluster);
         cluster.run_for(S(300));
+
         let per_node = (suspicions(&cluster) - before) / u64::from(size);
         assert!(per_node <= 70, "{group} and {group} of {size}: {per_node} suspicions per node");
         let wrong: Vec<_> = cluster.deaths().into_iter().filter(|&(_, of)| of > 2 * group).collect();
@@ -99,12 +109,14 @@ fn two_groups_that_reach_each_other_through_a_third_soon_stop_suspecting() {
 fn members_that_the_other_side_of_a_partition_removed_do_not_seem_to_leave() {
     let mut cluster = converged(1, &Config::lan(), 6);
     cluster.run_for(S(60));
+
     cluster.partition(&[1, 2, 3]);
     cluster.run_for(S(30));
     (4..=6).for_each(|member| _ = cluster.command(1, Command::Remove { member }).unwrap());
     cluster.run_for(S(120));
     cluster.unblock_all();
     cluster.run_for(S(60));
+
     assert!(cluster.is_complete());
     assert!((4..=6).flat_map(|id| &cluster.journal(id).changes).all(|change| change.2 != MemberState::Left));
 }

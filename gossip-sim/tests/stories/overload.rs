@@ -1,4 +1,7 @@
-//! An accepted event is delivered or reported missing, at any load.
+//! Tests that at any load, every event that its origin has accepted is either delivered or reported as missed.
+//!
+//! An origin refuses new events while too many of its events are unconfirmed. It polls the members for confirmations,
+//! and resends the events that they lack (a *repair*).
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -12,9 +15,10 @@ use crate::{Cluster, converged, newcomer, with_members};
 const S: fn(u64) -> Duration = Duration::from_secs;
 const MS: fn(u64) -> Duration = Duration::from_millis;
 
-/// Lets each origin start `count` events as fast as it accepts them. Returns the time that this took.
+/// Lets each origin start `count` events of `len` bytes, as fast as it accepts them. Returns the time that this took.
 pub(crate) fn flood(cluster: &mut Cluster, origins: RangeInclusive<NodeId>, count: usize, len: usize) -> Duration {
     let (began, mut left) = (cluster.now(), origins.map(|origin| (origin, count)).collect::<Vec<_>>());
+
     while !left.is_empty() {
         for (origin, left) in &mut left {
             while *left > 0 && cluster.command(*origin, Command::event(&vec![7; len])).is_ok() {
@@ -25,15 +29,18 @@ pub(crate) fn flood(cluster: &mut Cluster, origins: RangeInclusive<NodeId>, coun
         cluster.run_for(MS(5));
         assert!(cluster.now() - began < S(50), "still to be accepted: {left:?}");
     }
+
     cluster.now() - began
 }
 
-/// Returns how many events of an origin a node delivered, each once, and how many it reported missing.
+/// Returns how many events of the origin `from` a node has delivered, and how many it has reported as missed. Asserts
+/// that it delivered none twice.
 pub(crate) fn account(cluster: &Cluster, node: NodeId, from: NodeId) -> (usize, u64) {
     let journal = cluster.journal(node);
     let ids: Vec<_> =
         journal.delivered.iter().map(|delivery| delivery.id).filter(|id| id.origin == from as u16).collect();
     assert_eq!(ids.iter().collect::<BTreeSet<_>>().len(), ids.len(), "duplicates at node {node}");
+
     let missed = journal.events.iter().map(|event| match *event {
         Event::EventsMissed { origin, count, .. } if origin == from as u16 => count,
         _ => 0,
@@ -41,6 +48,7 @@ pub(crate) fn account(cluster: &Cluster, node: NodeId, from: NodeId) -> (usize, 
     (ids.len(), missed.sum())
 }
 
+/// Asserts that every running node has delivered `count` events of each other origin, and has missed none.
 pub(crate) fn assert_all_delivered(cluster: &Cluster, origins: RangeInclusive<NodeId>, count: usize) {
     for origin in origins {
         for node in cluster.ids_up().filter(|&node| node != origin) {
@@ -77,6 +85,7 @@ fn a_burst_arrives_whole_on_bad_networks() {
     ] {
         let mut cluster = converged(3, &Config::lan(), 6);
         cluster.set_network(network);
+
         flood(&mut cluster, 1..=2, 2_000, 100);
         cluster.run_for(S(20));
         assert_all_delivered(&cluster, 1..=2, 2_000);
@@ -87,10 +96,13 @@ fn a_burst_arrives_whole_on_bad_networks() {
 fn repairs_back_off_on_a_path_that_drops_them_and_resume_when_it_is_mended() {
     let mut cluster = converged(13, &Config::lan(), 2);
     cluster.set_network(Network { mtu: 600, ..Network::default() });
+
     flood(&mut cluster, 1..=1, 1_000, 1_000);
     cluster.run_for(S(20));
+
     assert_eq!(cluster.node(1).counters().events_resent, 458, "soon each repair has one datagram, not 48");
     assert!(cluster.node(1).members_unconfirmed().eq([2]));
+
     cluster.set_network(Network::default());
     cluster.run_for(S(1));
     assert_all_delivered(&cluster, 1..=1, 1_000);
@@ -110,10 +122,13 @@ fn a_single_event_survives_the_flood_of_another_origin() {
 #[test]
 fn events_after_a_flood_are_prompt_and_confirmed() {
     let mut cluster = converged(12, &Config::lan(), 10);
+
     flood(&mut cluster, 1..=1, 3_000, 400);
     cluster.run_for(S(1));
+
     let event = cluster.start_event(1, b"after");
     assert!(cluster.run_until(MS(500), |cluster| cluster.informed(event) == 10).is_some());
+
     cluster.run_for(S(3));
     assert_eq!(cluster.node(1).events_unconfirmed(), 0);
 }
@@ -121,7 +136,9 @@ fn events_after_a_flood_are_prompt_and_confirmed() {
 #[test]
 fn a_full_window_refuses_events_but_not_more_urgent_ones() {
     let mut cluster = converged(5, &Config::lan(), 3);
+    // The window of unconfirmed events has room for 1,024.
     (0..1_024).for_each(|_| _ = cluster.start_event(1, b"event"));
+
     assert_eq!(cluster.command(1, Command::event(b"event")), Err(CommandError::NoRoom.into()));
     cluster.start_event_with(1, b"urgent", EventOptions { priority: Priority::Urgent, lifetime: None });
     cluster.run_for(S(1));
@@ -135,15 +152,20 @@ fn light_load_needs_no_polls_and_a_single_node_never_refuses() {
         cluster.start_event(1 + second % 3, b"event");
         cluster.run_for(S(1));
     }
+
     assert!(cluster.up().all(|(_, host)| host.node.counters().event_polls == 0));
+    // 5 ms are a single pass of `flood`, so the lone node has accepted all events at once.
     assert_eq!(flood(&mut converged(6, &Config::lan(), 1), 1..=1, 5_000, 10), MS(5));
 }
 
 #[test]
 fn an_absent_member_reports_exactly_what_it_missed() {
+    // `expected` has the numbers of delivered and of missed events. After a short absence, the others still keep the
+    // last 1,024 events.
     for (absence, expected) in [(31, (1_024, 476)), (200, (0, 1_500)), (4_000, (0, 1_500))] {
         let mut cluster = converged(7, &Config::lan(), 5);
         cluster.disconnect(5, S(absence));
+
         for number in 0..1_500 {
             cluster.start_event(1, b"event");
             if number < 10 {
@@ -154,6 +176,7 @@ fn an_absent_member_reports_exactly_what_it_missed() {
             cluster.run_for(MS(20));
         }
         cluster.run_for(S(absence));
+
         assert_eq!((account(&cluster, 4, 1), account(&cluster, 5, 1)), ((1_500, 0), expected), "after {absence} s");
         assert_eq!(cluster.node(5).counters().events_missed, expected.1);
     }
@@ -167,8 +190,10 @@ fn new_and_restarted_members_report_nothing_from_before_their_start() {
     newcomer(&mut cluster, 5, &Config::lan(), &[3]);
     cluster.restart(4, &Restart::FromSnapshot).unwrap();
     cluster.run_for(S(1));
+
     flood(&mut cluster, 1..=2, 2_000, 10);
     cluster.run_for(S(200));
+
     for (node, origin) in [(4, 1), (4, 2), (5, 1), (5, 2)] {
         assert!(matches!(account(&cluster, node, origin), (2_000.., 0)), "from {origin} at {node}");
     }
@@ -177,12 +202,15 @@ fn new_and_restarted_members_report_nothing_from_before_their_start() {
 #[test]
 fn a_member_that_only_others_reach_delays_the_origin_once_and_reports_its_holes() {
     let mut cluster = converged(9, &Config::lan(), 5);
+    // Nodes of release 0.1.2 (commit a4a1164) cannot relay around the broken link.
     (2..=4).for_each(|cannot_relay| cluster.emulate_a4a1164(cannot_relay));
     cluster.block(&[1], &[5]);
+
     assert_eq!(flood(&mut cluster, 1..=1, 8_000, 400).as_secs(), 11);
     cluster.run_for(S(100));
     let (delivered, missed) = account(&cluster, 5, 1);
     assert!(missed > 0);
+
     cluster.unblock_all();
     cluster.run_for(S(20));
     assert_eq!(account(&cluster, 5, 1), (delivered, 8_000 - delivered as u64));
@@ -194,6 +222,7 @@ fn members_of_wire_version_1_receive_a_whole_burst() {
         let mut cluster = with_members(10, &Config::lan(), 5);
         (4..=5).for_each(|old| cluster.emulate_version_1(old));
         cluster.set_loss(loss);
+
         flood(&mut cluster, 1..=2, 3_000, 100);
         cluster.run_for(S(10));
         assert_all_delivered(&cluster, 1..=2, 3_000);
@@ -205,12 +234,15 @@ fn members_of_wire_version_1_receive_a_whole_burst() {
 fn after_a_flush_all_members_have_the_events_with_their_stamps() {
     let mut cluster = converged(11, &Config::lan(), 8);
     let longest = vec![0; gossip_core::event_payload_max::<u16>(&Config::lan())];
+
     for _ in 0..200 {
         cluster.request(1, Request::Stamp { stamp: u64::MAX }).unwrap();
         cluster.start_event(1, &longest);
     }
+
     cluster.request(1, Request::Flush).unwrap();
     assert!(cluster.run_until(MS(100), |cluster| cluster.node(1).events_unconfirmed() == 0).is_some());
+
     assert_all_delivered(&cluster, 1..=1, 200);
     let stamps = cluster.journal(8).events.iter().filter(|event| matches!(event, Event::Stamp { stamp: u64::MAX, .. }));
     assert_eq!(stamps.count(), 200);

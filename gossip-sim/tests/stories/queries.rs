@@ -1,4 +1,8 @@
-//! Queries: every member answers once, and the counts are right, whatever the network and hostile members do.
+//! Tests queries in simulated clusters. Every member must answer once, and the counts that the origin reports must be
+//! right, whatever the network and hostile members do.
+//!
+//! A query is an event to which members send answers. With *receipts*, each node also confirms that it has received the
+//! query, without involving its application.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,6 +23,7 @@ const MS: fn(u64) -> Duration = Duration::from_millis;
 const PLAIN: QueryOptions = QueryOptions { priority: Priority::Normal, receipts: false };
 const RECEIPTS: QueryOptions = QueryOptions { receipts: true, ..PLAIN };
 
+/// Starts a query at node `addr`, and returns its id.
 fn ask(cluster: &mut Cluster, addr: NodeId, deadline: Duration, options: QueryOptions) -> EventId<u16> {
     match cluster
         .command(addr, Command::StartQuery { payload: Bytes::from_static(b"who?"), deadline, options })
@@ -29,7 +34,8 @@ fn ask(cluster: &mut Cluster, addr: NodeId, deadline: Duration, options: QueryOp
     }
 }
 
-/// Returns the counts of a closed query: received, answered, members.
+/// Returns the counts that the origin reported when it closed the query, as (received, answered, members). Returns
+/// `None` if the query is still open.
 fn closed(cluster: &Cluster, id: EventId<u16>) -> Option<(u32, u32, u32)> {
     let end = |event: &Event<u16>| match *event {
         Event::QueryClosed { id: closed, received, answered, members } if closed == id => {
@@ -42,11 +48,13 @@ fn closed(cluster: &Cluster, id: EventId<u16>) -> Option<(u32, u32, u32)> {
     ends.first().copied()
 }
 
+/// Makes every node answer queries with `I, ` and its number.
 fn everybody_answers(cluster: &mut Cluster) {
     let ids: Vec<NodeId> = cluster.ids().collect();
     ids.into_iter().for_each(|id| cluster.set_answer(id, Some(format!("I, {id}").as_bytes())));
 }
 
+/// Returns the senders of all answers to a query that its origin has reported.
 fn responders(cluster: &Cluster, id: EventId<u16>) -> Vec<u16> {
     cluster
         .journal(id.origin.into())
@@ -57,6 +65,7 @@ fn responders(cluster: &Cluster, id: EventId<u16>) -> Vec<u16> {
         .collect()
 }
 
+/// Returns the sum of one counter over all running nodes.
 fn count(cluster: &Cluster, of: fn(&Counters) -> u64) -> u64 {
     cluster.up().map(|(_, host)| of(&host.node.counters())).sum()
 }
@@ -66,11 +75,14 @@ fn every_member_is_asked_once_and_answers_once() {
     for strategy in [Strategy::PushPull, Strategy::Eager] {
         let mut cluster = converged(50, &Config { strategy, fanout: Fanout::Fixed(3), ..Config::lan() }, 16);
         everybody_answers(&mut cluster);
+
         let id = ask(&mut cluster, 3, S(5), PLAIN);
         cluster.run_for(MS(4_990));
         assert_eq!(closed(&cluster, id), None, "not before the deadline");
+
         cluster.run_for(MS(10));
         assert_eq!(closed(&cluster, id), Some((15, 15, 15)));
+
         let mut from = responders(&cluster, id);
         from.sort_unstable();
         assert_eq!(from, (1..=16).filter(|&addr| addr != 3).collect::<Vec<_>>());
@@ -88,16 +100,20 @@ fn loss_duplicates_and_disorder_change_no_answer_and_no_count() {
         let mut cluster = converged(51 + seed as u64, &Config::lan(), 32);
         cluster.set_network(Network { loss: 0.2, duplicate: 0.2, reorder: MS(80), ..Network::default() });
         everybody_answers(&mut cluster);
+
         let ids: Vec<_> = (1..=5).map(|addr| ask(&mut cluster, addr, S(15), options)).collect();
         cluster.run_for(S(16));
+
         for id in ids {
             assert_eq!(closed(&cluster, id), Some((31, 31, 31)));
             let from = responders(&cluster, id);
             assert_eq!((from.len(), from.iter().collect::<BTreeSet<_>>().len()), (31, 31));
         }
+
         assert!(count(&cluster, |counters| counters.responses_repeated) > 20, "some acknowledgements were lost");
         assert!(count(&cluster, |counters| counters.answers_duplicate) > 20, "some answers were duplicated");
-        // All answers arrived. Of three in ten thousand the acknowledgement was lost eight times.
+        // All answers arrived. A node gives up only if eight attempts in a row get no acknowledgement, which happens to
+        // three answers in ten thousand.
         assert!(count(&cluster, |counters| counters.responses_given_up) <= 3);
     }
 }
@@ -110,9 +126,11 @@ fn receipts_do_not_need_the_application() {
         cluster.set_answer(addr, Some(b"yes"));
     }
     cluster.crash(20);
+
     let id = ask(&mut cluster, 9, S(15), RECEIPTS);
     let plain = ask(&mut cluster, 9, S(15), PLAIN);
     cluster.run_for(S(15));
+
     assert_eq!(closed(&cluster, id), Some((18, 5, 19)), "the crashed node still counted as a member");
     assert_eq!(closed(&cluster, plain), Some((5, 5, 19)), "without receipts only answers count");
 }
@@ -122,9 +140,11 @@ fn an_answer_is_accepted_until_the_deadline() {
     let mut cluster = converged(54, &Config::lan(), 4);
     let id = ask(&mut cluster, 1, S(4), PLAIN);
     cluster.run_for(S(3));
+
     assert_eq!(cluster.command(2, Command::Respond { id, payload: Bytes::from_static(b"late") }), Ok(Outcome::Done));
     let again = cluster.command(2, Command::Respond { id, payload: Bytes::from_static(b"again") });
     assert_eq!(again, Err(InputError::Command(CommandError::NoSuchQuery)));
+
     cluster.run_for(S(2));
     let over = cluster.command(3, Command::Respond { id, payload: Bytes::from_static(b"too late") });
     assert_eq!(over, Err(InputError::Command(CommandError::NoSuchQuery)));
@@ -136,9 +156,11 @@ fn answers_to_a_crashed_node_are_given_up() {
     let mut cluster =
         converged(55, &Config { strategy: Strategy::Eager, fanout: Fanout::Fixed(4), ..Config::lan() }, 8);
     everybody_answers(&mut cluster);
+
     ask(&mut cluster, 2, S(50), RECEIPTS);
     cluster.crash(2);
     cluster.run_for(S(60));
+
     for (addr, host) in cluster.up() {
         let counters = host.node.counters();
         assert_eq!(host.journal.asked.len(), 1, "{addr}");
@@ -165,17 +187,19 @@ fn answers_are_spread_over_time() {
         Config { answers_per_second_max: 50, strategy: Strategy::Eager, fanout: Fanout::Fixed(4), ..Config::lan() };
     let mut cluster = converged(57, &config, 150);
     everybody_answers(&mut cluster);
+
     let start = cluster.now();
     let id = ask(&mut cluster, 7, S(30), PLAIN);
     cluster.run_for(S(30));
     assert_eq!(closed(&cluster, id), Some((149, 149, 149)));
+
     let answers = &cluster.journal(7).answers;
     let in_tenth = |tenth: u64| {
         let (from, to) = (start + MS(tenth * 100), start + MS((tenth + 1) * 100));
         answers.iter().filter(|(at, ..)| (from..to).contains(at)).count()
     };
     let busiest = (0..300).map(in_tenth).max().unwrap();
-    // On average five in a tenth of a second, over three seconds.
+    // The answers are spread over three seconds, so on average five arrive in a tenth of a second.
     assert!(busiest <= 16, "{busiest} answers in a tenth of a second");
 }
 
@@ -190,11 +214,13 @@ fn invalid_queries_and_answers_are_refused_with_the_limit() {
     };
     let refused = |error| Err(InputError::Command(error));
     let too_long = CommandError::PayloadTooLong { len: max + 1, max };
+
     assert_eq!(cluster.command(1, query(&long, S(1))), refused(too_long));
     assert!(too_long.to_string().contains(&max.to_string()));
     for deadline in [Duration::ZERO, S(61)] {
         assert_eq!(cluster.command(1, query(b"", deadline)), refused(CommandError::Lifetime { max: S(60) }));
     }
+
     let Ok(Outcome::Started(id)) = cluster.command(1, query(&long[1..], S(3))) else { panic!("it fits") };
     cluster.run_for(S(1));
     assert_eq!(cluster.command(2, Command::Respond { id, payload: Bytes::copy_from_slice(&long) }), refused(too_long));
@@ -202,10 +228,12 @@ fn invalid_queries_and_answers_are_refused_with_the_limit() {
         cluster.command(2, Command::Respond { id, payload: Bytes::copy_from_slice(&long[1..]) }),
         Ok(Outcome::Done)
     );
+
     for _ in 0..2 {
         ask(&mut cluster, 1, S(1), PLAIN);
     }
     assert_eq!(cluster.command(1, query(b"", S(1))), refused(CommandError::TooManyQueries { max: 3 }));
+
     cluster.run_for(S(3));
     assert_eq!(cluster.journal(1).answers.iter().map(|(.., answer)| answer.len()).collect::<Vec<_>>(), [max]);
     assert!(cluster.stats().largest <= 1400, "{} bytes", cluster.stats().largest);
@@ -220,21 +248,26 @@ fn forged_answers_and_acknowledgements_change_nothing() {
     assert!(cluster.run_until(S(60), Cluster::is_complete).is_some());
     let id = ask(&mut cluster, 1, S(5), RECEIPTS);
     let say = |sequence, part| forge(&Message::Response(Response { sequence, part }), &[]);
-    // An answer of a dead member, one to an unknown query, and a hundred of one member.
+
+    // Forge an answer from a dead member, an answer to an unknown query, and a hundred answers from one member.
     let answer = say(id.sequence, Part::Answer(b"of a dead member"));
     _ = cluster.inject(1, 6, &answer);
     assert_eq!(cluster.node(1).counters().answers_refused, 0, "it is not even read");
     let unknown = say(id.sequence + 1, Part::Answer(b"to what?"));
     _ = cluster.inject(1, 2, &unknown);
     assert_eq!(cluster.node(1).counters().answers_refused, 1);
+
     let forged = say(id.sequence, Part::Answer(b"forged"));
     (0..100).for_each(|_| _ = cluster.inject(1, 2, &forged));
     assert_eq!(cluster.node(1).counters().answers_duplicate, 99);
-    // Acknowledgements of answers that were not sent yet, and one from a member that did not ask.
+
+    // Forge acknowledgements of responses that were not sent yet, and an acknowledgement from a member that did not
+    // ask.
     for (from, answer) in [(1, true), (1, false), (3, true)] {
         let noted = say(id.sequence, Part::Acknowledged { answer });
         _ = cluster.inject(4, from, &noted);
     }
+
     cluster.run_for(S(5));
     assert_eq!(closed(&cluster, id), Some((4, 4, 4)));
     assert!(responders(&cluster, id).contains(&4));
@@ -244,6 +277,7 @@ fn forged_answers_and_acknowledgements_change_nothing() {
 fn a_forged_query_causes_no_datagrams_to_non_members() {
     let mut cluster = converged(60, &Config { queries_max: 8, ..Config::lan() }, 8);
     everybody_answers(&mut cluster);
+
     let query = |origin, sequence, lifetime_ms| {
         let attributes =
             RumorAttributes { lifetime_ms, kind: RumorKind::Query { receipts: true }, ..RumorAttributes::default() };
@@ -251,15 +285,18 @@ fn a_forged_query_causes_no_datagrams_to_non_members() {
     };
     let mut items: Vec<_> = (0..30).map(|sequence| query(99, sequence, Some(u32::MAX))).collect();
     items.push(query(99, u64::MAX, None));
-    // With the receiver itself as origin.
+    // This query names the receiver itself as its origin.
     items.push(query(2, 1, Some(1_000)));
     let bytes = forge(&Message::Gossip { answer: false }, &items);
+
     let sent = cluster.capture(|cluster| {
         _ = cluster.inject(2, 1, &bytes);
         cluster.run_for(S(70));
     });
+
     assert!(sent.iter().all(|it| it.to != 99), "it is no member");
     let counters = cluster.node(2).counters();
+    // Of the 31 queries from address 99, the node has room for 8 and drops 23.
     assert_eq!(counters.queries_dropped, 23 + 1, "eight are kept, and none with itself as origin");
     assert_eq!(counters.responses_given_up, 8);
 }

@@ -1,4 +1,4 @@
-//! Configurations that change while the cluster runs.
+//! Tests that the nodes of a simulated cluster can change their configuration while the cluster runs.
 
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ fn reconfigure(cluster: &mut Cluster, addr: NodeId, config: &Config) {
 fn a_cluster_changes_its_preset_node_by_node_without_suspicions() {
     let mut cluster = converged(1, &Config::wan(), 32);
     let (mut ids, mut addr) = (Vec::new(), 0);
+
     for config in [Config::local(), Config::lan(), Config::wan(), Config::local()] {
         for _ in 0..32 {
             addr = addr % 32 + 1;
@@ -25,6 +26,7 @@ fn a_cluster_changes_its_preset_node_by_node_without_suspicions() {
             cluster.run_for(Duration::from_millis(300));
         }
     }
+
     cluster.run_for(S(20));
     assert!(cluster.is_complete() && cluster.deaths().is_empty(), "{:?}", cluster.deaths());
     ids.into_iter().for_each(|id| cluster.assert_delivered_once(id));
@@ -37,14 +39,16 @@ fn nodes_keep_their_phases_when_the_interval_changes() {
     let faster = Config { gossip_interval: Duration::from_secs(10), ..idle };
     (1..=40).for_each(|addr| reconfigure(&mut cluster, addr, &faster));
     cluster.run_for(S(30));
-    // In each tenth of the interval some of the 40 nodes have their round, and not all.
+
+    // In each tenth of the interval, some of the 40 nodes must have their round, but not all of them.
     let mut counts = Vec::new();
     for _ in 0..10 {
         let before = cluster.stats().datagrams;
         cluster.run_for(S(1));
         counts.push(cluster.stats().datagrams - before);
     }
-    // 4 calls and 8 probes per second, each with its answer.
+
+    // Each second should have about 4 calls and 8 probes, each with its answer.
     assert!(counts.iter().all(|count| (10..60).contains(count)), "{counts:?}");
 }
 
@@ -53,6 +57,7 @@ fn events_are_delivered_once_while_nodes_change_the_lifetime() {
     let lifetimes = [S(5), S(40), S(10), S(120), S(20)];
     let mut cluster = converged(3, &Config::lan(), 16);
     cluster.set_loss(0.1);
+
     let mut ids = Vec::new();
     for turn in 0..120 {
         let addr = turn % 16 + 1;
@@ -61,6 +66,7 @@ fn events_are_delivered_once_while_nodes_change_the_lifetime() {
         ids.push(cluster.start_event(turn * 5 % 16 + 1, b"event"));
         cluster.run_for(S(1));
     }
+
     cluster.run_for(S(200));
     ids.into_iter().for_each(|id| cluster.assert_delivered_once(id));
 }

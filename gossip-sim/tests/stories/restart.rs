@@ -1,4 +1,5 @@
-//! Restarts from a snapshot.
+//! Tests nodes that restart from a snapshot, their saved state. They must find the cluster again without seeds, and
+//! must not deliver an event twice.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,12 +11,14 @@ use crate::{Cluster, converged, newcomer, suspend};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 
-/// Restarts a host from a snapshot without any command, and with a new record.
+/// Clears the journal of a host, and restarts it from a snapshot of the age `taken_ago`. The node gets no command, not
+/// even to join.
 fn restore(cluster: &mut Cluster, addr: NodeId, bytes: &Arc<[u8]>, taken_ago: Duration) {
     cluster.clear_journal(addr);
     cluster.restart(addr, &Restart::From { bytes: bytes.clone(), taken_ago }).expect("its own snapshot");
 }
 
+/// Returns the ids of the events that a node has delivered since its journal was last cleared.
 fn deliveries(cluster: &Cluster, addr: NodeId) -> Vec<EventId<u16>> {
     cluster.journal(addr).delivered.iter().map(|delivery| delivery.id).collect()
 }
@@ -28,25 +31,31 @@ fn a_node_restored_within_seconds_delivers_every_event_once() {
             cluster.start_event(origin, b"before");
         }
         cluster.run_for(S(3));
+
         let bytes = cluster.snapshot(20);
         let mut seen = deliveries(&cluster, 20);
         assert_eq!(seen.len(), 10);
+
         cluster.crash(20);
         for origin in 11..=15 {
             cluster.start_event(origin, b"while it is down");
         }
         cluster.run_for(S(2));
+
         restore(&mut cluster, 20, &bytes, S(2));
         let took = cluster.run_until(S(1), Cluster::is_complete);
         assert!(took.is_some(), "seed {seed}: {:?}", cluster.sizes());
+
         let own = cluster.start_event(20, b"after");
         let others = cluster.start_event(1, b"after");
         cluster.run_for(S(10));
+
         seen.extend(deliveries(&cluster, 20));
         assert_eq!(seen.len(), 16, "seed {seed}: ten before, five during, one after");
         seen.sort_unstable();
         seen.dedup();
         assert_eq!(seen.len(), 16, "seed {seed}: none twice");
+
         cluster.assert_delivered_once(own);
         assert!(cluster.informed(others) == 32 && cluster.deaths().is_empty());
         let digests: Vec<_> = cluster.up().map(|(_, host)| host.node.digest()).collect();
@@ -61,6 +70,7 @@ fn a_restored_node_refutes_its_death_at_once() {
     cluster.crash(3);
     cluster.run_for(S(30));
     assert_eq!(cluster.node(1).member(&3).unwrap().state, MemberState::Dead);
+
     restore(&mut cluster, 3, &bytes, S(30));
     assert!(cluster.run_until(S(1), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
     assert_eq!(cluster.node(1).member(&3).unwrap().incarnation, 256, "it began another life");
@@ -73,7 +83,8 @@ fn a_node_restored_from_an_old_snapshot_catches_up() {
     cluster.join(3, &[1]);
     cluster.run_for(S(3));
     let bytes = cluster.snapshot(3);
-    // The node goes on: it leaves and joins twice, changes its metadata, and starts events.
+
+    // After the snapshot, the node twice leaves and joins, changes its metadata and starts an event.
     for _ in 0..2 {
         cluster.leave(3);
         cluster.run_for(S(3));
@@ -83,10 +94,12 @@ fn a_node_restored_from_an_old_snapshot_catches_up() {
         cluster.start_event(3, b"since");
     }
     cluster.run_for(S(5));
+
     cluster.crash(3);
     let snapshot = Some((&*bytes, S(20)));
     cluster.restart_with(3, &Config::lan(), &StartOptions { snapshot, ..StartOptions::default() }).unwrap();
     let new = cluster.start_event(3, b"new");
+
     assert!(cluster.run_until(S(3), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
     cluster.run_for(S(5));
     cluster.assert_delivered_once(new);
@@ -103,6 +116,7 @@ fn a_snapshot_of_hours_ago_leads_to_the_last_remaining_member() {
     cluster.run_for(S(3));
     let bytes = cluster.snapshot(5);
     cluster.crash(5);
+
     for addr in 101..=120 {
         newcomer(&mut cluster, addr, &Config::lan(), &[30]);
     }
@@ -110,9 +124,11 @@ fn a_snapshot_of_hours_ago_leads_to_the_last_remaining_member() {
     (1..=29).filter(|addr| *addr != 5).for_each(|addr| cluster.crash(addr));
     cluster.run_for(S(120));
     assert!(cluster.is_complete());
+
     restore(&mut cluster, 5, &bytes, S(4 * 3600));
     assert!(cluster.run_until(S(5), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
     assert_eq!(deliveries(&cluster, 5), []);
+
     let new = cluster.start_event(30, b"new");
     cluster.run_for(S(5));
     cluster.assert_delivered_once(new);
@@ -124,12 +140,15 @@ fn a_whole_cluster_restarts_without_seeds_and_with_little_traffic() {
     let snapshots: Vec<_> = (1..=64).map(|addr| (addr, cluster.snapshot(addr))).collect();
     (1..=64).for_each(|addr| cluster.crash(addr));
     cluster.run_for(S(60));
+
     let before = cluster.stats().bytes;
     for (addr, bytes) in &snapshots {
         restore(&mut cluster, *addr, bytes, S(60));
     }
+
     let took = cluster.run_until(S(10), Cluster::is_complete);
     assert!(took.is_some_and(|took| took < S(3)), "{took:?}: {:?}", cluster.sizes());
+
     cluster.run_for(S(10));
     let each = (cluster.stats().bytes - before) / 64;
     assert!(each < 20_000, "{each} bytes per node");
@@ -138,7 +157,7 @@ fn a_whole_cluster_restarts_without_seeds_and_with_little_traffic() {
 
 #[test]
 fn a_node_restored_with_a_longer_event_lifetime_delivers_no_event_twice() {
-    // It forgets the identity after 45 s, but others send the event for 60 s.
+    // With this lifetime, node 5 forgets an event's id after 45 s, but the other nodes send the event for 60 s.
     let short = Config { event_lifetime: S(30), ..Config::lan() };
     for (seed, taken_after, cut_off) in [(10, 50, 0), (11, 5, 45)] {
         let mut cluster = converged(seed, &Config::lan(), 8);
@@ -146,9 +165,11 @@ fn a_node_restored_with_a_longer_event_lifetime_delivers_no_event_twice() {
         let id = cluster.start_event(1, b"once");
         cluster.run_for(S(taken_after));
         assert_eq!(deliveries(&cluster, 5), [id]);
+
         let bytes = cluster.snapshot(5);
         cluster.crash(5);
         restore(&mut cluster, 5, &bytes, S(0));
+
         cluster.block(&[5], &[1, 2, 3, 4, 6, 7, 8]);
         cluster.run_for(S(cut_off));
         cluster.unblock_all();
@@ -159,15 +180,17 @@ fn a_node_restored_with_a_longer_event_lifetime_delivers_no_event_twice() {
 
 #[test]
 fn a_restored_node_does_not_take_an_old_event_of_a_suspended_machine_for_new() {
-    // The snapshot is taken while the identity of the event is remembered, or after that.
+    // The snapshot is taken while the node still remembers the event's id, or after it has forgotten the id.
     for taken_after in [5, 150] {
         let mut cluster = converged(12, &Config::lan(), 5);
         let id = cluster.start_event(1, b"once");
         cluster.run_for(S(2));
+
         suspend(&mut cluster, 2, S(300));
         cluster.run_for(S(taken_after));
         let bytes = cluster.snapshot(3);
         cluster.run_for(S(200 - taken_after));
+
         cluster.restart(3, &Restart::From { bytes, taken_ago: S(200 - taken_after) }).unwrap();
         cluster.run_for(S(150));
         assert!(cluster.is_complete(), "{:?}", cluster.sizes());

@@ -1,4 +1,5 @@
-//! Members that come back, and how the others find them.
+//! Tests members that come back after a leave, a crash or a partition. The others must find them again, even without
+//! seeds, and must report their restarts correctly.
 
 use std::time::Duration;
 
@@ -25,14 +26,17 @@ fn the_first_node_is_found_again_after_it_left_or_crashed_and_started_without_se
     for leaves in [true, false] {
         for gone in [2, 20, 120, 4_000] {
             let mut cluster = three(1);
+
             if leaves {
                 cluster.leave(1);
                 cluster.run_for(S(1));
             }
             cluster.crash(1);
             cluster.run_for(S(gone));
+
             cluster.restart(1, &Restart::Fresh).unwrap();
             cluster.join(1, &[]);
+
             let took = cluster.run_until(S(300), |cluster| cluster.sizes() == [3, 3, 3]);
             assert!(took.is_some_and(|took| took <= S(12)), "leaves: {leaves}, gone for {gone} s: {took:?}");
         }
@@ -42,16 +46,19 @@ fn the_first_node_is_found_again_after_it_left_or_crashed_and_started_without_se
 #[test]
 fn a_node_that_nobody_has_as_a_seed_is_found_again() {
     let mut cluster = three(2);
+
     cluster.leave(2);
     cluster.run_for(S(2));
     cluster.restart(2, &Restart::Fresh).unwrap();
     cluster.join(2, &[3]);
     cluster.run_for(S(60));
     assert_eq!(cluster.sizes(), [3, 3, 3]);
+
     cluster.leave(1);
     cluster.run_for(S(1));
     cluster.restart(1, &Restart::Fresh).unwrap();
     cluster.join(1, &[]);
+
     let took = cluster.run_until(S(300), |cluster| cluster.sizes() == [3, 3, 3]);
     assert!(took.is_some_and(|took| took <= S(12)), "{took:?}");
 }
@@ -61,11 +68,13 @@ fn two_sides_of_a_long_partition_meet_although_most_members_were_replaced() {
     for (seed, size) in test_support::size(vec![(1, 6), (2, 12)], vec![(1, 6), (2, 12), (3, 20)]) {
         let mut cluster = converged(seed, &Config::lan(), size);
         cluster.run_for(S(60));
+
         let half = size / 2;
         let mut ours: Vec<_> = (1..=half).collect();
         cluster.partition(&ours);
         cluster.run_for(S(3_600));
-        // All but one of each side are replaced by members at other addresses.
+
+        // On each side, all members but one are replaced by members at other addresses.
         for old in (2..=half).chain(half + 2..=size) {
             let new = old + size;
             let seed = if old <= half { 1 } else { half + 1 };
@@ -78,6 +87,7 @@ fn two_sides_of_a_long_partition_meet_although_most_members_were_replaced() {
             cluster.crash(old);
             cluster.run_for(S(60));
         }
+
         cluster.unblock_all();
         let took = cluster.run_until(S(600), Cluster::is_complete);
         assert!(took.is_some_and(|took| took <= S(60)), "{size} nodes: {took:?}, {:?}", cluster.sizes());
@@ -88,17 +98,20 @@ fn two_sides_of_a_long_partition_meet_although_most_members_were_replaced() {
 fn hundreds_of_short_lived_former_members_do_not_delay_those_that_were_there_for_long() {
     for (seed, workers) in test_support::size(vec![(1, 400)], vec![(1, 400), (2, 900)]) {
         let mut cluster = converged(seed, &Config::lan(), 4);
+
         for first in (1_000..1_000 + workers).step_by(50) {
             (first..first + 50).for_each(|id| newcomer(&mut cluster, id, &Config::lan(), &[1 + id % 4]));
             cluster.run_for(S(60));
             (first..first + 50).for_each(|id| cluster.crash(id));
             cluster.run_for(S(30));
         }
+
         cluster.partition(&[1, 2]);
         cluster.run_for(S(200));
         cluster.unblock_all();
         let met = cluster.run_until(S(900), Cluster::is_complete);
         assert!(met.is_some_and(|took| took <= S(60)), "{workers} workers: the sides met after {met:?}");
+
         for (how, most) in [(Restart::Fresh, 60), (Restart::FromSnapshot, 20)] {
             cluster.crash(4);
             cluster.run_for(S(20));
@@ -116,10 +129,12 @@ fn a_member_restarted_without_seeds_is_back_within_ten_seconds_although_datagram
         let mut cluster = converged(seed, &Config::lan(), 3);
         cluster.run_for(S(30));
         cluster.set_loss(0.1);
+
         cluster.crash(2);
         cluster.run_for(S(30));
         cluster.restart(2, &Restart::Fresh).unwrap();
         cluster.join(2, &[]);
+
         let took = cluster.run_until(S(60), Cluster::is_complete);
         assert!(took.is_some_and(|took| took <= S(10)), "seed {seed}: {took:?}");
     }
@@ -130,6 +145,7 @@ fn a_member_whose_last_life_was_too_short_for_a_probe_is_found_again() {
     for seed in 1..=5 {
         let mut cluster = converged(seed, &Config::lan(), 20);
         cluster.run_for(S(60));
+
         for seeds in [&[1][..], &[]] {
             cluster.crash(2);
             cluster.run_for(S(100));
@@ -145,11 +161,13 @@ fn a_member_whose_last_life_was_too_short_for_a_probe_is_found_again() {
 fn a_member_that_left_stays_gone_although_a_machine_was_suspended_meanwhile() {
     let mut cluster = converged(1, &Config::lan(), 4);
     cluster.run_for(S(60));
+
     suspend(&mut cluster, 4, S(90));
     cluster.leave(3);
     cluster.run_for(S(2));
     cluster.crash(3);
     cluster.run_for(S(200));
+
     for id in [1, 2] {
         let changes: Vec<_> =
             cluster.journal(id).changes.iter().filter(|change| change.1 == 3).map(|change| change.2).collect();
@@ -161,16 +179,19 @@ fn a_member_that_left_stays_gone_although_a_machine_was_suspended_meanwhile() {
 fn a_restart_that_is_quicker_than_failure_detection_is_reported() {
     let mut cluster = converged(6, &Config::lan(), 3);
     cluster.run_for(S(10));
+
     for restarts in 1..=3 {
         cluster.restart(3, &Restart::Fresh).unwrap();
         cluster.join(3, &[1]);
         cluster.run_for(S(20));
+        // Each new life of a node begins at the next multiple of 256.
         assert_eq!(cluster.node(1).member(&3).unwrap().incarnation, 256 * restarts);
         for id in [1, 2] {
             let told = |event: &&Event<u16>| matches!(event, Event::MemberRestarted { addr: 3 });
             assert_eq!(cluster.journal(id).events.iter().filter(told).count(), restarts as usize, "at node {id}");
         }
     }
+
     assert!(cluster.deaths().is_empty());
 }
 
@@ -181,7 +202,9 @@ fn members_that_join_at_once_do_not_seem_restarted() {
         cluster.set_loss(loss);
         (1..=20).for_each(|id| newcomer(&mut cluster, id, &Config::lan(), &[1, 2, 3]));
         cluster.run_for(S(60));
+
         let restarted: Vec<_> =
+            // An incarnation of 256 or more marks a restart.
             cluster.up().filter(|(_, host)| host.node.members().any(|it| it.incarnation >= 256)).collect();
         assert_eq!(restarted.len(), 0, "seed {seed}, loss {loss}");
     }
@@ -192,9 +215,11 @@ fn newcomers_inherit_the_addresses_of_the_other_side_of_a_partition() {
     for generations in [1, 10] {
         let mut cluster = converged(1, &Config::lan(), 6);
         cluster.run_for(S(60));
+
         cluster.partition(&[1, 2, 3]);
         cluster.run_for(S(100));
-        // The side with the seed is replaced as a whole.
+
+        // All members on the side of the seed are replaced, one after another.
         let mut side = [1, 2, 3];
         for new in 7..7 + 3 * generations {
             cluster.block(&[new], &[4, 5, 6]);
@@ -203,6 +228,7 @@ fn newcomers_inherit_the_addresses_of_the_other_side_of_a_partition() {
             cluster.crash(side[0]);
             side = [side[1], side[2], new];
         }
+
         cluster.run_for(S(120));
         cluster.unblock_all();
         let took = cluster.run_until(S(60), Cluster::is_complete);
@@ -215,8 +241,10 @@ fn the_last_survivor_finds_a_restarted_member_within_ten_seconds() {
     for seed in 1..=8 {
         let mut cluster = converged(seed, &Config::lan(), 20);
         cluster.run_for(S(60));
+
         (2..=20).for_each(|id| cluster.crash(id));
         cluster.run_for(S(600 + 7 * seed));
+
         cluster.restart(2, &Restart::Fresh).unwrap();
         assert!(cluster.run_until(S(10), Cluster::is_complete).is_some(), "seed {seed}");
     }
@@ -226,10 +254,12 @@ fn the_last_survivor_finds_a_restarted_member_within_ten_seconds() {
 fn the_restart_of_a_dead_member_without_seeds_is_reported() {
     let mut cluster = converged(1, &Config::lan(), 5);
     cluster.run_for(S(30));
+
     cluster.crash(2);
     cluster.run_for(S(20));
     cluster.restart(2, &Restart::Fresh).unwrap();
     cluster.run_for(S(10));
+
     for id in [1, 3, 4, 5] {
         assert!(cluster.journal(id).events.contains(&Event::MemberRestarted { addr: 2 }), "at node {id}");
     }
@@ -240,11 +270,13 @@ fn a_suspended_machine_does_not_tell_a_newcomer_of_a_member_that_left() {
     for seed in 1..=10 {
         let mut cluster = converged(seed, &Config::lan(), 6);
         cluster.run_for(S(60));
+
         suspend(&mut cluster, 6, S(300));
         cluster.leave(5);
         cluster.run_for(S(150));
         newcomer(&mut cluster, 7, &Config::lan(), &[1]);
         cluster.run_for(S(300));
+
         assert!(cluster.journal(7).changes.iter().all(|change| change.1 != 5), "seed {seed}");
     }
 }
@@ -263,17 +295,21 @@ fn an_inherited_goodbye_does_not_remove_a_new_process_at_that_address() {
     for seed in 1..=10 {
         let mut cluster = converged(seed, &Config::lan(), 3);
         cluster.run_for(S(60));
+
         cluster.leave(3);
         cluster.run_for(S(100));
         newcomer(&mut cluster, 4, &Config::lan(), &[1]);
         cluster.run_for(S(10));
+
         (1..=3).for_each(|id| cluster.crash(id));
         cluster.run_for(S(200));
         newcomer(&mut cluster, 5, &Config::lan(), &[4]);
         cluster.run_for(S(20));
+
         cluster.restart(3, &Restart::Fresh).unwrap();
         cluster.join(3, &[5]);
         cluster.run_for(S(30));
+
         assert!(cluster.journal(5).changes.iter().all(|change| change.2.is_live()), "seed {seed}");
     }
 }
@@ -286,21 +322,26 @@ fn the_address_of_a_member_that_left_or_was_removed_does_not_merge_two_clusters_
             cluster.leave(3);
             cluster.run_for(S(2));
         }
+
         cluster.crash(3);
         cluster.run_for(S(20));
         if is_removed {
             cluster.command(1, Command::Remove { member: 3 }).unwrap();
         }
-        // Neither the list for a newcomer nor a snapshot passes the address on.
+
+        // Neither the member list that a newcomer gets nor a snapshot may pass on the address of node 3.
         newcomer(&mut cluster, 4, &Config::lan(), &[1]);
         cluster.run_for(S(100));
         cluster.crash(2);
         cluster.restart(2, &Restart::FromSnapshot).unwrap();
         cluster.run_for(S(3_700));
+
         newcomer(&mut cluster, 5, &Config::lan(), &[]);
         cluster.restart(3, &Restart::Fresh).unwrap();
         cluster.join(3, &[5]);
         cluster.run_for(S(300));
+
+        // Nodes 1, 2 and 4 form one cluster, and nodes 3 and 5 another.
         assert_eq!(cluster.sizes(), [3, 3, 2, 3, 2], "removed: {is_removed}");
     }
 }

@@ -1,4 +1,5 @@
-//! Measured round trips and their effects on probes.
+//! Tests how nodes measure round-trip times and adapt the timing of their probes to them, and what they report about
+//! failed probes. A *helper* is a member that is asked to probe another member indirectly.
 
 use std::time::Duration;
 
@@ -10,27 +11,31 @@ use crate::{Cluster, converged, newcomer};
 const S: fn(u64) -> Duration = Duration::from_secs;
 const MS: fn(u64) -> Duration = Duration::from_millis;
 
+/// Returns a configuration with a fixed probe timeout, with which nodes keep no round-trip times.
 fn fixed() -> Config {
     let lan = Config::lan();
     Config { probe_timeout_min: lan.probe_timeout, ..lan }
 }
 
-/// Node 8 is far away.
+/// Returns the one-way latency in a network in which node 8 is far away from all others.
 fn far(a: NodeId, b: NodeId) -> Duration {
     if a == 8 || b == 8 { MS(150) } else { MS(1) }
 }
 
-/// Returns the times from the first ping to a crashed member until helpers were asked, and until the probe failed.
+/// Crashes a member, and watches node 1 probe it. Returns the time from the first ping until helpers were asked, and
+/// the time until the probe failed.
 fn reaction(config: &Config) -> (Duration, Duration) {
     let mut cluster = converged(1, config, 4);
     cluster.run_for(S(30));
     cluster.crash(2);
+
     let (mut begun, mut asked) = (Duration::ZERO, None);
     for _ in 0..10_000 {
         let before = cluster.node(1).counters();
         cluster.run_for(MS(1));
         let counters = cluster.node(1).counters();
         let now = cluster.now();
+
         if counters.probes_failed > before.probes_failed {
             return (asked.expect("helpers are asked first"), now - begun);
         }
@@ -47,30 +52,36 @@ fn reaction(config: &Config) -> (Duration, Duration) {
 #[test]
 fn helpers_are_asked_earlier_about_a_near_member_and_the_probe_ends_at_the_same_time() {
     assert_eq!(reaction(&fixed()), (MS(500), S(1)));
-    // The round trip is 2 ms and the least margin a quarter of 100 ms. So the answer is overdue after 27 ms, and
-    // helpers are asked after four times that.
+
+    // The round trip takes 2 ms, and the least margin is a quarter of 100 ms. The answer is therefore overdue after 27
+    // ms, and helpers are asked after four times that time.
     let (asked, failed) = reaction(&Config::lan());
     assert!((MS(107)..=MS(110)).contains(&asked) && failed == S(1), "{asked:?} {failed:?}");
 }
 
 #[test]
 fn a_far_member_is_not_pinged_again_before_its_answer_can_arrive() {
+    // Returns the number of repeated pings in 70 seconds, and node 1's smoothed round-trip time to node 8.
     let retried = |config| {
         let mut cluster = converged(2, &config, 8);
         cluster.set_latency(Latency::Between(far));
         cluster.run_for(S(60));
+
         let count = |cluster: &Cluster| cluster.up().map(|(_, host)| host.node.counters().probes_retried).sum::<u64>();
         let before = count(&cluster);
         cluster.run_for(S(70));
         assert!(cluster.deaths().is_empty());
+
         let smoothed = cluster.node(1).round_trip(&8);
         (count(&cluster) - before, smoothed)
     };
-    // Seven nodes probe node 8 ten times each, and it sends 70 probes: 140 round trips of 300 ms, each with two
-    // unnecessary pings.
+
+    // Seven nodes probe node 8 ten times each, and node 8 sends 70 probes. That makes 140 round trips of 300 ms, each
+    // with two unnecessary pings if the timeout is fixed.
     let (fixed, nothing) = retried(fixed());
     assert!((270..=290).contains(&fixed), "{fixed}");
     assert_eq!(nothing, None, "nothing is measured");
+
     let (adaptive, smoothed) = retried(Config::lan());
     assert_eq!(adaptive, 0);
     assert!(smoothed.is_some_and(|smoothed| smoothed.abs_diff(MS(300)) < MS(19)), "{smoothed:?}");
@@ -80,10 +91,12 @@ fn a_far_member_is_not_pinged_again_before_its_answer_can_arrive() {
 fn a_member_whose_latency_grows_is_not_suspected() {
     let mut cluster = converged(3, &Config::lan(), 8);
     cluster.run_for(S(60));
+
     cluster.set_latency(Latency::Between(|a, b| if a == 8 || b == 8 { MS(200) } else { MS(1) }));
     cluster.run_for(S(120));
     let suspected = |(.., state): &(_, _, MemberState)| *state == MemberState::Suspect;
     assert!(!cluster.up().any(|(_, host)| host.journal.changes.iter().any(suspected)));
+
     cluster.set_latency(Latency::Constant(MS(1)));
     cluster.run_for(S(240));
     let smoothed = cluster.node(1).round_trip(&8);
@@ -96,10 +109,12 @@ fn round_trips_are_forgotten_with_the_member() {
     cluster.run_for(S(30));
     assert!((2..=8).all(|addr| cluster.node(1).round_trip(&addr).is_some()));
     assert_eq!(cluster.node(1).round_trip(&1), None, "a node does not probe itself");
+
     cluster.crash(5);
     cluster.run_for(S(180));
     assert_eq!(cluster.node(1).round_trip(&5), None);
-    // The new member takes the slot of the forgotten one.
+
+    // The new member takes the forgotten member's slot in the member table, and must not inherit its round-trip time.
     newcomer(&mut cluster, 9, &Config::lan(), &[1]);
     cluster.run_for(MS(10));
     let node = cluster.node(1);
@@ -111,6 +126,7 @@ fn events_report_the_accusers_of_a_dead_member() {
     let mut cluster = converged(5, &Config::lan(), 16);
     cluster.crash(2);
     cluster.run_for(S(30));
+
     let (mut own, mut confirmed) = (0, 0);
     for (id, host) in cluster.up() {
         let addr = u16::of(id);
@@ -142,5 +158,6 @@ fn events_report_the_accusers_of_a_dead_member() {
             }
         }
     }
+
     assert!(own >= 1 && confirmed >= 15, "{own} suspected it first, {confirmed} confirmations");
 }

@@ -1,4 +1,7 @@
-//! The slowest events under loss, and the slowest detections in small clusters, beside release a4a1164.
+//! Compares the worst cases of the present protocol with those of release 0.1.2 (commit a4a1164), which nodes can
+//! emulate: the slowest events under loss, the slowest detections in small clusters, and false deaths.
+//!
+//! Many expected figures are exact, because the simulation is deterministic.
 
 use std::time::Duration;
 
@@ -10,26 +13,30 @@ use crate::{Cluster, with_members};
 const S: fn(u64) -> Duration = Duration::from_secs;
 const MS: fn(u64) -> Duration = Duration::from_millis;
 
+/// Starts nodes that know each other. With `is_old`, they emulate release 0.1.2.
 fn cluster(seed: u64, size: NodeId, is_old: bool) -> Cluster {
     let mut cluster = with_members(seed, &Config::lan(), size);
     (1..=size).filter(|_| is_old).for_each(|id| cluster.emulate_a4a1164(id));
     cluster
 }
 
-/// Spreads 40 events of 64 bytes in each of some clusters, one every 2 s, under 20 % loss. Returns the milliseconds
-/// until all nodes have 99 % of the events and all of them, and the bytes per node and event.
+/// Spreads 40 events of 64 bytes in each of `clusters` clusters, one every 2 s, under 20 % loss. Returns the 99th
+/// percentile and the maximum of the milliseconds until all nodes had an event, and the bytes per node and event.
 fn spread(size: NodeId, clusters: u64, is_old: bool) -> (u128, u128, u64) {
     let (mut times, mut bytes) = (Vec::new(), 0);
     for seed in 0..clusters {
         let mut cluster = cluster(seed, size, is_old);
         cluster.set_loss(0.2);
+
         let mut started = std::collections::BTreeMap::new();
         for turn in 0..40 {
             started.insert(cluster.start_event(1 + turn * 7 % size, &[7; 64]), (cluster.now(), Duration::ZERO));
             cluster.run_for(S(2));
         }
+
         bytes += cluster.stats().bytes;
         cluster.run_for(S(10));
+
         for delivery in cluster.up().flat_map(|(_, host)| &host.journal.delivered) {
             let (start, took) = started.get_mut(&delivery.id).unwrap();
             *took = (*took).max(delivery.at - *start);
@@ -37,10 +44,12 @@ fn spread(size: NodeId, clusters: u64, is_old: bool) -> (u128, u128, u64) {
         started.keys().for_each(|&id| cluster.assert_delivered_once(id));
         times.extend(started.values().map(|(_, took)| took.as_millis()));
     }
+
     times.sort_unstable();
     (times[times.len() * 99 / 100 - 1], times[times.len() - 1], bytes / u64::from(size) / times.len() as u64)
 }
 
+/// Returns whether the result `new` of `spread` is fast enough, and costs at most 10 % more bytes than `old`.
 fn is_short(old: (u128, u128, u64), new: (u128, u128, u64)) -> bool {
     new.0 <= 150 && new.1 <= 500 && new.2 * 100 <= old.2 * 110
 }
@@ -74,6 +83,7 @@ fn a_slow_path_costs_one_repetition_once_it_is_measured() {
         }
         cluster.up().map(|(_, host)| host.node.counters().events_repeated).sum::<u64>() - before
     };
+
     assert!(repeated(3) > 3 * 50);
     assert!(repeated(10) <= 10 * 50);
 }
@@ -86,6 +96,7 @@ fn detection(size: NodeId, crashes: NodeId, is_old: bool) -> (u128, u128) {
         (1..=crashes).for_each(|id| cluster.crash(id));
         cluster.run_until(S(60), Cluster::is_complete).unwrap().as_millis()
     };
+
     let mut times: Vec<_> = (0..100).map(took).collect();
     times.sort_unstable();
     (times[50], times[99])
@@ -97,6 +108,7 @@ fn suspects_are_not_expected_to_confirm_each_other() {
         .map(|(size, crashes)| [true, false].map(|is_old| detection(size, crashes, is_old)));
     assert_eq!(
         times,
+        // Each row has the (median, longest) times of the old release and of the present protocol.
         [
             [(4471, 6746); 2],
             [(21_631, 24_961), (7631, 10_961)],
@@ -106,7 +118,8 @@ fn suspects_are_not_expected_to_confirm_each_other() {
     );
 }
 
-/// Returns the false deaths in half an hour of some clusters, with release a4a1164 and with this one.
+/// Returns the number of false deaths in `clusters` clusters that each run for half an hour: first with release 0.1.2,
+/// then with the present protocol.
 fn false_deaths(size: NodeId, loss: f64, clusters: u64) -> [usize; 2] {
     let count = |seed, is_old| {
         let mut cluster = cluster(seed, size, is_old);
@@ -115,6 +128,7 @@ fn false_deaths(size: NodeId, loss: f64, clusters: u64) -> [usize; 2] {
         let changes = cluster.up().flat_map(|(_, host)| &host.journal.changes);
         changes.filter(|(.., state)| *state == MemberState::Dead).count()
     };
+
     [true, false].map(|is_old| (0..clusters).map(|seed| count(seed, is_old)).sum())
 }
 

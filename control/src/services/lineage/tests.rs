@@ -1,12 +1,15 @@
 use super::*;
 
-/// A member whose log has a length. It runs if it has a position.
+/// Returns an observation of a Redis member whose append-only file has `length` bytes. The member's server runs if it
+/// has a `position`, which is the id of a replication stream and an offset in it.
 fn look(is_primary: bool, length: u64, position: Option<Position>) -> Look {
     let files = Files { has_data: true, log: Some(Log { generation: 1, length }), ..Files::default() };
     let live = position.map(|_| Live { is_master: is_primary, is_logging: true, position });
     Look { is_primary, is_running: live.is_some(), files, live }
 }
 
+/// Returns how far a member's data goes after these observations, each given as the `length` and the `position` for
+/// `look`.
 fn extent(is_primary: bool, looks: &[(u64, Option<Position>)]) -> Extent {
     let mut looks: Vec<Look> = looks.iter().map(|&(length, position)| look(is_primary, length, position)).collect();
     let last = looks.pop().unwrap();
@@ -16,7 +19,10 @@ fn extent(is_primary: bool, looks: &[(u64, Option<Position>)]) -> Extent {
 #[test]
 fn a_primary_covers_only_what_it_has_written() {
     let replica = extent(false, &[(500, Some((7, 900))), (500, Some((7, 5000)))]);
+    // The primary starts 500 bytes behind the replica's last write at offset 900, so it covers the replica once its
+    // file has grown to 600 bytes.
     let start = (100, Some((7, 400)));
+
     for (case, looks, covers) in [
         ("running", &[start][..], true),
         ("crashed after further writes", &[start, (600, None)], true),
@@ -28,6 +34,7 @@ fn a_primary_covers_only_what_it_has_written() {
     ] {
         assert_eq!(extent(true, looks).covers(&replica), covers, "{case}");
     }
+
     assert!(Extent::default().covers(&Extent::default()) && !Extent::default().covers(&replica));
 }
 
@@ -42,6 +49,7 @@ fn equal_last_writes_count_unless_they_repeat() {
 fn a_mark_outlasts_a_restore_and_a_crash() {
     let mark = Mark::default().after(&look(true, 600, Some((7, 900))));
     assert_eq!([100, 600, 700].map(|length| mark.is_rewound(&look(true, length, None))), [true, false, false]);
+
     let mut promoted = Look { is_primary: false, ..look(true, 600, Some((8, 900))) };
     promoted.files.writes = vec![1];
     assert!(Note::default().extent(&promoted, &Mark::default()).writes.is_empty());
@@ -55,7 +63,8 @@ fn the_longest_extent_fits_into_a_result() {
     assert_eq!(crate::host::without_code(1, crate::session::Outcome::Successful, &json, 0).reason, json);
 }
 
-/// An agent wrote the sample for Redis 7.0. Never regenerate it.
+/// The sample `note-1.json` was written by an agent for Redis 7.0. Never regenerate it, because it stands for notes
+/// that are already stored.
 #[test]
 fn a_stored_note_of_format_1_opens_whole() {
     let stored: serde_json::Value = serde_json::from_str(include_str!("note-1.json")).unwrap();

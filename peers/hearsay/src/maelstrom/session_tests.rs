@@ -1,52 +1,63 @@
 use super::*;
 
+/// Takes the lines that the session has queued for the program's standard input, and parses them.
 fn written(session: &mut Session) -> Vec<Value> {
     let input = std::mem::take(&mut session.input);
     input.split_inclusive(|byte| *byte == b'\n').map(|line| serde_json::from_slice(line).unwrap()).collect()
 }
 
+/// Feeds the session a message as if the program, node `n1`, had printed it.
 fn print(session: &mut Session, now: Duration, dest: &str, body: &Value) -> Result<Vec<Output>, String> {
     session.handle_line(now, json!({ "src": "n1", "dest": dest, "body": body }).to_string().as_bytes())
 }
 
-/// Responds to the last request, which is a read.
+/// Responds to the session's last request, which must be a read, with these values.
 fn read_ok(session: &mut Session, now: Duration, messages: &Value) -> Result<Vec<Output>, String> {
     let id = session.requests;
     print(session, now, "c2", &json!({ "type": "read_ok", "in_reply_to": id, "messages": messages }))
 }
 
-/// Returns the session of the second of three nodes, after its first read.
+/// Returns the session of node `n1`, the second of three nodes, after its initialisation and its first read.
 fn ready() -> Session {
     let mut session = Session::new(ms(0), 1, 3, Topology::Line);
     let body = json!({ "type": "init", "msg_id": 1, "node_id": "n1", "node_ids": ["n0", "n1", "n2"] });
     assert_eq!(written(&mut session), [json!({ "id": 0, "src": "c2", "dest": "n1", "body": body })]);
+
     print(&mut session, ms(0), "c2", &json!({ "type": "init_ok", "in_reply_to": 1 })).unwrap();
     let topology = json!({ "n0": ["n1"], "n1": ["n0", "n2"], "n2": ["n1"] });
     assert_eq!(written(&mut session)[0]["body"], json!({ "type": "topology", "msg_id": 2, "topology": topology }));
     assert!(!session.is_ready());
+
     print(&mut session, ms(0), "c2", &json!({ "type": "topology_ok", "in_reply_to": 2.0 })).unwrap();
     session.poll(ms(0)).unwrap();
     assert_eq!(read_ok(&mut session, ms(0), &Value::Null), Ok(vec![]));
+
     written(&mut session);
     session
 }
 
+/// A message from another node's program. The session passes it on without interpreting its body.
 const GOSSIP: &[u8] = br#"{"src":"n0","dest":"n1","body":{"any":[1]}}"#;
 
 #[test]
 fn a_burst_of_input_gets_one_read_and_each_value_one_receipt() {
     let mut session = ready();
+    // Event i of the node with index k has the value i·3 + k.
     assert_eq!(session.broadcast(2), 7);
     (0..3).for_each(|_| session.handle_datagram(ms(0), GOSSIP));
     session.poll(ms(0)).unwrap();
     let kinds: Vec<Value> = written(&mut session).iter().map(|line| line["body"]["type"].clone()).collect();
     assert_eq!(json!(kinds), json!(["broadcast", null, null, null, "read"]));
+
     session.handle_datagram(ms(0), GOSSIP);
     session.poll(ms(0)).unwrap();
     assert_eq!(session.counts, Counts { messages_sent: 0, messages_received: 4, reads: 2 }, "one read at a time");
+
     assert_eq!(read_ok(&mut session, ms(0), &json!([7, 3])), Ok(vec![Output::Received { origin: 0, index: 1 }]));
     session.poll(ms(0)).unwrap();
     assert_eq!(read_ok(&mut session, ms(0), &json!([3.0, 7, 2])), Ok(vec![Output::Received { origin: 2, index: 0 }]));
+
+    // A value that is listed twice is reported as a duplicate only the first time.
     for (at, duplicates) in [(100, 1), (400, 0)] {
         session.poll(ms(at)).unwrap();
         assert_eq!(read_ok(&mut session, ms(at), &json!([3, 7, 2, 3, 3])).unwrap().len(), duplicates);
@@ -56,15 +67,18 @@ fn a_burst_of_input_gets_one_read_and_each_value_one_receipt() {
 #[test]
 fn reads_become_rare_without_input_and_after_an_announcement() {
     let mut session = ready();
+    // Performs the next read when it is due, and returns its time in milliseconds.
     let read = |session: &mut Session| {
         let due = session.next_due();
         session.poll(due).unwrap();
         read_ok(session, due, &json!([])).unwrap();
         due.as_millis()
     };
-    // The response to a read behind a message shows that the program leaves no line in a buffer.
+
+    // By responding to a read that follows a message, the program shows that it leaves no line in a buffer.
     session.handle_datagram(ms(0), GOSSIP);
     assert_eq!([(); 7].map(|()| read(&mut session)), [0, 1, 4, 16, 64, 264, 464]);
+
     let announced = print(&mut session, ms(500), "lab", &json!({ "type": "received", "message": 5 }));
     assert_eq!(announced, Ok(vec![Output::Received { origin: 2, index: 1 }]));
     session.handle_datagram(ms(500), GOSSIP);
@@ -88,7 +102,7 @@ fn an_unanswered_read_is_repeated_and_the_response_to_any_counts() {
     assert!(!session.is_in_doubt());
     assert_eq!((session.reads.waits, session.reads.wait_sum), (2, ms(8)));
 
-    // The last read took 5 ms, so the next one gets 10 ms.
+    // The last read took 5 ms, so the next one is repeated after 10 ms.
     session.poll(ms(22)).unwrap();
     assert_eq!(session.next_due(), ms(32));
 }
@@ -99,7 +113,7 @@ fn a_slow_program_catches_up_with_the_repeated_reads_and_then_gets_none() {
     let mut unanswered = std::collections::VecDeque::new();
     let mut most_at_the_end = 0;
 
-    // The program responds to one read in each 10 ms.
+    // The program responds to only one read every 10 ms.
     for now in 1..1_000 {
         session.handle_datagram(ms(now), GOSSIP);
         session.poll(ms(now)).unwrap();
@@ -149,15 +163,18 @@ fn each_failure_names_its_cause() {
         session.poll(ms(1)).unwrap();
         read_ok(&mut session, ms(1), &messages).unwrap_err()
     };
+
     let mut hanging = ready();
     hanging.poll(ms(1)).unwrap();
     hanging.poll(ms(5_000)).unwrap();
+
     let mut forgetting = ready();
     let mut reads = [(1, json!([3])), (1_000, json!([])), (5_999, json!([])), (6_200, json!([]))].map(|(at, list)| {
         forgetting.poll(ms(at)).unwrap();
         read_ok(&mut forgetting, ms(at), &list).err()
     });
     assert_eq!(reads[..3], [None, None, None]);
+
     for (error, part) in [
         (line("starting up"), "printed `starting up`, which is not JSON"),
         (line("{\"type\": \"read_ok\"}"), "not a message with src, dest and body"),
@@ -186,7 +203,9 @@ fn damaged_lines_cause_no_panic() {
             let index = usize::from(pair[0]) % line.len();
             line[index] = pair[1];
         }
+
         session.handle_datagram(ms(1), &line);
+        // The damaged line may be an error or not. It only must not cause a panic.
         let _ = session.handle_line(ms(1), &line);
         assert!(written(&mut session).len() <= 2, "a datagram makes at most one line");
     }

@@ -1,4 +1,5 @@
-//! Tests an application beside an agent. It is a shell script, and the test itself calls the API.
+//! Tests `hearsay-node` with an application, a program that the agent starts beside itself. The application is a shell
+//! script here, and the test calls the agent's API in its place.
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -10,8 +11,10 @@ use crate::played::Agent;
 use test_support::http::Request;
 use test_support::until;
 
-/// Starts an agent with this script in `folder`, and its output in the file `log` there.
+/// Starts an agent in `folder`, with `script` as its application. The agent's standard error goes to the file `log`
+/// there. `number` is the last byte of its address.
 fn start(number: u8, folder: &Path, script: &str) -> Agent {
+    // The process id keeps simultaneous runs of these tests apart.
     let ip = Ipv4Addr::new(127, 84, (std::process::id() % 251) as u8, number);
     Agent::start(SocketAddr::from((ip, 7400)), None, |command| {
         command.env("HEARSAY_LOG", "info").env("TMPDIR", folder).current_dir(folder);
@@ -19,6 +22,7 @@ fn start(number: u8, folder: &Path, script: &str) -> Agent {
     })
 }
 
+/// Returns the contents of a file, or an empty string if it cannot be read.
 fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_default()
 }
@@ -29,6 +33,7 @@ fn an_application_makes_notes_and_decides_about_the_faults_of_its_node() {
     let _agent = start(1, folder.path(), "echo $HEARSAY_API > place; sleep 60");
     until("the application starts", || read(&folder.path().join("place")).ends_with('\n'));
     let socket = read(&folder.path().join("place"));
+
     let call = |method, path, body: &str| {
         Request::new(method, path).body(body).send(UnixStream::connect(socket.trim()).unwrap())
     };
@@ -36,8 +41,10 @@ fn an_application_makes_notes_and_decides_about_the_faults_of_its_node() {
 
     assert!(call("GET", "/api/self", "").body.contains(r#""alive":1"#));
     assert_eq!(call("POST", "/api/notes", r#"{"text": "ready"}"#).status, 204);
+
     assert_eq!(call("POST", "/api/faults", r#"{"loss": 0.3, "delay": "20ms", "duration": "50ms"}"#).status, 204);
     until("both faults end", || log().matches("a fault ended").count() == 2);
+
     assert_eq!(call("POST", "/api/faults", r#"{"loss": 1}"#).status, 204);
     std::thread::sleep(Duration::from_millis(200));
     assert_eq!(log().matches("a fault ended").count(), 2, "this one has no end");
@@ -64,12 +71,15 @@ fn an_application_with_all_its_processes_ends_with_a_killed_agent() {
     let pids = folder.path().join("pids");
     let agent = start(2, folder.path(), "sleep 1000 & echo $$ $! > pids; wait");
     until("the application starts", || read(&pids).ends_with('\n'));
+
     let pids = read(&pids);
     let lives = |pid| !read(&Path::new("/proc").join(pid).join("cmdline")).is_empty();
     assert!(pids.split_whitespace().all(lives));
-    // This kills the process of the agent alone.
+
+    // Dropping the agent kills only the agent's own process.
     drop(agent);
     until("its processes are gone", || !pids.split_whitespace().any(lives));
+
     let left = || fs::read_dir(folder.path()).unwrap().count();
     assert_eq!(left(), 2, "the files log and pids: the socket is removed");
 }

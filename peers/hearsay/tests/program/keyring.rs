@@ -1,4 +1,4 @@
-//! Tests an agent whose file of keys changes while it runs. The test itself is the other member.
+//! Tests an agent whose key file changes while it runs. The test itself acts as the other member of the cluster.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::OpenOptionsExt;
@@ -12,6 +12,7 @@ fn key(id: u8) -> Key {
     Key::new(id, [id; 32])
 }
 
+/// Writes a key file with the keys of these ids, which only its owner may read.
 fn write(path: &Path, ids: &[u8]) {
     let lines: String = ids.iter().map(|id| format!("{id} {}\n", format!("{id:02x}").repeat(32))).collect();
     let mut file = std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path).unwrap();
@@ -20,12 +21,14 @@ fn write(path: &Path, ids: &[u8]) {
 
 #[test]
 fn an_agent_seals_and_reads_its_keys_again_when_it_is_told_to() {
+    // The process id keeps simultaneous runs of this test apart.
     let ip = |last| Ipv4Addr::new(127, 80, (std::process::id() % 251) as u8, last);
     let [here, there] = [1, 2].map(|last| SocketAddr::from((ip(last), 7400)));
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("keys");
     write(&file, &[1]);
     let both = Keyring::new(&[key(1), key(2)]).unwrap();
+
     let mut member = Member::new(&Setup { life: 1, keyring: Some(&both), ..Setup::new(here) });
     let agent = Agent::start(there, Some(here), |command| {
         command.arg("--keyring").arg(&file);

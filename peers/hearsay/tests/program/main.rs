@@ -1,6 +1,7 @@
-//! The programs `hearsay-node` and `gossip-node` as processes.
+//! Tests the programs `hearsay-node` and `gossip-node` by running them as processes.
 //!
-//! These tests mostly wait, so they share one executable and run side by side. Each module has its own addresses.
+//! These tests mostly wait, so they share one executable and run in parallel. Each module has its own loopback
+//! addresses.
 
 #[cfg(feature = "application")]
 mod application;

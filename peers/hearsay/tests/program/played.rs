@@ -1,4 +1,5 @@
-//! A member that the test runs itself, and an agent that it talks to.
+//! Helpers for tests with two members of a cluster: a `Member` that runs inside the test, and an `Agent` that is a
+//! process of `hearsay-node`.
 
 use std::fs::File;
 use std::net::{SocketAddr, UdpSocket};
@@ -9,6 +10,7 @@ use gossip_core::{Config, Input, Node, Setup};
 use rustix::process::{Pid, Signal, kill_process};
 use test_support::{TIMEOUT, until_seen};
 
+/// A gossip node with a real UDP socket, which runs only during `run_until`.
 pub(crate) struct Member {
     pub(crate) node: Node<SocketAddr>,
     pub(crate) socket: UdpSocket,
@@ -17,7 +19,8 @@ pub(crate) struct Member {
 
 impl Member {
     pub(crate) fn new(setup: &Setup<'_, SocketAddr>) -> Self {
-        // While another test starts a process, that process has a copy of the socket of an earlier member.
+        // Binding may need several attempts: while another test starts a process, that process briefly holds a copy of
+        // the socket of an earlier member.
         let socket = until_seen("a free address", || UdpSocket::bind(setup.local), Result::is_ok).unwrap();
         socket.set_read_timeout(Some(Duration::from_millis(10))).unwrap();
         let node = Node::new(gossip_core::Instant::ZERO, Config::local(), setup).unwrap();
@@ -28,15 +31,18 @@ impl Member {
         gossip_core::Instant::from_nanos(self.start.elapsed().as_nanos() as u64)
     }
 
+    /// Runs the node until `done` returns true. Panics with the description `what` if that takes longer than `TIMEOUT`.
     pub(crate) fn run_until(&mut self, what: &str, done: impl Fn(&Node<SocketAddr>) -> bool) {
         let begin = Instant::now();
         let mut buffer = [0; 2048];
         while !done(&self.node) {
             assert!(begin.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
+
             while let Some(transmit) = self.node.poll_transmit(self.now(), &mut buffer) {
                 let _ = self.socket.send_to(&buffer[..transmit.len], transmit.to);
             }
             while self.node.poll_event().is_some() {}
+
             let received = self.socket.recv_from(&mut buffer);
             let now = self.now();
             match received {
@@ -51,7 +57,9 @@ impl Member {
 pub(crate) struct Agent(pub(crate) Child);
 
 impl Agent {
-    /// Starts an agent with the preset `local` and the flags of the test. Its log cannot be written, which must not end it.
+    /// Starts an agent with the preset `local`. `flags` may add to its command.
+    ///
+    /// By default its log goes to `/dev/full`, which also tests that failing to write the log does not stop the agent.
     pub(crate) fn start(addr: SocketAddr, join: Option<SocketAddr>, flags: impl FnOnce(&mut Command)) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_hearsay-node"));
         command.args(["--bind", &addr.to_string(), "--protocol", r#"{"preset":"local"}"#]);
@@ -60,6 +68,7 @@ impl Agent {
         if let Some(join) = join {
             command.args(["--join", &join.to_string()]);
         }
+
         flags(&mut command);
         Self(command.stdin(Stdio::null()).spawn().unwrap())
     }

@@ -1,4 +1,4 @@
-//! Tests that a killed agent returns to the cluster from its snapshot. The test itself is the other member.
+//! Tests that a killed agent returns to the cluster from its snapshot. The test itself acts as the other member.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt as _;
@@ -8,6 +8,7 @@ use crate::played::{Agent, Member};
 use gossip_core::{MemberState, Node, Setup, Snapshot};
 use rustix::process::Signal;
 
+/// Returns the state and the incarnation in which `node` knows the member `of`.
 fn state(node: &Node<SocketAddr>, of: SocketAddr) -> Option<(MemberState, u32)> {
     node.member(&of).map(|member| (member.state, member.incarnation))
 }
@@ -37,10 +38,13 @@ fn a_killed_agent_comes_back_from_its_snapshot_and_a_damaged_one_is_no_obstacle(
     drop(first);
 
     let mut second = start(None);
+    // A restarted node begins its new life at the next multiple of 256.
     member.run_until("it comes back", |node| state(node, there) == Some((MemberState::Alive, 256)));
-    // The agent must see this member as well before it says goodbye.
+
+    // Give the agent time to see this member as well, before it is told to leave.
     let back = Instant::now();
     member.run_until("it is answered", |_| back.elapsed() > Duration::from_millis(500));
+
     std::fs::remove_file(&file).unwrap();
     second.signal(Signal::TERM);
     member.run_until("it says goodbye", |node| state(node, there) == Some((MemberState::Left, 256)));

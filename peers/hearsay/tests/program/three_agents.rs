@@ -1,4 +1,6 @@
-//! Tests three real agents on loopback, each a process of its own. The test itself is the master.
+//! Tests small clusters of real agents on the loopback interface, each a process of `hearsay-node`. The test itself
+//! acts as the master, the program that conducts an experiment: it sends orders to the agents, and collects their
+//! records.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -18,10 +20,13 @@ struct Agent {
     child: Child,
     addr: SocketAddr,
     connection: Option<Connection>,
+    /// The records that have been collected from the agent.
     records: Vec<Record>,
+    /// The number of the next record that the master expects.
     acknowledged: u64,
 }
 
+/// The master's end of the connection to an agent, which carries one JSON message per line.
 struct Connection {
     input: BufReader<TcpStream>,
     output: TcpStream,
@@ -40,19 +45,21 @@ struct Master {
 }
 
 impl Master {
-    /// Starts `count` agents.
+    /// Starts `count` agents whose events live for one minute.
     fn with_agents(count: u8) -> Self {
         Self::with_lifetime(count, "1m")
     }
 
-    /// Starts `count` agents with this `event_lifetime`. Each test has its own loopback addresses.
+    /// Starts `count` agents with this `event_lifetime`, and waits until all have connected. Each test gets its own
+    /// loopback addresses.
     fn with_lifetime(count: u8, lifetime: &str) -> Self {
         static TESTS: AtomicU8 = AtomicU8::new(1);
         let test = TESTS.fetch_add(1, Ordering::Relaxed);
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut master = Self { listener, agents: Vec::new() };
+
         for index in 0..count {
-            // The process id separates two runs of this test at the same time.
+            // The process id keeps simultaneous runs of these tests apart.
             let ip = Ipv4Addr::new(127, 78, (std::process::id() % 251) as u8, test * 16 + index + 1);
             master.agents.push(Agent::start(
                 index,
@@ -61,17 +68,20 @@ impl Master {
                 lifetime,
             ));
         }
+
         for _ in 0..count {
             master.accept();
         }
+
         master
     }
 
-    /// Accepts one connection and the agent behind it.
+    /// Accepts one connection, welcomes the agent, and stores the connection with that agent.
     fn accept(&mut self) {
         let (stream, _) = self.listener.accept().unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let mut connection = Connection { input: BufReader::new(stream.try_clone().unwrap()), output: stream };
+
         let Report::Hello { name, addr, .. } = connection.read() else { panic!("an agent says Hello first") };
         connection.order(&Order::Welcome);
         let agent =
@@ -79,6 +89,7 @@ impl Master {
         agent.connection = Some(connection);
     }
 
+    /// Orders all agents to join through the first one, and waits until they all see each other.
     fn join_all(&mut self) {
         let first = self.agents[0].addr;
         let count = self.agents.len() as u32;
@@ -88,6 +99,7 @@ impl Master {
         self.wait_until("every agent sees every agent", |agent| agent.alive() == count);
     }
 
+    /// Waits until `done` holds for all agents at once. `what` describes the condition for the failure message.
     fn wait_until(&mut self, what: &str, done: impl Fn(&mut Agent) -> bool) {
         until(what, || self.agents.iter_mut().all(&done));
     }
@@ -115,6 +127,7 @@ impl Agent {
         self.connection.as_mut().expect("connected").read()
     }
 
+    /// Asks the agent how many live members it sees.
     fn alive(&mut self) -> u32 {
         self.order(&Order::View { list: false });
         match self.read() {
@@ -123,6 +136,7 @@ impl Agent {
         }
     }
 
+    /// Fetches the agent's new records, and asserts that none is missing.
     fn collect(&mut self) {
         self.order(&Order::Collect { acknowledged: self.acknowledged });
         loop {
@@ -142,6 +156,7 @@ impl Agent {
         }
     }
 
+    /// Returns how often the agent has received each event, according to the collected records.
     fn learnt(&self) -> BTreeMap<String, usize> {
         let mut times = BTreeMap::new();
         for record in &self.records {
@@ -160,11 +175,13 @@ impl Agent {
         self.learnt().len() + started
     }
 
+    /// Returns the counts of datagrams that faults have affected, as of the last collection.
     fn faults(&self) -> event_log::record::FaultCounts {
         let faults = |record: &Record| if let RecordBody::Faults(counts) = record.what { Some(counts) } else { None };
         self.records.iter().rev().find_map(faults).expect("every collection brings the counts")
     }
 
+    /// Returns the protocol's counters by name, as of the last collection.
     fn counters(&self) -> BTreeMap<String, u64> {
         let counters = |record: &Record| {
             if let RecordBody::Counters { counts } = &record.what { Some(counts.clone()) } else { None }
@@ -199,21 +216,26 @@ impl Connection {
 fn events_reach_all_agents_once_with_and_without_loss() {
     let mut master = Master::with_agents(3);
     master.join_all();
+
+    // The first round has no loss. The loss that is ordered at its end applies to the second round.
     for round in 1..=2_u32 {
         for index in 0..5_u32 {
             master.agents[index as usize % 3].order(&Order::StartEvent { index, payload_bytes: 64 });
         }
         master.wait_until("every agent knows every event", |agent| agent.known() == round as usize * 5);
+
         let loss = Loss { probability: Probability::new(0.3).unwrap(), direction: Direction::Out };
         for agent in &mut master.agents {
             agent.order(&Order::Impair { fault: 0, impairment: Impairment::Loss(loss) });
         }
     }
+
     for agent in &mut master.agents {
         agent.collect();
         assert!(agent.learnt().values().all(|&times| times == 1), "{:?}", agent.learnt());
     }
-    // The probes continue, so every agent loses a datagram in the end.
+
+    // The probes continue, so every agent eventually loses a datagram.
     master.wait_until("the loss strikes every agent", |agent| {
         agent.collect();
         agent.faults().loss_dropped > 0
@@ -224,15 +246,20 @@ fn events_reach_all_agents_once_with_and_without_loss() {
 fn a_sleeper_catches_up_and_the_fault_is_recorded() {
     let mut master = Master::with_agents(3);
     master.join_all();
+
     let sleep = Sleep { duration: Span::from_millis(1_500) };
     master.agents[2].order(&Order::Impair { fault: 7, impairment: Impairment::Sleep(sleep) });
-    // Its answer shows that it has carried out the earlier order, since an event can be quicker than an order.
+    // Collecting waits for the agent's response, which shows that it has carried out the order to sleep. Otherwise the
+    // event could arrive before that order.
     master.agents[2].collect();
+
     master.agents[0].order(&Order::StartEvent { index: 0, payload_bytes: 10 });
     std::thread::sleep(Duration::from_millis(700));
+
     master.agents[1].collect();
     master.agents[2].collect();
     assert_eq!((master.agents[1].learnt().len(), master.agents[2].learnt().len()), (1, 0), "asleep");
+
     master.wait_until("the sleeper knows", |agent| agent.known() == 1);
     let sleeper = &mut master.agents[2];
     sleeper.collect();
@@ -255,6 +282,7 @@ fn an_agent_that_was_suspended_longer_than_events_live_repeats_none() {
     master.wait_until("every agent knows the event", |agent| agent.known() == 1);
 
     let (away, suspended) = (Duration::from_millis(2_500), &mut master.agents[3]);
+    // Holding the protocol's clock while the process is stopped imitates a suspended machine.
     suspended.order(&Order::HoldClock { duration: Span::new(away).unwrap() });
     suspended.collect();
     suspended.signal(Signal::STOP);
@@ -269,6 +297,7 @@ fn an_agent_that_was_suspended_longer_than_events_live_repeats_none() {
         agent.collect();
         assert!(agent.learnt().values().all(|&times| times == 1), "{:?}", agent.learnt());
     }
+
     let refused = |agent: &Agent| agent.counters().get("events_expired").copied().unwrap_or(0);
     assert!(master.agents[..3].iter().map(refused).sum::<u64>() > 0, "the suspended agent offered the old event again");
 }
@@ -278,17 +307,21 @@ fn hostile_datagrams_are_counted_and_a_dropped_one_is_dropped() {
     let mut master = Master::with_agents(2);
     master.join_all();
     let target = master.agents[0].addr;
+
     let hostile = UdpSocket::bind("127.0.0.1:0").unwrap();
     let future_version = [b'h', 200, 0, 0, 0, 0, 0, 0, 1];
     for bytes in [&b"random bytes"[..], &[0xff; 60_000], &future_version, b"h\x01\x00\x00\x00\x00\x00\x00"] {
         hostile.send_to(bytes, target).unwrap();
     }
+
     let drop_next = DropNext { count: 2, direction: Direction::In };
     master.agents[1].order(&Order::Impair { fault: 1, impairment: Impairment::DropNext(drop_next) });
+
     master.wait_until("the counters and the fault show", |agent| {
         agent.collect();
         let counters = agent.counters();
         let count = |name: &str| counters.get(name).copied().unwrap_or(0);
+        // The first agent counts the hostile datagrams, and the second one drops two datagrams.
         let hostile_seen =
             count("datagrams_foreign") == 2 && count("datagrams_other_version") == 1 && count("datagrams_damaged") == 1;
         hostile_seen || agent.faults().next_dropped == 2
@@ -300,11 +333,13 @@ fn hostile_datagrams_are_counted_and_a_dropped_one_is_dropped() {
 fn who_is_told_to_leave_says_goodbye_and_who_is_killed_is_declared_dead() {
     let mut master = Master::with_agents(4);
     master.join_all();
+
     let (leaver, killed) = (master.agents[1].addr, master.agents[2].addr);
     master.agents[1].order(&Order::Leave);
     assert!(master.agents[1].exit_within(Duration::from_secs(10)).success());
     master.agents[2].child.kill().unwrap();
     master.agents.drain(1..3);
+
     let state = |agent: &Agent, of: SocketAddr| {
         let about = |record: &Record| match record.what {
             RecordBody::MemberChanged { member, state, .. } if member == of => Some(state),
@@ -312,10 +347,12 @@ fn who_is_told_to_leave_says_goodbye_and_who_is_killed_is_declared_dead() {
         };
         agent.records.iter().rev().find_map(about)
     };
+
     master.wait_until("the goodbye and the death are known", |agent| {
         agent.collect();
         state(agent, leaver) == Some(MemberState::Left) && state(agent, killed) == Some(MemberState::Dead)
     });
+
     for agent in &master.agents {
         let died = |of| {
             agent
@@ -337,12 +374,13 @@ fn an_agent_comes_back_to_its_master_with_all_records_and_ends_without_one() {
         agent.acknowledged
     };
     assert_eq!(records_before, 0);
+
     master.accept();
     let agent = &mut master.agents[0];
     agent.collect();
     assert!(agent.records.iter().any(|record| matches!(record.what, RecordBody::EventStarted { index: 0, .. })));
 
-    // Invalid data from the master end the connection, not the agent.
+    // Invalid data from the master make the agent close the connection and connect again, but do not stop it.
     agent.connection.as_mut().unwrap().output.write_all(b"{\"order\":\"dance\"}\n").unwrap();
     master.accept();
     assert_eq!(master.agents[0].alive(), 1);
@@ -372,6 +410,7 @@ fn a_master_that_asks_again_and_again_without_acknowledging_gets_each_record_onc
     for _ in 0..2 {
         let agent = &mut master.agents[0];
         (0..50).for_each(|_| agent.order(&Order::Collect { acknowledged: 0 }));
+
         let mut numbers = Vec::new();
         let mut collected = 0;
         while collected < 50 {
@@ -384,11 +423,13 @@ fn a_master_that_asks_again_and_again_without_acknowledging_gets_each_record_onc
                 other => panic!("records were asked for, got {other:?}"),
             }
         }
+
         assert_eq!(numbers, (0..numbers.len() as u64).collect::<Vec<_>>(), "in order, none twice, none missing");
         agent.connection = None;
         master.accept();
     }
-    // A wrong acknowledgement of records that were never sent removes the waiting ones, but no later ones.
+
+    // A wrong acknowledgement of records that were never sent removes the records that are waiting, but no later ones.
     let agent = &mut master.agents[0];
     agent.order(&Order::Collect { acknowledged: u64::MAX });
     let Report::Record { record } = agent.read() else { panic!("the snapshot was taken after it") };

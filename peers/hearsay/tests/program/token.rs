@@ -1,4 +1,5 @@
-//! Tests that an agent with a token obeys only a master that knows the token. The test itself is the master.
+//! Tests that an agent with a token obeys only a master that proves that it knows the token. The master is the program
+//! that conducts an experiment, and the test itself acts as one.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
@@ -8,6 +9,7 @@ use event_log::control::{Order, Report};
 use event_log::token::{Side, Token, VARIABLE};
 use test_support::{TIMEOUT, until};
 
+/// Accepts a connection from the agent, and reads its `Hello`.
 fn accept(listener: &TcpListener) -> BufReader<TcpStream> {
     let (stream, _) = listener.accept().unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -16,7 +18,7 @@ fn accept(listener: &TcpListener) -> BufReader<TcpStream> {
     stream
 }
 
-/// Returns the next report, or `None` at the end of the connection.
+/// Returns the next report, or `None` if the connection has ended, has failed or has timed out.
 fn read(stream: &mut BufReader<TcpStream>) -> Option<Report> {
     let mut line = String::new();
     let length = stream.read_line(&mut line).unwrap_or(0);
@@ -25,6 +27,7 @@ fn read(stream: &mut BufReader<TcpStream>) -> Option<Report> {
 
 fn order(stream: &mut BufReader<TcpStream>, order: &Order) {
     let line = serde_json::to_string(order).unwrap() + "\n";
+    // The write may fail, because the agent hangs up on a master that it does not trust.
     let _ = stream.get_mut().write_all(line.as_bytes());
 }
 
@@ -48,14 +51,16 @@ fn an_agent_with_a_token_obeys_only_a_master_that_knows_it() {
         order(&mut master, &Order::Challenge { challenge: ours });
         let Some(Report::Proof { challenge, proof }) = read(&mut master) else { panic!("it proves itself") };
         assert_eq!(proof, token.prove(Side::Node, &challenge, &ours));
-        // The agent's own proof, sent back, proves nothing.
+
+        // With `Side::Node`, the master only sends back the agent's own proof, which must not be accepted.
         order(&mut master, &Order::Proof { proof: token.prove(side, &challenge, &ours) });
         order(&mut master, &Order::Welcome);
         order(&mut master, &Order::View { list: false });
         assert_eq!(matches!(read(&mut master), Some(Report::View { alive: 1, .. })), knows);
     }
 
-    // Another program at the master's address does not keep the orphan alive.
+    // An agent without a master exits after `--orphan-timeout`. Another program that accepts its connections must not
+    // keep it alive.
     listener.set_nonblocking(true).unwrap();
     until("the end of the orphan", || {
         drop(listener.accept());
