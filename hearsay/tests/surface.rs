@@ -1,4 +1,5 @@
-//! Every released command, flag and variable of `hearsay`, and every route of any program, is still offered.
+//! Checks that every released command, flag and variable of `hearsay`, and every released HTTP route and gRPC method of
+//! any program, is still offered. The files `surface*.txt` in `released/` list them.
 
 #[path = "../../released/support.rs"]
 mod released;
@@ -13,30 +14,34 @@ fn commands_and_flags_are_still_offered() {
     released::assert_surface(env!("CARGO_BIN_EXE_hearsay"), &[]);
 }
 
-/// Returns the contents of the files below a folder of the workspace whose path there is accepted.
+/// Returns the contents of all files at or below `path` whose path `accept` approves.
 fn texts(path: &Path, accept: &dyn Fn(&str) -> bool) -> Vec<String> {
     if path.is_dir() {
         return fs::read_dir(path).unwrap().flat_map(|entry| texts(&entry.unwrap().path(), accept)).collect();
     }
+
     Vec::from_iter(accept(path.to_str().unwrap()).then(|| fs::read_to_string(path).unwrap()))
 }
 
-/// Checks each line `KIND PACKAGE REST` against the accepted files in a folder of its package.
+/// Asserts that each released line `KIND PACKAGE REST` of this `kind` is still offered by a file in `folder` of its
+/// package. Only files whose path `accept` approves are read.
 ///
-/// `list_offers` returns each `REST` that the text of a file offers.
+/// `list_offers` extracts from the text of a file everything that it offers, in the form of `REST`.
 fn assert_offered(kind: &str, folder: &str, accept: fn(&str) -> bool, list_offers: fn(&str) -> Vec<String>) {
     let mut offers_by_package: BTreeMap<String, Vec<String>> = BTreeMap::new();
+
     for line in released::surface(kind) {
         let (package, rest) = line.split_once(' ').unwrap();
         let offers = offers_by_package.entry(package.to_owned()).or_insert_with(|| {
             let texts = texts(&Path::new("..").join(package).join(folder), &accept);
             texts.iter().flat_map(|text| list_offers(text)).collect()
         });
+
         assert!(offers.iter().any(|offer| offer == rest), "{line} is gone: see docs/compatibility.md");
     }
 }
 
-/// The tests of each package check that the routes of its OpenAPI files are served.
+/// This test reads only the OpenAPI files. The tests of each package check that the routes in those files are served.
 #[test]
 fn routes_are_still_offered() {
     assert_offered(
@@ -59,7 +64,7 @@ fn routes_are_still_offered() {
 fn routes_without_an_openapi_file_still_have_a_handler() {
     assert_offered(
         "handler",
-        // The sources of the package and of its internal crates, such as `hearsay/host`.
+        // The whole package folder is searched, so that internal crates such as `hearsay/host` are included.
         "",
         |path| path.contains("/src/") && path.ends_with(".rs"),
         |text| {
@@ -77,7 +82,7 @@ fn routes_without_an_openapi_file_still_have_a_handler() {
     );
 }
 
-/// `tests/generated.rs` of each package checks that its code is that of its definition.
+/// This test reads only the `.proto` files. `tests/generated.rs` of each package checks that the code matches them.
 #[test]
 fn grpc_methods_are_still_offered() {
     assert_offered(

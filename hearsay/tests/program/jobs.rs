@@ -1,4 +1,5 @@
-//! Jobs from the command line, on the hosts of `hearsay demo`.
+//! Tests jobs from the command line, on the hosts of `hearsay demo`. Other test modules use the fixture `Demo` from
+//! this file too.
 
 use std::fs;
 use std::io::Read as _;
@@ -12,10 +13,12 @@ use crate::support::{Ended, Place, hearsay};
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/jobs");
 
-/// A demo that ends with its test.
+/// A demo (a server and the hosts `h1`, `h2` … as local processes) that is shut down when it is dropped. The field is
+/// the temporary folder that holds the demo's files and its login.
 pub(crate) struct Demo(pub(crate) Place);
 
 impl Demo {
+    /// Starts a demo with the given number of hosts.
     pub(crate) fn up(hosts: &str) -> Self {
         let demo = Self(Place::new(0));
         let ended = demo.run(&["demo", "up", hosts]);
@@ -23,11 +26,12 @@ impl Demo {
         demo
     }
 
+    /// Runs `hearsay` with the demo's login, and waits until it exits.
     pub(crate) fn run(&self, arguments: &[&str]) -> Ended {
         hearsay(arguments).env("HEARSAY_LOGIN", self.0.path("login.toml")).output().unwrap().into()
     }
 
-    /// Runs a command that must succeed, and returns what it prints.
+    /// Runs a command that must succeed without writing to standard error, and returns its standard output.
     pub(crate) fn print(&self, arguments: &[&str]) -> String {
         let ended = self.run(arguments);
         assert_eq!((ended.code, ended.error.as_str()), (Some(0), ""), "{arguments:?}: {ended:?}");
@@ -41,7 +45,7 @@ impl Drop for Demo {
     }
 }
 
-/// Returns the rows of `job show`.
+/// Returns the rows of the task table in the output of `job show`.
 fn table(shown: &str) -> impl Iterator<Item = &str> {
     shown.lines().skip(2).take_while(|line| !line.is_empty())
 }
@@ -49,21 +53,25 @@ fn table(shown: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn hosts_share_a_computation_and_get_files() {
     let demo = Demo::up("6");
+
     let primes = demo.print(&["job", "submit", &format!("{EXAMPLES}/primes.toml")]);
     let counts = primes.lines().filter_map(|line| line.strip_prefix('h')?.split_once("  ")?.1.parse::<u32>().ok());
     let counts: Vec<u32> = counts.collect();
+    // There are 664,579 primes below 10 million.
     assert_eq!((counts.len(), counts.iter().sum::<u32>()), (6, 664_579), "{primes}");
 
-    // The other examples are for services that this machine may not have.
+    // The other examples get only a dry run, because they need services that this machine may not have.
     for (host, label) in [("h1", "role=front"), ("h2", "role=front"), ("h3", "role=database")] {
         demo.print(&["host", "label", host, label]);
     }
+
     for entry in fs::read_dir(EXAMPLES).unwrap() {
         let path = entry.unwrap().path();
         if path.extension().is_some_and(|end| end == "toml") {
             demo.print(&["job", "submit", "--dry-run", path.to_str().unwrap()]);
         }
     }
+
     let plan = demo.print(&["job", "submit", "--dry-run", &format!("{EXAMPLES}/configure.toml")]);
     assert_eq!(plan, "1 file  h1 h2\n2 exec  h1 h2\n");
 
@@ -71,13 +79,18 @@ fn hosts_share_a_computation_and_get_files() {
     let put = ["put", &new, &old, "--on", "h1", "--check", "exit 4"];
     let change = demo.print(&[&put[..], &["--dry-run"]].concat());
     assert!(change.contains("\nh1  -b\nh1  +B\n") && fs::read_to_string(&old).unwrap() == "a\nb\n", "{change}");
+
     let failed = demo.run(&put);
     assert_eq!(failed.code, Some(1));
     let reason = format!("h1  FAILED  the check ended with exit code 4: {old} is as before\n");
     assert!(failed.out.ends_with(&reason), "{failed:?}");
+
+    // This check appends to the target before it fails. The rollback must keep that edit in another file.
     let raced = demo.run(&[&put[..6], &[format!("echo theirs >>{old}; false").as_str()]].concat());
     let kept = raced.out.lines().find_map(|line| line.split_once("during the check is in ")).unwrap().1;
     assert_eq!([kept, &old].map(|file| fs::read_to_string(file).unwrap()), ["a\nB\ntheirs\n", "a\nb\n"]);
+
+    // The first five arguments are the same command without `--check`.
     demo.print(&put[..5]);
     assert_eq!(fs::read_to_string(&old).unwrap(), "a\nB\n");
 
@@ -93,12 +106,15 @@ fn hosts_share_a_computation_and_get_files() {
 #[test]
 fn a_job_ends_with_its_reader_and_a_log_goes_on_after_a_restart() {
     let demo = Demo::up("1");
+
     let mut exec = hearsay(&["exec", "--on", "h1", "--", "sh", "-c", "echo a; sleep 1; echo b; sleep 60"])
         .env("HEARSAY_LOGIN", demo.0.path("login.toml"))
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
+
     let mut line = [0; 6];
+    // The pipe is closed after the first line, so the program cancels the job when it prints the second one.
     exec.stdout.take().unwrap().read_exact(&mut line).unwrap();
     assert_eq!((&line, exec.wait().unwrap().code()), (b"h1  a\n", Some(1)));
     until("the cancelled job to end", || demo.run(&["job", "show", "1"]).out.contains(" CANCELED by admin"));
@@ -111,14 +127,17 @@ fn a_job_ends_with_its_reader_and_a_log_goes_on_after_a_restart() {
     let start = |arguments: &[&str]| {
         hearsay(arguments).env("HEARSAY_LOGIN", &login).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
     };
+
     let json = start(&["--json", "job", "submit", &job]);
     until("the job", || demo.run(&["job", "show", "2"]).out.contains("RUNNING"));
     let mut log = start(&["job", "log", "2", "--follow"]);
     let mut beginning = [0; 4];
     log.stdout.as_mut().unwrap().read_exact(&mut beginning).unwrap();
     assert_eq!(&beginning, b"1\n2\n");
+
     stop(&demo, "server");
     demo.print(&["demo", "up", "1"]);
+
     assert_eq!(Ended::from(log.wait_with_output().unwrap()).out, "3\n4\n5\n6\n7\n8\n");
     let ended = Ended::from(json.wait_with_output().unwrap());
     let job: serde_json::Value = serde_json::from_str(&ended.out).unwrap();
@@ -129,6 +148,7 @@ fn a_job_ends_with_its_reader_and_a_log_goes_on_after_a_restart() {
 fn a_job_shows_what_it_waits_for_and_is_retried_from_the_stage_that_failed() {
     let demo = Demo::up("2");
     let file = demo.0.path("ready");
+    // Stage 2 blocks until the file `ready.1` exists, and then succeeds only if the file `ready` exists too.
     let job = format!(
         "exclusive = true
         [[stage]]
@@ -146,24 +166,29 @@ fn a_job_shows_what_it_waits_for_and_is_retried_from_the_stage_that_failed() {
     let job = demo.0.write("job.toml", &job);
     let path = job.clone();
     let login = demo.0.path("login.toml");
+
     let first = std::thread::spawn(move || {
         Ended::from(hearsay(&["job", "submit", &path]).env("HEARSAY_LOGIN", login).output().unwrap())
     });
+
     let mut shown = String::new();
     until("the second stage", || {
         shown = demo.run(&["job", "show", "1"]).out;
         shown.contains("waits for another host")
     });
+
     let states: Vec<&str> = table(&shown).map(|line| line.split_once(" B").unwrap().1.trim()).collect();
     assert_eq!(states[..2], ["SUCCESSFUL", "SUCCESSFUL"], "{shown}");
     assert_eq!(states[3..], ["PENDING  waits for another host", "PENDING  waits for stage 2"], "{shown}");
     assert_eq!(demo.print(&["job", "submit", "--dry-run", &job]).lines().last(), Some("would wait for job 1 on h1"));
+
     demo.0.write("ready.1", "");
     assert_eq!(first.join().unwrap().error, "hearsay: job 1 FAILED: 2 of 5 tasks succeeded\n");
 
     demo.0.write("ready", "");
     assert_eq!(demo.print(&["job", "retry", "1"]), "job 2\n");
     until("the end of the retry", || demo.run(&["job", "show", "2"]).out.contains("SUCCESSFUL by admin"));
+
     let shown = demo.print(&["job", "show", "2"]);
     let tasks: Vec<&str> = table(&shown).map(|line| line.split_once("  ").unwrap().0).collect();
     assert_eq!(tasks, ["1 exec", "1 exec", "2 exec"], "{shown}");
@@ -173,6 +198,7 @@ fn a_job_shows_what_it_waits_for_and_is_retried_from_the_stage_that_failed() {
 fn a_demo_neither_uses_nor_deletes_a_later_login_to_another_server() {
     let (demo, other) = (Demo::up("1"), Demo::up("1"));
     fs::copy(other.0.path("login.toml"), demo.0.path("login.toml")).unwrap();
+
     assert!(demo.run(&["demo", "up", "2"]).error.contains("is a login to another server"));
     demo.print(&["demo", "down"]);
     assert_eq!(demo.print(&["--json", "host", "ls"]).lines().count(), 1);

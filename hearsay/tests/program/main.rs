@@ -1,4 +1,5 @@
-//! The program as people use it: agents as processes on this machine, and the commands that talk to them.
+//! Tests the program `hearsay` as people use it. The tests start agents and servers as processes on this machine, and
+//! run the commands that talk to them. The module `support` has the shared helpers.
 
 #[cfg(feature = "server")]
 mod accounts;

@@ -1,4 +1,5 @@
-//! `hearsay on`: commands for events and queries.
+//! Tests `hearsay on`, which runs a command (a *handler*) for each event, query or change of membership that an agent
+//! sees.
 
 use std::fs;
 use std::path::Path;
@@ -8,11 +9,13 @@ use test_support::until;
 
 use crate::support::{Agent, Ended, Place, Process, Signal, hearsay, wait_for};
 
+/// Starts `hearsay on` for an agent in the background.
 fn on(agent: &Agent, arguments: &[&str]) -> Process {
     Process(agent.command(&[&["on"], arguments].concat()).stderr(Stdio::null()).spawn().unwrap())
 }
 
-/// Starts events until a command has written this text, since it may not watch yet when the first ones happen.
+/// Sends an event repeatedly until `file` contains `text`. One event would not do, because `hearsay on` may not be
+/// watching yet.
 fn events_until(agent: &Agent, event: &[&str], file: &Path, text: &str) {
     until(&format!("{text:?} in {}", file.display()), || {
         agent.print(&[&["event"], event].concat());
@@ -25,18 +28,23 @@ fn a_command_has_the_variables_and_the_input_of_serf() {
     let place = Place::new(70);
     let n1 = place.start(1, &["--tags", "role=web,data-center=x"]);
     n1.print(&["members", "--wait", "1"]);
+
     let out = place.path("out");
     let script = format!("{{ env | grep ^SERF | sort; cat; }} > {0}.new; mv {0}.new {0}", out.display());
     let mut child = on(&n1, &["event:deploy,member", "--", "sh", "-c", &script]);
+
     events_until(&n1, &["deploy", "v2"], &out, "v2\n");
     n1.print(&["event", "other"]);
+
     let text = fs::read_to_string(&out).unwrap();
     let text: Vec<_> = text.lines().filter(|line| !line.starts_with("SERF_USER_LTIME=")).collect();
     let common = ["SERF_SELF_NAME=n1", "SERF_SELF_ROLE=web", "SERF_TAG_DATA_CENTER=x", "SERF_TAG_ROLE=web"];
     assert_eq!(text, [&["SERF_EVENT=user"], &common[..], &["SERF_USER_EVENT=deploy", "v2"]].concat());
+
     let _n2 = place.start(2, &["--tags", "role=db"]);
     wait_for(&out, "n2\t127.0.70.2\tdb\trole=db\n");
     assert!(fs::read_to_string(&out).unwrap().starts_with("SERF_EVENT=member-join\n"));
+
     child.terminate();
 }
 
@@ -49,12 +57,14 @@ fn what_a_command_prints_answers_a_query() {
         let Ended { code, out, error } = n1.run(&["query", "load", "--to", to, "--timeout", timeout]);
         (code, out, error)
     };
+
     until("the first answer", || ask("n2", "500ms").0 == Some(0));
     assert_eq!(ask("n2", "5s"), (Some(0), "n2  0.3\n".to_owned(), String::new()));
     let some = (Some(0), "n2  0.3\n".to_owned(), "hearsay: 1 of 2 members answered\n".to_owned());
     assert_eq!(ask("n2,n3", "1s"), some);
     assert_eq!(ask("n3", "1s"), (Some(1), String::new(), "hearsay: 0 of 1 members answered\n".to_owned()));
     assert!(ask("n9", "1s").2.contains("there is no member n9"));
+
     for child in &mut children {
         child.terminate();
     }
@@ -65,14 +75,17 @@ fn a_command_that_takes_too_long_ends_with_all_that_it_started() {
     let place = Place::new(72);
     let n1 = place.start(1, &[]);
     n1.print(&["members", "--wait", "1"]);
+
     for (limit, what_ends_it) in [("300ms", None), ("1h", Some(Signal::TERM)), ("1h", Some(Signal::INT))] {
         let pid = place.path(&format!("{what_ends_it:?}"));
         let script = format!("sleep 1000 & echo $! > '{0}.new'; mv '{0}.new' '{0}'; wait", pid.display());
         let is_gone = || {
             let pid = fs::read_to_string(&pid).unwrap();
             let state = fs::read_to_string(format!("/proc/{}/stat", pid.trim())).unwrap_or_default();
+            // A zombie process (state Z) counts as gone.
             state.is_empty() || state.contains(") Z ")
         };
+
         let mut child = on(&n1, &["event", "--timeout", limit, "--", "sh", "-c", &script]);
         events_until(&n1, &["go"], &pid, "\n");
         if what_ends_it.is_none() {
@@ -80,7 +93,9 @@ fn a_command_that_takes_too_long_ends_with_all_that_it_started() {
         } else {
             assert!(!is_gone());
         }
-        // It may be at the next event already.
+
+        // After the time limit, the command may already be running again for a later event, so its end is awaited once
+        // more.
         child.signal(what_ends_it.unwrap_or(Signal::TERM));
         assert_eq!(child.end(), Some(0));
         until("the end of the command", is_gone);
@@ -92,14 +107,17 @@ fn it_goes_on_after_a_restart_of_the_agent() {
     let place = Place::new(73);
     let mut n1 = place.start(1, &[]);
     n1.print(&["members", "--wait", "1"]);
+
     let out = place.path("out");
     let script = format!("cat >> {}", out.display());
     let mut child = on(&n1, &["event", "--", "sh", "-c", &script]);
     events_until(&n1, &["one", "1"], &out, "1\n");
+
     n1.process.signal(Signal::TERM);
     n1.process.end();
     let n1 = place.start(1, &[]);
     n1.print(&["members", "--wait", "1"]);
+
     n1.print(&["event", "two", "2"]);
     wait_for(&out, "1\n2\n");
     child.terminate();
@@ -112,6 +130,7 @@ fn a_script_without_an_interpreter_line_responds_as_under_serf() {
     let script = place.write("script", "[ $SERF_QUERY_NAME = silent ] || { echo \"$1\"; echo error >&2; echo; }\n");
     fs::set_permissions(&script, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     let _child = on(&n1, &["query", "--", &script, "$HOME  *"]);
+
     let ask = |name| n1.run(&["query", name, "--timeout", "1s"]);
     until("a response", || ask("loud").code == Some(0));
     assert_eq!(ask("loud").out, "n1  $HOME  *\\nerror\n");
@@ -126,13 +145,16 @@ fn it_waits_for_the_agent_and_tells_each_membership_change_once() {
     let mut command =
         hearsay(&["on", "--current", "member-join,member-leave,member-failed", "--", "sh", "-c", &script]);
     let _child = Process(command.env("HEARSAY_API", place.path("n2.sock")).stderr(Stdio::null()).spawn().unwrap());
+
     let [_n1, mut n2, mut n3] = place.three();
     let lines = || fs::read_to_string(&out).unwrap_or_default().lines().map(str::to_owned).collect::<Vec<_>>();
     until("three joins", || lines().len() == 3);
+
     n2.process.terminate();
     n3.process.terminate();
     let _n2 = place.start(2, &[]);
     until("the end of n3", || lines().len() > 3);
+
     let mut lines = lines();
     assert!(["member-leave n3", "member-failed n3"].contains(&&*lines.pop().unwrap()), "{lines:?}");
     lines.sort();
@@ -147,12 +169,15 @@ fn only_handlers_skip_coalesced_events_and_all_see_one_time() {
     let _children = agents.each_ref().map(|agent| on(agent, &["*", "--current", "--", "sh", "-c", &script]));
     let files = ["n1", "n2", "n3"].map(|name| place.path(name));
     files.iter().for_each(|file| wait_for(file, "n1\nn2\nn3\n"));
+
     for version in ["v1", "v2"] {
         agents[0].print(&["event", "--coalesce", "deploy", version]);
     }
+    // Handlers get only the newest of the coalesced events, whereas `watch` gets all of them.
     files.iter().for_each(|file| wait_for(file, " v2\n"));
     let [a, b, c] = files.map(|file| fs::read_to_string(file).unwrap());
     assert!(a == b && b == c && !a.contains("v1"), "{a}{b}{c}");
+
     assert!(agents[1].print(&["watch", "--after", "0", "--count", "2", "event"]).contains("deploy v1"));
 }
 
@@ -162,6 +187,7 @@ fn a_script_without_its_interpreter_is_not_called_missing() {
 
     let place = Place::new(184);
     let n1 = place.start(1, &[]);
+
     for (name, text, expected) in [
         ("windows", "#!/bin/sh\r\ntrue\r\n", "Windows line endings"),
         ("other", "#!/no/shell\ntrue\n", "its interpreter \"/no/shell\" does not exist"),
@@ -178,24 +204,30 @@ fn a_script_without_its_interpreter_is_not_called_missing() {
 fn a_query_runs_only_at_the_addressed_one_of_two_namesakes() {
     let place = Place::new(74);
     let n1 = place.start(1, &[]);
+
     let twins = [2, 3].map(|number| {
         let (api, log) = (place.path(&format!("{number}.sock")), place.path(&format!("{number}.log")));
         let mut command =
             hearsay(&["agent", "--name=db", "--bind", &place.address(number), "--join", &place.address(1)]);
         command.arg(format!("--tags=role=db,twin={number}")).arg("--api").arg(&api).stderr(Stdio::null());
         let agent = Agent { process: Process(command.spawn().unwrap()), api, log };
+        // Each handler answers with the query's payload, and appends it to a file.
         let handler = on(&agent, &["query", "--", "tee", "-a", agent.log.to_str().unwrap()]);
         (agent, handler)
     });
+
     for agent in [&n1, &twins[0].0] {
         until("the tags of both", || agent.run(&["members"]).out.matches("twin=").count() == 2);
     }
+
     let ask_both =
         |text| n1.run(&["query", "wipe", text, "--tag", "role=db", "--timeout", "1s"]).out.lines().count() == 2;
     until("both handlers", || ask_both("both"));
+
     assert_eq!(n1.print(&["query", "wipe", "address", "--to", &place.address(3)]), "db  address\n");
     assert_eq!(twins[0].0.print(&["query", "wipe", "itself", "--to", &place.address(2)]), "db  itself\n");
     assert_eq!(n1.print(&["query", "wipe", "tag", "--tag", "twin=2"]), "db  tag\n");
+
     until("both handlers", || ask_both("both"));
     let runs = twins.map(|(agent, _)| fs::read_to_string(agent.log).unwrap().replace("both\n", ""));
     assert_eq!(runs, ["itself\ntag\n", "address\n"]);
@@ -205,7 +237,10 @@ fn a_query_runs_only_at_the_addressed_one_of_two_namesakes() {
 fn an_option_brings_the_responses_of_5318529() {
     let place = Place::new(75);
     let n1 = place.start(1, &[]);
+
     let noisy = "echo warning >&2; echo 42";
+    // `--stdout-response` restores the responses of release 0.1.1 (commit 5318529). The last case only needs a harmless
+    // flag in its place.
     for (name, flag, script, expected) in [
         ("silent", "--stdout-response", "true", ""),
         ("noisy", "--stdout-response", noisy, "42"),

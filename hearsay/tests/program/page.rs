@@ -1,4 +1,5 @@
-//! The page of the server, as a person uses it: a server and three hosts as processes, and a browser.
+//! Tests the control server's web UI as a person uses it. Each test starts a server and three hosts as processes, and
+//! drives a Chromium browser.
 
 use std::fs;
 
@@ -8,10 +9,11 @@ use test_support::{need, require};
 use crate::browser::Browser;
 use crate::support::{Place, Signal, hearsay};
 
-/// A demo, which ends with its test.
+/// A demo (a server and its hosts as local processes) that is shut down when it is dropped.
 struct Demo(Place);
 
 impl Demo {
+    /// Runs `hearsay demo` with these arguments, and asserts that it succeeds.
     fn run(&self, arguments: &[&str]) {
         let output =
             hearsay(&["demo"]).args(arguments).env("HEARSAY_LOGIN", self.0.path("login.toml")).output().unwrap();
@@ -25,10 +27,12 @@ impl Demo {
 
     /// Opens the web UI.
     fn open(&self) -> Browser {
+        // The file has the port of the API and the port for agents, in this order.
         let ports = fs::read_to_string(self.0.path("demo/ports")).unwrap();
         Browser::open(&format!("http://127.0.0.1:{}/", ports.split(' ').next().unwrap()))
     }
 
+    /// Logs in as the admin, and waits until the page shows all three hosts as connected.
     fn log_in(&self, page: &mut Browser) {
         let password = fs::read_to_string(self.0.path("demo/server/first-password")).unwrap();
         page.write("password", password.trim());
@@ -36,7 +40,7 @@ impl Demo {
         page.see("3 hosts, all connected");
     }
 
-    /// Kills the server or an agent.
+    /// Kills the server (`server`) or the agent of a host (such as `h3`). Its lock file has its process id.
     fn kill(&self, name: &str) {
         let pid = fs::read_to_string(self.0.path(&format!("demo/{name}/lock"))).unwrap();
         kill_process(Pid::from_raw(pid.trim().parse().unwrap()).unwrap(), Signal::KILL).unwrap();
@@ -54,6 +58,7 @@ fn a_command_is_followed_while_hosts_and_the_server_fail() {
     if !require(&[need::CHROMIUM]) {
         return;
     }
+
     let demo = Demo(Place::new(0));
     demo.run(&["up", "3"]);
     let mut page = demo.open();
@@ -76,6 +81,7 @@ fn a_command_is_followed_while_hosts_and_the_server_fail() {
     page.see("The server does not answer.");
     demo.run(&["up", "3"]);
     page.wait("The server does not answer.", false);
+    // The command counts upwards, so this line shows that the page receives output again after the restart.
     page.see("\n40\n");
 
     demo.kill("h3");
@@ -92,6 +98,7 @@ fn output_is_shown_at_once_and_grouped_only_if_it_is_equal() {
     if !require(&[need::CHROMIUM]) {
         return;
     }
+
     let demo = Demo(Place::new(0));
     demo.run(&["up", "3"]);
     let mut page = demo.open();
@@ -125,12 +132,13 @@ fn each_host_has_its_own_result() {
     if !require(&[need::CHROMIUM]) {
         return;
     }
+
     let demo = Demo(Place::new(0));
     demo.run(&["up", "3"]);
     let mut page = demo.open();
     demo.log_in(&mut page);
 
-    // The first host fails, and the others run nevertheless.
+    // The command fails on the first host only. With `keep-going`, the other hosts still run it.
     page.click("Run");
     page.write("on", "all");
     page.write("command", "test $HEARSAY_INDEX != 0");
@@ -151,6 +159,7 @@ fn stages_show_their_names_options_dry_runs_and_skipped_hosts() {
     if !require(&[need::CHROMIUM]) {
         return;
     }
+
     let demo = Demo(Place::new(0));
     demo.run(&["up", "3"]);
     let mut page = demo.open();
@@ -188,6 +197,7 @@ fn the_overview_leads_to_the_failures_of_a_schedule_and_a_batch() {
     if !require(&[need::CHROMIUM]) {
         return;
     }
+
     let demo = Demo(Place::new(0));
     demo.run(&["up", "3"]);
     let mut page = demo.open();
@@ -196,15 +206,19 @@ fn the_overview_leads_to_the_failures_of_a_schedule_and_a_batch() {
 
     let file = demo.0.write("job.toml", "[[stage]]\non = 'all'\nexec.shell = 'test $HEARSAY_HOST != h2'");
     assert!(demo.succeeds(&["schedule", "add", "probe", "--job", &file, "--cron", "@yearly", "--zone", "UTC"]));
+
     page.click("probe");
     page.click("Pause");
     page.see("Resume");
+
     assert!(!demo.succeeds(&["schedule", "run", "probe"]));
     assert!(!demo.succeeds(&["batch", "run", "--on", "all", "--count", "3", "--", "test", "{}", "!=", "1"]));
+
     page.click("Overview");
     page.see("on h2: exit code 1");
     page.click("Batch 1");
     page.see("2 successful");
+
     page.click("Overview");
     page.click("Dismiss past failures");
     page.wait("on h2", false);

@@ -1,4 +1,5 @@
-//! The commands of the README and of `docs/agent.md`, as they stand there except for the addresses and the folder.
+//! Runs the commands of the README and of `docs/agent.md`, and compares their output with what those pages show. Only
+//! the addresses and the temporary folder are replaced.
 
 use std::path::Path;
 
@@ -19,7 +20,9 @@ fn python_and_a_query_handler_use_the_agents() {
         return;
     }
     let section = section("docs/agent.md", "From the shell and from Python");
+    // The Python block becomes a shell block that passes the code to `python3`.
     let section = section.replace("```python\n", "```sh\npython3 - <<'END'\n").replace("break\n```", "break\nEND\n```");
+
     let rest = run_agents(&section, 82);
     let [who, load] = &rest[..] else { panic!("no response to the query: {rest:?}") };
     assert!(who == "n2" && load.parse::<f64>().is_ok(), "{rest:?}");
@@ -30,6 +33,7 @@ fn a_command_on_the_hosts_of_the_demo() {
     let section = section("README.md", "Control plane");
     let place = Place::new(81);
     let (out, error) = run(&blocks(&section, "sh"), &place);
+
     // The hosts answer in any order.
     let sorted = |text: &str| {
         let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
@@ -42,19 +46,23 @@ fn a_command_on_the_hosts_of_the_demo() {
     assert_eq!(sorted(out), sorted(&expected), "{error}");
 }
 
-/// Runs the commands of a section on 127.0.`net`.x, and checks that the output begins as the section shows.
-/// Returns the remaining words of the output.
+/// Runs the commands of a section on 127.0.`net`.x, and asserts that the output begins with the text that the section
+/// shows. Returns the remaining words of the output.
 fn run_agents(section: &str, net: u8) -> Vec<String> {
     let place = Place::new(net);
     let here = |text: String| {
         text.replace("127.0.0.", &format!("127.0.{net}.")).replace("/tmp/", &format!("{}/", place.path("").display()))
     };
+
     let (out, error) = run(&here(blocks(section, "sh")), &place);
     eprint!("{error}");
-    // The table has other widths with other addresses, and each line of `watch` begins with its time.
+
+    // Words are compared because the column widths of the table depend on the addresses. Words with two colons are left
+    // out, because each line of `watch` begins with the time.
     let words = |text: &str| -> Vec<String> {
         text.split_whitespace().filter(|word| word.matches(':').count() != 2).map(str::to_owned).collect()
     };
+
     let expected = words(&here(blocks(section, "text")));
     let mut printed = words(&out);
     let rest = printed.split_off(expected.len().min(printed.len()));
@@ -62,26 +70,29 @@ fn run_agents(section: &str, net: u8) -> Vec<String> {
     rest
 }
 
-/// Returns a section of a page, whose path is relative to the repository.
+/// Returns the section with the heading `title` from a Markdown page, whose path is relative to the repository.
 fn section(page: &str, title: &str) -> String {
     let text = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page)).unwrap();
     let (_, section) = text.split_once(&format!("## {title}\n")).unwrap();
     section.split_once("\n## ").unwrap().0.to_owned()
 }
 
-/// Returns the text of all blocks of a kind.
+/// Returns the joined text of all code blocks in a language, such as `sh`.
 fn blocks(section: &str, kind: &str) -> String {
     let begin = format!("```{kind}\n");
     section.split(&begin).skip(1).map(|rest| rest.split("```").next().unwrap()).collect()
 }
 
-/// Runs a script with this program, and returns its output and its errors.
+/// Runs a script with the built `hearsay` first in `PATH`, and returns its standard output and standard error. Lines
+/// with `cargo install` are skipped.
 fn run(script: &str, place: &Place) -> (String, String) {
     let install = |line: &&str| line.starts_with("cargo install");
     let script = script.lines().filter(|line| !install(line)).map(|line| format!("{line}\n")).collect::<String>();
+
     let program = Path::new(env!("CARGO_BIN_EXE_hearsay")).parent().unwrap();
     let path = format!("{}:{}", program.display(), std::env::var("PATH").unwrap());
-    // It ends the agents as well, should one of them stay.
+
+    // When the time is up, `timeout` also stops any agent that the script has left running.
     let mut shell = clean("timeout");
     shell.args(["60", "bash", "-c", &script]).env("PATH", path).env("HEARSAY_LOGIN", place.path("login.toml"));
     let output = shell.output().unwrap();

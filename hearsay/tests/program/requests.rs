@@ -1,4 +1,5 @@
-//! Requests, parallel handlers, senders, and waiting for the cluster.
+//! Tests `hearsay request`, which asks one member and waits for its response, and the handlers that answer requests.
+//! The last test covers the state that a new member sees after `--sync`.
 
 use std::fs;
 use std::process::Stdio;
@@ -7,7 +8,8 @@ use test_support::until;
 
 use crate::support::{Agent, Place, Process};
 
-/// Runs a script for the query `job`, and waits until that works.
+/// Starts a handler that runs `script` for the query `job`, and waits until it responds. The agent must be n2. The
+/// script finds the request's payload in `$word`.
 fn handle(agent: &Agent, flags: &[&str], script: &str) -> Process {
     let script = format!(r#"read -r word; [ "$word" != ready ] || exit 0; {script}"#);
     let mut command = agent.command(&[&["on", "query:job"], flags, &["--", "sh", "-c", &script]].concat());
@@ -24,9 +26,11 @@ fn a_request_prints_a_long_response_or_fails_with_the_handlers_error() {
         long) seq 100000 ;; huge) seq 1000000 ;; who) echo "$HEARSAY_FROM $HEARSAY_GENERATION" ;;
         *) echo 'disk full' >&2; exit 3 ;; esac"#;
     let _handler = handle(&n2, &[], script);
+
     let request = |word| n1.run(&["request", "n2", "job", word, "--timeout", "50s"]);
     assert!(request("long").out.split('\n').eq((1..=100_000).map(|number| number.to_string())));
     assert_eq!(request("who").out, format!("{} 0", place.address(1)));
+
     for (ended, text) in [
         (request("other"), "the request failed at n2: handler: ended with exit status: 3; it printed: disk full"),
         (request("huge"), "more than the 1048576 bytes"),
@@ -40,15 +44,18 @@ fn a_request_prints_a_long_response_or_fails_with_the_handlers_error() {
 #[test]
 fn an_observer_does_not_respond_to_a_request() {
     let place = Place::new(234);
+    // An observer is a handler for all events or all queries. It runs beside the handler for the query `load`.
     let [n1, n2] = [(1, "true"), (2, "query=false")].map(|(number, observer)| {
         let (rpc, handler) = (place.address(number).replace(":7400", ""), format!("query:load=echo 0.{number}"));
         let text = serde_json::json!({ "rpc_addr": rpc, "event_handlers": [observer, handler] }).to_string();
         place.start(number, &["--serf-config", &place.write(&format!("{number}.json"), &text)])
     });
     n1.print(&["members", "--wait", "2"]);
+
     for (member, load) in [("n1", "0.1"), ("n2", "0.2")] {
         until("it responds", || n2.run(&["request", member, "load", "--timeout", "5s"]).out.trim() == load);
     }
+
     let misspelt = n2.run(&["request", "n1", "laod", "--timeout", "1s"]);
     assert!(misspelt.code == Some(1) && misspelt.error.contains("did not respond"), "{misspelt:?}");
 }
@@ -58,16 +65,20 @@ fn parallel_handlers_run_at_once_and_end_with_their_runner() {
     let place = Place::new(232);
     let [n1, n2, _n3] = place.three();
     let started = place.path("started");
+    // Each handler waits until as many handlers have started as its payload says. Five requests for "5" therefore
+    // finish only if they run in parallel, and requests for "99" never finish.
     let script = format!("echo $$ >>{0}; until [ $(wc -l <{0}) -ge $word ]; do sleep 0.05; done", started.display());
     let mut handler = handle(&n2, &["--parallel", "5"], &script);
     let request = |count| {
         Process(n1.command(&["request", "n2", "job", count, "--timeout", "50s"]).stderr(Stdio::null()).spawn().unwrap())
     };
+
     assert_eq!(["5"; 5].map(request).each_mut().map(Process::end), [Some(0); 5]);
 
     let _endless = ["99"; 2].map(request);
     let pids = || fs::read_to_string(&started).unwrap();
     until("two more run", || pids().lines().count() == 7);
+
     handler.terminate();
     let is_running = |pid: &str| fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|it| !it.contains(") Z "));
     until("all have ended", || !pids().lines().any(is_running));
@@ -80,9 +91,11 @@ fn a_synced_newcomer_has_the_initial_state_and_keeps_it_when_its_owner_leaves() 
     let settings = format!("state_max = \"128KiB\"\n[initial_state]\nlarge = \"{value}\"\n\"a/b\" = 1.10\n");
     let n1 = place.start(1, &["--config", &place.write("n1.toml", &settings)]);
     n1.print(&["members", "--wait", "1"]);
+
     let n2 = place.start(2, &["--keep-departed-state", "--initial-state", "pos=7"]);
     n2.print(&["members", "--wait", "1"]);
     assert_eq!(n2.print(&["state", "get", "large", "--member", "n1", "--sync"]), value);
+
     n1.print(&["state", "set", "a/c", "last"]);
     n1.print(&["leave"]);
     let list = n2.print(&["state", "ls", "a/"]);

@@ -1,4 +1,5 @@
-//! Secrets of jobs and webhooks, from the command line.
+//! Tests that the secrets of jobs and webhooks stay out of output, listings and the server's files. The tests run on a
+//! demo: a server and its hosts as local processes.
 
 use crate::jobs::Demo;
 use crate::support::clean;
@@ -6,21 +7,28 @@ use crate::support::clean;
 #[test]
 fn a_secret_variable_is_in_no_output_and_no_file() {
     let demo = Demo::up("1");
+    // The script prints the secret in two separate writes, and then whole on standard error. It ends with `tig`, which
+    // begins like the secret but must not be hidden.
     let split = r#"printf "a ${TOKEN%-*}"; sleep 0.1; echo "-${TOKEN#*-} b"; echo "$PLAIN $TOKEN" >&2; printf tig"#;
     let flags = ["--on", "h1", "--env", "PLAIN=rose", "--secret-env=TOKEN=tiger-lily", "--shell"];
     let printed = demo.print(&[&["exec"], &flags[..], &[split]].concat());
     assert!(printed.contains("a *** b\n") && printed.contains("rose ***\n") && printed.contains("tig\n"), "{printed}");
+
     let failing = r#"echo "out $TOKEN"; echo "error $TOKEN" >&2; false"#;
     let batch = demo.run(&[&["batch", "run", "--count", "1", "--stdout-only"], &flags[..], &[failing]].concat());
     let printed = batch.out + &batch.error;
     assert!(printed.contains("out ***") && printed.contains("error ***"), "{printed}");
+
     let changed =
         demo.run(&[&["batch", "run", "--count", "1", "--stdout-only"], &flags[..], &["echo $TOKEN"]].concat());
     assert!(changed.code == Some(1) && changed.error.contains("has changed its output"), "{changed:?}");
+
     demo.print(&["batch", "rm", "2"]);
     assert!(!demo.print(&["history"]).contains("echo $TOKEN\n"));
     assert!(demo.print(&["job", "show", "1"]).contains("PLAIN TOKEN"));
+
     let found = clean("grep").args(["-rl", "-e", "tiger-lily"]).arg(demo.0.path("demo/server")).output().unwrap();
+    // grep exits with 1 if it finds nothing.
     assert_eq!((found.status.code(), found.stdout.as_slice()), (Some(1), &b""[..]));
 
     assert!(demo.run(&["job", "rm", "2"]).error.contains("`hearsay batch rm 1`"));
@@ -31,14 +39,19 @@ fn a_secret_variable_is_in_no_output_and_no_file() {
 #[test]
 fn a_webhook_shows_its_secret_once_and_its_url_never() {
     let demo = Demo::up("1");
+    // The listener is dropped at once, so this port refuses connections.
     let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+
     let added = demo.run(&["webhook", "add", "chat", &format!("http://{closed}/token"), "--events", "HOST.LOST"]);
     assert!(added.code == Some(0) && added.out.starts_with("whsec_") && added.out.lines().count() == 1, "{added:?}");
+
     demo.print(&["webhook", "set", "chat", "--events", "job.failed,host.lost", "--text-only"]);
     let listed = demo.print(&["webhook", "ls"]);
     assert!(listed.ends_with(&format!("http://{closed}  starting  job.failed,host.lost\n")), "{listed}");
+
     let tested = demo.run(&["webhook", "test", "chat"]);
     assert!(tested.code == Some(1) && tested.error.contains("not delivered: cannot reach"), "{tested:?}");
+
     demo.print(&["webhook", "rm", "chat"]);
     assert_eq!(demo.print(&["webhook", "ls"]).lines().count(), 1);
 }

@@ -1,4 +1,5 @@
-//! `--serf-config`. `.ci/serf-differential` compares more of it with Serf itself.
+//! Tests `hearsay agent --serf-config`, which reads the JSON configuration files of HashiCorp's Serf.
+//! `.ci/serf-differential` compares more of this behaviour with Serf itself.
 
 use std::fs::{self, File};
 
@@ -7,9 +8,13 @@ use test_support::until;
 
 use crate::support::{Agent, Place, Process, Signal, hearsay, run, wait_for};
 
+/// An encryption key in Serf's format: the 16 bytes 0 to 15 in Base64.
 const KEY: &str = "AAECAwQFBgcICQoLDA0ODw==";
 
-/// Starts an agent in the test's folder, with a folder of two files: its addresses, and `config`.
+/// Starts the agent `n<number>` in the test's folder, and waits until it knows `number` members.
+///
+/// The agent reads a configuration folder, in which `1.json` has its name and addresses, `2.json` has `config`, and a
+/// third file must be ignored.
 fn start(place: &Place, number: u8, config: &Value, flags: &[&str]) -> Agent {
     let (name, ip) = (format!("n{number}"), |number| place.address(number).replace(":7400", ""));
     let base = json!({ "node_name": name, "bind": ip(number), "rpc_addr": ip(number), "retry_join": [ip(1)] });
@@ -17,10 +22,12 @@ fn start(place: &Place, number: u8, config: &Value, flags: &[&str]) -> Agent {
     place.write(&format!("{name}/1.json"), &format!("\u{feff}{base}"));
     place.write(&format!("{name}/2.json"), &config.to_string());
     place.write(&format!("{name}/README"), "This is no JSON.");
+
     let (api, log) = (place.path(&format!("{name}.sock")), place.path(&format!("{name}.log")));
     let mut command = hearsay(&["agent", "--serf-config", &name]);
     command.args(flags).env("HEARSAY_API", &api).env("HEARSAY_TOKEN", "secret").current_dir(place.path(""));
     let agent = Agent { process: Process(command.stderr(File::create(&log).unwrap()).spawn().unwrap()), api, log };
+
     agent.print(&["members", "--wait", &number.to_string()]);
     agent
 }
@@ -31,9 +38,11 @@ fn files_are_merged_and_each_key_without_effect_gets_one_warning() {
     let last = place.write("last", r#"{"Tags": {"b": 1.10}, "node_name": "", "discover": "b", "colour": 1}"#);
     let config = json!({ "tags": { "a": "1", "b": "1" }, "role": "web", "discover": "a", "log_level": "ERR" });
     let mut n1 = start(&place, 1, &config, &["--serf-config", &last, "--tags", "a=flag", "--log", "info"]);
+
     n1.print(&["tags", "passing=1"]);
     assert_eq!(n1.print(&["reload"]), "changed: tags\n");
     assert!(n1.print(&["members"]).ends_with("n1    127.0.170.1:7946  alive  a=flag,b=1.10,role=web\n"));
+
     n1.process.terminate();
     n1.wait_for_log("goodbye=false");
     let log = fs::read_to_string(&n1.log).unwrap();
@@ -49,15 +58,19 @@ fn handlers_begin_with_the_members_and_follow_a_reload() {
     let handlers = [members, "query=echo a$HEARSAY_TOKEN; echo b >&2"];
     let mut n2 = start(&place, 2, &json!({ "encrypt_key": KEY, "role": "db", "event_handlers": handlers }), &[]);
     n1.wait_for_log("member joined name=\"n2\"");
+
     assert_eq!(n1.print(&["query", "q", "--tag", "role=db"]), "n2  a\\nb\\n\n");
     assert!(n1.run(&["query", "q", "--tag", "role=d"]).error.contains("no live member has these tags"));
+
     place.write("n2/2.json", &json!({ "event_handlers": [members, "member-join=cut -f1 >> new"] }).to_string());
     n2.process.signal(Signal::HUP);
     n2.wait_for_log("changed=\"tags,event_handlers\" restart=\"encrypt_key\"");
     wait_for(&place.path("new"), "n1\nn2\n");
+
     n2.print(&["leave"]);
     assert_eq!(n2.process.end(), Some(0));
     n1.wait_for_log("member left name=\"n2\"");
+
     let out = fs::read_to_string(place.path("out")).unwrap();
     let mut lines: Vec<_> = out.lines().collect();
     lines.sort_unstable();
@@ -69,12 +82,16 @@ fn tags_are_saved_before_they_change() {
     let place = Place::new(172);
     let config = json!({ "tags_file": "state/tags" });
     let n1 = start(&place, 1, &config, &[]);
+
     assert!(n1.run(&["tags", "lost=1"]).error.contains("cannot write state/tags"));
     fs::create_dir(place.path("state")).unwrap();
     n1.print(&["tags", "kept=1"]);
+
+    // Dropping the agent kills it, so it cannot save anything on its way out.
     drop(n1);
     let n1 = start(&place, 1, &config, &[]);
     assert_eq!(n1.print(&["tags"]), "kept=1\n");
+
     n1.print(&["tags", "kept=2"]);
     place.write("state/tags", r#"{"kept":"1"}"#);
     n1.print(&["reload"]);
@@ -97,9 +114,11 @@ fn a_handler_that_hangs_does_not_outlive_the_agent() {
     let place = Place::new(173);
     let mut n1 = start(&place, 1, &json!({ "event_handlers": ["sleep 1000 & echo $! > pid"] }), &[]);
     wait_for(&place.path("pid"), "\n");
+
     for name in ["a", "b", "c"] {
         n1.print(&["event", name]);
     }
+
     n1.process.terminate();
     n1.wait_for_log("the running one is killed, and 3 further entries are skipped");
     let stat = format!("/proc/{}/stat", fs::read_to_string(place.path("pid")).unwrap().trim());
@@ -109,13 +128,17 @@ fn a_handler_that_hangs_does_not_outlive_the_agent() {
 #[test]
 fn a_crash_with_waiting_handlers_is_reported_at_the_next_start() {
     let place = Place::new(183);
+    // The handler for the event `crash` kills its own agent.
     let config = json!({ "snapshot_path": "snapshot", "event_handlers": ["user:crash=kill -9 $PPID"] });
     let mut n1 = start(&place, 1, &config, &[]);
+
     n1.run(&["event", "crash"]);
     assert_eq!(n1.process.end(), None);
+
     let mut n1 = start(&place, 1, &config, &[]);
     n1.wait_for_log("killed while its handlers had work");
     n1.process.terminate();
+
     let n1 = start(&place, 1, &config, &[]);
     n1.wait_for_log("serving");
     assert!(!fs::read_to_string(&n1.log).unwrap().contains("killed"));
@@ -125,6 +148,7 @@ fn a_crash_with_waiting_handlers_is_reported_at_the_next_start() {
 fn protection_takes_effect_or_the_agent_does_not_start() {
     let place = Place::new(174);
     let settings = place.write("agent.toml", &format!("serf_config = {:?}", place.path("serf.json")));
+
     for (config, expected) in [
         (json!({ "encrypt_key": "AAECAwQF" }), "serf.json: encrypt_key: a key has 16, 24 or 32 bytes, not 6"),
         (json!({ "encrypt_key": [KEY] }), "encrypt_key: it must be a string"),
@@ -140,6 +164,7 @@ fn protection_takes_effect_or_the_agent_does_not_start() {
         let api = place.path("api");
         let ended = run(&["agent", "--config", &settings, "--bind", &place.address(1), "--api", api.to_str().unwrap()]);
         assert!(ended.code == Some(2) && ended.error.contains(expected), "{config}: {ended:?}");
+        // No error message may reveal the key.
         assert!(!ended.error.contains("AAECAwQF"), "{ended:?}");
     }
 }
@@ -149,11 +174,15 @@ fn a_new_member_handles_old_events_only_on_request() {
     let place = Place::new(181);
     let n1 = start(&place, 1, &json!({}), &[]);
     n1.print(&["event", "deploy", "old"]);
+
+    // The handler of each agent appends to a file that is named after its setting: `true` or `false`.
     let config =
         |replay: bool| json!({ "replay_on_join": replay, "event_handlers": [format!("user=cat >> {replay}")] });
     let (n2, _n3) = (start(&place, 2, &config(false), &[]), start(&place, 3, &config(true), &[]));
+
     n2.wait_for_log("handlers skip the event");
     wait_for(&place.path("true"), "old\n");
+
     n1.print(&["event", "deploy", "new"]);
     wait_for(&place.path("false"), "new\n");
     assert_eq!(fs::read_to_string(place.path("false")).unwrap(), "new\n");

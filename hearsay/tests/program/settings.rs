@@ -1,4 +1,5 @@
-//! Wrong settings end an agent at once, and the error names the place.
+//! Tests how an agent reads its settings from flags, environment variables and a file. A wrong setting must stop the
+//! agent at once, with an error that names the flag or the line.
 
 use crate::support::{Place, hearsay, run};
 
@@ -10,6 +11,7 @@ fn a_wrong_value_is_named_with_its_place() {
     let nested = place.write("nested.toml", "[protocol]\nfan = 2\n");
     let broken = place.write("broken.toml", "name = \"n1\"\nbind\n");
     let level = place.write("level.toml", "log = \"loud\"\n");
+
     for (arguments, expected) in [
         (&["--config", &unknown][..], format!("hearsay: {unknown}:3: there is no setting `colour`: ")),
         (&["--config", &number], format!("hearsay: {number}:1: invalid type: integer `3`, expected a string\n")),
@@ -35,6 +37,7 @@ fn a_wrong_value_is_named_with_its_place() {
         let ended = run(&[&["agent"], arguments].concat());
         assert!(ended.error.starts_with(&expected), "{arguments:?}: {}", ended.error);
         assert_eq!((ended.code, ended.out.as_str()), (Some(2), ""), "{arguments:?}");
+        // Only the argument parser's own message has several lines.
         assert!(arguments[0] == "--colour" || ended.error.lines().count() == 1, "{}", ended.error);
     }
 }
@@ -47,6 +50,7 @@ fn a_flag_goes_before_a_variable_and_that_before_the_file() {
     agent.wait_for_log("started name=\"n1\" address=127.0.51.1:7400");
     agent.process.terminate();
 
+    // Both addresses are invalid, so the error shows which of them the agent has used.
     let mut command = hearsay(&["agent", "--config", &file, "--bind", "nowhere"]);
     let ended = command.env("HEARSAY_BIND", "elsewhere").output().unwrap();
     assert!(String::from_utf8_lossy(&ended.stderr).contains("nowhere"));
@@ -61,9 +65,11 @@ fn settings_work_as_people_type_them() {
     let text = "\u{feff}protocol = \"wan\"\r\njoin = \"a,b\"\r\n[tags]\r\nrack = 7\r\nv = 1.10\r\nkeyring = \"k\"\r\n";
     let n1 = place.start(1, &["--config", &place.write("a.toml", text)]);
     n1.wait_for_log("a.toml:6: `keyring` is a tag here");
+
     let (seed, nobody) = (place.address(1), place.address(9));
     let n2 = place.start(2, &["--join", &seed, "--join", &nobody, "--tags", "a=1,b=2", "--tag", "c=3"]);
     n2.print(&["members", "--wait", "2"]);
+
     assert_eq!(n1.print(&["tags"]), "keyring=k\nrack=7\nv=1.10\n");
     assert_eq!(n2.print(&["tags"]), "a=1\nb=2\nc=3\n");
 }

@@ -1,4 +1,5 @@
-//! State and long messages from the command line.
+//! Tests two features of agents from the command line: state (keys and values that each member publishes to the
+//! others), and long messages, which one member sends to another over TCP.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Output, Stdio};
@@ -7,14 +8,16 @@ use test_support::until;
 
 use crate::support::{Agent, Ended, Place, Process};
 
+/// Runs a command for an agent with `input` on its standard input.
 fn with_input(agent: &Agent, arguments: &[&str], input: &[u8]) -> Output {
     let mut command = agent.command(arguments);
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    // It stops reading at its limit.
+    // The write may fail, because the program stops reading when the input exceeds its limit.
     let _ = child.stdin.take().unwrap().write_all(input);
     child.wait_with_output().unwrap()
 }
 
+/// Runs a command that must exit with 1, and returns its standard error.
 fn failure(agent: &Agent, arguments: &[&str]) -> String {
     let Ended { code, error, .. } = agent.run(arguments);
     assert_eq!(code, Some(1), "{arguments:?}: {error}");
@@ -25,10 +28,12 @@ fn failure(agent: &Agent, arguments: &[&str]) -> String {
 fn keys_are_set_read_watched_and_deleted() {
     let place = Place::new(241);
     let [n1, n2, n3] = place.three();
+
     n1.print(&["state", "set", "svc/web ?&#%", "-1"]);
     n2.print(&["state", "set", "svc/web ?&#%", "80\u{1b}[2J"]);
     let blob: Vec<u8> = (0..=255).cycle().take(60_000).collect();
     assert!(with_input(&n2, &["state", "set", "..", "-"], &blob).status.success());
+
     until("all have arrived", || n3.print(&["state", "ls", "--json"]).lines().count() == 3);
     let table = "MEMBER  KEY           VALUE\nn1      svc/web ?&#%  -1\nn2      svc/web ?&#%  80\\u{1b}[2J\n";
     assert_eq!(n3.print(&["state", "ls", "svc/"]), table);
@@ -44,7 +49,9 @@ fn keys_are_set_read_watched_and_deleted() {
     assert!(failure(&n3, &["state", "rm", ".."]).contains("only its owner"));
     assert!(failure(&n3, &["state", "get", "svc"]).contains("no live member has the key"));
     assert!(failure(&n3, &["state", "ls", "--member", "n9"]).contains("no member n9"));
+    // n2 already has 60,000 bytes of state, so this value exceeds the default limit of 64 KiB.
     assert!(failure(&n2, &["state", "set", "more", &"x".repeat(6_000)]).contains("raise state_max"));
+
     let n4 = place.start(4, &["--state-memory", "1000"]);
     until("it lacks room", || n4.run(&["state", "ls"]).error.contains("no room for the state of n1, n2"));
     n4.wait_for_log("raise --state-memory");
@@ -55,6 +62,7 @@ fn a_long_message_reaches_a_pipe_or_fails() {
     let place = Place::new(242);
     let (n1, n2) = (place.start(1, &[]), place.start(2, &["--long-messages"]));
     until("both have names", || [&n1, &n2].iter().all(|agent| agent.run(&["members"]).out.matches("\nn").count() == 2));
+
     let payload: Vec<u8> = (0..=250).cycle().take(3 << 20).collect();
     std::thread::scope(|scope| {
         let received = scope.spawn(|| with_input(&n2, &["receive"], b""));
@@ -64,12 +72,14 @@ fn a_long_message_reaches_a_pipe_or_fails() {
         n1.print(&["send", "--long", "n2", "text"]);
         assert!(received.join().unwrap().ends_with("\"payload\":\"text\",\"who\":\"n1\"}\n"));
     });
+
     let refused = with_input(&n1, &["send", "--long", "n2", "-"], &vec![0; (16 << 20) + 1]);
     assert!(String::from_utf8_lossy(&refused.stderr).contains("more than 16777216 bytes"), "{refused:?}");
     assert!(failure(&n2, &["send", "--long", "n1", "text"]).contains("not delivered: nothing listens at TCP"));
     assert!(failure(&n1, &["receive"]).contains("long_messages = true"));
     assert!(failure(&n1, &["send", "n2", &"x".repeat(5_000)]).contains("use --long"));
 
+    // This receiver's standard output is closed before the message arrives.
     let mut closed = n2.command(&["receive"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     drop(closed.stdout.take());
     n1.print(&["send", "--long", "n2", "text"]);

@@ -1,4 +1,5 @@
-//! Agents as processes, and commands that talk to them.
+//! Helpers that the tests of the program share. They start agents as processes, and run `hearsay` commands that talk to
+//! them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,35 +10,40 @@ use rustix::process::{Pid, kill_process};
 use tempfile::TempDir;
 use test_support::{until, until_seen};
 
-/// Files that a host and the command line of release 5318529 stored.
+/// The folder with files that a host and the command line of release 0.1.1 (commit 5318529) have stored.
 #[cfg(feature = "tasks")]
 pub(crate) const RELEASED_HOST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../released/5318529/host");
 
-/// A folder for the sockets and files of a test, and the network of its agents: 127.0.NETWORK.x.
+/// A temporary folder for the sockets and files of a test, and a range of loopback addresses for its agents.
 pub(crate) struct Place {
     folder: TempDir,
+    /// The third byte of the agents' addresses, 127.0.NETWORK.x. Tests that run in parallel need different numbers if
+    /// they use these addresses.
     network: u8,
 }
 
-/// A process that is killed at the end of its test.
+/// A child process that is killed when it is dropped.
 pub(crate) struct Process(pub(crate) Child);
 
-/// An agent.
+/// A running `hearsay agent`.
 pub(crate) struct Agent {
     pub(crate) process: Process,
+    /// The path of the Unix socket on which the agent serves its API.
     pub(crate) api: PathBuf,
+    /// The path of the file that receives the agent's log.
     pub(crate) log: PathBuf,
 }
 
-/// Text and exit code of a command that has ended.
+/// The exit code and the output of a command that has exited.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Ended {
+    /// The exit code, or `None` if a signal killed the command.
     pub(crate) code: Option<i32>,
     pub(crate) out: String,
     pub(crate) error: String,
 }
 
-/// Returns a command without variables of the person who runs the tests.
+/// Returns a command with empty standard input, and without the `HEARSAY_` variables of the person who runs the tests.
 pub(crate) fn clean(program: &str) -> Command {
     let mut command = Command::new(program);
     for (key, _) in std::env::vars().filter(|(key, _)| key.starts_with("HEARSAY_")) {
@@ -47,21 +53,21 @@ pub(crate) fn clean(program: &str) -> Command {
     command
 }
 
-/// Returns the program with arguments.
+/// Returns a command that runs the built `hearsay` with these arguments.
 pub(crate) fn hearsay(arguments: &[&str]) -> Command {
     let mut command = clean(env!("CARGO_BIN_EXE_hearsay"));
     command.args(arguments);
     command
 }
 
-/// Returns the program with arguments and a time limit, after which its exit code is 124.
+/// Returns a command that runs `hearsay` for at most 60 s. If the time runs out, the exit code is 124.
 fn limited(arguments: &[&str]) -> Command {
     let mut command = clean("timeout");
     command.args(["60", env!("CARGO_BIN_EXE_hearsay")]).args(arguments);
     command
 }
 
-/// Runs the program to its end.
+/// Runs `hearsay` with these arguments, and waits until it exits.
 pub(crate) fn run(arguments: &[&str]) -> Ended {
     limited(arguments).output().unwrap().into()
 }
@@ -82,22 +88,24 @@ impl Place {
         self.folder.path().join(name)
     }
 
+    /// Writes a file in the folder, and returns its path.
     pub(crate) fn write(&self, name: &str, text: &str) -> String {
         let path = self.path(name);
         fs::write(&path, text).unwrap();
         path.to_str().unwrap().to_owned()
     }
 
-    /// Returns the address of an agent.
+    /// Returns the address of the agent with this number, as `IP:PORT`.
     pub(crate) fn address(&self, number: u8) -> String {
         format!("127.0.{}.{number}:7400", self.network)
     }
 
-    /// Starts agent `n1`, `n2` … with more flags.
+    /// Starts the agent `n<number>` with additional flags. It joins n1, unless the flags include `--join`.
     pub(crate) fn start(&self, number: u8, flags: &[&str]) -> Agent {
         let api = self.path(&format!("n{number}.sock"));
         let log = self.path(&format!("n{number}.log"));
         let (name, bind, join) = (format!("n{number}"), self.address(number), self.address(1));
+
         let mut command = hearsay(&["agent", "--name", &name, "--bind", &bind]);
         if !flags.contains(&"--join") {
             command.args(["--join", &join]);
@@ -107,6 +115,7 @@ impl Place {
             .arg(&api)
             .args(flags)
             .stderr(fs::File::options().create(true).append(true).open(&log).unwrap());
+
         Agent { process: Process(command.spawn().unwrap()), api, log }
     }
 
@@ -122,26 +131,26 @@ impl Place {
 }
 
 impl Agent {
-    /// Returns a command for this agent.
+    /// Returns a `hearsay` command that talks to this agent.
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let mut command = hearsay(arguments);
         command.env("HEARSAY_API", &self.api);
         command
     }
 
-    /// Runs a command for this agent to its end.
+    /// Runs a command that talks to this agent, and waits until it exits.
     pub(crate) fn run(&self, arguments: &[&str]) -> Ended {
         limited(arguments).env("HEARSAY_API", &self.api).output().unwrap().into()
     }
 
-    /// Runs a command that must succeed, and returns what it prints.
+    /// Runs a command that must succeed without writing to standard error, and returns its standard output.
     pub(crate) fn print(&self, arguments: &[&str]) -> String {
         let ended = self.run(arguments);
         assert_eq!((ended.code, ended.error.as_str()), (Some(0), ""), "{arguments:?}: {ended:?}");
         ended.out
     }
 
-    /// Waits for a text in the log.
+    /// Waits until the agent's log contains `text`.
     #[track_caller]
     pub(crate) fn wait_for_log(&self, text: &str) {
         wait_for(&self.log, text);
@@ -153,12 +162,12 @@ impl Process {
         kill_process(Pid::from_child(&self.0), what).unwrap();
     }
 
-    /// Waits until the process ends, and returns its exit code.
+    /// Waits until the process exits. Returns its exit code, or `None` if a signal killed it.
     pub(crate) fn end(&mut self) -> Option<i32> {
         until_seen("the end of a process", || self.0.try_wait().unwrap(), Option::is_some).unwrap().code()
     }
 
-    /// Ends the process as a service manager does.
+    /// Stops the process with SIGTERM, as a service manager does, and asserts that it exits with 0.
     pub(crate) fn terminate(&mut self) {
         self.signal(Signal::TERM);
         assert_eq!(self.end(), Some(0));
@@ -172,7 +181,7 @@ impl Drop for Process {
     }
 }
 
-/// Waits for a text in a file.
+/// Waits until `file` exists and contains `text`.
 #[track_caller]
 pub(crate) fn wait_for(file: &Path, text: &str) {
     until(&format!("{text:?} in {}", file.display()), || fs::read_to_string(file).is_ok_and(|it| it.contains(text)));

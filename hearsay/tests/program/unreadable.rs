@@ -1,17 +1,20 @@
-//! `login` and `demo` neither overwrite nor delete a file that they cannot read.
+//! Tests that `hearsay login` and `hearsay demo` neither overwrite nor delete a file that they cannot read.
 
 use std::fs::{self, File};
 
 use crate::jobs::Demo;
 use crate::support::{Ended, Place, hearsay};
 
-/// Asserts that a command fails because of the content of a file, and keeps it. Restores the former content.
+/// Runs `command` with `content` in the file `name`, and asserts that it fails with an error about that file and leaves
+/// the file unchanged. The file's former content is restored afterwards.
 fn assert_refused(demo: &Demo, name: &str, content: &[u8], command: impl Fn() -> Ended) {
     let file = demo.0.path(name);
     let former = fs::read(&file).unwrap();
+
     fs::write(&file, content).unwrap();
     let (ended, kept) = (command(), fs::read(&file));
     fs::write(&file, former).unwrap();
+
     let expected = format!("hearsay: cannot read {}: ", file.display());
     assert!(ended.code == Some(1) && ended.error.starts_with(&expected), "{ended:?}");
     assert_eq!(kept.unwrap(), content);
@@ -23,15 +26,18 @@ fn login_replaces_only_a_login_or_a_blank_file() {
     let file = demo.0.path("login.toml");
     let sound = fs::read_to_string(&file).unwrap();
     let fields: toml::Table = sound.parse().unwrap();
+
     let log_in = || {
         let password = File::open(demo.0.path("demo/server/first-password")).unwrap();
         let mut command = hearsay(&["login", fields["server"].as_str().unwrap()]);
         Ended::from(command.env("HEARSAY_LOGIN", &file).stdin(password).output().unwrap())
     };
+
     let (newer, bad_certificate) = (format!("{sound}future = 1\n"), format!("{sound}certificate = '?'\n"));
     for content in [b"\xff\xfe", newer.as_bytes(), bad_certificate.as_bytes()] {
         assert_refused(&demo, "login.toml", content, log_in);
     }
+
     let neighbour = demo.0.write("login.new", "another file");
     for content in [sound.as_str(), ""] {
         fs::write(&file, content).unwrap();
@@ -50,6 +56,7 @@ fn a_demo_keeps_its_unreadable_files() {
         }
     }
     assert_refused(&demo, "demo/h1/server", b"garbage", || demo.run(&["demo", "up", "1"]));
+
     demo.print(&["demo", "up", "1"]);
     demo.print(&["demo", "down"]);
     assert!(!demo.0.path("demo").exists() && !demo.0.path("login.toml").exists());
@@ -60,6 +67,7 @@ fn a_foreign_folder_named_demo_stays() {
     let demo = Demo(Place::new(0));
     fs::create_dir(demo.0.path("demo")).unwrap();
     let file = demo.0.write("demo/slides", "text");
+
     for command in ["up", "down"] {
         let ended = demo.run(&["demo", command]);
         assert!(ended.code == Some(1) && ended.error.contains("not a demo"), "{ended:?}");

@@ -1,3 +1,5 @@
+// Tests the unpacking of untrusted archives: the supported formats, entries that try to leave the target folder,
+// damage, and the limits on size and number.
 use std::fs;
 use std::io::{Cursor, Write as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _};
@@ -13,18 +15,21 @@ use tempfile::TempDir;
 use super::tree::BLOCK;
 use super::*;
 
+/// The full limits on bytes and entries, with unlimited disk space.
 const ROOM: Room = Room { bytes: BYTES_MAX, entries: ENTRIES_MAX, disk: u64::MAX };
 
-/// Returns an archive of entries with a type, a name, and a content or target.
+/// Returns a tar archive. Each entry is given by its type, its name, and its content or link target.
 fn pack(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
     let mut builder = Builder::new(Vec::new());
     for &(kind, name, text) in entries {
         let mut header = Header::new_gnu();
-        // The setters refuse the names that these tests need.
+        // The header's bytes are written directly, because the setters refuse the unsafe names that these tests need.
         header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
         let (target, content) = if kind.is_symlink() || kind.is_hard_link() { (text, "") } else { ("", text) };
         header.as_old_mut().linkname[..target.len()].copy_from_slice(target.as_bytes());
+
         header.set_entry_type(kind);
+        // Unpacking must drop the set-ID bits and the write permissions of group and others.
         header.set_mode(0o6777);
         header.set_size(content.len() as u64);
         header.set_cksum();
@@ -39,7 +44,8 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-/// Like [`pack`], with `/` at the end of a folder and `->` in a link.
+/// Like [`pack`], but returns a zip archive. A name that ends with `/` is a folder, and a content that begins with `->`
+/// is the target of a link.
 fn pack_zip(entries: &[(&str, &str)]) -> Vec<u8> {
     let (mut writer, options) = (ZipWriter::new(Cursor::new(Vec::new())), SimpleFileOptions::default());
     for &(name, text) in entries {
@@ -55,7 +61,7 @@ fn pack_zip(entries: &[(&str, &str)]) -> Vec<u8> {
     writer.finish().unwrap().into_inner()
 }
 
-/// Returns the output of a line of shell that runs in a folder, or nothing if a program is missing.
+/// Runs a line of shell in a folder, and returns its output, or `None` if the program is not installed.
 fn output(folder: &Path, line: &str) -> Option<Vec<u8>> {
     let ended = Command::new("sh").args(["-c", line]).current_dir(folder).output().unwrap();
     (ended.status.code() != Some(127)).then_some(ended.stdout)
@@ -65,10 +71,12 @@ fn extract_into(archive: &[u8], folder: &Path, room: Room, links: Links) -> Resu
     extract(Cursor::new(archive), &mut Tree::new(folder, room, links))
 }
 
-/// Returns the error, after checking that nothing was written beside the folder.
+/// Unpacks an archive that must be refused, and returns the error. Asserts that nothing was written beside the target
+/// folder.
 fn refusal(archive: &[u8], room: Room) -> String {
     let outer = TempDir::new().unwrap();
     fs::create_dir(outer.path().join("in")).unwrap();
+
     let error = extract_into(archive, &outer.path().join("in"), room, Links::Inside).unwrap_err();
     assert_eq!(fs::read_dir(outer.path()).unwrap().count(), 1, "{error}");
     error
@@ -85,11 +93,14 @@ fn ordinary_archives_are_unpacked_without_dangerous_modes() {
         (EntryType::Link, "copy", "./bin/app"),
         (EntryType::Symlink, "lib/app", "../bin/app"),
     ]);
+
+    // An archive may consist of several gzip members or zstd frames, and gzip may be followed by padding.
     let halves = [gzip(&plain[..1000]), gzip(&plain[1000..]), vec![0; 100]].concat();
     let zipped = pack_zip(&[("bin/", ""), ("bin/app", "new"), ("copy", "new"), ("lib/app", "->../bin/app")]);
     let frames = [&plain[..1000], &plain[1000..]].map(|half| zstd::encode_all(half, 3).unwrap()).concat();
     let source = TempDir::new().unwrap();
     fs::write(source.path().join("plain"), &plain).unwrap();
+
     for archive in [gzip(&plain), halves, zipped, frames, plain].into_iter().chain(output(source.path(), "xz <plain")) {
         let folder = TempDir::new().unwrap();
         extract_into(&archive, folder.path(), ROOM, Links::Inside).unwrap();
@@ -119,6 +130,7 @@ fn nothing_leaves_the_folder() {
         let error = refusal(&pack(entries), ROOM);
         assert!(error.contains(expected), "{entries:?}: {error}");
     }
+
     for (entries, expected) in [
         (&[("../x", "")][..], "leads out"),
         (&[("a", "->/dev/null")], "may lead out"),
@@ -134,6 +146,7 @@ fn nothing_is_written_through_a_link_that_may_lead_anywhere() {
     let (outside, link) = (TempDir::new().unwrap(), EntryType::Symlink);
     let target = outside.path().to_str().unwrap();
     let file = format!("{target}/file");
+
     for (entries, is_accepted) in [
         (&[(link, "log", target)][..], true),
         (&[(link, "log", &file), (EntryType::Regular, "log", "x")], true),
@@ -145,12 +158,14 @@ fn nothing_is_written_through_a_link_that_may_lead_anywhere() {
     }
 }
 
-/// Returns a folder with a sparse file, and its archives in each format of the installed programs.
+/// Returns a folder with the sparse file `holes` of this size, and an archive of that file in each sparse format that
+/// the installed programs can write.
 fn sparse_archives(size: u64) -> (TempDir, Vec<Vec<u8>>) {
     let folder = TempDir::new().unwrap();
     let file = File::create(folder.path().join("holes")).unwrap();
     file.set_len(size).unwrap();
     [1 << 20, 3 << 20].into_iter().for_each(|offset| file.write_all_at(b"data", offset).unwrap());
+
     let pax = ["0.0", "0.1", "1.0"].map(|version| format!("tar --format=pax --sparse-version={version} -S"));
     let programs = pax.iter().map(String::as_str).chain(["tar --format=gnu -S", "bsdtar"]);
     let archives = programs.filter_map(|program| output(folder.path(), &format!("{program} -cf - holes"))).collect();
@@ -160,7 +175,9 @@ fn sparse_archives(size: u64) -> (TempDir, Vec<Vec<u8>>) {
 #[test]
 fn sparse_files_keep_their_content_and_their_holes() {
     let (source, archives) = sparse_archives(8 << 20);
+    // GNU tar provides four formats, and bsdtar is optional.
     assert!(archives.len() >= 4);
+
     for archive in archives {
         let folder = TempDir::new().unwrap();
         extract_into(&archive, folder.path(), ROOM, Links::Inside).unwrap();
@@ -174,18 +191,25 @@ fn sparse_files_keep_their_content_and_their_holes() {
 fn damaged_archives_stay_within_the_folder_and_the_limits() {
     let mut archives = sparse_archives(4 << 20).1;
     archives.push(pack_zip(&[("a/b", "content"), ("a/c", "->b")]));
+
     let mut state = 1_u64;
+    // A linear congruential generator with the constants of Knuth's MMIX.
     let mut draw = |limit: usize| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (state >> 33) as usize % limit
     };
+
     for _ in 0..400 {
         let mut archive = archives[draw(archives.len())].clone();
+        // Only non-zero bytes are damaged, because most of an archive is padding.
         let used: Vec<usize> = (0..archive.len()).filter(|&at| archive[at] != 0).collect();
         (0..=draw(3)).for_each(|_| archive[used[draw(used.len())]] = b"0199,\n/.\xff"[draw(9)]);
+
         let outer = TempDir::new().unwrap();
         fs::create_dir(outer.path().join("in")).unwrap();
+        // The result does not matter, since a damaged archive may still be valid.
         let _ = extract_into(&archive, &outer.path().join("in"), Room { bytes: 8 << 20, ..ROOM }, Links::Inside);
+
         let sizes =
             fs::read_dir(outer.path().join("in")).unwrap().map(|entry| entry.unwrap().metadata().unwrap().len());
         assert!(sizes.max() <= Some(8 << 20) && fs::read_dir(outer.path()).unwrap().count() == 1);
@@ -196,8 +220,11 @@ fn damaged_archives_stay_within_the_folder_and_the_limits() {
 fn other_formats_and_damage_are_named() {
     let whole = pack(&[(EntryType::Regular, "a", &"x".repeat(2000))]);
     let mut flipped = gzip(&whole);
+    // A gzip file ends with a checksum and a length of 4 bytes each.
     let checksum = flipped.len() - 8;
     flipped[checksum] ^= 1;
+
+    // The first cases begin with the magic numbers of zip, xz, zstd (twice) and bzip2.
     for (archive, expected) in [
         (&b"PK\x03\x04.."[..], "damaged"),
         (b"\xfd7zXZ\0..", "damaged"),
@@ -217,9 +244,11 @@ fn other_formats_and_damage_are_named() {
 #[test]
 fn limits_are_checked_before_an_entry_is_written() {
     let two = pack(&[(EntryType::Regular, "a", "12345"), (EntryType::Regular, "b", "12345")]);
+    // The messages name the real limits, even though the test lowers them.
     assert!(refusal(&two, Room { entries: 1, ..ROOM }).contains("500000 entries"));
     assert!(refusal(&two, Room { bytes: 9, ..ROOM }).contains("32 GiB"));
     assert!(refusal(&two, Room { disk: BLOCK, ..ROOM }).contains("free disk"));
+
     let name = "x".repeat(2 << 20);
     let long =
         pack(&[(EntryType::Regular, "a", ""), (EntryType::GNULongName, "b", &name), (EntryType::Regular, "c", "")]);
@@ -239,6 +268,7 @@ fn an_archive_that_is_cut_between_entries_or_in_its_checksum_is_refused() {
     let plain = pack(&[(EntryType::Regular, "a", "1"), (EntryType::Regular, "b", "2")]);
     let packed = gzip(&plain);
     let (framed, zipped) = (zstd::encode_all(&plain[..], 3).unwrap(), pack_zip(&[("a", "1")]));
+    // The first entry of the plain archive takes 1024 bytes: one block for its header and one for its content.
     for cut in [&plain[..1024], &packed[..packed.len() - 6], &framed[..framed.len() - 1], &zipped[..zipped.len() - 30]]
     {
         assert!(refusal(cut, ROOM).contains("damaged or incomplete"));

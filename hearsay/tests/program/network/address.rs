@@ -1,4 +1,5 @@
-//! The addresses of a server: what it advertises, where it encrypts, and a move.
+//! Tests the addresses of the control server: which address it advertises to hosts, when its API is encrypted, and how
+//! hosts follow it to a new address.
 
 use std::fs;
 use std::io::Write as _;
@@ -16,12 +17,13 @@ use super::Site;
 use crate::support::{Process, Signal, hearsay, wait_for};
 
 impl Site {
+    /// Runs `host add`, and returns the join token with which a machine can enrol at the server.
     fn join_token(&self) -> JoinToken {
         let answer: Value = serde_json::from_str(&self.print("login", &["--json", "host", "add"])).unwrap();
         answer["token"].as_str().unwrap().parse().unwrap()
     }
 
-    /// Waits until the only host has a session, and is alive in the server's gossip network.
+    /// Waits until the only host has a session with the server, and is alive in the server's gossip network.
     fn wait_for_host(&self) {
         until("the host", || {
             let host: Value = serde_json::from_str(&self.print("login", &["--json", "host", "ls"])).unwrap_or_default();
@@ -37,12 +39,13 @@ fn a_server_moves_and_its_host_is_not_enrolled_again() {
     let mut server = site.serve(&["--http", &http, "--listen", &old]);
     site.wait_for_log("which only this machine can reach", 1);
     site.print("login", &["login", &http]);
+
     let (token, data) = (site.join_token().to_string(), site.file("host"));
     let mut agent = site.place.start(1, &["--data", &data, "--join", "", "--server", &token]);
     site.wait_for_host();
     let enrolment = site.read("host/server");
 
-    // Another address and port, with the token as a flag. Then a name, with the token on standard input.
+    // The server first moves to another address and port, and the agent gets the changed token as a flag.
     agent.process.terminate();
     server.terminate();
     let new = "127.0.191.202:7411";
@@ -51,14 +54,17 @@ fn a_server_moves_and_its_host_is_not_enrolled_again() {
     site.wait_for_host();
     assert!(site.print("login", &["exec", "--on", "n1", "--", "echo", "moved"]).contains("n1  moved"));
 
+    // The server then advertises a name, and the agent gets the changed token on standard input.
     agent.process.terminate();
     server.terminate();
     let _server = site.serve(&["--http", &http, "--listen", "127.0.0.1:7191", "--advertise", "localhost"]);
     assert_eq!(site.join_token().server, "localhost:7191");
+
     let mut command = hearsay(&["agent", "--name", "n1", "--bind", &site.place.address(1), "--server", "-"]);
     command.args(["--data", &data, "--api", &site.file("n1.sock")]).stdin(Stdio::piped()).stderr(Stdio::null());
     let mut agent = Process(command.spawn().unwrap());
     writeln!(agent.0.stdin.take().unwrap(), "{}", token.replace(&old, "localhost:7191")).unwrap();
+
     site.wait_for_host();
     assert_eq!(site.read("host/server"), enrolment);
 }
@@ -69,12 +75,13 @@ fn tokens_and_gossip_have_the_advertised_address() {
     let (http, listen) = (site.place.address(200), site.place.address(201));
     let mut server = site.serve(&["--http", &http, "--listen", &listen, "--advertise", "127.0.192.9:17481"]);
     site.print("login", &["login", &http]);
+
     let token = site.join_token();
     assert_eq!((token.server.as_str(), token.gossip_port), ("127.0.192.9:17481", Some(17481)));
     site.wait_for_log("started address=127.0.192.9:17481", 1);
     assert!(!site.read("log").contains("only this machine"));
 
-    // SIGHUP never ends it.
+    // SIGHUP must not stop the server, even if it has no certificate to reload.
     server.signal(Signal::HUP);
     site.wait_for_log("there is no --certificate to reload", 1);
     server.terminate();
@@ -89,10 +96,12 @@ fn the_api_is_plain_for_other_machines_only_on_request() {
     let site = Site::new(193);
     let _server = site.serve(&["--http", "0.0.0.0:0", "--listen", "127.0.0.1:0", "--plain-http"]);
     site.wait_for_log("is not encrypted: let only the proxy reach it", 1);
+
     let log = site.read("log");
     let port = log.split("api=http://0.0.0.0:").nth(1).unwrap().split(' ').next().unwrap();
     site.print("login", &["login", &format!("http://127.0.0.1:{port}")]);
     site.expect("other", &["login", &format!("https://127.0.0.1:{port}")], 1, "it does not speak HTTPS");
+
     let flags = ["server", "--data", &site.file("other"), "--plain-http", "--certificate=a", "--certificate-key=b"];
     site.expect("login", &flags, 1, "exclude each other");
 }
@@ -100,23 +109,30 @@ fn the_api_is_plain_for_other_machines_only_on_request() {
 #[test]
 fn an_agent_dials_again_if_the_other_side_is_silent() {
     let site = Site::new(194);
+    // The listeners stand in for servers that accept a connection and never answer.
     let addresses = [201, 202].map(|number| site.place.address(number));
     let listeners = addresses.each_ref().map(|address| TcpListener::bind(address).unwrap());
+
     let certificate = rcgen::generate_simple_self_signed(["hearsay".to_owned()]).unwrap().cert.der().to_vec();
     let [new, enrolled] = addresses.map(|server| {
         JoinToken { server, secret: vec![7; 16], certificate: certificate.clone(), gossip_port: None }.to_string()
     });
+
+    // This stored enrolment makes the second agent start as a host that has already enrolled.
     fs::create_dir(site.file("enrolled")).unwrap();
     site.place.write("enrolled/server", &serde_json::json!({ "token": enrolled, "key": "0f" }).to_string());
     let agents = [(1, "new", new), (2, "enrolled", enrolled)]
         .map(|(number, data, token)| site.place.start(number, &["--data", &site.file(data), "--server", &token]));
+
     for (listener, agent) in listeners.iter().zip(&agents) {
         listener.set_nonblocking(true).unwrap();
         let mut connections = Vec::new();
         let count = || {
+            // The connections are kept open, so that the agent sees silence rather than a closed connection.
             connections.extend(listener.accept());
             connections.len()
         };
+
         within(Duration::from_secs(60), "a second connection", count, |&count| count == 2);
         wait_for(&agent.log, "no answer within 15 s");
     }
@@ -127,6 +143,7 @@ fn the_event_stream_of_an_agent_asks_proxies_not_to_buffer() {
     let site = Site::new(197);
     let agent = site.place.start(1, &[]);
     agent.wait_for_log("serving");
+
     let request = Request::new("GET", "/api/events").headers(&["Accept: text/event-stream"]);
     let (response, _) = request.open(UnixStream::connect(&agent.api).unwrap());
     assert_eq!(response.header("x-accel-buffering"), Some("no"), "{response:?}");

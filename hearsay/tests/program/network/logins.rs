@@ -1,4 +1,7 @@
-//! Logins, and the certificates that they accept.
+//! Tests which server certificates a login accepts. A login is the file that `hearsay login` saves for later commands.
+//! It trusts either certificate authorities or one *pinned* certificate with its renewals.
+//!
+//! The first argument of `print` and `expect` names the login file, so one test can keep several logins.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _};
@@ -13,10 +16,13 @@ use test_support::until;
 use super::Site;
 use crate::support::{Process, Signal, hearsay};
 
+/// A harmless command that shows whether a login can reach the server.
 const LS: &[&str] = &["host", "ls"];
 
-/// Years in which a certificate ends.
+/// The year of expiry of a certificate that is still valid.
 const VALID: i32 = 3000;
+
+/// The year of expiry of a certificate that has expired.
 const EXPIRED: i32 = 2020;
 
 fn pem(label: &str, der: &[u8]) -> String {
@@ -27,7 +33,7 @@ fn key() -> KeyPair {
     KeyPair::generate().unwrap()
 }
 
-/// All authorities have the same name, so only their keys tell them apart.
+/// A certificate authority. All authorities in these tests have the same name, so only their keys tell them apart.
 struct Authority {
     pem: String,
     issuer: Issuer<'static, KeyPair>,
@@ -46,6 +52,7 @@ impl Authority {
         Self { pem: pem("CERTIFICATE", params.self_signed(&key).unwrap().der()), issuer: Issuer::new(params, key) }
     }
 
+    /// Returns a certificate in PEM for `key` and the host `name`, which expires on 1 January of the year `until`.
     fn issue(&self, key: &KeyPair, name: &str, until: i32) -> String {
         let mut params = CertificateParams::new([name.to_owned()]).unwrap();
         params.not_after = date_time_ymd(until, 1, 1);
@@ -53,12 +60,13 @@ impl Authority {
     }
 }
 
-/// A server with `--certificate`.
+/// A server that was started with `--certificate`.
 struct Server {
     site: Site,
     process: Process,
-    /// Its URL by the name `localhost`, and by its address.
+    /// The URL of the API with the host name `localhost`.
     url: String,
+    /// The URL of the API with the address 127.0.0.1.
     by_address: String,
 }
 
@@ -68,16 +76,18 @@ impl Server {
         let (chain, key) = Self::write(&site, chain, key);
         let any = "127.0.0.1:0";
         let process = site.serve(&["--http", any, "--listen", any, "--certificate", &chain, "--certificate-key", &key]);
+
         let log = site.read("log");
         let by_address = log.split("api=").nth(1).unwrap().split(' ').next().unwrap().to_owned();
         Self { site, process, url: by_address.replace("127.0.0.1", "localhost"), by_address }
     }
 
+    /// Writes the certificate chain and the key to the server's files, and returns their paths.
     fn write(site: &Site, chain: &str, key: &KeyPair) -> (String, String) {
         (site.place.write("chain.pem", chain), site.place.write("key.pem", &pem("PRIVATE KEY", key.serialized_der())))
     }
 
-    /// Replaces the files, sends SIGHUP, and waits for a new line in the log.
+    /// Replaces the certificate and the key, sends SIGHUP, and waits until `line` appears once more in the log.
     fn reload(&self, chain: &str, key: &KeyPair, line: &str) {
         let before = self.site.read("log").matches(line).count();
         Self::write(&self.site, chain, key);
@@ -85,11 +95,12 @@ impl Server {
         self.site.wait_for_log(line, before + 1);
     }
 
+    /// Replaces the certificate and the key, and waits until the server has accepted them.
     fn renew(&self, chain: &str, key: &KeyPair) {
         self.reload(chain, key, "reloaded the certificate");
     }
 
-    /// Returns the last fingerprint in the log.
+    /// Returns the certificate fingerprint that the server logged last.
     fn fingerprint(&self) -> String {
         self.site.read("log").rsplit("fingerprint=\"").next().unwrap().split('"').next().unwrap().to_owned()
     }
@@ -101,32 +112,40 @@ fn a_pinned_login_survives_renewals_and_accepts_no_stranger() {
     let server = Server::start(186, &authority.issue(&first, "hearsay.example.org", VALID), &first);
     let site = &server.site;
     site.expect("login", &["login", &server.by_address], 0, "the password is sent although nothing confirms");
+
     let token = site.print("login", &["token", "add"]);
     let keys: Vec<_> = token.lines().filter_map(|line| line.split(' ').next()).collect();
     assert_eq!(keys, ["server", "certificate", "account", "token"], "the form of release 5318529");
     site.place.write("cron", &format!("\u{feff}{}", token.replace('\n', "\r\n")));
+
+    // Renews the certificate with a new key. `more` has further certificates that the server presents after its own.
     let issue = |by: &Authority, name: &str, more: &str| {
         let key = key();
         server.renew(&(by.issue(&key, name, VALID) + more), &key);
     };
 
-    // The same key, the same authority as the server presents it, and the same authority as the system knows it.
+    // The login accepts a renewal with the same key. It also accepts a new key from the same authority, if the server
+    // presents that authority or the system trusts it.
     server.renew(&authority.issue(&first, "hearsay.example.org", VALID + 1), &first);
     site.print("cron", LS);
+
     issue(&authority, "hearsay.example.org", &authority.pem);
     site.print("cron", LS);
+
     issue(&authority, "hearsay.example.org", "");
     site.expect("cron", LS, 1, &format!("a new certificate, {}", server.fingerprint()));
     site.place.write("system.pem", &authority.pem);
     site.print("cron", LS);
 
-    // Another customer of the authority, and another authority that presents the true one and vouches for its key.
+    // The login refuses a certificate that the same authority issued for another name. It also refuses a certificate
+    // from another authority, even if the chain includes the true authority and a signature on its key.
     issue(&authority, "other.example.org", &authority.pem);
     site.expect("cron", LS, 1, "a new certificate");
     let vouched = Authority::params().signed_by(authority.issuer.key(), &stranger.issuer).unwrap();
     let issuers = [pem("CERTIFICATE", vouched.der()), stranger.pem.clone(), authority.pem.clone()];
     issue(&stranger, "hearsay.example.org", &issuers.concat());
     site.expect("cron", LS, 1, "a new certificate");
+
     site.expect("login", &["login", &server.by_address], 1, "log in again with --fingerprint");
     site.print("login", &["login", &server.by_address, "--fingerprint", &server.fingerprint()]);
     site.print("login", LS);
@@ -138,12 +157,15 @@ fn authorities_are_trusted_for_the_name_of_the_server() {
     let server = Server::start(187, &authority.issue(&first, "localhost", VALID), &first);
     let (site, url) = (&server.site, server.url.as_str());
     let (ca, other) = (site.place.write("ca.pem", &authority.pem), site.place.write("other.pem", &stranger.pem));
+
     site.expect("ca", &["login", url, "--ca", &other], 1, "is not from an authority in ");
     site.expect("ca", &["login", &server.by_address, "--ca", &ca], 1, "is not for 127.0.0.1, but for localhost");
     site.expect("ca", &["login", url, "--ca", &site.file("key.pem")], 2, "there is no certificate in it");
+
     site.print("ca", &["login", url, "--ca", &ca]);
     fs::remove_file(ca).unwrap();
     site.place.write("cron", &site.print("ca", &["token", "add"]));
+
     site.place.write("system.pem", &authority.pem);
     site.print("system", &["login", url]);
     site.expect("address", &["login", &server.by_address], 0, "warning: its certificate is not for 127.0.0.1");
@@ -153,6 +175,7 @@ fn authorities_are_trusted_for_the_name_of_the_server() {
     for login in ["ca", "cron", "system", "address"] {
         site.print(login, LS);
     }
+
     server.renew(&stranger.issue(&second, "localhost", VALID), &second);
     for arguments in [LS, &["login", url]] {
         site.expect("system", arguments, 1, "is not from a trusted authority");
@@ -166,11 +189,13 @@ fn a_fingerprint_is_compared_before_the_password_is_sent() {
     let first = key();
     let server = Server::start(188, &Authority::new().issue(&first, "localhost", VALID), &first);
     let (site, url) = (&server.site, server.url.as_str());
+
     site.expect("login", &["login", url, "--fingerprint", &"0".repeat(64)], 1, "The password was not sent");
     site.expect("login", &["login", url, "--fingerprint", "AB:CD"], 2, "64 hexadecimal digits");
     let plain = url.replace("https", "http");
     site.expect("login", &["login", &plain, "--fingerprint", &server.fingerprint()], 2, "write https://");
     site.expect("login", LS, 1, &format!("HEARSAY_LOGIN names {}, which does not exist", site.file("login")));
+
     site.print("login", &["login", url, "--fingerprint", &server.fingerprint().replace(':', "").to_lowercase()]);
     assert_eq!(site.print("login", &["token", "ls"]).matches(" login ").count(), 1);
     site.print("own", &["login", &server.by_address, "--ca", &site.file("chain.pem")]);
@@ -183,14 +208,16 @@ fn an_expired_certificate_is_refused() {
     let server = Server::start(189, &expired, &first);
     let (site, url) = (&server.site, server.url.as_str());
     site.wait_for_log("chain.pem expired at 2020-01-01", 1);
+
     let der: String = expired.lines().filter(|line| !line.starts_with('-')).collect();
     let address = url.trim_start_matches("https://");
     site.place.write("old", &format!("server = '{address}'\ncertificate = '{der}'\naccount = 'a'\ntoken = 't'\n"));
+
     site.expect("old", LS, 1, "its certificate expired at 2020-01-01");
     site.expect("login", &["login", url], 1, "its certificate expired at 2020-01-01");
     site.expect("login", &["login", url, "--fingerprint", &server.fingerprint()], 1, "expired at");
 
-    // The login reaches the API again, which does not know its token.
+    // After the renewal the connection succeeds, and the API rejects the login's made-up token.
     server.renew(&(authority.issue(&first, "localhost", VALID)), &first);
     site.expect("old", LS, 1, "has ended: hearsay login");
 }
@@ -204,6 +231,7 @@ fn a_bad_file_leaves_the_old_certificate_in_use() {
     let (chain, key) = (site.file("chain.pem"), site.file("key.pem"));
     let check = ["server", "--data", "-", "--check-certificate", "--certificate", &chain, "--certificate-key", &key];
     assert!(site.print("login", &check).contains(&fingerprint));
+
     for (chain, reason) in [
         (String::new(), "there is no certificate"),
         (good.clone(), "KeyMismatch"),
@@ -219,11 +247,13 @@ fn a_bad_file_leaves_the_old_certificate_in_use() {
 
 #[test]
 fn the_stored_logins_of_version_2_are_used() {
+    // Runs a command with a sample login, and accepts its connection in place of the server that the login names.
     let start = |name: &str| {
         let file = format!("{}/tests/samples/{name}", env!("CARGO_MANIFEST_DIR"));
         let login: toml::Table = fs::read_to_string(&file).unwrap().parse().unwrap();
         let listener = TcpListener::bind(login["server"].as_str().unwrap().split('/').nth(2).unwrap()).unwrap();
         let process = Process(hearsay(LS).env("HEARSAY_LOGIN", file).stderr(Stdio::null()).spawn().unwrap());
+
         listener.set_nonblocking(true).unwrap();
         let mut accepted = None;
         until("a connection", || {
@@ -232,6 +262,7 @@ fn the_stored_logins_of_version_2_are_used() {
         });
         (process, accepted.unwrap().0, login)
     };
+
     let (_process, stream, login) = start("login-2-path.toml");
     let head: Vec<_> = BufReader::new(stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
     assert!(head[0].starts_with("GET /hearsay/api/hosts"), "{head:?}");
@@ -241,6 +272,7 @@ fn the_stored_logins_of_version_2_are_used() {
         let (_process, mut stream, _) = start(name);
         let mut record = [0; 2];
         stream.read_exact(&mut record).unwrap();
+        // A TLS record begins with its type, 0x16 for a handshake, and the major version 3.
         assert_eq!(record, [0x16, 3], "a TLS handshake");
     }
 }

@@ -1,4 +1,5 @@
-//! A server in its surroundings: certificates and their renewal, its address, and a move.
+//! Tests how clients and agents reach the control server: its certificates and their renewal, its addresses, and a move
+//! to another address. This file has the fixture that the submodules share.
 
 mod address;
 mod logins;
@@ -12,19 +13,21 @@ use test_support::until;
 
 use crate::support::{Ended, Place, Process, hearsay};
 
-/// The files of a server and of its users.
+/// A temporary folder with the data and the log of a server, and the login files of its users.
 struct Site {
     place: Place,
 }
 
 impl Site {
+    /// Creates the folder. Addresses for the test are taken from 127.0.`network`.x.
     fn new(network: u8) -> Self {
         let place = Place::new(network);
-        // The authorities of the system.
+        // This file stands in for the system's certificate authorities (see `run`). At first there are none.
         place.write("system.pem", "");
         Self { place }
     }
 
+    /// Returns the path of a file in the folder.
     fn file(&self, name: &str) -> String {
         self.place.path(name).to_str().unwrap().to_owned()
     }
@@ -41,23 +44,27 @@ impl Site {
         process
     }
 
+    /// Waits until the server's log contains `text` at least `times` times.
     fn wait_for_log(&self, text: &str, times: usize) {
         until(&format!("{text:?} in the server's log"), || self.read("log").matches(text).count() >= times);
     }
 
-    /// Runs a command with the login in a file. `login` gets the first password as its input.
+    /// Runs `hearsay` with the login file that `login` names. The subcommand `login` gets the admin's first password on
+    /// standard input.
     fn run(&self, login: &str, arguments: &[&str]) -> Ended {
         let mut command = hearsay(arguments);
         command.env("HEARSAY_LOGIN", self.file(login)).env("SSL_CERT_FILE", self.file("system.pem"));
         command.env_remove("SSL_CERT_DIR").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = command.spawn().unwrap();
+
         let password = if arguments[0] == "login" { self.read("server/first-password") } else { String::new() };
-        // The program may end without reading it.
+        // The write may fail, because the program can exit without reading the password.
         let _ = process.stdin.take().unwrap().write_all(password.as_bytes());
+
         process.wait_with_output().unwrap().into()
     }
 
-    /// Runs a command that must succeed without a warning, and returns what it prints.
+    /// Runs a command that must succeed without a warning, and returns its standard output.
     #[track_caller]
     fn print(&self, login: &str, arguments: &[&str]) -> String {
         let ended = self.run(login, arguments);
@@ -65,7 +72,7 @@ impl Site {
         ended.out
     }
 
-    /// Runs a command that must exit with a code, and say something on standard error.
+    /// Runs a command, and asserts that it exits with `code` and that its standard error contains `text`.
     #[track_caller]
     fn expect(&self, login: &str, arguments: &[&str], code: i32, text: &str) {
         let ended = self.run(login, arguments);

@@ -1,4 +1,5 @@
-//! Certificates and keys with a byte order mark and CRLF, in each place that takes one.
+//! Tests that certificates and keys are accepted as a Windows editor saves them, with a byte order mark and CRLF, in
+//! each place that reads one. "Such" in the names of the tests refers to this format.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
@@ -17,15 +18,18 @@ use crate::support::{Process, hearsay};
 
 const FREE_PORTS: [&str; 4] = ["--http", "127.0.0.1:0", "--listen", "127.0.0.1:0"];
 
+/// Adds a byte order mark, and changes the line endings to CRLF.
 fn as_windows(text: &str) -> String {
     format!("\u{feff}{}", text.replace('\n', "\r\n"))
 }
 
+/// Encodes a certificate or key as PEM, in the Windows format.
 fn pem(label: &str, der: &[u8]) -> String {
     as_windows(&format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", STANDARD.encode(der)))
 }
 
-/// A certificate for 127.0.0.1 from an intermediate authority. Its files are `ca.pem`, `chain.pem` and `key.pem`.
+/// A certificate for 127.0.0.1 from an intermediate authority. The site's folder has the root certificate in `ca.pem`,
+/// the chain in `chain.pem` and the key in `key.pem`.
 struct Issued {
     site: Site,
     chain: Vec<CertificateDer<'static>>,
@@ -40,11 +44,13 @@ impl Issued {
             params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
             params
         };
+
         let [root_key, middle_key, key] = [(); 3].map(|()| KeyPair::generate().unwrap());
         let root = authority("root").self_signed(&root_key).unwrap();
         let middle = authority("middle").signed_by(&middle_key, &Issuer::new(authority("root"), root_key)).unwrap();
         let own = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
         let own = own.signed_by(&key, &Issuer::new(authority("middle"), middle_key)).unwrap();
+
         let (site, chain) = (Site::new(0), vec![own.der().clone(), middle.der().clone()]);
         site.place.write("ca.pem", &pem("CERTIFICATE", root.der()));
         site.place.write("chain.pem", &chain.iter().map(|der| pem("CERTIFICATE", der)).collect::<String>());
@@ -52,26 +58,34 @@ impl Issued {
         Self { site, chain, key }
     }
 
-    /// Plays a service, and checks that a server with these flags completes a handshake of TLS with it.
+    /// Acts as an outside service such as Redis, and asserts that the control server completes a TLS handshake with it.
+    ///
+    /// The server is started with `flag`, `url` and the flags in `more`. `HOST` in the URL is replaced by the service's
+    /// address, and the path of `ca.pem` is appended.
     fn assert_trusted(&self, flag: &str, url: &str, more: &[&str]) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = url.replace("HOST", &listener.local_addr().unwrap().to_string()) + &self.site.file("ca.pem");
+
         let key = PrivateKeyDer::try_from(self.key.serialized_der().to_vec()).unwrap();
         #[allow(deprecated, reason = "the program has no other library of this kind")]
         let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
         let config = config.with_safe_default_protocol_versions().unwrap();
         let config = config.with_no_client_auth().with_single_cert(self.chain.clone(), key).unwrap();
+
         let (is_postgres, (report, handshake)) = (url.starts_with("postgres"), mpsc::channel());
         std::thread::spawn(move || {
             let (mut socket, _) = listener.accept().unwrap();
             if is_postgres {
+                // A PostgreSQL client first asks for TLS with a message of 8 bytes, and the server agrees with `S`.
                 socket.read_exact(&mut [0; 8]).and_then(|()| socket.write_all(b"S")).unwrap();
             }
             report.send(ServerConnection::new(Arc::new(config)).unwrap().complete_io(&mut socket))
         });
+
         let mut server = hearsay(&["server", "--data", &self.site.file("server"), flag, &url]);
         let log = std::fs::File::create(self.site.file("log")).unwrap();
         let _server = Process(server.args(FREE_PORTS).args(more).stderr(log).spawn().unwrap());
+
         let handshake = handshake.recv_timeout(Duration::from_secs(60));
         assert!(matches!(handshake, Ok(Ok(_))), "{handshake:?}: {}", self.site.read("log"));
     }
@@ -84,6 +98,7 @@ fn the_api_presents_such_a_chain_and_a_login_trusts_such_an_authority() {
     let _server = site.serve(&[FREE_PORTS, files].concat());
     let log = site.read("log");
     let url = log.split("api=").nth(1).unwrap().split(' ').next().unwrap();
+
     site.print("ca", &["login", url, "--ca", &site.file("ca.pem")]);
     site.print("ca", &["host", "ls"]);
     site.expect("pinned", &["login", url], 0, "nothing confirms this certificate");
@@ -95,8 +110,10 @@ fn the_api_presents_such_a_chain_and_a_login_trusts_such_an_authority() {
 fn a_server_opens_such_an_identity() {
     let site = Site::new(0);
     drop(site.serve(&FREE_PORTS));
+
     let identity = as_windows(&site.read("server/identity.pem"));
     site.place.write("server/identity.pem", &identity);
+
     let _server = site.serve(&FREE_PORTS);
     assert_eq!(site.read("server/identity.pem"), identity);
 }

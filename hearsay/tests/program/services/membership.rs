@@ -1,4 +1,8 @@
-//! The optional scripts of stacks, and the operations that use them.
+//! Tests the optional scripts of stacks, and the operations that use them: rotating secrets, adding and removing
+//! members, and promotion.
+//!
+//! The test stack `pair` has two roles. There is one `head`, like a primary, and any number of `hand` members, like
+//! replicas, one of which can be promoted to head.
 
 use std::fs;
 
@@ -14,7 +18,8 @@ const MANIFEST: &str = "format = 2\nname = 'pair'\nversion = '1'\n[settings]\nwo
 const TEMPLATE: &str = "WORD={{ settings.word }}{{ conf | length or '' }}\nOFFSET={{ host.offset }}\n\
     HEAD={{ roles.head[0].name }}\nHANDS='{{ roles.hand | map(attribute='name') | join(' ') }}'\n";
 
-/// Each script appends to the file `calls`, and fails while a file `HOST.NAME` exists.
+/// The scripts of both roles. Most of them use the shell function `called`, which appends the host, the script's name
+/// and its own arguments to the file `calls`. It fails instead while a file such as `h2.admit` (`HOST.SCRIPT`) exists.
 const SCRIPTS: [(&str, &str); 12] = [
     (
         "run.sh",
@@ -41,7 +46,7 @@ const SCRIPTS: [(&str, &str); 12] = [
 ];
 
 impl Cluster {
-    /// Returns four hosts. h1 is the head of `q`, and h2 and h3 are its hands.
+    /// Starts four hosts, and adds the service `q` with h1 as its head, and h2 and h3 as its hands.
     fn with_pair() -> Self {
         let cluster = Self(Demo::up("4"));
         let place = &cluster.0.0;
@@ -53,22 +58,26 @@ impl Cluster {
                }}"#,
             cluster.path("")
         );
+
         for folder in ["head", "hand", "templates"] {
             fs::create_dir_all(place.path(&format!("stack/{folder}"))).unwrap();
         }
         for (role, (name, lines)) in ["head", "hand"].into_iter().flat_map(|role| SCRIPTS.map(|it| (role, it))) {
             place.write(&format!("stack/{role}/{name}"), &format!("{head}\n{lines}\n"));
         }
+
         place.write("stack/stack.toml", MANIFEST);
         place.write("stack/templates/env.j2", TEMPLATE);
         cluster.0.print(&["stack", "add", &cluster.path("stack")]);
+
         let secrets = place.write("secrets", "SECRET=A\n");
         cluster.ends(&["add", "q", "--stack", "pair", "--on", "h1,h2,h3", "--env-file", &secrets], 0, "add q SUCC");
+        // This discards the calls that the addition has recorded.
         cluster.calls(&[]);
         cluster
     }
 
-    /// Returns the calls of some scripts since the last look.
+    /// Returns the recorded calls of the scripts in `names`, and clears the record of all calls.
     fn calls(&self, names: &[&str]) -> Vec<String> {
         let calls = self.read("calls");
         self.0.0.write("calls", "");
@@ -81,6 +90,7 @@ impl Cluster {
         calls
     }
 
+    /// Stops the agent of a host, and waits until the server lists the host as not connected.
     fn lose(&self, host: &str) {
         stop(&self.0, host);
         let is_absent =
@@ -94,15 +104,19 @@ fn new_secrets_roll_like_any_change_and_are_rolled_back() {
     let cluster = Cluster::with_pair();
     cluster.0.0.write("secrets", "SECRET=B\n");
     cluster.ends(&["set", "q", "word=fatal_head"], 1, "set q ROLLED_BACK");
+    // `run.sh` records the setting `word` and the secret without a separator. The word `fatal_head` makes the head
+    // exit.
     let starts = ["h2 run fatal_headB", "h3 run fatal_headB", "h1 run fatal_headB", "h1 run oneA", "h2 run oneA"];
     assert_eq!(cluster.calls(&["run"]), [&starts[..], &["h3 run oneA"]].concat());
 
     cluster.ends(&["restart", "q", "--on", "h3"], 0, "restart q SUCCESSFUL");
     let begun = ["h1 rotate begin A B", "h2 rotate begin A B", "h3 rotate begin A B", "h3 run oneB"];
     assert_eq!(cluster.sorted_calls(&["rotate", "run"]), begun);
+
     cluster.ends(&["set", "q", "word=one"], 0, "set q SUCCESSFUL");
     let calls = cluster.calls(&["rotate", "safe", "run"]);
     assert_eq!(calls[2..7], ["h2 safe", "h2 run oneB", "h1 safe", "h1 run oneB", "h1 rotate end"]);
+
     cluster.ends(&["restart", "q"], 0, "restart q SUCCESSFUL");
     cluster.ends(&["restart", "q"], 0, "restart q SUCCESSFUL");
     assert_eq!(fs::read_dir(cluster.path("demo/h1/services/q/head/state/secrets")).unwrap().count(), 1);
@@ -114,7 +128,9 @@ fn members_whose_checks_time_out_change_first_but_one_at_a_time() {
     for host in ["h1", "h3"] {
         cluster.0.0.write(&format!("{host}.hangs"), "");
     }
+
     cluster.ends(&["set", "q", "conf.any=1"], 0, "set q SUCCESSFUL");
+    // The template appends the number of entries in `conf` to the word, so `one` becomes `one1`.
     let calls = ["h1 safe", "h1 run one1A", "h3 safe", "h3 run one1A", "h2 safe", "h2 run one1A"];
     assert_eq!(cluster.calls(&["safe", "run"]), calls);
 }
@@ -124,9 +140,11 @@ fn members_come_and_go_while_the_others_keep_running() {
     let cluster = Cluster::with_pair();
     let all = ["run", "safe", "join", "admit", "leave"];
     cluster.ends(&["replace", "q", "h2", "h4"], 0, "replace q SUCCESSFUL (job 2): h2 leaves, h4 joins as hand");
+
     let mut calls = cluster.calls(&all);
     calls.retain(|call| call != "h4 run oneA");
     assert_eq!(calls, ["h4 join", "h4 admit", "h2 safe", "h3 leave h2 2"]);
+    // Each detail has the member's role, its offset, and the host that it takes for the head.
     assert_eq!(cluster.each("detail"), json!(["head 0 of h1", "hand 2 of h1", "hand 3 of h1"]));
     assert!(cluster.status()["stale"] == false && !super::runs(&cluster.read("h2.pid")));
     assert_eq!(cluster.read("demo/h2/services/q/hand/storage/set-aside-1/secret"), "A");
@@ -135,6 +153,7 @@ fn members_come_and_go_while_the_others_keep_running() {
     let ended = cluster.ends(&["grow", "q", "--role", "hand=h2", "--ready", "1s"], 1, "grow q FAILED");
     assert!(ended.error.contains("`hearsay service shrink q --on HOSTS`"), "{ended:?}");
     assert_eq!((cluster.each("id"), &cluster.each("joining")[3]), (json!([1, 3, 4, 5]), &json!(true)));
+
     cluster.0.0.write("h3.leave", "");
     cluster.ends(&["shrink", "q", "--on", "h2"], 1, "shrink q FAILED (job 4): h3: no leave");
     fs::remove_file(cluster.path("h3.leave")).unwrap();
@@ -143,6 +162,7 @@ fn members_come_and_go_while_the_others_keep_running() {
     cluster.lose("h4");
     let ended = cluster.ends(&["shrink", "q", "--on", "h4"], 0, "shrink q SUCCESSFUL");
     assert!(ended.error.contains("it is stopped when that host connects"), "{ended:?}");
+
     assert_eq!(cluster.0.run(&["service", "status", "q"]).code, Some(0));
     cluster.0.print(&["demo", "up", "4"]);
     until("h4 has stopped its member", || !super::runs(&cluster.read("h4.pid")));
@@ -153,10 +173,12 @@ fn a_promotion_restarts_nobody_and_an_absent_member_catches_up() {
     let cluster = Cluster::with_pair();
     cluster.0.0.write("h2.promote", "");
     cluster.ends(&["promote", "q", "h2"], 1, "promote q ROLLED_BACK (job 2): h2: no promote");
+
     let guard = |host: &str, role| {
         cluster.0.run(&["step", "guard-member", &cluster.path(&format!("demo/{host}/services/q/{role}"))])
     };
     assert_eq!((guard("h1", "head").code, guard("h2", "hand").code), (Some(0), Some(0)));
+
     cluster.0.0.write("deposed", "");
     let refused = guard("h1", "head");
     assert!(refused.code == Some(1) && format!("{refused:?}").contains("head is deposed"), "{refused:?}");
@@ -167,6 +189,7 @@ fn a_promotion_restarts_nobody_and_an_absent_member_catches_up() {
     assert_eq!(cluster.sorted_calls(&["run", "reload", "promote"]), calls);
     assert_eq!(cluster.each("detail"), json!(["hand 0 of h3", "hand 1 of h3", "head 2 of h3"]));
     assert_eq!(cluster.each("storage")[2], "services/q/hand/storage");
+
     cluster.ends(&["promote", "q", "h3"], 0, "promote q SUCCESSFUL");
     cluster.ends(&["restart", "q"], 0, "restart q SUCCESSFUL");
     assert_eq!(cluster.calls(&["run", "promote"]), ["h1 run oneA", "h2 run oneA", "h3 run oneA"]);
@@ -174,6 +197,7 @@ fn a_promotion_restarts_nobody_and_an_absent_member_catches_up() {
     cluster.lose("h3");
     cluster.kill("h3");
     cluster.ends(&["promote", "q", "h1"], 0, "promote q SUCCESSFUL");
+
     stop(&cluster.0, "server");
     cluster.0.print(&["demo", "up", "4"]);
     until("h3 follows", || cluster.each("detail") == json!(["head 0 of h1", "hand 1 of h1", "hand 2 of h1"]));
@@ -186,6 +210,7 @@ fn logs_and_exports_are_at_hand_and_wrong_requests_start_nothing() {
     let cluster = Cluster::with_pair();
     let logs = cluster.0.print(&["service", "logs", "q", "--on", "h1,h2", "-n", "1"]);
     assert!(logs.contains("running as head") && logs.matches("running as hand").count() == 1, "{logs}");
+
     let copy = cluster.path("copy");
     cluster.0.print(&["stack", "export", "redis", &copy]);
     cluster
@@ -193,9 +218,11 @@ fn logs_and_exports_are_at_hand_and_wrong_requests_start_nothing() {
         .0
         .write("copy/stack.toml", &cluster.read("copy/stack.toml").replace("\"redis\"\nversion", "\"own\"\nversion"));
     assert_eq!(cluster.0.print(&["stack", "add", &copy]), "stack own 3\n");
+
     cluster.0.0.write("copy/stack.toml", &cluster.read("copy/stack.toml").replace("\"own\"", "\"redis\""));
     assert!(cluster.0.run(&["stack", "add", &copy]).error.contains("hides the built-in redis 3"));
     assert_eq!(cluster.0.print(&["stack", "add", &copy]), "stack redis 3\n");
+
     cluster.0.0.write("copy/notes", "");
     for (arguments, expected) in [
         (&["stack", "export", "pair", &copy][..], "is no empty folder"),
@@ -213,6 +240,7 @@ fn logs_and_exports_are_at_hand_and_wrong_requests_start_nothing() {
         let ended = cluster.0.run(arguments);
         assert!(ended.code != Some(0) && ended.error.contains(expected), "{arguments:?}: {ended:?}");
     }
+
     assert_eq!(cluster.0.print(&["job", "ls", "--json"]).lines().count(), 2);
     assert!(cluster.0.run(&["host", "rm", "h3"]).error.contains("hearsay service shrink q --on h3"));
     cluster.ends(&["shrink", "q", "--on", "h3"], 0, "shrink q SUCCESSFUL");

@@ -1,4 +1,7 @@
-//! Stacks and services, with real processes on the hosts of a demo.
+//! Tests services with real processes on the hosts of a demo. A *stack* is a folder of scripts and templates that
+//! describes how to run some software. A *service* is a running stack, and a *member* is one of its roles on one host.
+//!
+//! Most tests use the small stack `quorum` from this file, and name their service `q`.
 
 mod api;
 mod hadoop;
@@ -18,7 +21,10 @@ use crate::support::{Ended, Signal};
 
 const MANIFEST: &str = "name = 'quorum'\nversion = '1'\n[settings]\nword = 'one'\nspare = 0\n[[role]]\nname = 'node'\n";
 
-/// A running member has its process number in the file `HOST.pid`, and its word in `HOST.word`. Two form a quorum.
+/// The scripts of the stack `quorum`. A running member writes its process id to the file `HOST.pid`, and its setting
+/// `word` to `HOST.word`. Two running members form a quorum.
+///
+/// `Cluster::up` puts a preamble before each script, which defines `$at` (the test's folder), `runs` and `count`.
 const SCRIPTS: [(&str, &str); 5] = [
     ("install.sh", r#"[ ! -e "$at/$HEARSAY_HOST.missing" ] || { echo no package; exit 1; }"#),
     ("init.sh", r#"echo "$HEARSAY_HOST" >>"$at/formats"; echo data >"$HEARSAY_STORAGE/data""#),
@@ -36,18 +42,21 @@ const SCRIPTS: [(&str, &str); 5] = [
     ("safe.sh", r#"[ "$(count)" = 3 ] || { echo the quorum needs it; exit 1; }"#),
 ];
 
+/// The flags that keep operations short: a member needs no soak time, and has 30 s to become healthy.
 const QUICK: [&str; 4] = ["--soak", "0s", "--ready", "30s"];
 
-/// A demo of three hosts with the stack `quorum`.
+/// A demo (a server and its hosts as local processes) on which a test runs services.
 struct Cluster(Demo);
 
 impl Cluster {
+    /// Starts three hosts, and uploads the stack `quorum`.
     fn up() -> Self {
         let cluster = Self(Demo::up("3"));
         let place = &cluster.0.0;
         fs::create_dir_all(place.path("stack/node/templates")).unwrap();
         place.write("stack/stack.toml", MANIFEST);
         place.write("stack/node/templates/env.j2", "WORD={{ settings.word | quote }}\n");
+
         let head = format!(
             r#"at='{}'; . "$HEARSAY_CONFIG/env"
                runs() {{ grep -qs '^State:.[RSD]' "/proc/$(cat "$at/$1.pid" 2>/dev/null || echo 0)/status"; }}
@@ -57,10 +66,12 @@ impl Cluster {
         for (name, lines) in SCRIPTS {
             place.write(&format!("stack/node/{name}"), &format!("{head}\n{lines}\n"));
         }
+
         assert_eq!(cluster.0.print(&["stack", "add", &cluster.path("stack")]), "stack quorum 1\n");
         cluster
     }
 
+    /// Starts three hosts, and runs the stack `quorum` on all of them as the service `q`.
     fn with_service() -> Self {
         let cluster = Self::up();
         cluster.ends(&["add", "q", "--stack", "quorum", "--on", "all"], 0, "add q SUCCESSFUL (job 1)");
@@ -71,11 +82,13 @@ impl Cluster {
         self.0.0.path(name).display().to_string()
     }
 
+    /// Returns the trimmed text of a file in the test's folder, or an empty string if it cannot be read.
     fn read(&self, name: &str) -> String {
         fs::read_to_string(self.path(name)).unwrap_or_default().trim().to_owned()
     }
 
-    /// Runs an operation, whose last line must begin like this.
+    /// Runs `hearsay service` with these arguments and the `QUICK` flags. Asserts that it exits with `code`, and that
+    /// its last line of output begins with `line`.
     fn ends(&self, arguments: &[&str], code: i32, line: &str) -> Ended {
         let quick = if arguments.contains(&"--ready") { &QUICK[..2] } else { &QUICK[..] };
         let ended = self.0.run(&[&["service"], arguments, quick].concat());
@@ -83,23 +96,28 @@ impl Cluster {
         ended
     }
 
+    /// Returns the status of the service `q` as JSON.
     fn status(&self) -> Value {
         serde_json::from_str(&self.0.run(&["service", "status", "q", "--json"]).out).unwrap()
     }
 
+    /// Returns an array with the field `key` from the status of each member.
     fn each(&self, key: &str) -> Value {
         self.status()["members"].as_array().unwrap().iter().map(|member| member[key].clone()).collect()
     }
 
+    /// Returns the contents of the files `HOST.extension` of the three hosts.
     fn files(&self, extension: &str) -> [String; 3] {
         ["h1", "h2", "h3"].map(|host| self.read(&format!("{host}.{extension}")))
     }
 
+    /// Kills the process whose id is in the file `HOST.pid`.
     fn kill(&self, host: &str) {
         kill_process(Pid::from_raw(self.read(&format!("{host}.pid")).parse().unwrap()).unwrap(), Signal::KILL).unwrap();
     }
 }
 
+/// Returns whether a process exists and is not a zombie.
 fn runs(pid: &str) -> bool {
     fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
 }
@@ -108,9 +126,11 @@ fn runs(pid: &str) -> bool {
 fn a_service_from_its_addition_to_its_removal() {
     let cluster = Cluster::up();
     let add = ["add", "q", "--stack", "quorum", "--on", "all"];
+
     cluster.0.0.write("h2.missing", "");
     cluster.ends(&add, 1, "add q FAILED (job 1): h2: install.sh exited with code 1: no package");
     fs::remove_file(cluster.path("h2.missing")).unwrap();
+
     cluster.ends(&add, 0, "add q SUCCESSFUL (job 2): settings version 1");
     assert!(cluster.0.print(&["service", "status", "q"]).contains("h2    node  healthy  1         says one"));
 
@@ -119,6 +139,8 @@ fn a_service_from_its_addition_to_its_removal() {
     let secrets = cluster.0.0.write("secrets", "\u{feff}SECRET='!'\r\n");
     cluster.ends(&["set", "q", "word=it's two", "--env-file", &secrets], 0, "set q SUCCESSFUL");
     assert_eq!(cluster.files("word"), ["it's two!"; 3]);
+
+    // No template uses the setting `spare`, so changing it must not restart any member.
     let pids = cluster.files("pid");
     cluster.ends(&["set", "q", "spare=1"], 0, "set q SUCCESSFUL");
     assert_eq!((cluster.files("pid"), cluster.each("settings_version")), (pids.clone(), json!([3, 3, 3])));
@@ -127,6 +149,7 @@ fn a_service_from_its_addition_to_its_removal() {
     cluster.ends(&["revert", "q", "1"], 0, "revert q SUCCESSFUL");
     assert!(!pids.iter().any(|pid| runs(pid)) && cluster.files("pid") == pids);
     assert_eq!(cluster.each("state"), json!(["stopped", "stopped", "stopped"]));
+
     cluster.ends(&["start", "q"], 0, "start q SUCCESSFUL (job 7): settings version 4");
     assert_eq!(cluster.files("word"), ["one"; 3]);
     assert!(cluster.0.print(&["service", "history", "q"]).contains("spare 0 -> 1"));
@@ -134,12 +157,14 @@ fn a_service_from_its_addition_to_its_removal() {
 
     cluster.ends(&["rm", "q"], 0, "remove q SUCCESSFUL");
     assert_eq!(fs::read_dir(cluster.path("demo/h1/services/q/node")).unwrap().count(), 1);
+
     cluster.ends(&add, 0, "add q SUCCESSFUL");
     assert_eq!(cluster.0.print(&["service", "history", "q", "--json"]).lines().count(), 1);
     assert_eq!(
         (cluster.read("formats").lines().count(), cluster.read("demo/h1/services/q/node/storage/data")),
         (3, "data".into())
     );
+
     let pids = cluster.files("pid");
     drop(cluster);
     assert!(!pids.iter().any(|pid| runs(pid)), "the demo has left members behind");
@@ -150,6 +175,7 @@ fn a_bad_setting_is_rolled_back_and_a_needed_member_stays() {
     let cluster = Cluster::with_service();
     let line = "set q ROLLED_BACK (job 2): h3: not healthy: run.sh exited with code 3: cannot bear it";
     cluster.ends(&["set", "q", "word=fatal on h3"], 1, line);
+
     assert_eq!(
         (cluster.files("word"), cluster.status()["settings_version"].as_u64()),
         (["one"; 3].map(String::from), Some(1))
@@ -160,14 +186,16 @@ fn a_bad_setting_is_rolled_back_and_a_needed_member_stays() {
     assert_eq!(cluster.each("detail")[2], "run.sh was ended by signal 9");
     assert_eq!(cluster.0.run(&["service", "status", "q"]).code, Some(1));
     assert!(cluster.0.print(&["history", "--host", "h3"]).contains("service.unhealthy"));
+
     stop(&cluster.0, "h3");
     until("h3 is absent", || cluster.each("state")[2] == "unknown");
     assert!(cluster.0.run(&["service", "restart", "q"]).error.contains("no connection to h3"));
+
     let pids = cluster.files("pid");
     let ended = cluster.ends(&["restart", "q", "--skip-absent", "--ready", "1s"], 1, "restart q ROLLED_BACK");
     assert!(ended.out.contains("not safe to stop: the quorum needs it") && cluster.files("pid") == pids, "{ended:?}");
 
-    // Without a quorum, no member could become healthy alone.
+    // With all members down there is no quorum, so members that were started one at a time could never become healthy.
     cluster.0.print(&["demo", "up", "3"]);
     ["h1", "h2"].into_iter().for_each(|host| cluster.kill(host));
     cluster.ends(&["set", "q", "word=again"], 0, "set q SUCCESSFUL");
@@ -178,9 +206,11 @@ fn a_bad_setting_is_rolled_back_and_a_needed_member_stays() {
 fn a_member_that_passes_a_check_and_exits_fails_its_start() {
     let cluster = Cluster::up();
     cluster.0.0.write("stack/stack.toml", &MANIFEST.replace("'1'", "'2'"));
+    // The check passes at once, and the member exits as soon as an operation has checked it.
     cluster.0.0.write("stack/node/check.sh", r#"[ -z "$HEARSAY_TASK" ] || touch "$HEARSAY_ROOT/checked""#);
     cluster.0.0.write("stack/node/run.sh", r#"until [ -e "$HEARSAY_ROOT/checked" ]; do sleep 0.05; done; exit 7"#);
     cluster.0.print(&["stack", "add", &cluster.path("stack")]);
+
     let ended = cluster.0.run(&["service", "add", "q", "--stack", "quorum", "--on", "h1", "--soak", "1m"]);
     assert!(
         ended.code == Some(1) && ended.out.contains("did not stay healthy: run.sh exited with code 7"),
@@ -191,17 +221,21 @@ fn a_member_that_passes_a_check_and_exits_fails_its_start() {
 #[test]
 fn voters_keep_a_copy_before_empty_ones_start() {
     let cluster = Cluster::up();
+    // The test stack takes the name of the built-in ZooKeeper stack and its role, so that its members count as voters.
     let manifest = MANIFEST.replace("quorum", "zookeeper").replace("'1'", "'test'").replace("node", "server");
     cluster.0.0.write("stack/stack.toml", &manifest);
     fs::rename(cluster.path("stack/node"), cluster.path("stack/server")).unwrap();
     cluster.0.print(&["stack", "add", &cluster.path("stack")]);
     cluster.ends(&["add", "q", "--stack", "zookeeper", "--on", "all"], 0, "add q SUCCESSFUL");
+
     cluster.kill("h2");
     fs::remove_file(cluster.path("demo/h2/services/q/server/storage/data")).unwrap();
     stop(&cluster.0, "h3");
     until("h3 is absent", || cluster.each("detail")[2] == "not connected");
+
     let ended = cluster.ends(&["start", "q", "--force", "--skip-absent"], 1, "start q FAILED");
     assert!(ended.out.contains("--- protect the data\n") && ended.out.contains("could outvote h3"), "{ended:?}");
+
     cluster.0.print(&["demo", "up", "3"]);
     cluster.ends(&["start", "q", "--force"], 0, "start q SUCCESSFUL");
     assert_eq!(cluster.read("demo/h3/services/q/server/set-aside-1/data"), "data");
@@ -210,12 +244,15 @@ fn voters_keep_a_copy_before_empty_ones_start() {
 #[test]
 fn a_change_outlasts_the_server_and_an_agent() {
     let cluster = Cluster::with_service();
+    // While this file exists, the health check of h2 blocks for the word `slow`.
     cluster.0.0.write("h2.waits", "");
     let set = start(&cluster.0, &[&["service", "set", "q", "word=slow", "--ready", "5m"], &QUICK[..2]].concat());
     until("h2 is changing", || cluster.files("word") == ["slow", "slow", "one"]);
+
     assert!(cluster.0.run(&["service", "stop", "q"]).error.contains("q is busy with `set`, job 2"));
     ["server", "h2"].into_iter().for_each(|name| stop(&cluster.0, name));
     cluster.0.print(&["demo", "up", "3"]);
+
     fs::remove_file(cluster.path("h2.waits")).unwrap();
     let ended = finish(set);
     assert!(ended.code == Some(0) && cluster.files("word") == ["slow"; 3], "{ended:?}");

@@ -1,4 +1,5 @@
-//! Hosts by SSH. A script stands in for `ssh`, and `checks/integrations/ssh.sh` has the real one.
+//! Tests hosts by SSH: machines that have nothing installed, and for which an agent on another machine acts. A script
+//! stands in for `ssh` here, and `checks/integrations/ssh.sh` tests with the real one.
 
 mod binary;
 mod sudo;
@@ -15,7 +16,11 @@ use crate::following::{finish, start};
 use crate::jobs::Demo;
 use crate::support::{Ended, Process, Signal, hearsay, wait_for};
 
-/// Like sshd it gives the shell pipes and a session of its own, so killing it ends nothing there.
+/// The stand-in for `ssh`. Like sshd, it gives the shell pipes and a session of its own, so killing the script does not
+/// stop the "remote" processes.
+///
+/// It fails while the file `down` exists. It writes its arguments to `arguments`, and the ids of the two processes that
+/// carry the connection to `last`.
 const SSH: &str = r#"#!/bin/sh
 here=${0%/*}
 echo "$*" >"$here/arguments"
@@ -31,11 +36,13 @@ echo "$input $!" >"$here/last"
 wait $!
 "#;
 
-/// The machine has a boot id that its `reboot` changes.
+/// The stand-in for `cat`. It reads the machine's boot id from the file `boot`, so that `REBOOT` can change it.
 const CAT: &str = "#!/bin/sh\ncase $1 in */boot_id) set -- \"${0%/*}/boot\" ;; esac\nPATH=${PATH#*:} exec cat \"$@\"\n";
+/// The stand-in for `reboot`, which only changes the boot id.
 const REBOOT: &str = "#!/bin/sh\necho second >\"${0%/*}/boot\"\n";
 
-/// It grants nothing, and only notes that it was called. With the file `password` it wants one.
+/// The stand-in for `sudo`. It grants no rights, and only records its call by creating the file `is-root`. While the
+/// file `password` exists, it fails for lack of a password.
 const SUDO: &str = r#"#!/bin/sh
 [ "$1" = -n ] || exit 9
 [ ! -e "${0%/*}/password" ] || { echo 'sudo: a password is required' >&2; exit 1; }
@@ -44,12 +51,13 @@ shift
 exec "$@"
 "#;
 
-/// A demo with the host db1.
+/// A demo (a server and its hosts as local processes) with the additional host `db1`, which is reached by SSH.
 struct World {
     _agent: Process,
     demo: Demo,
 }
 
+/// Returns the command for the agent of `db1`, with the stand-ins first in `PATH`.
 fn agent(demo: &Demo, flags: &[&str]) -> Command {
     let mut agent = hearsay(&["agent", "--data", demo.0.path("db1").to_str().unwrap()]);
     agent.args(flags).env("PATH", format!("{}:{}", demo.0.path("bin").display(), std::env::var("PATH").unwrap()));
@@ -63,31 +71,35 @@ impl World {
         for (name, text) in [("ssh", SSH), ("cat", CAT), ("reboot", REBOOT), ("sudo", SUDO), ("boot", "first")] {
             fs::set_permissions(demo.0.write(&format!("bin/{name}"), text), fs::Permissions::from_mode(0o755)).unwrap();
         }
+
         let commands = demo.print(&["host", "add", "db1", "--ssh", "root@db1"]);
         assert!(commands.contains("systemctl restart hearsay-ssh@db1.service"), "{commands}");
         let token = commands.split_once("'HEARSAY_SERVER=").unwrap().1.split('\'').next().unwrap();
         let mut agent = agent(&demo, &["--ssh", "root@db1", "--name", "db1", "--server", token]);
         let agent = Process(agent.stderr(File::create(demo.0.path("db1.log")).unwrap()).spawn().unwrap());
+
         let world = Self { _agent: agent, demo };
         until("the facts of db1", || world.host()["facts"]["ssh"] == "root@db1");
         world
     }
 
+    /// Returns `db1` as `host ls --json` lists it, or null if there is no such output.
     fn host(&self) -> Value {
         serde_json::from_str(&self.demo.run(&["host", "ls", "--on", "db1", "--json"]).out).unwrap_or_default()
     }
 
+    /// Runs a subcommand such as `exec` or `put` on `db1`.
     fn run(&self, verb: &str, arguments: &[&str]) -> Ended {
         self.demo.run(&[&[verb, "--on", "db1"], arguments].concat())
     }
 
-    /// Returns the output of the newest job.
+    /// Returns the output of the newest job on `db1`.
     fn log(&self) -> String {
         let job: Value = serde_json::from_str(&self.demo.run(&["job", "ls", "--limit", "1", "--json"]).out).unwrap();
         self.demo.run(&["job", "log", &job["id"].to_string(), "--host", "db1"]).out
     }
 
-    /// Puts a program in front of the machine's own.
+    /// Adds a stand-in that hides the machine's own program of this name.
     fn program(&self, name: &str, text: &str) {
         fs::set_permissions(self.demo.0.write(&format!("bin/{name}"), text), fs::Permissions::from_mode(0o755))
             .unwrap();
@@ -98,10 +110,12 @@ impl World {
     }
 }
 
+/// Asserts that a command exited with 1, and printed `reason` on either output.
 fn assert_fails(ended: &Ended, reason: &str) {
     assert!(ended.code == Some(1) && format!("{}{}", ended.out, ended.error).contains(reason), "{reason}: {ended:?}");
 }
 
+/// Returns whether a process exists and is not a zombie.
 fn is_alive(pid: &str) -> bool {
     fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
 }
@@ -112,6 +126,7 @@ fn commands_get_their_arguments_and_options_and_steps_are_refused() {
     let words = ["a  b", "$(id) `id`; '\"\\", "", "*", "-n\nü", "%s"];
     assert_eq!(world.run("exec", &[&["--", "printf", "<%s>"], &words[..]].concat()).code, Some(0));
     assert_eq!(world.log().trim_end(), words.map(|word| format!("<{word}>")).concat());
+
     let arguments = fs::read_to_string(world.path("bin/arguments")).unwrap();
     assert!(
         arguments.starts_with("-o BatchMode=yes -o StrictHostKeyChecking=yes")
@@ -125,6 +140,7 @@ fn commands_get_their_arguments_and_options_and_steps_are_refused() {
     assert_fails(&world.run("exec", &options), "exit code 3");
     assert_eq!(world.log(), "my script one it's x y /usr db1\n");
     assert_fails(&world.run("exec", &["--user", "nobody-at-all", "--", "true"]), "has no user nobody-at-all");
+    // `ssh` itself exits with 255 when it fails, so this code says nothing about the command.
     assert_fails(&world.run("exec", &["--shell", "exit 255"]), "outcome unknown");
 
     let batch = world.demo.run(&["batch", "run", "--on", "db1", "--count", "5", "--", "echo", "{}"]);
@@ -132,7 +148,7 @@ fn commands_get_their_arguments_and_options_and_steps_are_refused() {
     assert_fails(&world.run("get", &["/etc/passwd", &world.path("got")]), "there is only SSH to db1");
     assert_fails(&world.run("update", &["web=1", "--apt"]), "there is only SSH to db1");
 
-    // Nothing restarts this machine.
+    // Before it reboots, the test makes sure that `reboot` is the stand-in, so that this machine never restarts.
     world.run("exec", &["--shell", "command -v reboot"]);
     assert_eq!(world.log().trim_end(), world.path("bin/reboot"));
     assert_eq!(world.run("reboot", &["--timeout", "30s"]).code, Some(0));
@@ -149,15 +165,19 @@ fn a_file_is_replaced_and_comes_back_after_a_failed_check() {
     let (new, to) = (world.demo.0.write("new", "-ü %s \\n '\n"), world.demo.0.write("it's old", "old\n"));
     fs::set_permissions(&to, fs::Permissions::from_mode(0o640)).unwrap();
     let put = |flags: &[&str]| world.run("put", &[&[new.as_str(), &to], flags].concat());
+
     assert!(put(&["--dry-run"]).out.contains("-old"));
     assert_fails(&put(&["--check", "exit 4"]), "the check ended with exit code 4");
     assert_fails(&put(&["--check", "sleep 60", "--timeout", "2s"]), "took longer than 2 s");
     assert_eq!(fs::read_to_string(&to).unwrap(), "old\n");
+
     assert!(put(&[]).out.contains(" changed (mode 640)"));
     assert_eq!(fs::read(&to).unwrap(), fs::read(&new).unwrap());
     assert!(put(&["--check", "true"]).out.contains("unchanged (mode 640)"));
+
     assert!(world.run("put", &[&new, &world.path("fresh"), "--mode", "600"]).out.contains("(new file, mode 600)"));
     assert_fails(&world.run("put", &[&new, &world.path("no/folder")]), "there is no folder");
+
     let mut names = fs::read_dir(world.path("")).unwrap().map(|entry| entry.unwrap().file_name());
     assert!(!names.any(|name| name.to_string_lossy().starts_with(".hearsay")));
 }
@@ -166,18 +186,22 @@ fn a_file_is_replaced_and_comes_back_after_a_failed_check() {
 fn a_cancellation_or_a_lost_connection_leaves_no_process_but_a_daemon_stays() {
     let world = World::new();
     let file = world.demo.0.path("pids");
+    // Two processes try to escape: one starts a new session, and the other clears its environment.
     let line = format!("(setsid sleep 99 & a=$!; env -i sleep 99 & echo $a $! end >{}); sleep 99", file.display());
+
     for is_cancelled in [true, false] {
         let exec = start(&world.demo, &["exec", "--on", "db1", "--shell", &line]);
         wait_for(&file, "end");
         let pids = fs::read_to_string(&file).unwrap();
         fs::remove_file(&file).unwrap();
         let have_ended = || !pids.split(' ').take(2).any(is_alive);
+
         if is_cancelled {
             kill_process(Pid::from_child(&exec), Signal::INT).unwrap();
             assert_fails(&finish(exec), "CANCELED");
             assert!(have_ended());
         } else {
+            // Killing these processes cuts the connection.
             for pid in fs::read_to_string(world.path("bin/last")).unwrap().split_whitespace() {
                 kill_process(Pid::from_raw(pid.parse().unwrap()).unwrap(), Signal::KILL).unwrap();
             }
@@ -185,6 +209,7 @@ fn a_cancellation_or_a_lost_connection_leaves_no_process_but_a_daemon_stays() {
             until("the end of the processes", have_ended);
         }
     }
+
     assert_eq!(world.run("exec", &["--shell", "sleep 99 & echo $!"]).code, Some(0));
     let daemon = world.log();
     assert!(is_alive(daemon.trim()));
@@ -194,12 +219,14 @@ fn a_cancellation_or_a_lost_connection_leaves_no_process_but_a_daemon_stays() {
 #[test]
 fn the_session_lasts_only_while_the_login_works() {
     let world = World::new();
+
     let down = world.demo.0.write("bin/down", "");
     assert_fails(&world.run("exec", &["--", "true"]), "cannot log in to root@db1: Host key verification failed.");
-    // The next probe is that far away.
+    // The agent probes the machine only every 15 s, so it takes a while to end the session.
     std::thread::sleep(std::time::Duration::from_secs(10));
     wait_for(&world.demo.0.path("db1.log"), "ending the session");
     until("the end of the session", || world.host()["connected"] == false);
+
     fs::remove_file(down).unwrap();
     assert_eq!(world.run("exec", &["--", "true"]).code, Some(0));
 }

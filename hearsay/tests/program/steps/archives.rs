@@ -1,4 +1,5 @@
-//! Archives and their hooks.
+//! Tests updates that come as an archive, and the hooks in it. The three strings that `Host::update` takes are the
+//! hooks that install the version, check its health and roll it back.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -9,6 +10,8 @@ use test_support::until;
 
 use super::{Host, is_alive};
 
+/// A hook that appends a line to the file `trace`: its own name, the host, the new and the previous version from its
+/// variables, the version in the previous folder, and the version to which the link `current` points.
 const TRACE: &str = r#"echo "$(basename "$0") $HEARSAY_HOST $HEARSAY_VERSION $HEARSAY_PREVIOUS_VERSION" \
     $(cat "${HEARSAY_PREVIOUS:-none}/version" 2>/dev/null) "at $(cat current/version 2>/dev/null)" >>trace"#;
 
@@ -16,6 +19,7 @@ const TRACE: &str = r#"echo "$(basename "$0") $HEARSAY_HOST $HEARSAY_VERSION $HE
 fn a_version_that_fails_its_check_is_undone_at_once() {
     let host = Host::up();
     assert_eq!((&host.facts()["steps"], &host.facts()["components"]), (&json!(1), &json!([])));
+
     let first = host.update(1, [&format!("{TRACE}; echo loud"), "echo quiet", TRACE]);
     let log = host.install(&first);
     assert!(log.contains("h1  loud\n") && !log.contains("quiet"), "{log}");
@@ -27,14 +31,17 @@ fn a_version_that_fails_its_check_is_undone_at_once() {
     assert_eq!(reason, "health check failed: health_check.sh exited with code 3: no database");
     assert_eq!(
         (host.state(), &host.facts()["previous"]),
+        // The key is the ticket that identifies the second update, and the value is the version before it.
         ("1 healthy".to_owned(), &json!({ "0000000000000002": "1" }))
     );
+
     assert!(host.run(&second.restore()).contains("restored web 1"));
 
     assert!(host.run(&first.restore()).contains("removed web"));
     let trace = "install_update.sh h1 1  at 1\ninstall_update.sh h1 2 1 1 at 2\nrollback.sh h1 2 1 1 at 1\n\
                  rollback.sh h1 1  at \n";
     assert_eq!((host.read("root/trace"), host.state()), (trace.to_owned(), String::new()));
+
     let mode = |name| fs::metadata(host.path(name)).unwrap().permissions().mode() & 0o777;
     assert_eq!(["", "root", "releases", "state"].map(mode), [0o755, 0o755, 0o755, 0o700]);
 }
@@ -56,6 +63,8 @@ fn only_the_last_releases_stay_and_an_installed_one_is_only_checked() {
     let mut updates = [1, 2, 3, 4].map(|version| host.update(version, ["echo $HEARSAY_VERSION >>trace", "", ""]));
     updates.iter().for_each(|update| drop(host.install(update)));
     assert_eq!(fs::read_dir(host.path("releases")).unwrap().count(), 3);
+
+    // A new ticket makes this a further update to the version that is already installed.
     updates[3].ticket = 5.into();
     let log = host.install(&updates[3]);
     assert!(log.contains("stored already") && log.contains("installed already"), "{log}");
@@ -67,6 +76,7 @@ fn prepare_explains_hooks_that_could_not_run() {
     let host = Host::up();
     let hook = host.write(1, [""; 3]).join("rollback.sh");
     let refusal = |arguments: &[&str]| host.fail(&host.pack(1, arguments).prepare());
+
     assert!(refusal(&["--exclude=rollback.sh", "-C", "web-1", "."]).starts_with("the archive has no rollback.sh"));
     for (text, mode, expected) in [
         ("#!/bin/sh\n", 0o644, "chmod +x"),
@@ -97,10 +107,13 @@ fn a_daemon_may_write_without_end_and_ends_with_the_demo() {
     let host = Host::up();
     let daemon = "until [ -e go ]; do sleep 0.1; done; set -e; head -c 9000000 /dev/zero; echo late >&2; echo >done";
     host.install(&host.update(1, [&format!("({daemon}; exec sleep 600) & echo $! >pid"), "kill -0 $(cat pid)", ""]));
+
     fs::write(host.path("root/go"), "").unwrap();
     host.await_file("root/done");
     until("its output", || host.read("state/output.log").ends_with("late\n"));
+    // The log is rotated at 1 MiB, so most of the 9 MB must be gone.
     assert!(host.read("state/output.log").len() + host.read("state/output.log.1").len() < 3 << 20);
+
     let pid = host.await_file("root/pid");
     assert!(is_alive(&pid));
     host.0.print(&["demo", "down"]);
@@ -112,11 +125,13 @@ fn time_limits_end_all_that_a_hook_started() {
     let host = Host::up();
     let mut slow = host.update(1, ["(setsid env -i sleep 600 & echo $! >pid); echo waiting; sleep 600", "", ""]);
     slow.release.timeout = Duration::from_secs(3);
+
     host.run(&slow.prepare());
     assert_eq!(host.fail(&slow.install()), "installation failed: install_update.sh did not end within 3s: waiting");
     assert!(!is_alive(&host.await_file("root/pid")));
 
     let mut hanging = host.update(2, ["sleep 600 & echo $! >daemon", "", ""]);
+    // The first health check hangs and leaves a process behind, and the second one passes.
     hanging.release.check =
         Some("cd $HEARSAY_ROOT; [ -e pid2 ] && exit; (setsid sleep 600 & echo $! >pid2); sleep 600".into());
     hanging.release.ready = Duration::from_secs(60);

@@ -1,4 +1,5 @@
-//! Steps that are cancelled, killed, or short of disk space.
+//! Tests steps of an update that are cancelled or killed, or that run out of disk space. The three strings that
+//! `Host::update` takes are the hooks that install the version, check its health and roll it back.
 
 use std::fs;
 
@@ -10,7 +11,8 @@ use crate::following::{finish, stop};
 use crate::support::Signal;
 use crate::tasks::Mounted;
 
-/// A hook that notes its step and itself, and waits for the file `go`.
+/// A hook that writes the process id of its step to the file `step` and its own to `hook`, and then waits until the
+/// file `go` exists.
 const GATE: &str = "echo $PPID >step; echo $$ >hook; until [ -e go ]; do sleep 0.1; done; echo finished >>trace";
 
 fn kill(pid: &str) {
@@ -25,10 +27,13 @@ fn an_installation_defers_restores_and_finishes_its_hook_when_cancelled() {
     host.run(&update.prepare());
     let install = host.start(&update.install());
     host.await_file("root/hook");
+
     let later = finish(host.start(&update.restore()));
+    // Exit code 75 (`EX_TEMPFAIL`) means that the step cannot run now, and asks to be repeated.
     assert!(reason(&later).contains("75"), "{later:?}");
     assert_eq!(host.state(), "");
 
+    // Job 1 was the preparation, and job 2 is the installation.
     host.0.run(&["job", "cancel", "2"]);
     until("the cancellation", || host.0.0.path("demo/h1/orders/2/cancel").exists());
     fs::write(host.path("root/go"), "").unwrap();
@@ -43,16 +48,19 @@ fn the_agent_undoes_a_killed_step() {
     host.install(&host.update(1, [""; 3]));
     let update = host.update(2, [GATE, "", "echo undoing >>trace; until [ -e on ]; do sleep 0.1; done"]);
     host.run(&update.prepare());
+
     let install = host.start(&update.install());
     let hook = host.await_file("root/hook");
     kill(&host.await_file("root/step"));
     assert_eq!(reason(&finish(install)), "interrupted by signal 9");
+
     host.await_file("root/trace");
     assert_eq!(host.state(), "2 inconsistent its installation did not finish");
     assert!(!is_alive(&hook));
 
-    // The server's restore waits for the agent's, and has nothing left to do.
+    // The agent has begun a restore by itself. A restore from the server waits for it, and then has nothing left to do.
     let restore = host.start(&update.restore());
+    // Each of the four steps so far was one order to the host, so this restore is order 5.
     until("its start", || host.0.0.path("demo/h1/orders/5/command").exists());
     fs::write(host.path("root/on"), "").unwrap();
     assert_eq!(finish(restore).code, Some(0));
@@ -67,12 +75,15 @@ fn a_starting_agent_undoes_an_unfinished_record() {
     let host = Host::up();
     let update = host.update(1, [GATE, "", "echo undone $HEARSAY_HOST >>trace"]);
     host.run(&update.prepare());
+
     let install = host.start(&update.install());
     let hook = host.await_file("root/hook");
     stop(&host.0, "h1");
     kill(&host.await_file("root/step"));
+
     host.0.print(&["demo", "up", "1"]);
     finish(install);
+
     assert_eq!(host.await_file("root/trace"), "undone h1");
     host.await_state("");
     assert!(!is_alive(&hook));
@@ -83,13 +94,16 @@ fn a_restore_works_on_a_full_disk() {
     if !require(&[need::MOUNTS]) {
         return;
     }
+
     let host = Host::up();
     let disk = host.path("");
     fs::create_dir_all(&disk).unwrap();
     let _disk = Mounted::disk("1m", &disk);
+
     host.install(&host.update(1, [""; 3]));
     let update = host.update(2, ["cat /dev/zero >filler", "", ""]);
     host.run(&update.prepare());
+
     assert!(host.fail(&update.install()).contains("No space left"));
     assert_eq!([host.state(), host.read("root/current/version")], ["1 healthy", "1"]);
     assert!(host.read("state/0000000000000002.json").contains(r#""phase":"restored""#));

@@ -1,4 +1,7 @@
-//! The steps of updates on one host, run one by one as commands, so that the server undoes nothing.
+//! Tests the steps of an update (prepare, install and restore) on one host. The tests run each step as an ordinary
+//! command, so the server does not know of an update and rolls nothing back.
+//!
+//! An update comes as an archive with *hooks*: the scripts that install it, check its health and roll it back.
 
 mod archives;
 mod interruptions;
@@ -21,10 +24,11 @@ use crate::following::{finish, start};
 use crate::jobs::Demo;
 use crate::support::Ended;
 
-/// The only host of a demo, with the component `web`.
+/// The only host of a demo (a server and its hosts as local processes). The tests install a component named `web` on
+/// it.
 struct Host(Demo);
 
-/// An update. Its ticket is its version.
+/// An update of `web`. Its ticket, which identifies an update on the host, is derived from the version number.
 struct Update {
     release: Release,
     ticket: Ticket,
@@ -54,20 +58,24 @@ impl Host {
         self.0.0.path("demo/h1/components/web").join(name)
     }
 
+    /// Returns the text of a file below the component's folder, or an empty string if it cannot be read.
     fn read(&self, name: &str) -> String {
         fs::read_to_string(self.path(name)).unwrap_or_default()
     }
 
+    /// Waits until a file below the component's folder ends with a newline, and returns its trimmed text.
     fn await_file(&self, name: &str) -> String {
         until(name, || self.read(name).ends_with('\n'));
         self.read(name).trim().to_owned()
     }
 
-    /// Writes the folder of a version, with the lines that install, check and roll back.
+    /// Writes the folder of a version, and returns its path. `hooks` has one line of shell each for the installation,
+    /// the health check and the rollback.
     fn write(&self, version: u64, hooks: [&str; 3]) -> PathBuf {
         let folder = self.0.0.path(&format!("web-{version}"));
         fs::create_dir_all(&folder).unwrap();
         fs::write(folder.join("version"), version.to_string()).unwrap();
+
         for (name, line) in ["install_update.sh", "health_check.sh", "rollback.sh"].into_iter().zip(hooks) {
             fs::write(folder.join(name), format!("#!/bin/sh\ncd \"$HEARSAY_ROOT\"\n{line}\n")).unwrap();
             fs::set_permissions(folder.join(name), Permissions::from_mode(0o755)).unwrap();
@@ -75,12 +83,13 @@ impl Host {
         folder
     }
 
-    /// Packs and uploads what `tar` finds with these arguments.
+    /// Runs `tar` with these arguments, uploads the archive, and returns an update that installs it as `version`.
     fn pack(&self, version: u64, arguments: &[&str]) -> Update {
         let mut tar = Command::new("tar");
         assert!(
             tar.args(["-czf", "web.tgz"]).args(arguments).current_dir(self.0.0.path("")).status().unwrap().success()
         );
+
         let digest = self.0.run(&["artifact", "add", self.0.0.path("web.tgz").to_str().unwrap()]).out;
         let mut release = Release::new("web", &version.to_string(), Kind::Archive);
         release.artifact = Some(digest.trim().parse().unwrap());
@@ -88,10 +97,12 @@ impl Host {
         Update { release, ticket: version.into() }
     }
 
+    /// Builds and uploads an update with these hooks, which are in the same order as for `write`.
     fn update(&self, version: u64, hooks: [&str; 3]) -> Update {
         self.pack(version, &["-C", self.write(version, hooks).to_str().unwrap(), "."])
     }
 
+    /// Starts a step on the host through `hearsay exec`, without waiting for it.
     fn start(&self, step: &Step) -> Child {
         let Action::Exec(exec) = step.to_action() else { unreachable!() };
         let words = exec.command.iter().map(String::as_str);
@@ -110,15 +121,18 @@ impl Host {
         reason(&finish(self.start(step)))
     }
 
+    /// Prepares and installs an update, and returns the logs of both steps.
     fn install(&self, update: &Update) -> String {
         self.run(&update.prepare()) + &self.run(&update.install())
     }
 
+    /// Returns the facts that the agent has reported to the server about its host.
     fn facts(&self) -> Value {
         serde_json::from_str::<Value>(&self.0.print(&["host", "ls", "--json"])).unwrap()["facts"].take()
     }
 
-    /// Returns the version and the state of `web` as the server knows them, and the reason.
+    /// Returns the version, the state and the reason for that state, as the server knows them for `web`. They are
+    /// joined with spaces, such as `1 healthy`. The string is empty if the host has no component.
     fn state(&self) -> String {
         let facts = self.facts();
         let fields = ["version", "state", "reason"].map(|key| facts["components"][0][key].as_str());
@@ -130,6 +144,7 @@ impl Host {
     }
 }
 
+/// Returns the reason from the output of a step that has failed.
 fn reason(ended: &Ended) -> String {
     let reason = ended.out.lines().find_map(|line| line.strip_prefix("h1  FAILED  "));
     reason.unwrap_or_else(|| panic!("{ended:?}")).to_owned()

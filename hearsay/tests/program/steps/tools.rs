@@ -1,5 +1,5 @@
-//! Tests the variables and requests that steps pass to Docker. A script stands in for Docker here, and
-//! `checks/updates` has real engines.
+//! Tests the variables and requests that the steps of an update pass to Docker. A script stands in for Docker here, and
+//! `checks/updates` tests with real container engines.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -12,8 +12,11 @@ use super::{Host, reason};
 use crate::jobs::Demo;
 use crate::support::{Ended, Place, hearsay};
 
-/// An engine with the container `web`, whose volume `/data` has a folder `db`. The new image has `VOLUME /data/db`.
-/// Like an engine with the containerd image store, it cancels a request whose sender has closed its half.
+/// The stand-in for `docker`. It has the container `web`, whose volume `/data` has a folder `db` unless the file
+/// `docker.empty` exists. The new image has `VOLUME /data/db`.
+///
+/// Like an engine with the containerd image store, it cancels a request whose sender has closed its half of the
+/// connection.
 const DOCKER: &str = r#"#!/bin/bash
 container() {
     printf '[{"Id":"%s","Name":"/%s","Image":"%s","RestartCount":0,"State":{"Status":"running","ExitCode":0},
@@ -36,13 +39,14 @@ esac
 "#;
 
 impl Host {
+    /// Writes an executable stand-in into the folder `tools`.
     fn write_tool(&self, name: &str, script: &str) {
         fs::create_dir_all(self.0.0.path("tools")).unwrap();
         let path = self.0.0.write(&format!("tools/{name}"), script);
         fs::set_permissions(path, Permissions::from_mode(0o755)).unwrap();
     }
 
-    /// Prepares a release with the stand-ins first in `PATH`.
+    /// Runs the step that prepares `release`, with the stand-ins first in `PATH`. `ticket` identifies the update.
     fn prepare_with_tools(&self, ticket: u64, release: &Release) -> Ended {
         let step = Step::Prepare(ticket.into(), Box::new(release.clone()));
         let Action::Exec(exec) = step.to_action() else { unreachable!() };

@@ -1,4 +1,6 @@
-//! Health between updates.
+//! Tests how an agent tracks the health of an installed component between updates, and how it reads the records that it
+//! has stored about updates. The three strings that `Host::update` takes are the hooks that install the version, check
+//! its health and roll it back.
 
 use std::fs;
 
@@ -13,6 +15,7 @@ fn two_failures_in_a_row_reach_the_server_and_survive_the_agent() {
     let host = Host::up();
     let check = "[ -e ill ] || exit 0; echo $HEARSAY_HOST >>failures; echo no answer; exit 1";
     host.install(&host.update(1, ["", check, "echo >undone"]));
+
     fs::write(host.path("root/ill"), "").unwrap();
     let unhealthy = "1 unhealthy health_check.sh exited with code 1: no answer";
     host.await_state(unhealthy);
@@ -21,6 +24,7 @@ fn two_failures_in_a_row_reach_the_server_and_survive_the_agent() {
     stop(&host.0, "h1");
     host.0.print(&["demo", "up", "1"]);
     assert_eq!(host.state(), unhealthy);
+
     fs::remove_file(host.path("root/ill")).unwrap();
     host.await_state("1 healthy");
     assert!(!host.path("root/undone").exists());
@@ -31,6 +35,7 @@ fn a_failure_without_rollback_is_unhealthy_at_once() {
     let host = Host::up();
     let mut update = host.update(1, ["exit 1", "exit 1", ""]);
     update.release.no_rollback = true;
+
     host.run(&update.prepare());
     assert_eq!(host.fail(&update.install()), "installation failed: install_update.sh exited with code 1");
     assert!(host.state().starts_with("1 unhealthy"));
@@ -53,6 +58,7 @@ fn a_stored_record_is_read_and_a_damaged_one_is_reported() {
         fs::write(host.path("state/0000000000000002.json"), record).unwrap();
         host.0.print(&["demo", "up", "1"]);
     };
+
     restart(include_str!("../../samples/record-1.json"));
     until("its version", || host.state().starts_with("2 "));
     assert_eq!(host.facts()["previous"]["0000000000000002"], "1");

@@ -1,4 +1,5 @@
-//! Actions other than commands.
+//! Tests the actions `file` and `reboot`, and commands that read secrets from a file on their host. A stand-in server
+//! sends each action to a real agent as an *order*, a numbered message that tells the host to run it.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
@@ -14,16 +15,18 @@ use super::server::{Report, Session, order};
 use super::{Pair, processes};
 use crate::support::{Process, Signal, clean};
 
+/// Sends `action` to the agent as the order with this number, without waiting for its result.
 pub(super) fn send(session: &Session, number: u64, action: &Value) {
     session.send(ToHost::Order(Order { action: action.to_string(), ..order(number, "") }));
 }
 
-/// Runs an action to its end.
+/// Sends `action` to the agent, and waits for its result and its log.
 pub(super) fn run(session: &mut Session, number: u64, action: &Value) -> Report {
     send(session, number, action);
     session.report(number)
 }
 
+/// Returns the sorted names of the entries in a folder.
 pub(super) fn names(folder: &Path) -> Vec<String> {
     let names = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
     let mut names: Vec<String> = names.collect();
@@ -36,12 +39,13 @@ fn a_file_that_fails_its_check_is_replaced_by_the_old_one() {
     let pair = Pair::new(110);
     let _agent = pair.agent();
     let mut session = pair.server.session();
+
     let folder = pair.place.path("etc");
     fs::create_dir(&folder).unwrap();
     let (file, link) = (folder.join("a.conf"), folder.join("link"));
     fs::write(&file, "old\n").unwrap();
     fs::set_permissions(&file, Permissions::from_mode(0o640)).unwrap();
-    // Only root may give files away.
+    // This fails unless the test runs as root. The file then keeps its owner, which is compared all the same.
     let _ = chown(&file, Some(1234), Some(1235));
     std::os::unix::fs::symlink("a.conf", &link).unwrap();
     let rights = |file: &Path| fs::metadata(file).map(|it| (it.mode(), it.uid(), it.gid())).unwrap();
@@ -59,11 +63,12 @@ fn a_file_that_fails_its_check_is_replaced_by_the_old_one() {
     assert_eq!((report.result.outcome, report.result.reason), (Outcome::Failed, expected));
     assert_eq!((fs::read_to_string(&file).unwrap().as_str(), rights(&file)), ("good\n", before));
 
-    // A file that was not there is gone again.
+    // If the file did not exist before, a failed check removes it again.
     let new = folder.join("new");
     let mut action = json!({ "file": { "to": new, "content": "x", "check": "false" } });
     assert_eq!(run(&mut session, 3, &action).result.outcome, Outcome::Failed);
     assert_eq!(names(&folder), ["a.conf", "link"]);
+
     action["file"] = json!({ "to": new, "content": "x", "mode": "755" });
     assert_eq!(run(&mut session, 4, &action).result.outcome, Outcome::Successful);
     assert_eq!((fs::read_to_string(&new).unwrap().as_str(), rights(&new).0 & 0o7777), ("x", 0o755));
@@ -72,9 +77,11 @@ fn a_file_that_fails_its_check_is_replaced_by_the_old_one() {
     action["file"]["to"] = json!(folder.join("none/x"));
     let expected = format!("there is no folder {}: create it first, or add --parents", folder.join("none").display());
     assert_eq!(run(&mut session, 5, &action).result.reason, expected);
+
     action["file"]["to"] = json!(folder);
     let expected = format!("{} is no regular file: name another path", folder.display());
     assert_eq!(run(&mut session, 6, &action).result.reason, expected);
+
     let link = folder.join("lost");
     std::os::unix::fs::symlink("nothing", &link).unwrap();
     action["file"]["to"] = json!(link);
@@ -87,6 +94,7 @@ fn a_file_whose_runner_was_killed_is_as_before() {
     let pair = Pair::new(111);
     let _agent = pair.agent();
     let mut session = pair.server.session();
+
     let (old, new) = (pair.place.write("old", "old\n"), pair.place.path("new"));
     for (number, to) in (1..).zip([Path::new(&old), &new]) {
         let file = json!({ "to": to, "content": "new\n", "check": "echo ready; exec sleep 67.67" });
@@ -97,6 +105,7 @@ fn a_file_whose_runner_was_killed_is_as_before() {
         kill_process(processes(&runner)[0], Signal::KILL).unwrap();
         assert_eq!(session.report(number).result.reason, "interrupted");
     }
+
     assert_eq!((fs::read_to_string(&old).unwrap().as_str(), new.exists()), ("old\n", false));
     assert!(names(&pair.place.path("")).iter().all(|name| !name.starts_with('.')));
     assert_eq!(processes("sleep 67.67"), []);
@@ -107,14 +116,17 @@ fn a_dry_run_prints_the_difference_and_changes_nothing() {
     let pair = Pair::new(112);
     let _agent = pair.agent();
     let mut session = pair.server.session();
+
     let old = pair.place.write("a.conf", "a\nb\nc\n");
     fs::set_permissions(&old, Permissions::from_mode(0o600)).unwrap();
     let action = |content, mode| json!({ "file": { "to": old, "content": content, "mode": mode, "dry_run": true } });
+
     let report = run(&mut session, 1, &action("a\nB\nc\n", "644"));
     let expected = format!("--- {old}\n+++ {old}\n@@ -1,3 +1,3 @@\n a\n-b\n+B\n c\nmode 600 becomes 644\n");
     assert_eq!((report.result.outcome, report.text()), (Outcome::Successful, expected.as_str()));
     assert_eq!(run(&mut session, 2, &action("a\nb\nc\n", "600")).text(), "no change\n");
     assert_eq!(fs::read_to_string(&old).unwrap(), "a\nb\nc\n");
+
     let new = pair.place.path("new");
     let report = run(&mut session, 3, &json!({ "file": { "to": new, "content": "x\n", "dry_run": true } }));
     assert_eq!(
@@ -129,17 +141,21 @@ fn a_command_gets_secrets_from_a_file_of_its_host() {
     let pair = Pair::new(113);
     let _agent = pair.agent();
     let mut session = pair.server.session();
+
     let file = pair.place.write("secrets", "PASSWORD='a b'\n");
     let action = json!({ "exec": { "command": ["sh", "-c", "echo \"$PASSWORD\""], "env_file": file } });
     assert_eq!(run(&mut session, 1, &action).text(), "a b\n");
+
     pair.place.write("secrets", "PASSWORD=x\nsecret\n");
     assert_eq!(run(&mut session, 2, &action).result.reason, format!("{file}:2: this is no line NAME=value"));
+
     let action = json!({ "exec": { "command": ["true"], "env_file": "/dev/zero" } });
     let expected = "/dev/zero is no regular file, or has more than 1048576 bytes: name another one";
     assert_eq!(run(&mut session, 3, &action).result.reason, expected);
 }
 
-/// A machine with an agent: process 1 of a container, which a restart ends. Its `reboot` is a script, and no service manager can be reached.
+/// Starts a simulated machine with an agent, in its own mount and PID namespaces. Its `reboot` is a script that stops
+/// process 1, and with it the machine. `/run` is empty, so the real service manager cannot be reached.
 fn machine(pair: &Pair) -> Process {
     let script = r#"
         set -e
@@ -151,6 +167,7 @@ fn machine(pair: &Pair) -> Process {
         trap 'exit 0' TERM
         "$2" agent --name n1 --bind "$3" --api "$1/n1.sock" --data "$1/data" --server "$4" &
         wait"#;
+
     let log = fs::File::options().create(true).append(true).open(pair.place.path("log")).unwrap();
     let mut command = clean("unshare");
     command.args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c", script, "machine"]);
@@ -164,12 +181,15 @@ fn a_restart_succeeds_when_the_machine_is_back() {
     if !require(&[need::PID_NAMESPACES]) || !require_that(Path::new("/etc/machine-id").exists(), "/etc/machine-id") {
         return;
     }
+
     let pair = Pair::new(114);
     let reboot = json!({ "reboot": {} });
     pair.place.write("machine-id", "another\n");
     let mut first = machine(&pair);
     let mut session = pair.server.session();
-    // Otherwise a host of the demo could restart the machine of the person who tries it.
+
+    // The agent refuses because its machine id differs from `/etc/machine-id`. Without this rule, a host of the demo
+    // could restart the machine of the person who tries it.
     let reason = run(&mut session, 1, &reboot).result.reason;
     assert!(reason.starts_with("this agent shares its machine with others"), "{reason}");
 
@@ -177,6 +197,7 @@ fn a_restart_succeeds_when_the_machine_is_back() {
     session.send(ToHost::Order(Order { action: reboot.to_string(), ..order(2, "") }));
     assert_eq!(first.end(), Some(0));
     assert!(!pair.place.path("data/orders/2/result").exists());
+
     let _second = machine(&pair);
     let mut session = pair.server.session();
     assert_eq!(session.hello.open_orders, [2]);

@@ -1,4 +1,8 @@
-//! The action `file` keeps what a file had, and is safe in a folder that hosts share.
+//! Tests that the action `file` keeps the owner, mode and attributes of the file that it replaces, and that it is safe
+//! in a folder that several hosts share.
+//!
+//! A stand-in server sends each action to a real agent as a numbered *order*. The agent starts a process for it,
+//! the *runner*.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
@@ -15,13 +19,15 @@ use super::server::{Session, order};
 use super::{Mounted, Pair, processes};
 use crate::support::{Agent, Signal};
 
+/// The name of the extended attribute in which Linux stores a file's ACL.
 const ACL: &str = "system.posix_acl_access";
 
-/// A host with a folder for files.
+/// An agent with its session at the stand-in server, and a folder for the files that it writes.
 struct Host {
     session: Session,
     agent: Agent,
     folder: PathBuf,
+    /// The number of the last order that was sent.
     last: u64,
     pair: Pair,
 }
@@ -34,14 +40,14 @@ impl Host {
         Self { agent: pair.agent(), session: pair.server.session(), folder, last: 0, pair }
     }
 
-    /// Starts an order for a file, and returns its number.
+    /// Sends an order with the action `file`, and returns its number without waiting for the result.
     fn start(&mut self, file: &Value) -> u64 {
         self.last += 1;
         send(&self.session, self.last, &json!({ "file": file }));
         self.last
     }
 
-    /// Returns the log of an order that succeeds, or the reason of its failure.
+    /// Runs the action `file`. Returns its log if it succeeds, and otherwise the reason for the failure.
     fn put(&mut self, file: &Value) -> Result<String, String> {
         self.last += 1;
         let report = run(&mut self.session, self.last, &json!({ "file": file }));
@@ -52,6 +58,7 @@ impl Host {
         }
     }
 
+    /// Creates a file with the content `old` and this mode, and returns its path.
     fn write(&self, name: &str, mode: u32) -> PathBuf {
         let file = self.folder.join(name);
         fs::write(&file, "old").unwrap();
@@ -59,11 +66,12 @@ impl Host {
         file
     }
 
-    /// Leaves the content `unchecked` in a file: agent and runner die during the check.
+    /// Puts the content `unchecked` into a file, and kills the agent and the runner while the file's check is running.
     fn die_in_check(&mut self, file: &Path) {
         let check = "echo ready; while kill -0 $PPID; do sleep 0.05; done";
         let number = self.start(&json!({ "to": file, "content": "unchecked", "check": check }));
         self.session.wait_for(number, "ready");
+
         self.agent.process.0.kill().unwrap();
         self.agent.process.end();
         let runner = format!("hearsay runner {}/orders/{number}", self.pair.data());
@@ -71,7 +79,7 @@ impl Host {
         until("the end of the runner", || processes(&runner).is_empty());
     }
 
-    /// Starts the agent again, and returns the reason of its last order.
+    /// Starts the agent again, and returns the reason with which its last order has failed.
     fn recover(&mut self) -> String {
         (self.agent, self.session) = (self.pair.agent(), self.pair.server.session());
         self.session.report(self.last).result.reason
@@ -82,12 +90,14 @@ fn text(file: &Path) -> String {
     fs::read_to_string(file).unwrap()
 }
 
+/// Returns the value of an extended attribute, or `None` if it cannot be read.
 fn attribute(file: &Path, name: &str) -> Option<Vec<u8>> {
     let mut value = [0; 256];
     getxattr(file, name, &mut value).ok().map(|length| value[..length].to_vec())
 }
 
-/// Returns the ACL `user::rw-, user:33:rw-, group::---, mask::MASK, other::---`.
+/// Returns the ACL `user::rw-, user:33:rw-, group::---, mask::MASK, other::---` in the kernel's binary format. That
+/// format is the version number 2, followed by a tag, the rights and an id for each entry.
 fn acl(mask: u16) -> Vec<u8> {
     let entries = [(1u16, 6, u32::MAX), (2, 6, 33), (4, 0, u32::MAX), (0x10, mask, u32::MAX), (0x20, 0, u32::MAX)];
     let entry = |(tag, rights, id): (u16, u16, u32)| {
@@ -99,16 +109,21 @@ fn acl(mask: u16) -> Vec<u8> {
 #[test]
 fn an_equal_file_is_left_alone_and_still_checked() {
     let mut host = Host::new(200);
+    // The name has the greatest length that Linux allows.
     let file = host.folder.join("n".repeat(255));
     let identity = || fs::metadata(&file).map(|it| (it.ino(), it.modified().unwrap())).unwrap();
+
     assert_eq!(host.put(&json!({ "to": file, "content": "a" })).unwrap(), "changed (new file, mode 644)\n");
     let first = identity();
+
     assert_eq!(host.put(&json!({ "to": file, "content": "a" })).unwrap(), "unchanged (mode 644)\n");
     let checked = json!({ "to": file, "content": "a", "mode": "644", "check": "printf ok" });
     assert_eq!(host.put(&checked).unwrap(), "ok\nunchanged (mode 644)\n");
+
     let reason = host.put(&json!({ "to": file, "content": "a", "check": "false" })).unwrap_err();
     assert!(reason.starts_with("the check ended with exit code 1"), "{reason}");
     assert_eq!(identity(), first);
+
     assert_eq!(host.put(&json!({ "to": file, "content": "a", "mode": "40" })).unwrap(), "changed (mode 040)\n");
     assert_eq!(names(&host.folder).len(), 1);
 
@@ -128,24 +143,28 @@ fn a_file_keeps_its_acl_and_attributes_and_gains_none() {
     if !require_that(has_attributes, "a temporary folder with ACLs and extended attributes") {
         return;
     }
+
     if require(&[need::ROOT]) {
-        // `cap_net_bind_service=ep`
+        // These bytes encode the file capability `cap_net_bind_service=ep`.
         set(&file, "security.capability", &[1, 0, 0, 2, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]).unwrap();
     }
     set(&host.folder, "system.posix_acl_default", &acl(7)).unwrap();
     let all = || [ACL, "user.origin", "security.capability"].map(|name| attribute(&file, name));
     let before = all();
+
     assert_eq!(host.put(&json!({ "to": file, "content": "1" })).unwrap(), "changed (mode 660)\n");
     assert_eq!(all(), before);
+
     host.put(&json!({ "to": file, "content": "2", "mode": "600", "check": "false" })).unwrap_err();
     assert_eq!((all(), text(&file).as_str()), (before, "1"));
+
     assert_eq!(host.put(&json!({ "to": file, "content": "1", "mode": "640" })).unwrap(), "changed (mode 640)\n");
     assert_eq!(attribute(&file, ACL), Some(acl(4)));
 
     assert_eq!(host.put(&json!({ "to": plain, "content": "1" })).unwrap(), "changed (mode 640)\n");
     assert_eq!(attribute(&plain, ACL), None);
 
-    // The default ACL gives others nothing.
+    // A new file gets mode 640 rather than 644, because the folder's default ACL gives other users no rights.
     let new = host.folder.join("new");
     assert_eq!(host.put(&json!({ "to": new, "content": "1" })).unwrap(), "changed (new file, mode 640)\n");
     assert!(attribute(&new, ACL).is_some());
@@ -157,12 +176,15 @@ fn a_file_gets_its_owner() {
     let file = host.write("a", 0o644);
     let reason = host.put(&json!({ "to": file, "content": "x", "owner": ":no-such-group" })).unwrap_err();
     assert_eq!(reason, "this host has no group no-such-group: create it, or name another one");
+
     if !require(&[need::ROOT]) {
         return;
     }
+
     chown(&file, Some(54321), Some(54322)).unwrap();
     fs::set_permissions(&file, Permissions::from_mode(0o4755)).unwrap();
     let owner = |file: &Path| fs::metadata(file).map(|it| (it.uid(), it.gid())).unwrap();
+
     let log = host.put(&json!({ "to": file, "content": "old", "owner": "root", "dry_run": true })).unwrap();
     assert_eq!(log, "mode 4755 becomes 755\nowner 54321:54322 becomes root:54322\n");
     for (given, log, expected) in [
@@ -173,6 +195,7 @@ fn a_file_gets_its_owner() {
         assert_eq!(host.put(&json!({ "to": file, "content": "old", "owner": given })).unwrap(), log);
         assert_eq!(owner(&file), expected);
     }
+
     let new = host.folder.join("new");
     let log = host.put(&json!({ "to": new, "content": "", "owner": "54321:root", "dry_run": true })).unwrap();
     assert_eq!(log, "a new file without content\nowner becomes 54321:root\nwould create (mode 644)\n");
@@ -185,6 +208,8 @@ fn hosts_that_share_a_folder_take_turns() {
     let mut hosts = [203, 204, 205].map(Host::new);
     let folder = hosts[0].folder.clone();
     let (old, new) = (hosts[0].write("old", 0o644), folder.join("new"));
+
+    // Sends the same action to all hosts at once. Returns each host's log followed by its reason, in sorted order.
     let mut on_all = |file: Value| {
         let numbers = hosts.each_mut().map(|host| host.start(&file));
         let reports = hosts.iter_mut().zip(numbers).map(|(host, number)| host.session.report(number));
@@ -192,12 +217,14 @@ fn hosts_that_share_a_folder_take_turns() {
         ends.sort();
         ends
     };
+
     for file in [&old, &new] {
         let check = format!("sleep 0.05; cat {}; false", file.display());
         let expected = format!("badthe check ended with exit code 1: {} is as before", file.display());
         assert_eq!(on_all(json!({ "to": file, "content": "bad", "check": check })), [expected.as_str(); 3]);
     }
     assert_eq!((text(&old).as_str(), names(&folder)), ("old", vec!["old".to_owned()]));
+
     for round in 0..10 {
         let changed = if round == 0 { "changed (new file, mode 644)\n" } else { "changed (mode 644)\n" };
         let ends = on_all(json!({ "to": new, "content": round.to_string() }));
@@ -212,12 +239,14 @@ fn waiting_for_the_lock_ends_with_a_timeout_or_a_cancellation() {
     let file = host.write("a", 0o644);
     let holder = host.start(&json!({ "to": file, "content": "new", "check": "echo ready; exec sleep 60" }));
     host.session.wait_for(holder, "ready");
-    // The file is equal, but only until that check fails.
+
+    // The file already has this content, but these orders must wait, because the first order's check may still fail.
     let action = json!({ "file": { "to": file, "content": "new" } }).to_string();
     host.session.send(ToHost::Order(Order { action: action.clone(), ..order(2, "") }));
     host.session.send(ToHost::Order(Order { action, timeout_seconds: 1, ..order(3, "") }));
     let expected = format!("another task still holds {}/.a.hearsay-lock after 1 s", host.folder.display());
     assert_eq!(host.session.report(3).result.reason, expected + ": try again later");
+
     for number in [2, holder] {
         host.session.send(ToHost::Cancel(number));
         assert_eq!(host.session.report(number).result.outcome, Outcome::Canceled);
@@ -230,13 +259,16 @@ fn another_host_undoes_the_change_of_a_dead_one() {
     let [mut dying, mut other] = [207, 208].map(Host::new);
     let file = dying.write("a", 0o644);
     dying.die_in_check(&file);
+
     other.put(&json!({ "to": file, "content": "unchecked", "check": "false" })).unwrap_err();
     assert_eq!(text(&file), "old");
+
     other.put(&json!({ "to": file, "content": "good" })).unwrap();
     assert_eq!((dying.recover().as_str(), text(&file).as_str()), ("interrupted", "good"));
     assert_eq!(names(&dying.folder), ["a"]);
 
-    // What somebody has written by hand meanwhile stays, and so does the old file.
+    // If somebody edits the file before the agent recovers, the edit stays, and the old file is kept under another
+    // name.
     dying.die_in_check(&file);
     fs::write(&file, "by hand").unwrap();
     let reason = dying.recover();
@@ -247,6 +279,9 @@ fn another_host_undoes_the_change_of_a_dead_one() {
 #[test]
 fn a_change_that_5318529_left_half_done_is_undone() {
     let pair = Pair::new(209);
+
+    // These are the files that release 0.1.1 (commit 5318529) leaves when it dies during a check. Order 1 has replaced
+    // the file `a`, and order 2 has created the file `b`.
     for (number, name) in [(1, "a"), (2, "b")] {
         let action = json!({ "file": { "to": pair.place.write(name, "new"), "content": "new", "check": "true" } });
         let order = Order { action: action.to_string(), ..order(number, "") };
@@ -256,6 +291,7 @@ fn a_change_that_5318529_left_half_done_is_undone() {
     }
     pair.place.write(".a.1.old", "old");
     pair.place.write("data/orders/2/absent", "");
+
     let _agent = pair.agent();
     let mut session = pair.server.session();
     assert_eq!([1, 2].map(|number| session.report(number).result.reason), ["interrupted"; 2]);
@@ -268,14 +304,17 @@ fn a_mounted_file_and_a_read_only_folder_are_not_damaged() {
     if !require(&[need::MOUNTS]) {
         return;
     }
+
     let mut host = Host::new(210);
     let (source, file) = (host.write("source", 0o644), host.write("a", 0o644));
     let mounted = Mounted::new(&["--bind"], &source, &file);
+
     for check in [json!(null), json!("true")] {
         let reason = host.put(&json!({ "to": file, "content": "new", "check": check })).unwrap_err();
         assert!(reason.contains("it is a mount point") && reason.ends_with("is as before"), "{reason}");
         assert_eq!((text(&file).as_str(), names(&host.folder).len()), ("old", 2));
     }
+
     drop(mounted);
     let _mounted = Mounted::new(&["--bind", "-r"], &host.folder, &host.folder);
     assert_eq!(host.put(&json!({ "to": file, "content": "old", "check": "true" })).unwrap(), "unchanged (mode 644)\n");

@@ -1,4 +1,5 @@
-//! Log filters that name the executor.
+//! Tests that `--log` filters still work if they name the module `hearsay::tasks`, in which release 0.1.2 (commit
+//! a4a1164) ran the server's orders.
 
 use std::fs;
 
@@ -10,6 +11,7 @@ fn a_filter_with_the_modules_of_a4a1164_selects_their_lines() {
     let filter = "off,hearsay::tasks=info,hearsay::tasks::identity=warn";
     let agent = pair.place.start(1, &["--data", &pair.data(), "--server", &pair.server.token, "--log", filter]);
     let _session = pair.server.session();
+
     agent.wait_for_log("connected");
     let log = fs::read_to_string(pair.place.path("n1.log")).unwrap();
     assert!(!log.contains("enrolled") && !log.contains("serving"), "{log}");

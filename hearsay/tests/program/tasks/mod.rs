@@ -1,4 +1,9 @@
-//! Agents that run commands for a server.
+//! Tests how an agent runs the orders of a control server. An *order* is a numbered message that tells a host to run a
+//! task, and a *runner* is the process that the agent starts for it. The agent is real, and the server is a stand-in
+//! from the module `server`.
+//!
+//! Commands such as `sleep 61.61` have odd durations, so that each test can find its own processes by their command
+//! line.
 
 mod actions;
 mod files;
@@ -22,31 +27,35 @@ use test_support::{need, require, until};
 use crate::support::{Agent, Place, Signal, clean, run};
 use server::{Server, order};
 
-/// A host and its server.
+/// A stand-in server, and the folder for the one host that connects to it.
 struct Pair {
     place: Place,
     server: Server,
 }
 
 impl Pair {
+    /// Starts the server on 127.0.`network`.250, and prepares the host's data folder.
     fn new(network: u8) -> Self {
         let place = Place::new(network);
         let server = Server::start(&place.address(250));
-        // Agents on one machine count as clones of each other otherwise.
+        // This file gives the host a machine id of its own. Without it, agents on one machine count as clones of each
+        // other.
         fs::create_dir(place.path("data")).unwrap();
         place.write("data/machine", "m1\n");
         Self { place, server }
     }
 
+    /// Returns the path of the agent's data folder.
     fn data(&self) -> String {
         self.place.path("data").to_str().unwrap().to_owned()
     }
 
+    /// Starts the host's agent with the server's join token.
     fn agent(&self) -> Agent {
         self.place.start(1, &["--data", &self.data(), "--server", &self.server.token])
     }
 
-    /// Returns the names in the folder of orders.
+    /// Returns the sorted names in the agent's folder `orders`, which has a subfolder for each order.
     fn orders(&self) -> Vec<String> {
         let names = fs::read_dir(self.place.path("data/orders")).unwrap();
         let mut names: Vec<String> = names.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
@@ -55,7 +64,7 @@ impl Pair {
     }
 }
 
-/// Returns the processes with this command line.
+/// Returns all processes of this machine whose arguments, joined with spaces, equal `line`.
 fn processes(line: &str) -> Vec<Pid> {
     let pids = fs::read_dir("/proc").unwrap().filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
     let has = |pid: &i32| {
@@ -65,7 +74,8 @@ fn processes(line: &str) -> Vec<Pid> {
     pids.filter(has).filter_map(Pid::from_raw).collect()
 }
 
-/// Returns a script that starts five processes `sleep`. Four of them try to get away.
+/// Returns a script that starts the command `sleep` five times. Four of these processes try to escape the runner, by
+/// starting a new session, clearing their environment, or both.
 fn fugitives(sleep: &str) -> String {
     format!("setsid {sleep} & env -i {sleep} & (setsid env -i sh -c '{sleep} & {sleep}' &) & {sleep}")
 }
@@ -75,8 +85,10 @@ fn a_command_gets_a_clean_environment_and_its_output_comes_in_order() {
     let pair = Pair::new(90);
     let _agent = pair.agent();
     let mut session = pair.server.session();
+
     session.order(1, "echo a; echo b >&2; echo c; pwd; cat; env | sort; exit 7");
     let report = session.report(1);
+
     let folder = pair.place.path("data/orders/1");
     let expected = format!(
         "a\nb\nc\n/\nHEARSAY_INDEX=0\nHEARSAY_TASK={}\nHOME=/root\nLANG=C.UTF-8\n\
@@ -93,11 +105,12 @@ fn a_command_gets_a_clean_environment_and_its_output_comes_in_order() {
     session.send(ToHost::Order(missing));
     let reason = session.report(2).result.reason;
     assert_eq!(reason, "cannot run `/no/such/program`: No such file or directory (os error 2)");
+
     session.order(3, "kill -9 $$");
     assert_eq!(session.report(3).result.reason, "the command was ended by signal 9");
 }
 
-/// Leaves out the home folder of the person who runs the tests.
+/// Removes the line with `HOME`, whose value depends on the person who runs the tests.
 fn without_home(text: &str) -> String {
     text.lines().filter(|line| !line.starts_with("HOME=")).collect()
 }
@@ -107,13 +120,15 @@ fn a_daemon_lives_on_and_does_not_hold_up_the_end() {
     let pair = Pair::new(91);
     let _agent = pair.agent();
     let mut session = pair.server.session();
+
     let begin = Instant::now();
     session.order(1, "sleep 61.61 & echo started");
     let report = session.report(1);
     assert_eq!(report.result.outcome, Outcome::Successful);
     assert!(begin.elapsed() < Duration::from_secs(10));
 
-    // It would die at its next write, unlike one whose output goes elsewhere.
+    // The agent warns because this daemon would die at its next write. A daemon whose output is redirected causes no
+    // warning.
     let warning = "started\nhearsay: warning: a process of the command still has its output open";
     assert!(report.text().starts_with(warning), "{}", report.text());
     session.order(2, "exec >/dev/null 2>&1; sleep 61.61 &");
@@ -130,8 +145,10 @@ fn cancelling_leaves_no_process() {
     let pair = Pair::new(92);
     let _agent = pair.agent();
     let mut session = pair.server.session();
+
     session.order(1, &fugitives("sleep 62.62"));
     until("all processes", || processes("sleep 62.62").len() == 5);
+
     session.send(ToHost::Cancel(1));
     let TaskResult { outcome, reason, .. } = session.report(1).result;
     assert_eq!((outcome, reason.as_str()), (Outcome::Canceled, "cancelled"));
@@ -143,10 +160,12 @@ fn a_time_limit_ends_even_processes_that_ignore_sigterm() {
     let pair = Pair::new(93);
     let _agent = pair.agent();
     let mut session = pair.server.session();
+
     let mut order = order(1, &format!("trap '' TERM; {}", fugitives("sleep 63.63")));
     order.timeout_seconds = 2;
     session.send(ToHost::Order(order));
     until("all processes", || processes("sleep 63.63").len() == 5);
+
     let TaskResult { outcome, reason, .. } = session.report(1).result;
     assert_eq!((outcome, reason.as_str()), (Outcome::Failed, "the command took longer than 2 s"));
     assert_eq!(processes("sleep 63.63"), []);
@@ -158,10 +177,13 @@ fn a_killed_agent_finds_its_command_again() {
     let mut agent = pair.agent();
     let mut session = pair.server.session();
     assert_eq!((session.hello.last_order, session.hello.open_orders.len()), (0, 0));
+
     session.order(1, "echo begin; sleep 3; echo end");
     session.wait_for(1, "begin");
+
     agent.process.0.kill().unwrap();
     agent.process.end();
+
     let mut agent = pair.agent();
     let mut session = pair.server.session();
     assert_eq!((session.hello.last_order, session.hello.open_orders.as_slice()), (1, &[1][..]));
@@ -169,14 +191,17 @@ fn a_killed_agent_finds_its_command_again() {
     assert_eq!((report.text(), report.result.outcome), ("begin\nend\n", Outcome::Successful));
     until("the order to be forgotten", || !pair.place.path("data/orders/1/order").exists());
 
-    // The number survives the order. One that comes again does not run.
+    // The agent remembers the number of its last order after it has deleted the order, and does not run that number
+    // again.
     agent.process.0.kill().unwrap();
     agent.process.end();
     let _agent = pair.agent();
     let mut session = pair.server.session();
     assert_eq!((session.hello.last_order, session.hello.open_orders.len()), (1, 0));
+
     session.order(1, "echo again");
     session.order(2, "echo new");
+    // The agent confirms the arrival of an order with an empty part of its log.
     let FromHost::Log(arrival) = session.next() else { panic!("order 2 did not arrive") };
     assert_eq!((arrival.order, arrival.data.len()), (2, 0));
     assert_eq!(session.report(2).text(), "new\n");
@@ -188,16 +213,20 @@ fn a_killed_runner_is_an_interrupted_order_without_processes() {
     let pair = Pair::new(95);
     let _agent = pair.agent();
     let mut session = pair.server.session();
+
     session.order(1, "(setsid sleep 65.65 &) & sleep 0.3; echo ready; sleep 65.65");
     session.wait_for(1, "ready");
+
     let runners = processes(&format!("hearsay runner {}", pair.place.path("data/orders/1").display()));
     assert_eq!(runners.len(), 1);
     kill_process(runners[0], Signal::KILL).unwrap();
+
     let TaskResult { outcome, reason, log_bytes, .. } = session.report(1).result;
+    // The log has the 6 bytes of "ready\n".
     assert_eq!((outcome, reason.as_str(), log_bytes), (Outcome::Failed, "interrupted", 6));
     assert_eq!(processes("sleep 65.65"), []);
 
-    // A command whose environment says nothing about its order.
+    // This command must be found and killed too, although its environment says nothing about its order.
     session.order(2, "exec env -i sleep 66.66");
     until("the command", || processes("sleep 66.66").len() == 1);
     let runners = processes(&format!("hearsay runner {}", pair.place.path("data/orders/2").display()));
@@ -211,6 +240,7 @@ fn exclusive_orders_wait_for_each_other() {
     let pair = Pair::new(96);
     let _agent = pair.agent();
     let mut session = pair.server.session();
+
     let file = pair.place.path("trace");
     for number in 1..=4 {
         let script = format!("echo +{number} >> {0}; sleep 0.5; echo -{number} >> {0}", file.display());
@@ -218,10 +248,12 @@ fn exclusive_orders_wait_for_each_other() {
         order.exclusive = number < 4;
         session.send(ToHost::Order(order));
     }
+
     session.send(ToHost::Cancel(2));
-    // This one waits for nothing.
+    // Order 4 is not exclusive, so it does not wait for the others.
     assert_eq!(session.report(4).result.outcome, Outcome::Successful);
     assert_eq!(session.report(3).result.outcome, Outcome::Successful);
+
     let trace = fs::read_to_string(file).unwrap();
     let exclusive: Vec<&str> = trace.lines().filter(|line| !line.ends_with('4')).collect();
     assert_eq!(exclusive, ["+1", "-1", "+3", "-3"]);
@@ -232,14 +264,18 @@ fn results_wait_for_a_server_that_is_away() {
     let pair = Pair::new(97);
     let _agent = pair.agent();
     let mut session = pair.server.session();
-    // More than the disk keeps, and far more than may be on its way.
+
+    // The output is more than the agent keeps on disk, and far more than it may send without confirmation.
     session.order(1, "sleep 1; head -c 50000000 /dev/zero; echo end");
+    // The empty text matches as soon as the agent has confirmed the order.
     session.wait_for(1, "");
     drop(session);
+
     until("a result", || pair.place.path("data/orders/1/result").exists());
     let mut session = pair.server.session();
     assert_eq!(session.hello.open_orders, [1]);
     let report = session.report(1);
+
     assert_eq!(report.result.log_bytes, 50_000_004);
     assert_eq!(report.log.bytes.len() as u64 + report.log.lost, 50_000_004);
     assert!(
@@ -254,21 +290,25 @@ fn a_full_disk_refuses_orders_and_loses_no_result() {
     if !require(&[need::MOUNTS]) {
         return;
     }
+
     let pair = Pair::new(98);
     let _disk = Mounted::disk("256k", &pair.place.path("data"));
     let _agent = pair.agent();
     let mut session = pair.server.session();
+
     let filler = pair.place.path("data/filler");
     session.order(1, &format!("cat /dev/zero > {}; echo lost; exit 3", filler.display()));
     let report = session.report(1);
     assert_eq!((report.result.exit_code, report.log.lost), (3, report.result.log_bytes));
     until("the order to be forgotten", || !pair.place.path("data/orders/1/order").exists());
+
     let mut file = File::options().append(true).open(&filler).unwrap();
     while file.write_all(&[0; 512]).is_ok() {}
     session.order(2, "echo never");
     let FromHost::Result(result) = session.next() else { panic!("order 2 was accepted") };
     assert_eq!((result.order, result.outcome), (2, Outcome::Refused), "{result:?}");
     assert!(result.reason.contains("No space left"), "{}", result.reason);
+
     drop(file);
     fs::remove_file(filler).unwrap();
     session.order(3, "echo works");
@@ -277,7 +317,7 @@ fn a_full_disk_refuses_orders_and_loses_no_result() {
     until("the refused order to be gone", || pair.orders() == ["3"]);
 }
 
-/// A mount that is removed at the end of its test, which requires `need::MOUNTS` first.
+/// A mount that is unmounted when it is dropped. A test must check for `need::MOUNTS` before it creates one.
 pub(crate) struct Mounted(PathBuf);
 
 impl Mounted {
@@ -304,10 +344,12 @@ fn a_machine_is_enrolled_once_and_its_folder_has_one_agent() {
     let pair = Pair::new(99);
     let mut agent = pair.agent();
     pair.server.session();
+
     let request = pair.server.enrolled.recv().unwrap();
     assert_eq!((request.name.as_str(), request.machine.as_str(), request.last_order), ("n1", "m1", 0));
     assert!(request.key.len() == 64 && request.secret.len() == 22, "{request:?}");
-    // It took the key of the gossip network.
+
+    // The agent has stored the gossip key from the server's reply, which consists of 0x0f bytes.
     let keyring = fs::read_to_string(pair.place.path("data/keyring")).unwrap();
     assert!(keyring.starts_with("1 0f0f"));
 
@@ -331,7 +373,9 @@ fn wrong_tokens_and_refusals_are_explained() {
     let pair = Pair::new(100);
     let (data, bind) = (pair.data(), pair.place.address(1));
     let api = pair.place.path("n1.sock");
+    // The stand-in server refuses to enrol a host with the name `stranger`.
     let common = ["agent", "--api", api.to_str().unwrap(), "--bind", &bind, "--name", "stranger"];
+
     for (flags, code, expected) in [
         (&["--server", "x", "--data", &data][..], 2, "hearsay: server: the join token is incomplete or wrong: "),
         (&["--server", &pair.server.token], 2, "hearsay: server: the orders need a folder: name one with --data\n"),
@@ -342,7 +386,7 @@ fn wrong_tokens_and_refusals_are_explained() {
         assert!(ended.code == Some(code) && error.starts_with(expected), "{ended:?}");
     }
 
-    // A token on standard input is not in the list of processes.
+    // The token can be passed on standard input, which keeps it out of the process list.
     let mut command = clean(env!("CARGO_BIN_EXE_hearsay"));
     command.args(&common[..5]).args(["--name", "n1", "--data", &data, "--server", "-"]);
     let mut agent =

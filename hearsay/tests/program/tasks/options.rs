@@ -1,4 +1,5 @@
-//! The surroundings of a command: user, directory, environment, input and script.
+//! Tests the options of the action `exec`: user, working directory, environment, standard input and script. A stand-in
+//! server sends each action to a real agent.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -16,7 +17,7 @@ use super::actions::{run, send};
 use super::{Pair, processes};
 use crate::support::Signal;
 
-/// Returns an action that runs a line of sh with options.
+/// Returns an `exec` action that runs `line` with `sh`, and has the further fields in `options`.
 fn sh(line: &str, mut options: Value) -> Value {
     options["command"] = json!(["sh", "-c", line]);
     json!({ "exec": options })
@@ -27,6 +28,7 @@ fn a_command_gets_its_directory_environment_and_input() {
     let pair = Pair::new(211);
     let _agent = pair.agent();
     let mut session = pair.server.session();
+
     let file =
         pair.place.write("env", "\u{feff}export A=\"a\\$b\" # rotated\r\nB=file\r\nC=x #y\r\nHEARSAY_INDEX=9\r\n");
     let options = json!({ "env_file": file, "env": { "B": "option" }, "cwd": "/usr" });
@@ -39,7 +41,7 @@ fn a_command_gets_its_directory_environment_and_input() {
         assert!(reason.starts_with(&format!("cannot enter the working directory {cwd}: {cause}")), "{reason}");
     }
 
-    // More than the pipes of input and output hold.
+    // The input of 128 KiB is more than the pipes for input and output hold.
     let input: Vec<u8> = (0..128 << 10).map(|index: u32| index as u8).collect();
     let options = json!({ "stdin_base64": STANDARD.encode(&input) });
     assert!(run(&mut session, 4, &sh("cat", options.clone())).log.bytes == input);
@@ -51,21 +53,25 @@ fn a_script_gets_its_interpreter_arguments_and_input_and_leaves_no_file() {
     let pair = Pair::new(212);
     let _agent = pair.agent();
     let mut session = pair.server.session();
+
     let (command, input) = (["../a b.sh", "1 2", "3"], STANDARD.encode("in\n"));
     let script = |text: &str| json!({ "exec": { "command": command, "script": text, "stdin_base64": input } });
     let report = run(&mut session, 1, &script("echo \"$0\"; echo \"$1,$2\"; cat; exit 3"));
     let (path, rest) = report.text().split_once('\n').unwrap();
     assert_eq!((rest, report.result.exit_code), ("1 2,3\nin\n", 3));
     assert!(path.ends_with("/a b.sh") && !Path::new(path).parent().unwrap().exists(), "{path}");
+
     assert_eq!(run(&mut session, 2, &script("#!/bin/sh -e\nfalse\necho no")).result.exit_code, 1);
     let reason = run(&mut session, 3, &script("#!/no/perl\n")).result.reason;
     assert!(reason.starts_with("cannot run `/no/perl`: No such file"), "{reason}");
 
+    // The script's file must be private, and must be removed even if the runner (the process for the order) is killed.
     let noted = pair.place.path("path");
     send(&session, 4, &script(&format!("printf %s \"$0\" >{}; echo ready; sleep 60", noted.display())));
     session.wait_for(4, "ready");
     let path = fs::read_to_string(noted).unwrap();
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o077, 0);
+
     kill_process(processes(&format!("hearsay runner {}/orders/4", pair.data()))[0], Signal::KILL).unwrap();
     assert_eq!(session.report(4).result.reason, "interrupted");
     assert!(!Path::new(&path).parent().unwrap().exists(), "{path}");
@@ -76,15 +82,18 @@ fn a_command_runs_as_another_user() {
     let pair = Pair::new(213);
     let _agent = pair.agent();
     let mut session = pair.server.session();
+
     let reason = run(&mut session, 1, &sh("true", json!({ "user": "no-such-user" }))).result.reason;
     assert_eq!(reason, "this host has no user no-such-user: create it, or name another one");
     if !geteuid().is_root() {
         let reason = run(&mut session, 2, &sh("true", json!({ "user": "root" }))).result.reason;
         assert!(reason.starts_with("cannot run as root: the agent runs as "), "{reason}");
     }
+
     if !require(&[need::ROOT]) {
         return;
     }
+
     let print = |line: &str| String::from_utf8(Command::new("sh").args(["-c", line]).output().unwrap().stdout).unwrap();
     let expected = print("id nobody; echo nobody nobody ~nobody; echo in; printf 'CapPrm:\\t%016d\\n' 0");
     let script = "id; echo $USER $LOGNAME $HOME >/dev/stderr; cat /dev/stdin; grep CapPrm /proc/self/status";
@@ -92,6 +101,7 @@ fn a_command_runs_as_another_user() {
         let exec = json!({ "command": ["s"], "script": script, "user": user, "stdin_base64": STANDARD.encode("in\n") });
         assert_eq!(run(&mut session, number, &json!({ "exec": exec })).text(), expected);
     }
+
     let cwd = pair.place.path("data/orders/4");
     let reason = run(&mut session, 4, &sh("true", json!({ "user": "nobody", "cwd": cwd }))).result.reason;
     assert!(reason.contains("as nobody: Permission denied"), "{reason}");

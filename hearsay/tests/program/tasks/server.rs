@@ -1,4 +1,5 @@
-//! A server that says to agents exactly what a test wants.
+//! A stand-in for the control server, which speaks the real gRPC protocol but sends an agent only the messages that a
+//! test chooses. An *order* is the numbered message that tells the agent to run a task.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -17,27 +18,32 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tonic::transport::{Identity, Server as Transport, ServerTlsConfig};
 use tonic::{Request, Response, Status, Streaming};
 
-/// Most bytes of logs on their way.
+/// The most bytes of logs that an agent may send before the server confirms them.
 const WINDOW: u32 = 64 << 10;
 
-/// The server. Its end breaks all sessions.
+/// The stand-in server. Dropping it breaks all sessions.
 pub(crate) struct Server {
+    /// The join token with which an agent enrols at this server.
     pub(crate) token: String,
+    /// The enrolment requests that the server has received.
     pub(crate) enrolled: Receiver<proto::EnrolRequest>,
     sessions: Receiver<Session>,
     _runtime: Runtime,
 }
 
-/// The session of an agent.
+/// The server's end of the connection that an agent has opened.
 pub(crate) struct Session {
+    /// The agent's first message in this session.
     pub(crate) hello: Hello,
     messages: Receiver<FromHost>,
     replies: UnboundedSender<Result<proto::ToHost, Status>>,
+    /// The results that have arrived and that `report` has not returned yet, by order number.
     results: BTreeMap<u64, TaskResult>,
+    /// The logs that have arrived so far, by order number.
     logs: BTreeMap<u64, Log>,
 }
 
-/// What an agent told about an order.
+/// The result and the log that an agent has sent for an order.
 #[derive(Debug)]
 pub(crate) struct Report {
     pub(crate) result: TaskResult,
@@ -48,19 +54,20 @@ pub(crate) struct Report {
 #[derive(Debug, Default)]
 pub(crate) struct Log {
     pub(crate) bytes: Vec<u8>,
-    /// Number of bytes that are missing.
+    /// The number of bytes that the agent has skipped.
     pub(crate) lost: u64,
-    /// Offset after the last byte.
+    /// The offset after the last byte that has arrived.
     saved: u64,
 }
 
+/// The gRPC service, which passes enrolment requests and new sessions to the test's thread.
 struct Service {
     enrolled: Sender<proto::EnrolRequest>,
     sessions: Sender<Session>,
 }
 
 impl Server {
-    /// Starts a server at an address, `IP:PORT`.
+    /// Starts a server that listens at `address`, given as `IP:PORT`.
     pub(crate) fn start(address: &str) -> Self {
         let certified = rcgen::generate_simple_self_signed([SERVER_NAME.to_owned()]).unwrap();
         let token = JoinToken {
@@ -69,12 +76,15 @@ impl Server {
             certificate: certified.cert.der().to_vec(),
             gossip_port: None,
         };
+
         let key = STANDARD.encode(certified.signing_key.serialized_der());
         let key = format!("-----BEGIN PRIVATE KEY-----\n{key}\n-----END PRIVATE KEY-----\n");
         let identity = Identity::from_pem(token.certificate_pem(), key);
+
         let (enrol, enrolled) = channel();
         let (open, sessions) = channel();
         let service = ControlServer::new(Service { enrolled: enrol, sessions: open });
+
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let mut server = Transport::builder().tls_config(ServerTlsConfig::new().identity(identity)).unwrap();
         runtime.spawn(server.add_service(service).serve(address.parse().unwrap()));
@@ -91,7 +101,7 @@ impl Server {
 
 impl Session {
     pub(crate) fn send(&self, message: ToHost) {
-        // The agent may be gone.
+        // A failure is ignored, because the agent may have exited.
         let _ = self.replies.send(Ok(message.into()));
     }
 
@@ -100,7 +110,7 @@ impl Session {
         self.send(ToHost::Order(order(number, script)));
     }
 
-    /// Returns the next message that is not about the host itself.
+    /// Returns the agent's next message, skipping its reports of facts about the host.
     pub(crate) fn next(&self) -> FromHost {
         loop {
             match self.messages.recv_timeout(TIMEOUT).expect("the agent says nothing") {
@@ -110,14 +120,14 @@ impl Session {
         }
     }
 
-    /// Waits until the log of an order has a text.
+    /// Waits until the log of an order contains `text`.
     pub(crate) fn wait_for(&mut self, order: u64, text: &str) {
         while !self.logs.get(&order).is_some_and(|log| String::from_utf8_lossy(&log.bytes).contains(text)) {
             self.read();
         }
     }
 
-    /// Waits for the result and the whole log of an order, and lets the agent forget it.
+    /// Waits for the result and the whole log of an order, and then tells the agent that it may delete the order.
     pub(crate) fn report(&mut self, order: u64) -> Report {
         loop {
             let saved = self.logs.get(&order).map_or(0, |log| log.saved);
@@ -132,7 +142,7 @@ impl Session {
         }
     }
 
-    /// Processes the next message, and confirms parts of logs.
+    /// Stores the next result or part of a log, and confirms each part to the agent.
     fn read(&mut self) {
         match self.next() {
             FromHost::Result(result) => drop(self.results.insert(result.order, result)),
@@ -151,12 +161,13 @@ impl Session {
 }
 
 impl Report {
+    /// Returns the log as text.
     pub(crate) fn text(&self) -> &str {
         str::from_utf8(&self.log.bytes).unwrap()
     }
 }
 
-/// Returns an order that runs a script.
+/// Returns an order that runs `script` with `sh`.
 pub(crate) fn order(number: u64, script: &str) -> Order {
     let action = serde_json::json!({ "exec": { "command": ["sh", "-c", script] } }).to_string();
     let variables = [("HEARSAY_INDEX".to_owned(), "0".to_owned())].into();
@@ -167,10 +178,12 @@ pub(crate) fn order(number: u64, script: &str) -> Order {
 impl Control for Service {
     type SessionStream = Pin<Box<dyn Stream<Item = Result<proto::ToHost, Status>> + Send>>;
 
+    /// Enrols any host, except one with the name `stranger`, with which tests provoke a refusal.
     async fn enrol(&self, request: Request<proto::EnrolRequest>) -> Result<Response<proto::EnrolReply>, Status> {
         let request = request.into_inner();
         let is_refused = request.name == "stranger";
         self.enrolled.send(request).unwrap();
+
         if is_refused {
             return Err(Status::already_exists("this machine is the host n1: renew its /etc/machine-id"));
         }
@@ -184,16 +197,19 @@ impl Control for Service {
         let mut messages = request.into_inner();
         let first = messages.message().await?.map(FromHost::try_from);
         let Some(Ok(FromHost::Hello(hello))) = first else { return Err(Status::invalid_argument("no Hello")) };
+
         let (sender, receiver) = channel();
         let (replies, answers) = unbounded_channel();
         self.sessions
             .send(Session { hello, messages: receiver, replies, results: BTreeMap::new(), logs: BTreeMap::new() })
             .unwrap();
+
         tokio::spawn(async move {
             while let Some(Ok(message)) = messages.next().await {
                 let _ = sender.send(message.try_into().unwrap());
             }
         });
+
         let answers = stream::unfold(answers, |mut answers| async { answers.recv().await.map(|next| (next, answers)) });
         Ok(Response::new(Box::pin(answers)))
     }

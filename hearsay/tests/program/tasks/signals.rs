@@ -1,4 +1,5 @@
-//! Ending processes: on kernels without pidfd, and by the short command `kill`.
+//! Tests how an agent stops processes: after a timeout or a cancellation on kernels without pidfd, and for the short
+//! form of a job with the command `kill`.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -17,15 +18,17 @@ use super::server::order;
 use super::{Pair, fugitives, processes};
 use crate::support::{Agent, Process};
 
-/// Numbers of system calls, which are the same on all architectures that the filter supports.
+/// The number of a system call. Both numbers here are the same on all architectures that the seccomp filter supports.
 const PIDFD_SEND_SIGNAL: i64 = 424;
 const PIDFD_OPEN: i64 = 434;
 
-/// Starts an agent for which a system call fails. It inherits the filter from a thread of its own.
+/// Starts an agent for which the system call `call` fails with `error`. The seccomp filter is applied in a temporary
+/// thread, so that the agent inherits it and the test itself is not affected.
 fn agent_without(pair: &Pair, call: i64, error: Errno) -> Agent {
     let (refuse, machine) = (SeccompAction::Errno(error.raw_os_error().cast_unsigned()), std::env::consts::ARCH);
     let filter = SeccompFilter::new([(call, vec![])].into(), SeccompAction::Allow, refuse, machine.try_into().unwrap());
     let filter = BpfProgram::try_from(filter.unwrap()).unwrap();
+
     let (place, flags) = (&pair.place, ["--data", &pair.data(), "--server", &pair.server.token]);
     let start = || seccompiler::apply_filter(&filter).map(|()| place.start(1, &flags)).unwrap();
     std::thread::scope(|scope| scope.spawn(start).join().unwrap())
@@ -37,12 +40,15 @@ fn timeout_and_cancellation_kill_without_pidfd() {
         let pair = Pair::new(network);
         let _agent = agent_without(&pair, call, error);
         let mut session = pair.server.session();
+
         session.order(1, "echo works");
         assert_eq!(session.report(1).text(), "works\n");
+
         session.order(2, &fugitives("sleep 68.68"));
         until("all processes", || processes("sleep 68.68").len() == 5);
         session.send(ToHost::Cancel(2));
         assert_eq!(session.report(2).result.outcome, Outcome::Canceled);
+
         session.send(ToHost::Order(Order { timeout_seconds: 1, ..order(3, "sleep 68.68") }));
         assert_eq!(session.report(3).result.reason, "the command took longer than 1 s");
         assert_eq!(processes("sleep 68.68"), []);
@@ -54,33 +60,41 @@ fn kill_ends_exactly_the_processes_with_a_name() {
     let pair = Pair::new(216);
     let _agent = pair.agent();
     let mut session = pair.server.session();
+
     let mut number = 0;
+    // Runs the `kill` job for a process name or id, and returns its exit code and its log.
     let mut kill = |process: &str| {
         let job: NewJob = serde_json::from_value(json!({ "command": "kill", "on": "h1", "process": process })).unwrap();
         number += 1;
         let report = run(&mut session, number, &json!(job.stage[0].action));
         (report.result.exit_code, report.text().to_owned())
     };
-    // No other process of this machine has these names.
+
+    // The names include the test's process id, so no other process on this machine has them.
     let names = ["", " [a]*", "-with-a-long-name", "-with-a-long-name-2", "-with-a-long-script", "-by-number"];
     let names = names.map(|end| format!("hs{}{end}", std::process::id()));
     for name in &names {
-        // The kernel names a script after its file, and passes that to the interpreter.
+        // The kernel names a script's process after its file, and passes that path to the interpreter.
         symlink(if name.ends_with("script") { "script" } else { "/bin/sh" }, pair.place.path(name)).unwrap();
     }
+
     let create = "printf '#!/bin/sh -e\\nread line\\n' >\"$0\"; chmod +x \"$0\"";
     assert!(Command::new("sh").args(["-c", create]).arg(pair.place.path("script")).status().unwrap().success());
+
     let start = |name: &String| Process(Command::new(pair.place.path(name)).stdin(Stdio::piped()).spawn().unwrap());
     let mut running = names.each_ref().map(start);
     let is_started = |process: &Process| fs::read(format!("/proc/{}/comm", process.0.id())).unwrap().starts_with(b"hs");
     until("all processes", || running.iter().all(is_started));
 
+    // This is only a prefix of several names, so it must match none of them.
     let missing = format!("{}-with-a-long", names[0]);
     assert_eq!(kill(&missing), (1, format!("no process is named {missing}\n")));
+
     for (index, name) in names.iter().enumerate() {
         assert!(running[index..].iter_mut().all(|process| process.0.try_wait().unwrap().is_none()), "before {name}");
         let process = if name.ends_with("number") { running[index].0.id().to_string() } else { name.clone() };
         assert_eq!(kill(&process), (0, String::new()), "{name}");
+        // Signal 15 is SIGTERM.
         assert_eq!(running[index].0.wait().unwrap().signal(), Some(15));
     }
 }

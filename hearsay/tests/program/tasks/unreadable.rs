@@ -1,4 +1,5 @@
-//! A host neither overwrites nor deletes a file that it cannot read, and recovers from what a crash leaves.
+//! Tests that the agent of a managed host neither overwrites nor deletes a file that it cannot read, and that it
+//! recovers from the half-written files that a crash leaves.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, symlink};
@@ -10,9 +11,10 @@ use super::Pair;
 use super::server::order;
 use crate::support::{Process, clean, run};
 
+/// File content that is not even valid UTF-8.
 const GARBAGE: &[u8] = b"\xff\xfe garbage";
 
-/// Returns the command line of the host's agent.
+/// Returns the arguments that start the host's agent.
 fn arguments(pair: &Pair) -> [String; 6] {
     [
         "agent".to_owned(),
@@ -24,17 +26,19 @@ fn arguments(pair: &Pair) -> [String; 6] {
     ]
 }
 
-/// Asserts that the agent stops with an error about a file, and does not change it.
+/// Asserts that the agent exits with an error that names the file `name`, and leaves that file unchanged.
 fn assert_refused(pair: &Pair, name: &str) {
     let file = pair.place.path(name);
     let state = || (fs::read(&file).ok(), fs::read_link(&file).ok());
     let before = state();
+
     let ended = run(&arguments(pair).each_ref().map(String::as_str));
     assert!(matches!(ended.code, Some(1 | 2)) && ended.error.contains(&format!("{name}:")), "{name}: {ended:?}");
     assert_eq!(state(), before, "{name}");
 }
 
-/// Asserts that each content of a file, and a dangling link in its place, stop the agent. Then removes the file.
+/// Asserts that the agent refuses to start with each of `contents` in the file `name`, and with a dangling link in its
+/// place. Removes the file afterwards.
 fn assert_damage_refused(pair: &Pair, name: &str, contents: &[&[u8]]) {
     let file = pair.place.path(name);
     for content in contents {
@@ -42,6 +46,7 @@ fn assert_damage_refused(pair: &Pair, name: &str, contents: &[&[u8]]) {
         fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
         assert_refused(pair, name);
     }
+
     fs::remove_file(&file).unwrap();
     symlink("unmounted/file", &file).unwrap();
     assert_refused(pair, name);
@@ -73,6 +78,7 @@ fn interrupted_writes_do_not_stop_the_agent() {
     }
     pair.place.write("data/keyring", "\0\0");
     pair.place.write("data/machine", "");
+
     let _agent = pair.agent();
     let mut session = pair.server.session();
     session.order(1, "echo works");
@@ -85,12 +91,13 @@ fn a_damaged_journal_stays() {
     fs::create_dir_all(pair.place.path("data/orders/7")).unwrap();
     pair.place.write("data/orders/7/order", &serde_json::to_string(&order(7, "true")).unwrap());
     let log = pair.place.write("data/orders/7/log.0", "output");
+
     for name in ["data/orders/7/result", "data/orders/7/order"] {
         assert_damage_refused(&pair, name, &[GARBAGE, b"", b"{}"]);
     }
     assert_eq!(fs::read_to_string(&log).unwrap(), "output");
 
-    // The remedy of the error message: an empty folder keeps the order from running again.
+    // This is the remedy that the error message suggests. The order's empty folder keeps it from running again.
     fs::remove_file(log).unwrap();
     let _agent = pair.agent();
     let hello = pair.server.session().hello;
@@ -102,9 +109,11 @@ fn an_order_that_is_damaged_while_it_runs_stays() {
     let pair = Pair::new(124);
     let mut agent = pair.agent();
     let mut session = pair.server.session();
+
     session.order(1, "echo damaged > \"$HEARSAY_TASK/order\"");
     session.report(1);
     agent.wait_for_log("cannot delete the order");
+
     session.order(2, "true");
     session.report(2);
     agent.process.terminate();
@@ -116,18 +125,21 @@ fn put_does_not_replace_an_unreadable_file() {
     let pair = Pair::new(125);
     let target = pair.place.write("target", "old");
     fs::set_permissions(&target, Permissions::from_mode(0o200)).unwrap();
+
     let mut command = clean("env");
     if rustix::process::geteuid().is_root() {
-        // With these capabilities, root reads every file.
+        // The agent must lose these capabilities, because they let root read every file.
         command.args(["setpriv", "--inh-caps=-all", "--bounding-set=-dac_override,-dac_read_search"]);
     }
     command.arg(env!("CARGO_BIN_EXE_hearsay")).args(arguments(&pair)).stderr(Stdio::null());
     let _agent = Process(command.spawn().unwrap());
     let mut session = pair.server.session();
+
     let action = serde_json::json!({ "file": { "to": target, "content": "new" } }).to_string();
     session.send(ToHost::Order(Order { action, ..order(1, "") }));
     let result = session.report(1).result;
     assert!(result.outcome == Outcome::Failed && result.reason.starts_with("cannot read "), "{result:?}");
+
     fs::set_permissions(&target, Permissions::from_mode(0o600)).unwrap();
     assert_eq!(fs::read_to_string(target).unwrap(), "old");
 }

@@ -1,4 +1,5 @@
-//! `put` of a folder.
+//! Tests `hearsay put` of a folder, which merges it into a folder on the host. The hosts are local processes, so the
+//! tests can read the results directly.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -22,6 +23,7 @@ fn a_folder_is_merged_as_a_whole_or_not_at_all() {
     let (conf, outside) = (write(&demo, "app/app.conf", b"1", 0o640), write(&demo, "outside", b"o", 0o644));
     write(&demo, "app/data", b"d", 0o644);
     symlink(&outside, path(&demo, "app/secret")).unwrap();
+
     let (local, remote) = (path(&demo, "new"), path(&demo, "app"));
     let put = |to: &str, more: &[&str]| demo.run(&[&["put", &local, to, "--on", "h1"], more].concat());
 
@@ -40,6 +42,7 @@ fn a_folder_is_merged_as_a_whole_or_not_at_all() {
     assert_eq!(names(&remote), ["app.conf", "bin", "data", "empty", "secret", "start"]);
     assert_eq!(["app.conf", "start", "secret"].map(|name| mode(format!("{remote}/{name}"))), [0o640, 0o755, 0o600]);
     assert_eq!((fs::read(&conf).unwrap(), fs::read(&outside).unwrap()), (b"2".into(), b"o".into()));
+
     assert!(put(&remote, &[]).out.starts_with("h1  unchanged\n"));
     assert_eq!((put(&remote, &["--preserve"]).code, mode(&conf)), (Some(0), 0o644));
     assert_eq!(demo.print(&["--json", "artifact", "ls"]).lines().count(), 1, "equal folders are one artifact");
@@ -47,10 +50,12 @@ fn a_folder_is_merged_as_a_whole_or_not_at_all() {
     let fresh = path(&demo, "fresh");
     assert_eq!((put(&fresh, &["--check", "false"]).code, fs::exists(&fresh).unwrap()), (Some(1), false));
     assert!(put(&fresh, &[]).out.starts_with("h1  changed (new folder, 6 new, 0 replaced)\n"));
+
     fs::remove_dir_all(format!("{fresh}/bin")).unwrap();
     symlink(format!("{remote}/empty"), format!("{fresh}/bin")).unwrap();
     assert!(put(&fresh, &[]).out.contains("bin: it is a file or a link"));
     assert_eq!(names(format!("{remote}/empty")).len(), 0);
+
     symlink("../outside", path(&demo, "new/out")).unwrap();
     assert!(put(&remote, &[]).error.contains("may lead out of the folder"));
 }
@@ -63,13 +68,16 @@ fn the_old_files_come_back_if_the_runner_dies_during_the_check() {
     let old = write(&demo, "app/a", b"old", 0o644);
     let surplus = write(&demo, "app/d/e", b"e", 0o644);
     let (new, app) = (path(&demo, "new"), path(&demo, "app"));
+
     for (flags, job) in [(&[&*new, &app][..], "1"), (&[&file, &old], "2"), (&[&new, &app, "--delete"], "3")] {
         let mark = demo.0.path(&format!("runner-{job}"));
+        // The parent of the check is the runner, the process that carries out the task on the host.
         let check = format!("echo $PPID > {}; sleep 60", mark.display());
         demo.print(&[&["put", "--on", "h1", "--check", &check, "--detach"], flags].concat());
         wait_for(&mark, "\n");
         assert_eq!(fs::read(&old).unwrap(), binary(10));
         assert_eq!(fs::exists(&surplus).unwrap(), job != "3");
+
         let runner = fs::read_to_string(mark).unwrap().trim().parse().unwrap();
         kill_process(Pid::from_raw(runner).unwrap(), Signal::KILL).unwrap();
         until("the end of the job", || demo.run(&["job", "show", job]).out.contains("FAILED by admin"));
@@ -84,6 +92,7 @@ fn a_private_file_that_replaces_a_public_one_draws_a_warning() {
     let host = demo.host.as_str();
     write(&demo, "new/key", b"2", 0o600);
     write(&demo, "app/key", b"1", 0o644);
+
     let put = demo.print(&["put", &path(&demo, "new"), &path(&demo, "app"), "--on", host]);
     assert!(put.contains("warning: key is private (mode 600)"), "{put}");
 }

@@ -1,4 +1,5 @@
-//! Transfers whose server dies, moves, or is behind a proxy.
+//! Tests file transfers during which the server is killed or the file changes, and transfers through a proxy or after
+//! the server has moved. The tests pause the demo's server with SIGSTOP to catch a transfer half-way.
 
 use std::fs;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
@@ -15,42 +16,50 @@ use crate::following::{finish, start, stop};
 use crate::jobs::Demo;
 use crate::support::{Process, hearsay};
 
-/// Returns a length that is far more than the buffers of a connection hold.
+/// Returns a file size far above what the buffers of a connection hold: 40 MiB, or 100 MiB in a full-size test run.
 fn large_len() -> usize {
     test_support::size(40 << 20, 100 << 20)
 }
 
+/// Returns the process id of the demo's server (`server`) or of a host's agent, from its lock file.
 fn pid(demo: &Demo, name: &str) -> Pid {
     Pid::from_raw(fs::read_to_string(path(demo, &format!("demo/{name}/lock"))).unwrap().trim().parse().unwrap())
         .unwrap()
 }
 
+/// Returns the size of the largest file in a folder, or 0 if there is none.
 fn largest_file(folder: &str) -> u64 {
     let sizes = names(folder).into_iter().filter_map(|name| fs::metadata(format!("{folder}/{name}")).ok());
     sizes.map(|file| file.len()).max().unwrap_or(0)
 }
 
-/// Stops the server as soon as a file in a folder has a mebibyte, and returns that file's size.
+/// Pauses the server with SIGSTOP as soon as a file in `folder` has reached 1 MiB, and returns that file's size.
 fn freeze_server(demo: &Demo, folder: &str) -> u64 {
     let (server, begin) = (pid(demo, "server"), Instant::now());
-    // The pauses of `until` are long enough for the transfer to end.
+
+    // This loop polls by itself, because the transfer could finish during one of the pauses of `until`.
     while largest_file(folder) < 1 << 20 {
         assert!(begin.elapsed() < Duration::from_secs(60), "nothing arrives in {folder}");
         thread::sleep(Duration::from_millis(1));
     }
+
     kill_process(server, Signal::STOP).unwrap();
     largest_file(folder)
 }
 
+/// Kills the server, waits until its lock is free, and starts it again.
 fn restart_server(demo: &Demo) {
     let server = pid(demo, "server");
     kill_process(server, Signal::KILL).unwrap();
+
     let lock = fs::File::open(path(demo, "demo/server/lock")).unwrap();
     until("its exit", || lock.try_lock().is_ok());
     drop(lock);
+
     demo.print(&["demo", "up", "1"]);
 }
 
+/// Waits for a command that must succeed, and returns its standard output and standard error.
 fn succeed(child: Child) -> (String, String) {
     let ended = finish(child);
     assert_eq!(ended.code, Some(0), "{ended:?}");
@@ -62,12 +71,17 @@ fn upload_fetch_and_get_go_on_after_the_server_was_killed() {
     let demo = Demo::up("1");
     let content = binary(large_len());
     let (local, remote) = (write(&demo, "large", &content, 0o644), write(&demo, "there/large", b"old", 0o644));
+
+    // The server is killed twice for each command: once on the file's way to the server, and once on its way from
+    // there.
     let put = start(&demo, &["put", &local, &remote, "--on", "h1"]);
     assert!(freeze_server(&demo, &path(&demo, "demo/server/artifacts/parts")) < large_len() as u64);
     restart_server(&demo);
+
     let fetched = freeze_server(&demo, &path(&demo, "there"));
     assert_eq!(fs::read(&remote).unwrap(), b"old");
     restart_server(&demo);
+
     let (out, error) = succeed(put);
     assert!(error.contains("the upload of") && error.contains("is interrupted"), "{error}");
     let offset = out.split_once("resuming at byte ").and_then(|(_, rest)| rest.split(' ').next()?.parse::<u64>().ok());
@@ -77,8 +91,10 @@ fn upload_fetch_and_get_go_on_after_the_server_was_killed() {
     let get = start(&demo, &["get", &remote, &path(&demo, "got"), "--on", "h1"]);
     freeze_server(&demo, &path(&demo, "demo/server/fetched/2/1-h1"));
     restart_server(&demo);
+
     freeze_server(&demo, &path(&demo, "got/h1"));
     restart_server(&demo);
+
     assert!(succeed(get).1.contains("the download for h1 is interrupted"));
     assert!(fs::read(path(&demo, "got/h1/large")).unwrap() == content);
 }
@@ -88,17 +104,21 @@ fn a_changing_file_is_noticed_and_a_cancelled_fetch_leaves_nothing() {
     let demo = Demo::up("1");
     let (local, remote) =
         (write(&demo, "large", &binary(large_len()), 0o644), write(&demo, "there/large", b"old", 0o644));
+
     let add = start(&demo, &["artifact", "add", &local]);
     freeze_server(&demo, &path(&demo, "demo/server/artifacts/parts"));
     fs::File::options().append(true).open(&local).unwrap().write_all(b"more").unwrap();
     kill_process(pid(&demo, "server"), Signal::CONT).unwrap();
+
     let ended = finish(add);
     assert!(ended.code == Some(1) && ended.error.contains("changed while it was read"), "{ended:?}");
 
     let put = start(&demo, &["put", &local, &remote, "--on", "h1"]);
     freeze_server(&demo, &path(&demo, "there"));
+    // The server is paused, so the test cancels the task on the host, with the file that the agent would create.
     fs::write(path(&demo, "demo/h1/orders/1/cancel"), "").unwrap();
     until("the end of the fetch", || names(path(&demo, "there")) == ["large"]);
+
     kill_process(pid(&demo, "server"), Signal::CONT).unwrap();
     assert!(finish(put).out.contains(&format!("cancelled: {remote} is as before")));
 }
@@ -111,10 +131,12 @@ fn get_accepts_a_file_that_grows_but_not_one_that_is_rewritten() {
     for (job, is_rewritten) in [(1, false), (2, true)] {
         let get = start(&demo, &["get", &remote, &path(&demo, "got"), "--on", "h1"]);
         freeze_server(&demo, &path(&demo, &format!("demo/server/fetched/{job}/1-h1")));
+
         if is_rewritten {
             fs::File::options().write(true).open(&remote).unwrap().write_all(b"another start").unwrap();
         }
         fs::File::options().append(true).open(&remote).unwrap().write_all(b"more").unwrap();
+
         kill_process(pid(&demo, "server"), Signal::CONT).unwrap();
         let ended = finish(get);
         let outcome = (ended.code, ended.out.contains("changed while it was read"));
@@ -123,11 +145,13 @@ fn get_accepts_a_file_that_grows_but_not_one_that_is_rewritten() {
     }
 }
 
-/// Passes requests on, but refuses a body above `max` bytes as nginx does.
+/// Forwards the HTTP requests of one client to the server. Like nginx, it answers 413 to a body of more than `max`
+/// bytes.
 fn proxy(mut client: &TcpStream, server: &str, max: u64) -> io::Result<()> {
     let (mut server, mut requests) = (TcpStream::connect(server)?, BufReader::new(client.try_clone()?));
     let (mut from, mut to) = (server.try_clone()?, client.try_clone()?);
     thread::spawn(move || io::copy(&mut from, &mut to));
+
     loop {
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
@@ -135,6 +159,7 @@ fn proxy(mut client: &TcpStream, server: &str, max: u64) -> io::Result<()> {
                 return Ok(());
             }
         }
+
         let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap_or(0);
         if length > max {
             io::copy(&mut requests.by_ref().take(length), &mut io::sink())?;
@@ -153,6 +178,7 @@ fn parts_shrink_to_the_limit_of_a_proxy() {
     let ports = fs::read_to_string(path(&demo, "demo/ports")).unwrap();
     let server = format!("127.0.0.1:{}", ports.split(' ').next().unwrap());
     let local = write(&demo, "large", &binary(3_000_000), 0o644);
+
     for (max, code) in [(1000, 1), (1_000_000, 0)] {
         let (listener, target) = (TcpListener::bind("127.0.0.1:0").unwrap(), server.clone());
         let login = demo.0.write("proxy.toml", &login.replace(&server, &listener.local_addr().unwrap().to_string()));
@@ -162,6 +188,7 @@ fn parts_shrink_to_the_limit_of_a_proxy() {
                 thread::spawn(move || proxy(&client, &target, max));
             }
         });
+
         let ended = hearsay(&["artifact", "add", &local]).env("HEARSAY_LOGIN", login).output().unwrap();
         let error = String::from_utf8_lossy(&ended.stderr);
         assert_eq!(
@@ -176,6 +203,8 @@ fn parts_shrink_to_the_limit_of_a_proxy() {
 fn a_host_fetches_from_the_present_address_of_its_server() {
     let demo = Demo::up("1");
     stop(&demo, "h1");
+
+    // The host's stored enrolment gets an address at which nothing listens, as if the server had moved away from there.
     let file = path(&demo, "demo/h1/server");
     let mut saved: serde_json::Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
     let present = saved["token"].as_str().unwrap().to_owned();
@@ -183,9 +212,11 @@ fn a_host_fetches_from_the_present_address_of_its_server() {
     former.server = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     saved["token"] = former.to_string().into();
     fs::write(&file, saved.to_string()).unwrap();
+
     let (data, api) = (path(&demo, "demo/h1"), path(&demo, "h1.sock"));
     let mut agent = hearsay(&["agent", "--data", &data, "--name", "h1", "--bind", "127.0.0.1:0", "--api", &api]);
     let _agent = Process(agent.env("HEARSAY_SERVER", present).stderr(std::process::Stdio::null()).spawn().unwrap());
+
     let (local, remote) = (write(&demo, "new", &binary(10), 0o644), path(&demo, "there"));
     let ended = demo.run(&["put", &local, &remote, "--on", "h1", "--wait", "30s", "--timeout", "20s"]);
     assert_eq!(ended.code, Some(0), "{ended:?}");

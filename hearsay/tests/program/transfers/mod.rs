@@ -1,4 +1,5 @@
-//! Artifacts, `put` of any file or folder, and `get`, on the hosts of `hearsay demo`.
+//! Tests file transfers: artifacts (files that the server stores by their SHA-256), `put` of any file or folder, and
+//! `get`. The tests run on the hosts of `hearsay demo`, which are local processes and share this machine's file system.
 
 mod folders;
 mod interruptions;
@@ -14,7 +15,8 @@ use self::shared::SharedDemo;
 use crate::following::{finish, start};
 use crate::jobs::Demo;
 
-/// Returns bytes that are no text, and that do not repeat at the length of a chunk.
+/// Returns `length` bytes that are not text. They repeat every 251 bytes, a prime, so that consecutive chunks of a
+/// transfer differ.
 fn binary(length: usize) -> Vec<u8> {
     let block: Vec<u8> = (0..=250).collect();
     let mut bytes = block.repeat(length / block.len() + 1);
@@ -26,6 +28,7 @@ fn path(demo: &Demo, name: &str) -> String {
     demo.0.path(name).display().to_string()
 }
 
+/// Writes a file with this mode below the demo's folder, creating its parent folders, and returns its path.
 fn write(demo: &Demo, name: &str, content: &[u8], mode: u32) -> String {
     let path = path(demo, name);
     fs::create_dir_all(Path::new(&path).parent().unwrap()).unwrap();
@@ -38,6 +41,7 @@ fn mode(path: impl AsRef<Path>) -> u32 {
     fs::metadata(path).unwrap().mode() & 0o7777
 }
 
+/// Returns the sorted names of the entries in a folder. The list is empty if the folder cannot be read.
 fn names(folder: impl AsRef<Path>) -> Vec<String> {
     let names = fs::read_dir(folder).into_iter().flatten().flatten();
     let mut names: Vec<String> = names.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
@@ -47,16 +51,20 @@ fn names(folder: impl AsRef<Path>) -> Vec<String> {
 
 #[test]
 fn artifacts_are_added_listed_and_removed() {
+    /// The SHA-256 of `abc`.
     const ABC: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
     let demo = Demo::up("1");
+
     let mut add = start(&demo, &["artifact", "add", "-"]);
     add.stdin.take().unwrap().write_all(b"abc").unwrap();
     assert_eq!(finish(add).out, format!("{ABC}\n"));
     assert_eq!(demo.print(&["artifact", "add", &demo.0.write("abc", "abc")]), format!("{ABC}\n"));
     assert!(demo.print(&["artifact", "ls"]).contains(&format!("\n{ABC}  3 B")));
+
     demo.print(&["artifact", "rm", &ABC.to_uppercase()]);
     assert_eq!(demo.print(&["--json", "artifact", "ls"]), "");
     assert!(demo.run(&["artifact", "rm", ABC]).error.contains("admin has no artifact"));
+
     for (file, expected) in [("/dev/zero", "is a device"), ("/", "is a folder"), ("/none", "cannot read /none")] {
         let ended = demo.run(&["artifact", "add", file]);
         assert!(ended.code == Some(2) && ended.error.contains(expected), "{ended:?}");
@@ -69,31 +77,38 @@ fn a_binary_file_is_put_with_a_dry_run_and_a_check() {
     let content = binary(3_000_000);
     let (local, remote) = (write(&demo, "new", &content, 0o755), write(&demo, "there/app", b"old", 0o640));
     let put = |more: &[&str]| demo.run(&[&["put", &local, &remote], more].concat());
+
     assert_eq!(put(&["--on", "h9"]).code, Some(1));
     assert_eq!(demo.print(&["--json", "artifact", "ls"]), "", "a wrong job costs no upload");
+
     let dry = put(&["--on", "h1", "--dry-run"]);
     assert!(dry.out.contains("the content differs: 3 bytes become 3000000 bytes\n"), "{dry:?}");
+
     let failed = put(&["--on", "h1", "--check", &format!("cmp {local} {remote} && exit 4")]);
     assert!(failed.out.contains(&format!("exit code 4: {remote} is as before")), "{failed:?}");
+
     let empty = demo.run(&["put", "-", &remote, "--on", "h1"]);
     assert!(empty.code == Some(1) && empty.error.contains("standard input gave no content"), "{empty:?}");
     assert_eq!(fs::read(&remote).unwrap(), b"old");
 
-    // The hosts share the folder, so one of them finds the file in place.
+    // Both hosts write to the same path, so the second one finds the file already in place.
     let ended = put(&["--on", "all"]);
     assert!(
         ended.out.contains("  changed (mode 640)\n") && ended.out.contains("  unchanged (mode 640)\n"),
         "{ended:?}"
     );
     assert!(fs::read(&remote).unwrap() == content);
+
     assert_eq!((put(&["--on", "h1", "--preserve"]).code, mode(&remote)), (Some(0), 0o755));
     assert_eq!(names(path(&demo, "there")), ["app"]);
+
     let shown = demo.print(&["job", "show", "4"]);
     assert!(
         shown.contains(&format!("put {remote}\n")) && shown.contains("1 file") && !shown.contains("/proc"),
         "{shown}"
     );
 
+    // This overwrites the server's copy of the file with zeros.
     let artifact = demo.0.path("demo/server/artifacts").join(demo.print(&["artifact", "add", &local]).trim());
     fs::write(artifact, vec![0; content.len()]).unwrap();
     fs::write(&remote, "old").unwrap();
@@ -108,8 +123,10 @@ fn a_job_file_copies_a_long_text_and_a_dry_run_compares_it() {
     let text: String = (0..40_000).map(|number| format!("{number}\n")).collect();
     let remote = demo.0.write("old", &text.replace("\n777\n", "\nseven\n"));
     let local = write(&demo, "new", text.as_bytes(), 0o644);
+
     let change = demo.print(&["put", &local, &remote, "--on", host, "--dry-run"]);
     assert!(change.contains(&format!("\n{host}  -seven\n{host}  +777\n")), "{change}");
+
     let owner = fs::metadata(&remote).unwrap().uid();
     let stage = format!("[[stage]]\non = '{host}'\nfile = {{ from = 'new', to = '{remote}', owner = '{owner}' }}\n");
     let out = demo.print(&["job", "submit", &demo.0.write("job.toml", &stage.repeat(2))]);
@@ -122,13 +139,16 @@ fn get_saves_each_hosts_file_below_its_own_folder() {
     let demo = Demo::up("3");
     let content = binary(1_000_000);
     let (remote, folder) = (write(&demo, "there/key", &content, 0o4600), path(&demo, "got"));
+    // The download folders of h2 and h3 contain links that lead outside. `get` must not write through either of them.
     let outside = write(&demo, "outside/key", b"mine", 0o644);
     fs::create_dir_all(format!("{folder}/h2")).unwrap();
     symlink(&outside, format!("{folder}/h2/key")).unwrap();
     symlink(path(&demo, "outside"), format!("{folder}/h3")).unwrap();
+
     let ended = demo.run(&["get", &remote, &folder, "--on", "all"]);
     assert_eq!((ended.code, &*ended.error), (Some(1), "hearsay: job 1: saved the file of 2 of 3 hosts\n"), "{ended:?}");
     assert!(ended.out.contains("h3  FAILED  cannot write") && ended.out.contains("h3 is a link"), "{ended:?}");
+
     for host in ["h1", "h2"] {
         assert!(fs::read(format!("{folder}/{host}/key")).unwrap() == content);
         assert_eq!((mode(format!("{folder}/{host}/key")), names(format!("{folder}/{host}")).len()), (0o600, 1));
@@ -138,10 +158,12 @@ fn get_saves_each_hosts_file_below_its_own_folder() {
 
     demo.print(&["get", "/proc/version", &folder, "--on", "h1"]);
     assert_eq!(fs::read(format!("{folder}/h1/version")).unwrap(), fs::read("/proc/version").unwrap());
+
     for (remote, expected) in [("/none", "cannot read /none"), ("/etc", "is a folder"), ("/dev/zero", "no regular")] {
         let ended = demo.run(&["get", remote, &folder, "--on", "h1,h2", "--parallel", "1"]);
         assert_eq!((ended.code, ended.out.matches(expected).count()), (Some(1), 2), "{ended:?}");
     }
+
     let tolerated = demo.run(&["get", "/none", &folder, "--on", "h1", "--tolerate", "1"]);
     assert!(tolerated.code == Some(0) && tolerated.error.contains("no file was saved for 1 of 1"), "{tolerated:?}");
     assert_eq!(demo.run(&["get", "/etc/..", &folder, "--on", "h1"]).code, Some(2));

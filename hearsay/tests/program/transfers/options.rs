@@ -1,4 +1,6 @@
-//! Links that lead out, missing parents, excluding and deleting, and `get` of folders and patterns.
+//! Tests the options of `hearsay put` and `hearsay get`: links that lead out of a folder, missing parent folders,
+//! `--exclude` and `--delete`, and fetching folders and patterns. The hosts are local processes, so the tests can read
+//! the results directly.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -15,9 +17,11 @@ fn a_folder_with_an_absolute_link_goes_there_and_back() {
     let host = demo.host.as_str();
     let (local, remote, got) = (path(&demo, "nginx"), path(&demo, "etc/nginx"), path(&demo, "got"));
     let outside = write(&demo, "outside/site", b"mine", 0o644);
+    // This path is too long for the name field of a plain tar header.
     let long = format!("nginx/{0}/{0}", "n".repeat(200));
     write(&demo, &long, &binary(2_000_000), 0o600);
     symlink(&outside, format!("{local}/default")).unwrap();
+
     let put = |more: &[&str]| demo.run(&[&["put", &local, &remote, "--on", host], more].concat());
     assert!(put(&[]).error.contains("allow that with --outside-links"));
     assert!(put(&["--outside-links"]).out.contains("or add --parents"));
@@ -31,6 +35,7 @@ fn a_folder_with_an_absolute_link_goes_there_and_back() {
     let refused = get(&[]);
     assert!(refused.code == Some(1) && refused.out.contains("nginx/default: it is a link to"), "{refused:?}");
     assert_eq!(names(format!("{got}/{host}")), [""; 0]);
+
     let ended = get(&["--outside-links"]);
     assert!(
         ended.out.contains(&format!("/{host}/nginx  2 files, ")) && ended.error.contains("socket: it is a socket"),
@@ -40,7 +45,7 @@ fn a_folder_with_an_absolute_link_goes_there_and_back() {
     assert!(fs::read(format!("{got}/{host}/{long}")).unwrap() == binary(2_000_000));
     assert_eq!(mode(format!("{got}/{host}/{long}")), 0o600);
 
-    // The second copy replaces the link of the first, and does not write through it.
+    // A second download replaces the link that the first one created, and does not write through it.
     fs::remove_file(format!("{remote}/default")).unwrap();
     write(&demo, "etc/nginx/default", b"theirs", 0o644);
     assert_eq!(get(&["--exclude", "/socket"]).error, "");
@@ -52,6 +57,7 @@ fn a_folder_with_an_absolute_link_goes_there_and_back() {
 fn a_file_keeps_its_name_in_a_folder_that_may_be_new() {
     let demo = SharedDemo::join();
     let host = demo.host.as_str();
+
     for (name, content) in [("text", b"text".to_vec()), ("binary", binary(10))] {
         let (local, remote) = (write(&demo, name, &content, 0o644), path(&demo, &format!("new-{name}/a/")));
         let put = |more: &[&str]| demo.run(&[&["put", &local, &remote, "--on", host], more].concat());
@@ -60,6 +66,7 @@ fn a_file_keeps_its_name_in_a_folder_that_may_be_new() {
         assert_eq!(put(&["--parents", "--delete"]).code, Some(2));
         assert_eq!((put(&["--parents"]).code, fs::read(format!("{remote}{name}")).unwrap()), (Some(0), content));
     }
+
     assert!(demo.run(&["put", "-", &path(&demo, "new-text/"), "--on", host]).error.contains("has no name"));
 }
 
@@ -73,14 +80,17 @@ fn deleting_spares_what_is_excluded_and_is_undone_by_a_failed_check() {
     }
     let outside = write(&demo, "outside/file", b"mine", 0o644);
     symlink(path(&demo, "outside"), path(&demo, "app/link")).unwrap();
+
     let (local, remote) = (path(&demo, "new"), path(&demo, "app"));
     let flags = ["put", &local, &remote, "--on", "h1", "--delete", "--exclude", ".git", "--exclude", "*.log"];
     let put = |more: &[&str]| demo.run(&[&flags, more].concat()).out;
+
     let dry = put(&["--dry-run"]);
     assert!(
         dry.starts_with("h1  delete  b/old\nh1  delete  gone/\nh1  delete  link\nh1  delete  logs/z\nh1  replace"),
         "{dry}"
     );
+
     assert!(put(&["--check", &format!("test -e {remote}/gone || exit 4")]).contains("exit code 4"));
     assert_eq!(names(&remote), ["a", "b", "gone", "link", "logs"]);
     assert_eq!(
@@ -91,10 +101,12 @@ fn deleting_spares_what_is_excluded_and_is_undone_by_a_failed_check() {
     assert!(put(&[]).contains("changed (1 new, 1 replaced, 4 deleted)"));
     assert_eq!(["", "b", "logs"].map(|name| names(format!("{remote}/{name}")).join(" ")), ["a b logs", "c", "1.log"]);
     assert!(put(&[]).starts_with("h1  unchanged") && fs::exists(outside).unwrap());
+
     let stage =
         format!("[[stage]]\non = 'h1'\nfile = {{ from = 'new', to = '{remote}', delete = true, exclude = ['.git'] }}");
     assert!(demo.print(&["job", "submit", &demo.0.write("job.toml", &stage)]).contains("deleted logs/"));
     assert_eq!(names(&remote), ["a", "b"]);
+
     let own = demo.run(&["put", &local, &path(&demo, "demo"), "--on", "h1", "--delete", "--dry-run"]);
     assert!(own.out.contains("has the agent's own data"), "{own:?}");
 }
@@ -106,10 +118,13 @@ fn a_pattern_selects_files_on_each_host() {
     for name in ["a.log", ".b.log", "c.txt", "d.log/in", "web/error.log", "db/error.log"] {
         write(&demo, &format!("log/{name}"), name.as_bytes(), 0o644);
     }
+
+    // Returns the names that were saved for the host, and all that the command has printed.
     let get = |pattern: &str, to: &str, more: &[&str]| {
         let ended = demo.run(&[&["get", &path(&demo, pattern), &path(&demo, to), "--on", host], more].concat());
         (names(path(&demo, &format!("{to}/{host}"))).join(" "), ended.out + &ended.error)
     };
+
     assert!(get("log/*.log", "0", &[]).1.contains("add --glob"));
     let (saved, printed) = get("log/*.log", "1", &["--glob"]);
     assert!(saved == "a.log" && printed.contains("d.log: a folder needs --recursive"), "{printed}");

@@ -1,4 +1,5 @@
-//! One demo for the tests that only copy files between their own folders.
+//! Lets tests share one demo (a server and its hosts as local processes), if they only copy files between their own
+//! folders.
 
 use std::fs;
 use std::ops::Deref;
@@ -11,20 +12,24 @@ use crate::support::Place;
 ///
 /// Such a test must not stop or configure the demo, nor depend on the numbers of jobs or on the list of artifacts.
 pub(super) struct SharedDemo {
-    /// The name of the test's host. On a common host, its jobs would wait for those of other tests, and say so.
+    /// The name of the test's own host. If tests shared a host, their jobs would wait for each other, and report that
+    /// in their output.
     pub(super) host: String,
+    /// The test's folder with a copy of the login. No demo runs in it, but it provides the methods of `Demo`.
     own_folder: Demo,
-    /// The demo ends with the last test that holds it, because a static value would never be dropped.
+    /// Keeps the shared demo running. The last test that holds it shuts it down, because a static value would never be
+    /// dropped.
     _running: Arc<Demo>,
 }
 
+/// The shared demo, if any test still holds it, and the number of its hosts.
 struct RunningDemo {
     demo: Weak<Demo>,
     host_count: u32,
 }
 
 impl SharedDemo {
-    /// Adds a host to the demo that runs, or starts a demo.
+    /// Adds a host for the calling test to the shared demo, and starts that demo if it is not running.
     pub(super) fn join() -> Self {
         static RUNNING: Mutex<RunningDemo> = Mutex::new(RunningDemo { demo: Weak::new(), host_count: 0 });
         let mut running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,5 @@
-//! Updates through the APIs of server and agent.
+//! Tests updates through the HTTP APIs of the server and of an agent. In the fixture `Fleet`, update 1 has installed
+//! version 1 of the component `web` on all hosts of a demo.
 
 use std::os::unix::net::UnixStream;
 
@@ -10,12 +11,13 @@ use super::Fleet;
 use crate::following::stop;
 
 impl Fleet {
+    /// Returns a field of the admin's login file, such as `server` or `token`.
     fn login(&self, key: &str) -> String {
         let login: toml::Table = std::fs::read_to_string(self.demo.0.path("login.toml")).unwrap().parse().unwrap();
         login[key].as_str().unwrap().to_owned()
     }
 
-    /// Returns the status and the body.
+    /// Sends a request such as `GET /api/updates` to the server, and returns the status and the body of the response.
     fn send(&self, token: &str, request: &str, body: &Value) -> (u16, String) {
         let (method, path) = request.split_once(' ').unwrap();
         let request = Request::new(method, path).bearer(token).body(body.to_string());
@@ -23,7 +25,7 @@ impl Fleet {
         (response.status, response.body)
     }
 
-    /// Returns the token of a new account with these roles.
+    /// Creates an account with these roles by cluster, logs in to it, and returns its token.
     fn account(&self, name: &str, roles: &Value) -> String {
         let account = json!({"name": name, "password": "a long password", "roles": roles});
         assert_eq!(self.send(&self.login("token"), "POST /api/accounts", &account).0, 201);
@@ -31,6 +33,7 @@ impl Fleet {
         serde_json::from_str::<Value>(&login).unwrap()["token"].as_str().unwrap().to_owned()
     }
 
+    /// Returns the body of a request for an update to version 2, with the fields in `more` added or replaced.
     fn body(&self, more: &Value) -> Value {
         let artifact = &self.show("1")["artifact"];
         let mut body = json!({"name": "web", "version": "2", "kind": "archive", "artifact": artifact, "soak": "0s"});
@@ -43,6 +46,7 @@ impl Fleet {
 fn bad_requests_and_other_accounts_start_nothing() {
     let fleet = Fleet::up(1);
     let (admin, all) = (fleet.login("token"), json!({"on": "all"}));
+
     for (field, value) in
         [("colour", "red"), ("kind", "snap"), ("name", "a/b"), ("artifact", "9f"), ("artifact", &"9f".repeat(32))]
     {
@@ -50,6 +54,7 @@ fn bad_requests_and_other_accounts_start_nothing() {
             fleet.send(&admin, "POST /api/updates", &fleet.body(&json!({"on": "all", field: value})));
         assert!(status == 400 && problem.contains(&format!(r#""field":"{field}""#)), "{field}: {status} {problem}");
     }
+
     let viewer = fleet.account("vera", &json!({"demo": "viewer"}));
     let operator = fleet.account("olga", &json!({"demo": "operator"}));
     let stranger = fleet.account("sam", &json!({"other": "admin"}));
@@ -58,7 +63,7 @@ fn bad_requests_and_other_accounts_start_nothing() {
         (&viewer, "POST /api/updates", 403),
         (&viewer, "POST /api/updates/1/rollback", 403),
         (&viewer, "POST /api/updates/1/cancel", 403),
-        // The artifact is not hers.
+        // The operator may start updates, but not with an artifact that the admin has uploaded.
         (&operator, "POST /api/updates", 400),
         (&operator, "POST /api/updates/1/cancel", 409),
         (&stranger, "GET /api/updates/1", 404),
@@ -66,6 +71,7 @@ fn bad_requests_and_other_accounts_start_nothing() {
     ] {
         assert_eq!(fleet.send(token, request, &fleet.body(&all)).0, status, "{request}");
     }
+
     for list in ["GET /api/updates", "GET /api/components"] {
         assert_eq!(fleet.send(&stranger, list, &all).1, "[]");
         assert!(fleet.send(&viewer, list, &all).1.contains(r#""name":"web""#));
@@ -79,13 +85,17 @@ fn a_service_that_dies_later_becomes_an_event_and_a_metric() {
     let get = |path: &str| fleet.send(&fleet.login("token"), &format!("GET {path}"), &Value::Null).1;
     let metric = r#"hearsay_component_healthy{host="h1",component="web"}"#;
     assert!(get("/metrics").contains(&format!("{metric} 1\n")));
+
+    // This file makes the health check of version 1 fail on h1.
     fleet.demo.0.write("h1.fails-1", "");
     until("the tracker", || fleet.demo.run(&["health"]).code == Some(1));
     assert!(get("/metrics").contains(&format!("{metric} 0\n")));
     assert!(get("/api/events?kinds=all").contains("component.unhealthy"));
+    // Without `kinds=all`, the list has only the kinds of events that the released type can parse.
     let released: Vec<control::model::event::Event> = serde_json::from_str(&get("/api/events")).unwrap();
     assert!(!released.is_empty());
     assert_eq!(fleet.versions(), "1", "the tracker never rolls back");
+
     fleet.remove("h1.fails-1");
     until("the recovery", || fleet.demo.run(&["health"]).code == Some(0));
 }
@@ -98,17 +108,20 @@ fn an_agent_relays_an_update_of_its_own_host() {
         Request::new("POST", "/agent/update").headers(headers).body(body.to_string()).send(socket)
     };
     let (body, token) = (fleet.body(&json!({})), format!("Hearsay-Token: {}", fleet.login("token")));
+
     assert_eq!(relay(&[], &body).status, 401);
     assert_eq!(relay(&["Hearsay-Token: wrong"], &body).status, 401);
     let viewer = format!("Hearsay-Token: {}", fleet.account("vera", &json!({"*": "viewer"})));
     assert_eq!(relay(&[&viewer], &body).status, 403);
     assert_eq!(relay(&[&token], &fleet.body(&json!({"on": "all"}))).status, 400);
+
     for _ in 0..2 {
         let update = relay(&[&token, "Idempotency-Key: once"], &body);
         assert!(update.status == 202 && update.body.starts_with(r#"{"id":2,"#), "{update:?}");
     }
     assert_eq!(fleet.demo.run(&["update", "show", "2", "--follow"]).code, Some(0));
     assert_eq!(fleet.versions(), "1 2");
+
     stop(&fleet.demo, "server");
     assert_eq!(relay(&[&token], &body).status, 503);
 }

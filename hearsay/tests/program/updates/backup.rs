@@ -1,4 +1,5 @@
-//! An update can still be rolled back after `job rm` and a restore.
+//! Tests what survives when the server is restored from a backup: updates can still be rolled back, and running
+//! commands continue or fail with a clear error.
 
 use super::*;
 
@@ -9,6 +10,7 @@ fn an_update_is_rolled_back_after_a_restore() {
     assert_eq!(demo.run(&fleet.update("web=2", &[])).code, Some(0));
     assert!(demo.run(&["job", "rm", "2"]).error.contains("update 2, which can still be rolled back"));
     assert_eq!(demo.run(&["job", "rm", "1"]).code, Some(0));
+
     let data = demo.0.path("demo/server");
     let file = demo.0.write("server.tar.gz", "");
     let written = demo.print(&["server", "backup", &file, "--data", data.to_str().unwrap()]);
@@ -34,6 +36,7 @@ fn a_command_that_the_backup_knows_outlives_a_restore() {
     let data = demo.0.path("demo/server");
     let file = demo.0.write("server.tar.gz", "");
     demo.print(&["server", "backup", &file, "--data", data.to_str().unwrap()]);
+    // This job is newer than the backup, so the restored server does not know it.
     demo.print(&["exec", "--on", "h1", "--shell", "true"]);
 
     let restored = restore(&demo, &file);
@@ -56,6 +59,7 @@ fn a_waiting_command_does_not_take_another_job_with_its_number_for_its_own() {
     let began = demo.0.path("began");
     let waiting = start(&demo, &["exec", "--on", "h1", "--shell", &format!("touch {began:?}; sleep 60")]);
     until("the command's start", || began.exists());
+    // The client is paused, so that it notices nothing until another job has taken its job's number.
     kill_process(Pid::from_child(&waiting), Signal::STOP).unwrap();
 
     restore(&demo, &file);
@@ -67,7 +71,7 @@ fn a_waiting_command_does_not_take_another_job_with_its_number_for_its_own() {
     assert!(ended.code == Some(1) && ended.error.contains("job 1 is another one now"), "{ended:?}");
 }
 
-/// Kills the demo's server, and replaces its folder by a backup.
+/// Kills the demo's server, and replaces its data folder with the backup in `file`. Returns the output of the restore.
 fn restore(demo: &Demo, file: &str) -> Ended {
     let data = demo.0.path("demo/server");
     let server = fs::read_to_string(data.join("lock")).unwrap().trim().parse().unwrap();

@@ -1,4 +1,5 @@
-//! Updates of several hosts.
+//! Tests `hearsay update`, which installs a version of a component on several hosts, and rolls them all back if one
+//! fails. The tests run on a demo (a server and its hosts as local processes), and update a component named `web`.
 
 mod api;
 mod backup;
@@ -19,7 +20,14 @@ use crate::following::{finish, start, stop};
 use crate::jobs::Demo;
 use crate::support::{Ended, Signal, clean};
 
-/// Each host's installed version is in the file `HOST.version`. Other files in that folder make hooks fail or wait.
+/// The hooks of the test's archive: the scripts that install a version, check its health and roll it back. They keep
+/// each host's version in the file `HOST.version` in the test's folder.
+///
+/// A test controls them with further files in that folder:
+/// - `HOST.waits-VERSION` blocks the installation of that version.
+/// - `HOST.fails-VERSION` makes the health check of that version fail.
+/// - `HOST.stuck` makes the rollback fail.
+/// - `HOST.talks` starts a daemon that prints a line after the first failed check.
 const HOOKS: [(&str, &str); 3] = [
     (
         "install_update.sh",
@@ -30,16 +38,19 @@ const HOOKS: [(&str, &str); 3] = [
     ("rollback.sh", r#"[ ! -e "$at.stuck" ] && echo "$HEARSAY_PREVIOUS_VERSION" >"$at.version""#),
 ];
 
-/// A demo whose hosts have version 1 of `web`.
+/// A demo whose hosts start with version 1 of `web`, which update 1 has installed.
 struct Fleet {
     demo: Demo,
+    /// The number of hosts that `versions` reports on.
     hosts: usize,
+    /// The path of the archive with the hooks.
     archive: String,
 }
 
 impl Fleet {
     fn up(hosts: usize) -> Self {
         let demo = Demo::up(&hosts.to_string());
+
         let archive = demo.0.write("web.tar", "");
         let mut tar = Command::new("tar");
         tar.args(["-cf", &archive]).current_dir(demo.0.path(""));
@@ -50,31 +61,38 @@ impl Fleet {
             tar.arg(name);
         }
         assert!(tar.status().unwrap().success());
+
         let fleet = Self { demo, hosts, archive };
         let first = fleet.demo.run(&fleet.update("web=1", &["--every", "1s"]));
         assert_eq!(last_line(&first), (Some(0), format!("update 1 SUCCESSFUL: {hosts} updated").as_str()), "{first:?}");
         fleet
     }
 
+    /// Returns the arguments that update all hosts to `component` (`NAME=VERSION`) without waiting times, followed by
+    /// `more`.
     fn update<'a>(&'a self, component: &'a str, more: &[&'a str]) -> Vec<&'a str> {
         let usual = ["update", component, "--archive", &self.archive, "--on", "all", "--ready", "0s", "--soak", "0s"];
         [&usual, more].concat()
     }
 
+    /// Returns the version of each host, separated by spaces. A host without the component contributes an empty string.
     fn versions(&self) -> String {
         let version = |i| fs::read_to_string(self.demo.0.path(&format!("h{i}.version"))).unwrap().trim().to_owned();
         (1..=self.hosts).map(version).collect::<Vec<_>>().join(" ")
     }
 
+    /// Removes a file from the test's folder.
     fn remove(&self, name: &str) {
         fs::remove_file(self.demo.0.path(name)).unwrap();
     }
 
+    /// Returns the update with this number as JSON.
     fn show(&self, id: &str) -> Value {
         serde_json::from_str(&self.demo.print(&["update", "show", id, "--json"])).unwrap()
     }
 }
 
+/// Returns the exit code of a command and the last line of its standard output.
 fn last_line(ended: &Ended) -> (Option<i32>, &str) {
     (ended.code, ended.out.lines().last().unwrap_or_default())
 }
@@ -92,11 +110,13 @@ fn one_failure_brings_back_the_old_version_everywhere() {
     let fleet = Fleet::up(3);
     let plan = fleet.demo.print(&fleet.update("web=2", &["--dry-run"]));
     assert!(plan.contains("h1    1        canary\n") && plan.ends_with("on 3 hosts, 1 at a time\n"), "{plan}");
+
     fleet.demo.0.write("h2.fails-2", "");
     let failed = fleet.demo.run(&fleet.update("web=2", &[]));
     let (code, line) = last_line(&failed);
     assert!(code == Some(1) && failed.error.is_empty(), "{failed:?}");
     assert!(line.starts_with("update 2 ROLLED_BACK: 1 untouched, 2 restored; h2: health check failed"), "{failed:?}");
+
     assert_eq!(fleet.versions(), "1 1 1");
     assert_eq!(fleet.show("2")["hosts"][0]["previous"], "1");
     assert!(fleet.demo.print(&["health"]).contains("h2    web   1        healthy"));
@@ -108,9 +128,10 @@ fn one_failure_brings_back_the_old_version_everywhere() {
     let listed = fleet.demo.print(&["update", "ls"]);
     assert!(listed.lines().nth(1).unwrap().starts_with("2       ROLLED_BACK  web   2"), "{listed}");
 
-    // The failed update does not count as a step.
+    // The failed update 2 does not stand in the way of rolling back update 1.
     let undone = fleet.demo.run(&["update", "rollback", "1"]);
     assert_eq!(last_line(&undone), (Some(0), "update 1 ROLLED_BACK: 3 restored; requested by admin"));
+    // None of the three hosts has a version any more.
     assert_eq!(fleet.versions(), "  ");
     assert!(fleet.demo.run(&["health", "web"]).error.contains("no host has the component"));
 }
@@ -120,6 +141,7 @@ fn a_failure_shows_the_last_output_of_a_daemon() {
     let fleet = Fleet::up(1);
     fleet.demo.0.write("h1.talks", "");
     fleet.demo.0.write("h1.fails-2", "");
+
     let failed = fleet.demo.run(&["update", "web=2", "--archive", &fleet.archive, "--on", "all", "--ready", "3s"]);
     assert!(failed.code == Some(1) && failed.out.contains("output.log:\n  last words\n"), "{failed:?}");
 }
@@ -127,14 +149,17 @@ fn a_failure_shows_the_last_output_of_a_daemon() {
 #[test]
 fn a_repeated_update_changes_nothing_and_keeps_the_way_back() {
     let fleet = Fleet::up(1);
-    // Another version needs another archive, or the host would have nothing to delete.
+    // Version 2 needs an archive with another digest, or the host would have no old archive that it could wrongly
+    // delete.
     let other = fleet.demo.0.write("other.tar", "");
     fs::write(&other, [fs::read(&fleet.archive).unwrap(), vec![0; 512]].concat()).unwrap();
+
     let update = ["update", "web=2", "--archive", &other, "--on", "all", "--soak", "0s"];
     assert!(fleet.demo.print(&update).contains("h1  updated 1 -> 2\n"));
     for id in 3..9 {
         assert!(fleet.demo.print(&update).ends_with(&format!("update {id} SUCCESSFUL: 1 unchanged\n")));
     }
+
     assert!(fleet.demo.run(&["update", "rollback", "8"]).error.contains("roll back the update that installed it"));
     assert_eq!(fleet.demo.run(&["update", "rollback", "2"]).code, Some(0));
     assert!(fleet.versions() == "1" && fleet.demo.print(&["health"]).contains("h1    web   1  "));
@@ -146,10 +171,12 @@ fn ctrl_c_lets_the_installation_end_and_rolls_back() {
     fleet.demo.0.write("h2.waits-2", "");
     let update = start(&fleet.demo, &fleet.update("web=2", &[]));
     until("the second installation", || fleet.versions() == "2 2 1");
+
     assert!(fleet.demo.run(&fleet.update("db=1", &[])).error.contains("update 2 is running on h1, h2, h3"));
     kill_process(Pid::from_child(&update), Signal::INT).unwrap();
     until("the cancellation", || fleet.show("2")["state"] == "ROLLING_BACK");
     assert_eq!(fleet.versions(), "2 2 1", "h2 is the one host that may change");
+
     fleet.remove("h2.waits-2");
     let ended = finish(update);
     assert_eq!(last_line(&ended), (Some(1), "update 2 ROLLED_BACK: 1 untouched, 2 restored; cancelled by admin"));
@@ -163,11 +190,13 @@ fn a_host_that_was_away_restores_on_its_return_although_the_server_restarted() {
     fleet.demo.0.write("h2.fails-2", "");
     fleet.demo.print(&fleet.update("web=2", &["--detach"]));
     until("the second installation", || fleet.versions() == "2 2");
+
     stop(&fleet.demo, "h1");
     fleet.remove("h2.waits-2");
     until("the restore of h2", || fleet.show("2")["hosts"][1]["state"] == "restored");
     assert_eq!((fleet.versions().as_str(), &fleet.show("2")["hosts"][0]["state"]), ("2 1", &"owed".into()));
     assert!(fleet.demo.run(&["health"]).out.contains("unknown"));
+
     stop(&fleet.demo, "server");
     assert_eq!(fleet.demo.run(&["demo", "up", "2"]).code, Some(0));
     let ended = fleet.demo.run(&["update", "show", "2", "--follow"]);
@@ -180,11 +209,14 @@ fn a_host_that_cannot_restore_is_reported_and_blocks_the_next_update() {
     let fleet = Fleet::up(1);
     fleet.demo.0.write("h1.fails-2", "");
     fleet.demo.0.write("h1.stuck", "");
+
     let failed = fleet.demo.run(&fleet.update("web=2", &[]));
     assert!(last_line(&failed).1.starts_with("update 2 INCONSISTENT: 1 inconsistent (h1)"), "{failed:?}");
+
     let health = fleet.demo.run(&["health"]);
     assert!(health.code == Some(1) && health.out.contains("inconsistent"), "{health:?}");
     assert!(fleet.demo.run(&fleet.update("web=3", &[])).error.contains("web is inconsistent on h1"));
+
     fleet.remove("h1.stuck");
     assert_eq!(fleet.demo.run(&["update", "rollback", "2"]).code, Some(0));
     assert_eq!((fleet.versions().as_str(), fleet.demo.run(&["health"]).code), ("1", Some(0)));

@@ -1,4 +1,8 @@
-//! Updates and patches with the real apt and dpkg, whose packages are in a folder of the test.
+//! Tests updates and patches (upgrades of the packages that a host already has) with the real apt and dpkg. Their
+//! repository and their installed packages are in a folder of the test, apart from those of this machine.
+//!
+//! An update or patch has the number of its job. Rollbacks and searches for pending packages are jobs too, so the
+//! numbers in these tests have gaps.
 
 use std::fs;
 use std::process::Command;
@@ -11,9 +15,10 @@ use super::last_line;
 use crate::jobs::Demo;
 use crate::support::{Ended, Place, hearsay};
 
+/// The script that creates such a folder, publishes packages in it, and runs commands against it.
 const APT_ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../checks/lib/apt-root");
 
-/// A demo whose one host manages that folder.
+/// A demo (a server and its hosts as local processes) whose only host manages the packages in the test's folder.
 struct Host(Demo);
 
 impl Host {
@@ -21,12 +26,15 @@ impl Host {
         let host = Self(Demo(Place::new(0)));
         let (root, place) = (host.0.0.path("root"), &host.0.0);
         host.root(&["init"]);
+
         let mut up = hearsay(&["demo", "up", "1"]);
         up.env("HEARSAY_LOGIN", place.path("login.toml"))
             .env("APT_CONFIG", root.join("apt.conf"))
             .env("DPKG_ROOT", root);
         assert!(up.output().unwrap().status.success());
-        // No test may go on with an agent that sees this machine's packages. A search changes nothing.
+
+        // A test must never go on with an agent that sees this machine's packages. This search, which changes nothing,
+        // proves that the agent sees only a package in the test's folder.
         host.publish("stable", "probe=1", &[]);
         host.shell("apt-get install --yes probe");
         host.publish("stable", "probe=2", &[]);
@@ -37,32 +45,39 @@ impl Host {
         host
     }
 
+    /// Runs the script `apt-root` on the test's folder, and returns its output.
     fn root(&self, arguments: &[&str]) -> String {
         let ended: Ended = Command::new(APT_ROOT).arg(self.0.0.path("root")).args(arguments).output().unwrap().into();
         assert_eq!(ended.code, Some(0), "{arguments:?}: {ended:?}");
         ended.out
     }
 
+    /// Adds a package (`NAME=VERSION`) to a suite of the repository, with further fields for its control file.
     fn publish(&self, suite: &str, package: &str, fields: &[&str]) {
         let (name, version) = package.split_once('=').unwrap();
         self.root(&[&["publish", suite, name, version], fields].concat());
     }
 
+    /// Runs a line of shell in which apt and dpkg use the test's folder. Returns the words of its output, joined with
+    /// spaces.
     fn shell(&self, line: &str) -> String {
         self.root(&["run", "sh", "-c", line]).split_whitespace().collect::<Vec<_>>().join(" ")
     }
 
-    /// Returns the installed packages, and after a semicolon the automatic ones.
+    /// Returns the installed packages with their versions, a semicolon, and the names of those that are marked as
+    /// automatic.
     fn state(&self) -> String {
         let listed = "dpkg-query -Wf '${db:Status-Status} ${Package}=${Version}\n'";
         self.shell(&format!("{listed} | sed -n 's/^installed //p'; echo ';'; apt-mark showauto"))
     }
 
+    /// Runs `hearsay` with the space-separated arguments in `line`.
     fn run(&self, line: &str) -> Ended {
         self.0.run(&line.split(' ').collect::<Vec<_>>())
     }
 
-    /// Runs a command that must end with an exit code and a last line, and returns its output.
+    /// Runs a command like `run`, and returns its output. Asserts that it exits with `code`, and that its last line
+    /// contains `last`.
     fn ends(&self, line: &str, code: i32, last: &str) -> String {
         let ended = self.run(line);
         assert!(last_line(&ended).0 == Some(code) && last_line(&ended).1.contains(last), "{line}: {ended:?}");
@@ -75,22 +90,27 @@ fn apt_orders_marks_and_runs_its_hooks_and_siblings_follow_a_downgrade() {
     if !require(&[APT]) {
         return;
     }
+
     let host = Host::up();
     for version in ["1", "2"] {
         host.publish("stable", &format!("web-common={version}"), &["Source: web"]);
         host.publish("stable", &format!("web={version}"), &[&format!("Pre-Depends: web-common (= {version})")]);
     }
+
     let hook = format!("DPkg::Post-Invoke {{ \"echo ran >>{}\"; }};\n", host.0.0.path("hook").display());
     host.0.0.write("root/etc/apt/apt.conf.d/hook", &hook);
     host.ends("update web=2 --apt --on h1 --soak 0s", 0, "SUCCESSFUL");
     assert_eq!(host.state(), "web=2 web-common=2 ; web-common");
+
     host.ends("update web=1 --apt --on h1 --soak 0s", 0, "update 3 SUCCESSFUL");
     assert_eq!(host.state(), "web=1 web-common=1 ; web-common");
+
     host.ends("update rollback 3", 0, "1 restored");
     host.ends("update web-common=2 --apt --on h1 --soak 0s --force", 0, "update 5 SUCCESSFUL");
     assert_eq!(host.state(), "web=2 web-common=2 ;");
     host.ends("update rollback 5", 0, "1 restored");
     assert_eq!(host.state(), "web=2 web-common=2 ; web-common");
+    // apt has run its hook for each of the three updates and the two rollbacks.
     assert_eq!(fs::read_to_string(host.0.0.path("hook")).unwrap().lines().count(), 5);
 
     host.shell("apt-get install --yes web=2");
@@ -106,13 +126,16 @@ fn a_patch_upgrades_what_is_chosen_and_tracked_components_follow() {
     if !require(&[APT]) {
         return;
     }
+
     let host = Host::up();
     ["web=1", "tool=1", "held=1", "extra=1"].into_iter().for_each(|package| host.publish("stable", package, &[]));
     host.shell("apt-get install --yes tool held && apt-mark auto tool && apt-mark hold held");
     host.ends("update web=1 --apt --on h1 --soak 0s --every 1s", 0, "SUCCESSFUL");
+
     host.publish("stable-security", "web=2", &["Depends: extra"]);
     host.publish("stable-security", "held=2", &[]);
     host.publish("stable", "tool=2", &[]);
+
     assert!(host.run("patch ls --cached").out.contains("packages have changed"));
     let listed = host.ends("patch ls --on all", 0, "pending packages: 3, for security: 2, on 1 of 1 hosts");
     let rows = ["held     1     2   security, kept back  h1", "web      1     2   security             h1"];
@@ -125,14 +148,16 @@ fn a_patch_upgrades_what_is_chosen_and_tracked_components_follow() {
     assert!(patched.contains("held does not get the security update 2"), "{patched}");
     assert_eq!(host.state(), "extra=1 held=1 tool=1 web=2 ; extra tool");
     until("the patched version", || host.run("health").out.contains("h1    web   2        healthy"));
+
     let synced = host.ends("update sync web --on h1", 0, "no host is lagging");
     assert!(synced.starts_with("the latest release is web 2, from update 2 and a patch"), "{synced}");
+
     let mistyped = host.ends("patch apply web nothing --exclude too --on h1 --soak 0s", 0, "1 unchanged");
     assert!(mistyped.contains("nothing is not installed") && mistyped.contains("too is not installed"), "{mistyped}");
     assert!(host.run("patch ls --cached").out.contains("packages have changed"));
     assert!(host.run("update rollback 2").error.contains("was followed by patch 6 on h1"));
 
-    // Released clients must not meet the new kind.
+    // Patches are not listed among the updates, because released clients do not know that kind.
     assert_eq!(host.run("update ls --json").out.lines().count(), 1);
     assert!(host.run("update show 6").error.contains("hearsay patch show 6"));
     let shown: Value = serde_json::from_str(&host.run("patch show 6 --json").out).unwrap();
@@ -149,11 +174,14 @@ fn a_patch_names_the_old_files_that_it_lacks_and_a_repository_that_fails() {
     if !require(&[APT]) {
         return;
     }
+
     let host = Host::up();
     ["a=1", "b=1"].into_iter().for_each(|package| host.publish("stable", package, &[]));
     host.shell("apt-get install --yes a b && apt-get clean");
+    // With empty indexes and a clean cache, apt can no longer provide the installed versions for a rollback.
     host.shell("cd \"$DPKG_ROOT/repository\" && truncate -s 0 dists/*/*/*/Packages");
     ["a=2", "b=2"].into_iter().for_each(|package| host.publish("stable", package, &[]));
+
     let (apply, [a, b]) = (
         "patch apply --on h1 --soak 0s",
         ["a", "b"].map(|it| host.0.0.path(&format!("root/repository/{it}_1_all.deb"))),
@@ -163,7 +191,8 @@ fn a_patch_names_the_old_files_that_it_lacks_and_a_repository_that_fails() {
     assert_eq!(host.state(), "a=2 b=1 ;");
     host.ends(&format!("{apply} --previous {} --previous {}", a.display(), b.display()), 0, "SUCCESSFUL");
 
-    // The agent has kept the files of what it installed, although later patches have followed.
+    // The agent keeps the package files that it has installed even after later patches, so `--previous` is not needed
+    // again.
     host.ends(apply, 0, "1 unchanged");
     host.shell("cd \"$DPKG_ROOT/repository\" && truncate -s 0 dists/*/*/*/Packages");
     ["a=3", "a=4"].into_iter().for_each(|package| host.publish("stable", package, &[]));
@@ -185,6 +214,7 @@ fn a_rollback_counts_what_stayed_and_a_repetition_restores_it() {
     if !require(&[APT]) {
         return;
     }
+
     let host = Host::up();
     ["held=1", "tool=1", "extra=1"].into_iter().for_each(|package| host.publish("stable", package, &[]));
     host.shell("apt-get install --yes held tool");
@@ -199,7 +229,7 @@ fn a_rollback_counts_what_stayed_and_a_repetition_restores_it() {
         assert_eq!(host.state(), "extra=1 held=2 tool=1 ;");
     }
 
-    // Somebody wants one of the upgrades after all, and no repetition may take it away.
+    // Somebody installs one of the upgrades again by hand. Repeating the rollback must not undo that.
     host.shell("apt-get install --yes tool=2 && apt-mark unhold held");
     assert!(host.ends("patch rollback 2", 0, "1 not fully restored").contains("not restored: extra. "));
     assert_eq!(host.state(), "extra=1 held=1 tool=2 ;");
@@ -215,6 +245,7 @@ fn a_rollback_names_the_later_version_that_it_replaces_and_a_patch_the_one_that_
     if !require(&[APT]) {
         return;
     }
+
     let host = Host::up();
     ["web=1", "web=2"].into_iter().for_each(|package| host.publish("stable", package, &[]));
     host.shell("apt-get install --yes web=1");
@@ -237,6 +268,7 @@ fn a_phased_upgrade_is_listed_and_installed_when_it_is_named() {
     if !require(&[APT]) {
         return;
     }
+
     let host = Host::up();
     host.0.0.write("root/etc/machine-id", "0123456789abcdef0123456789abcdef\n");
     host.publish("stable", "tool=1", &[]);

@@ -1,4 +1,5 @@
-//! Archives without hooks, and the releases that the server remembers.
+//! Tests updates from archives that have no hooks (installation scripts), and the releases that the server remembers
+//! for rollbacks and for `update sync`. A sync installs the latest release on hosts that lack it.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -11,13 +12,17 @@ use crate::jobs::Demo;
 fn an_archive_without_hooks_becomes_a_folder_behind_a_link() {
     let demo = Demo::up("1");
     let folder = demo.0.path("opt/app");
+
+    // Builds an archive with this content, updates the host to it, and returns the last line of the output.
     let update = |version: &str, content: &str, more: &[&str]| {
         let top = demo.0.path("source/app-1.0");
         fs::create_dir_all(&top).unwrap();
         fs::write(top.join("content"), content).unwrap();
+        // The link exists already from the second call on.
         let _ = symlink("/var/log/app", top.join("log"));
-        // The tar of macOS adds such a file.
+        // The tar of macOS adds such a file beside the top folder.
         demo.0.write("source/._app-1.0", "");
+
         let mut tar = Command::new("tar");
         assert!(
             tar.args(["-czf", "../app.tgz", "--mtime=@1", "._app-1.0", "app-1.0"])
@@ -26,19 +31,22 @@ fn an_archive_without_hooks_becomes_a_folder_behind_a_link() {
                 .unwrap()
                 .success()
         );
+
         let (component, archive) = (format!("app={version}"), demo.0.path("app.tgz"));
         let usual = ["update", &component, "--archive", archive.to_str().unwrap(), "--into", folder.to_str().unwrap()];
         let ended = demo.run(&[&usual[..], &["--on", "h1", "--soak", "0s", "--ready", "0s"], more].concat());
         last_line(&ended).1.to_owned()
     };
+
     let current = || fs::read_to_string(folder.join("current/content")).unwrap_or_default();
     let links = ["--outside-links"];
+
     assert!(update("1", "first", &[]).contains("allow that with --outside-links"));
     assert!(update("1", "first", &links).ends_with("1 updated"));
     assert!(update("1", "first", &links).ends_with("1 unchanged"));
     assert_eq!((current().as_str(), fs::read_link(folder.join("current")).unwrap()), ("first", "releases/1".into()));
 
-    // Another build takes the place of the version's folder, and gives it back.
+    // Another build of the same version replaces that version's folder, and a rollback brings the old folder back.
     assert!(update("1", "rebuilt", &["--outside-links", "--check", "false"]).contains("ROLLED_BACK"));
     assert_eq!(current(), "first");
     assert!(update("1", "rebuilt", &links).starts_with("update 6 SUCCESSFUL"));
@@ -48,6 +56,7 @@ fn an_archive_without_hooks_becomes_a_folder_behind_a_link() {
 
     fs::create_dir(folder.join("releases/mine")).unwrap();
     assert!(update("mine", "", &links).contains("is not from an update"));
+
     ["2", "3", "4", "5"].into_iter().for_each(|version| drop(update(version, version, &links)));
     let mut names = Vec::from_iter(fs::read_dir(folder.join("releases")).unwrap().map(|it| it.unwrap().file_name()));
     names.sort();
@@ -59,9 +68,10 @@ fn an_archive_without_hooks_becomes_a_folder_behind_a_link() {
 }
 
 impl Fleet {
-    /// Returns the output of a successful update of some hosts.
+    /// Runs an update of `hosts` that must succeed, and returns its output.
     fn update_on(&self, hosts: &str, component: &str, more: &[&str]) -> String {
         let mut arguments = self.update(component, more);
+        // This argument is the value of `--on`.
         arguments[5] = hosts;
         self.demo.print(&arguments)
     }
@@ -73,12 +83,15 @@ fn a_widened_rollout_is_rolled_back_per_host() {
     fleet.update_on("h1", "web=2", &[]);
     assert!(fleet.update_on("all", "web=2", &[]).ends_with("update 3 SUCCESSFUL: 2 updated, 1 unchanged\n"));
     fleet.update_on("all", "web=2", &[]);
+
     assert!(fleet.demo.run(&["update", "rollback", "1"]).error.contains("was followed by update 3 on h2, h3"));
     assert!(fleet.demo.print(&["update", "rollback", "3"]).contains("ROLLED_BACK: 2 restored, 1 unchanged"));
     assert_eq!(fleet.versions(), "2 1 1");
+
     fleet.demo.print(&["update", "rollback", "2"]);
     assert_eq!(fleet.versions(), "1 1 1");
-    // The repetition of version 2 is still successful, and must not bring it back.
+
+    // Update 4, which repeated version 2, still counts as successful. A sync must not bring that version back.
     assert!(fleet.demo.print(&["update", "sync", "web", "--on", "all"]).ends_with("no host is lagging\n"));
 }
 
@@ -89,6 +102,7 @@ fn sync_brings_lagging_and_new_hosts_to_the_latest_release_with_its_checks() {
     fleet.update_on("h3", "web=10", &[]);
     fleet.update_on("h1", "web=2", &["--check", &check]);
     assert!(!fleet.update_on("h1", "web=3", &["--inherit", "--every", "1s"]).contains("warning"));
+
     assert_eq!(fleet.demo.run(&["demo", "up", "4"]).code, Some(0));
     let strict = fleet.demo.run(&["health", "web", "--strict"]);
     assert!(strict.error.contains("web is missing on h4, and 1 on h2, and 10 on h3, and 3 on h1"), "{strict:?}");
@@ -98,6 +112,7 @@ fn sync_brings_lagging_and_new_hosts_to_the_latest_release_with_its_checks() {
     fleet.demo.0.write("h4.sick", "");
     assert!(last_line(&fleet.demo.run(&sync)).1.contains("h4: health check failed: the check"));
     fleet.remove("h4.sick");
+
     let synced = fleet.demo.print(&sync);
     assert!(synced.contains("h3  keeps the newer 10\n") && synced.ends_with("SUCCESSFUL: 2 updated\n"), "{synced}");
     assert_eq!(fleet.versions(), "3 3 10");

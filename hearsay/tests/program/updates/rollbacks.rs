@@ -1,8 +1,10 @@
-//! A sync after a rollback.
+//! Tests how rollbacks affect `update sync`, which installs the latest release of a component on the hosts that lack
+//! it. In the fixture `Fleet`, update 1 has installed version 1 of `web` on all hosts.
 
 use super::*;
 
 impl Fleet {
+    /// Installs `component` (`NAME=VERSION`) on `hosts`, and asserts that the update succeeds.
     fn install_on(&self, component: &str, hosts: &str) {
         self.demo.print(&["update", component, "--archive", &self.archive, "--on", hosts, "--soak", "0s"]);
     }
@@ -52,6 +54,7 @@ fn sync_names_a_host_that_has_the_release_but_is_unhealthy() {
     let fleet = Fleet::up(1);
     fleet.demo.0.write("h1.fails-1", "");
     until("the failed checks", || fleet.demo.run(&["health"]).out.contains("unhealthy"));
+
     let synced = fleet.sync("all");
     assert!(synced.out.contains("h1  warning: has 1 already, but is unhealthy: "), "{synced:?}");
 }

@@ -1,14 +1,17 @@
-//! The forms of descriptions that Zigbee2MQTT and ESPHome publish.
+//! Tests Home Assistant discovery with descriptions in the forms that Zigbee2MQTT and ESPHome publish. Keys such as
+//! `stat_t` are Home Assistant's abbreviations, here of `state_topic`.
 
 use serde_json::{Value as Json, json};
 
 use super::Home;
 
-/// Returns a home with a component that has Zigbee2MQTT's topics.
+/// Returns a home with one entity `x` of this kind. Unless `config` has other topics, it gets topics in Zigbee2MQTT's
+/// style.
 fn zigbee(kind: &str, mut config: Json) -> Home {
     let options = config.as_object_mut().unwrap();
     options.entry("state_topic").or_insert(json!("z/shed"));
     options.entry("command_topic").or_insert(json!("z/shed/set"));
+
     let home = Home::with(kind, config);
     assert_eq!(home.devices.skipped(), []);
     home
@@ -19,6 +22,7 @@ fn a_zigbee_device_needs_its_bridge_and_itself_to_be_online() {
     let entries = ["z/bridge/state", "z/shed/availability"]
         .map(|topic| json!({"topic": topic, "value_template": "{{ value_json.state }}"}));
     let mut home = zigbee("switch", json!({"availability": entries, "availability_mode": "all"}));
+
     let steps = [("bridge/state", "online"), ("shed/availability", "online"), ("bridge/state", "offline")];
     let seen = steps.map(|(topic, state)| {
         home.send(&format!("z/{topic}"), json!({"state": state}));
@@ -33,6 +37,7 @@ fn zigbee_truth_values_have_several_forms() {
     let mut home = zigbee("binary_sensor", config);
     assert_eq!(home.after("z/shed", json!({"contact": false}), "binary_sensor.x"), true);
     assert_eq!(home.after("z/shed", json!({"contact": null}), "binary_sensor.x"), Json::Null);
+
     for template in ["{% if value_json.led %} true {% else %} false {% endif %}", "{{ value_json.led | lower }}"] {
         let config = json!({"value_template": template, "payload_on": "true", "payload_off": "false"});
         let mut home = zigbee("switch", config);

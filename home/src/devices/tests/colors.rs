@@ -1,16 +1,21 @@
-//! The colours of lamps.
+//! Tests the colours of lamps. A colour point has a value such as `#ff8000`, which is converted to and from the colour
+//! space of each lamp. Keys such as `stat_t` are Home Assistant's abbreviations, here of `state_topic`.
 
 use serde_json::{Value as Json, json};
 
 use super::{Home, shelly, tasmota, topic};
 
+/// The id of the colour point of the test's lamp.
 const COLOR: &str = "light.x.color";
 
+/// Returns a home with a lamp of the JSON schema, which supports a colour temperature and the colour mode `mode`.
 fn lamp(mode: &str) -> Home {
     Home::with("light", json!({"schema": "json", "stat_t": "s", "cmd_t": "c", "sup_clrm": ["color_temp", mode]}))
 }
 
+/// Returns the field `color` of the command that sets the lamp to this colour.
 fn sent(home: &Home, color: &str) -> Json {
+    // The first two bytes are the topic `c` and a space.
     serde_json::from_str::<Json>(&home.set(COLOR, color)[0][2..]).unwrap()["color"].take()
 }
 
@@ -32,19 +37,23 @@ fn a_colour_is_sent_in_the_space_of_the_lamp() {
 
 #[test]
 fn a_rounded_report_confirms_but_another_colour_does_not() {
+    // The lamp rounds each number that it reports down to a multiple of 1 / `steps`.
     for (mode, steps) in [("rgb", 1.0), ("rgbw", 1.0), ("rgbww", 1.0), ("hs", 1.0), ("xy", 65535.0)] {
         let mut home = lamp(mode);
         for n in 0..256_usize {
+            // The two colours differ by 64 in one channel.
             let [wanted, other] = [0, 64].map(|change| {
                 let mut channels = [255, (n % 16 * 17) ^ change, n / 16 * 17];
                 channels.rotate_left(n % 3);
                 format!("#{:02x}{:02x}{:02x}", channels[0], channels[1], channels[2])
             });
+
             let mut color = sent(&home, &wanted);
             for number in color.as_object_mut().unwrap().values_mut() {
                 *number = json!((number.as_f64().unwrap() * steps).floor() / steps);
             }
             home.send("s", json!({"color_mode": mode, "color": color}));
+
             assert!(home.confirms(COLOR, &*wanted) && !home.confirms(COLOR, other), "{mode} {wanted}");
         }
     }
@@ -57,6 +66,7 @@ fn a_lamp_has_a_colour_or_a_temperature() {
         home.send("s", json!({"color_mode": mode, "color": {"h": 120, "s": 100}, "color_temp": 300}));
         assert_eq!(json!([home.value(COLOR), home.value("light.x.color_temp")]), expected);
     }
+
     home.send("s", json!({"color_mode": "hs", "color": {"h": 400, "s": 100}}));
     assert!(home.reason(&topic("light")).contains("not a colour"));
 }
@@ -69,8 +79,10 @@ fn a_basic_light_has_topics_for_its_colour() {
     assert_eq!(home.set(COLOR, "#102030"), ["r 10-20-30", "c ON"]);
     assert_eq!(home.after("s", "16, 32, 48", COLOR), "#102030");
     assert!(!home.confirms(COLOR, "#204060"));
+
     home.add("light", json!({"cmd_t": "c", "hs_cmd_t": "h"}));
     assert_eq!(home.set(COLOR, "#0000ff"), ["h 240,100", "c ON"]);
+
     home.add("light", json!({"cmd_t": "c", "hs_cmd_t": "h", "hs_cmd_tpl": "{{"}));
     assert_eq!(home.ids(), ["d/light.x"]);
     assert!(home.reason(&topic("light")).contains("hs_command_template"));
@@ -84,6 +96,7 @@ fn a_template_light_gets_only_what_is_set() {
         "bri_tpl": part(1), "clr_temp_tpl": part(2), "r_tpl": part(3), "g_tpl": part(4), "b_tpl": part(5)});
     let mut home = Home::with("light", config);
     home.send("s", "on,102,250,0,255,0");
+
     for (point, value, command) in [
         ("light.x", json!(true), "c on,,,,,"),
         ("light.x.brightness", json!(40), "c on,102,,,,"),
@@ -100,6 +113,7 @@ fn a_template_light_gets_only_what_is_set() {
 fn a_tasmota_keeps_its_brightness() {
     let (mut home, point) = (Home::default(), "light.1.color");
     home.send("tasmota/discovery/d/config", tasmota::config(&json!({"rl": [2], "lt_st": 5})));
+
     assert!(
         home.set(point, "#ff8000")[0]
             .ends_with("/Backlog NoDelay;Power1 ON;NoDelay;HsbColor1 30;NoDelay;HsbColor2 100")
@@ -113,9 +127,12 @@ fn a_shelly_changes_its_mode() {
     let mut home = shelly::with(&json!({"rgb:0": {"output": true, "rgb": [1, 2, 3]},
         "rgbcct:0": {"output": true, "mode": "cct", "ct": 4000, "rgb": [255, 0, 0]}}));
     let points = ["rgb.0.color", "rgbcct.0.color", "rgbcct.0.color_temp"];
+    // A colour temperature is in mireds, and 4000 K are 250 mireds.
     assert_eq!(json!(points.map(|id| home.value(id))), json!(["#010203", null, 250]));
+
     let expected = json!(["RGBCCT.Set", {"id": 0, "on": true, "mode": "rgb", "rgb": [0, 16, 255]}]);
     assert_eq!(shelly::call(&home, points[1], "#0010ff"), expected);
+
     home.send("barn/door/status/rgbcct:0", json!({"mode": "rgb", "ct": 4000, "rgb": [0, 16, 255]}));
     assert_eq!(json!(points.map(|id| home.value(id))), json!(["#010203", "#0010ff", null]));
 }

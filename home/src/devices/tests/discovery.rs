@@ -1,4 +1,8 @@
-//! The life of descriptions in Home Assistant's format.
+//! Tests how descriptions in Home Assistant's discovery format are added, changed and removed. A description is the
+//! MQTT message in which a device announces its points, the values that it reports or accepts.
+//!
+//! Keys such as `stat_t`, `cmd_t` and `avty` are Home Assistant's abbreviations of `state_topic`, `command_topic` and
+//! `availability`.
 
 use serde_json::json;
 
@@ -35,6 +39,7 @@ fn the_base_replaces_a_tilde_at_either_end() {
     let mut home = Home::with("switch", config);
     assert_eq!(home.after("state/hall", "ON", "switch.x"), true);
     assert_eq!(home.set("switch.x", false), ["hall/set OFF"]);
+
     assert!(!home.point("switch.x").available);
     home.send("hall/up", "1");
     assert!(home.point("switch.x").available);
@@ -64,11 +69,13 @@ fn remembered_messages_are_replayed_in_their_order() {
     home.send("a", "online");
     home.send("gate/2/air", json!({"t": 1}));
     home.send("gate/1/air", json!({"t": 2}));
+
     let template = "{{ value_json.t | is_defined }}";
     home.add("sensor", json!({"stat_t": "+/+/air", "val_tpl": template, "avty": [{"t": "a"}, {"t": "b"}]}));
     let seen = home.point("sensor.x");
     assert!(seen.available && seen.fresh.is_empty());
     assert_eq!(home.value("sensor.x"), "2");
+
     assert_eq!(home.after("gate/3/air", json!({"t": 3}), "sensor.x"), "3");
     assert_eq!(home.after("gate/3/air/more", json!({"t": 4}), "sensor.x"), "3");
 }
@@ -87,9 +94,11 @@ fn a_repeated_description_changes_nothing_and_a_changed_one_keeps_the_handle() {
     let mut home = Home::with("sensor", json!({"stat_t": "s"}));
     home.send("s", "1");
     let handle = home.handle("sensor.x");
+
     assert_eq!(home.add("sensor", json!({"stat_t": "s"})), []);
     let changes = home.add("sensor", json!({"stat_t": "s", "name": "New"}));
     assert!(matches!(changes[..], [Change::Described(..), Change::Available(_, true), Change::Save { .. }]));
+
     home.add("sensor", json!({"stat_t": "other"}));
     assert_eq!(home.after("s", "2", "sensor.x"), "1");
     assert_eq!(home.after("other", "3", "sensor.x"), "3");
@@ -102,6 +111,7 @@ fn a_malformed_update_leaves_the_point_in_place() {
     assert_eq!(home.add("sensor", json!("{\"stat_t\":")), []);
     assert!(home.reason(&topic("sensor")).contains("not valid JSON"));
     assert_eq!(home.after("s", "1", "sensor.x"), "1");
+
     home.add("sensor", json!(""));
     assert!(home.points.is_empty() && home.saved.is_empty() && home.devices.skipped().is_empty());
 }
@@ -112,8 +122,10 @@ fn a_second_claim_waits_and_then_takes_over() {
     let second = "homeassistant/sensor/e/x/config";
     home.send(second, json!({"stat_t": "second", "dev": {"ids": "d"}}));
     assert_eq!(home.after("second", "2", "sensor.x"), json!(null));
+
     let mut home = home.restart();
     assert!(home.reason(second).contains("already described by homeassistant/sensor/d/x/config"));
+
     home.send("second", "2");
     home.add("sensor", json!(""));
     assert_eq!(home.value("sensor.x"), "2");
@@ -127,13 +139,16 @@ fn components_share_options_and_can_be_removed() {
             "cmps": {"a": {"p": "switch", "name": "A"}, "b": b, "c": {"p": "vacuum", "name": "C"}},
             "cdevs": [{"ids": "probe", "cmps": {"t": {"p": "sensor", "name": "T"}}}]})
     };
+
     let mut home = Home::with("device", describe(json!({"p": "sensor", "stat_t": "own"})));
     assert_eq!(home.ids(), ["box/sensor.b", "box/switch.a", "probe/sensor.t"]);
     assert_eq!(home.reason(&topic("device")), "c: The kind \"vacuum\" is not supported.");
+
     home.send("up", "ONLINE");
     assert_eq!(home.after("s", "ON", "switch.a"), true);
     assert_eq!(home.value("sensor.b"), json!(null));
     assert!(home.point("sensor.b").available);
+
     home.add("device", describe(json!({"p": "sensor"})));
     assert_eq!(home.ids(), ["box/switch.a", "probe/sensor.t"]);
     assert_eq!(home.set("switch.a", true), ["c ON"]);
@@ -153,6 +168,7 @@ fn a_migration_hands_the_point_to_another_topic() {
 fn a_forgotten_device_leaves_nothing_behind() {
     let mut home = Home::with("button", json!({"cmd_t": "c"}));
     home.send("homeassistant/sensor/other/config", json!({"stat_t": "s"}));
+
     let (handle, mut changes) = (home.handle("button.x"), Vec::new());
     assert_eq!(home.devices.forget("d", &mut changes), [topic("button")]);
     home.follow(&changes);
@@ -189,11 +205,15 @@ fn a_doubted_point_needs_a_sign_of_life() {
     let mut home = Home::with("sensor", json!({"stat_t": "s", "avty_t": "up"}));
     home.add("button", json!({"cmd_t": "c"}));
     home.send("up", "online");
+
+    // `doubt` makes points wait for a sign of life, and `give_up` marks those without one as unavailable. An
+    // availability message always counts as such a sign, but a value counts only if it is fresh.
     for (topic, fresh, counts) in [("up", false, true), ("s", true, true), ("s", false, false)] {
         home.devices.doubt();
         home.receive(topic, b"online", fresh);
         home.act(super::Devices::give_up);
         assert_eq!(home.point("sensor.x").available, counts);
+
         home.devices.doubt();
         home.act(super::Devices::give_up);
         assert!(!home.point("sensor.x").available && home.point("button.x").available);

@@ -1,17 +1,19 @@
-//! Limits, and input that is made to hang or bloat the module.
+//! Tests the limits on what devices may send, with input that is designed to make the module hang or use too much
+//! memory. *Fuel* is the budget of work that a template, or all templates for one message, may use.
 
 use serde_json::{Map, Value as Json, json};
 
 use super::{Home, topic};
 use crate::devices::limits;
 
+/// Returns a home with one sensor that uses this value template, and that has received a message of 100 kB.
 fn run(template: &str) -> Home {
     let mut home = Home::with("sensor", json!({"stat_t": "s", "val_tpl": template}));
     home.send("s", json!({"text": "é".repeat(50_000), "list": [1]}));
     home
 }
 
-/// Describes `count` sensors as one device.
+/// Describes a device with `count` components in one message. `component` returns the description for each index.
 fn add_many(home: &mut Home, device: &str, count: usize, component: impl Fn(usize) -> Json) {
     let components: Map<_, _> = (0..count).map(|n| (n.to_string(), component(n))).collect();
     home.send(&format!("homeassistant/device/{device}/config"), json!({"stat_t": "s", "cmps": components}));
@@ -19,6 +21,7 @@ fn add_many(home: &mut Home, device: &str, count: usize, component: impl Fn(usiz
 
 #[test]
 fn costly_templates_are_stopped_for_good() {
+    // Repeats `step` 50 times. Most steps double the size of `a`.
     let doubled = |step: &str| format!("{{% set a = 'ab' %}}{}{{{{ a == a }}}}", step.repeat(50));
     let expressions = [
         "'x' * 10**9",
@@ -44,6 +47,7 @@ fn costly_templates_are_stopped_for_good() {
         "{% for i in range(999) %}{% for j in range(999) %}{% endfor %}{% endfor %}".to_owned(),
         "{% for i in range(999) %}{{ value_json.text[49999] }}{% endfor %}".to_owned(),
     ]);
+
     for template in templates {
         let mut home = run(&template);
         home.send("s", "again");
@@ -73,10 +77,12 @@ fn unbounded_constructs_are_refused_or_fail() {
         "{% if 1 %}".repeat(100) + &"{% endif %}".repeat(100),
         "x".repeat(limits::TEMPLATE_BYTES + 1),
     ];
+
     for template in refused {
         let home = run(&template);
         assert!(home.points.is_empty() && !home.reason(&topic("sensor")).is_empty(), "{template}");
     }
+
     for failing in [
         "0 in value_json.list * 10**8",
         "range(10**9)",
@@ -104,6 +110,7 @@ fn the_longest_chains_fit_the_stack() {
     let branches = format!("{{% if 0 %}}{}{{% endif %}}", "{% elif 0 %}".repeat(255));
     let inner = format!("{}'1'{}{}", "(".repeat(12), "|d".repeat(230), ")".repeat(12));
     let nested = format!("{}{{{{ {inner} }}}}{}", "{% if 1 %}".repeat(12), "{% endif %}".repeat(12));
+
     for template in expressions.into_iter().chain([branches, nested]) {
         let home = run(&template);
         assert!(home.points.len() == 1 || home.reason(&topic("sensor")).contains("too deeply"), "{template}");
@@ -119,8 +126,10 @@ fn odd_bytes_do_no_harm() {
         true,
     );
     assert_eq!(home.point("sensor.x").description.name, "a\u{fffd}");
+
     home.receive("s", b"\xef\xbb\xbf\"b\xc3\"", true);
     assert_eq!(home.after("s", "[".repeat(100_000), "sensor.x"), "b\u{fffd}");
+    // Text is cut to 255 bytes, which hold 85 characters of 3 bytes.
     assert_eq!(home.after("s", format!("\"{}\"", "€".repeat(100)), "sensor.x"), "€".repeat(85));
 }
 
@@ -132,9 +141,11 @@ fn points_beyond_the_limit_are_skipped_until_there_is_room() {
     }
     assert_eq!((home.points.len(), home.exceeded("points")), (limits::POINTS, 1));
     assert!(home.reason("homeassistant/device/c/config").contains("10,000 points"));
+
     home.send("s", "x".repeat(4 << 20));
     assert_eq!(home.exceeded("state_size"), 1);
     assert_eq!(home.send("s", "1").len(), limits::POINTS);
+
     home.send("homeassistant/device/a/config", "");
     add_many(&mut home, "c", 4000, |_| json!({"p": "sensor", "name": "N"}));
     assert_eq!((home.points.len(), home.devices.skipped()), (8000, Vec::new()));
@@ -153,6 +164,7 @@ fn the_work_for_one_message_is_bounded() {
 fn descriptions_are_bounded_singly_and_together() {
     let mut home = Home::with("sensor", json!({"stat_t": "s", "name": "n".repeat(limits::DESCRIPTION_BYTES)}));
     assert!(home.reason(&topic("sensor")).contains("256 KiB"));
+
     let padded = format!("{{\"stat_t\":\"s\"}}{}", " ".repeat(250_000));
     for n in 0..300 {
         home.receive(&format!("homeassistant/sensor/{n}/config"), padded.as_bytes(), true);
@@ -166,6 +178,7 @@ fn skipped_topics_and_wildcards_are_bounded() {
     let mut home = Home::default();
     add_many(&mut home, "a", 1001, |n| json!({"p": "sensor", "stat_t": format!("+/{n}")}));
     assert_eq!((home.points.len(), home.exceeded("wildcards")), (limits::WILDCARDS, 1));
+
     for n in 0..1005 {
         home.send(&format!("homeassistant/fan/{n}/config"), "?");
     }
@@ -179,6 +192,8 @@ fn topics_with_listeners_work_when_no_more_can_be_remembered() {
         home.receive(&n.to_string(), b"lost", true);
     }
     assert_eq!(home.exceeded("remembered_messages"), 1);
+
+    // The topic `20000` was the first one beyond the limit.
     home.add("sensor", json!({"stat_t": "20000"}));
     assert_eq!(home.value("sensor.x"), Json::Null);
     assert_eq!(home.after("20000", "kept", "sensor.x"), "kept");

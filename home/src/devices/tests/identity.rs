@@ -1,9 +1,13 @@
-//! Ids, groups, traits and types.
+//! Tests the ids of points, the grouping of devices by MAC address, the traits that say what a point is for, and the
+//! types that the owner chooses. If two entities of a device want the same point id, one of them gets the id with
+//! `@NODE` appended.
 
 use serde_json::json;
 
 use super::{Home, Kind, shelly, tasmota, topic};
 
+/// Describes a switch of the device `d` under the discovery node `node`, which is also its command topic. All these
+/// switches want the point id `switch.x`.
 fn relay(home: &mut Home, node: &str) {
     let config = json!({"cmd_t": node, "uniq_id": node, "dev": {"ids": "d"}});
     home.send(&format!("homeassistant/switch/{node}/x/config"), config);
@@ -15,13 +19,16 @@ fn entities_keep_their_ids_in_any_order() {
     relay(&mut home, "a");
     relay(&mut home, "b");
     assert_eq!(home.devices.skipped(), []);
+
     home.send("homeassistant/switch/a/x/config", "");
     let mut home = home.restart();
     assert_eq!(home.ids(), ["d/switch.x@b"]);
+
     home.send("homeassistant/switch/b/x/config", "");
     ["c", "b", "a"].into_iter().for_each(|node| relay(&mut home, node));
     let mut home = home.restart();
     assert_eq!(["switch.x", "switch.x@b", "switch.x@c"].map(|id| home.set(id, true)), [["a ON"], ["b ON"], ["c ON"]]);
+
     home.act(|devices, changes| devices.forget("d", changes));
     assert_eq!(home.saved, []);
     relay(&mut home, "b");
@@ -37,6 +44,7 @@ fn the_buttons_of_a_remote_and_the_parts_of_a_lamp_stay_apart() {
         let lamp = json!({"cmd_t": node, "bri_cmd_t": node, "uniq_id": node, "dev": {"ids": "d"}});
         home.send(&format!("homeassistant/light/{node}/x/config"), lamp);
     }
+
     home.send("b", "pressed");
     assert_eq!(["device_automation.x", "device_automation.x@b"].map(|id| home.point(id).fresh.len()), [0, 1]);
     assert_eq!(home.encode("light.x@b.brightness", 5).unwrap().turns_on.unwrap(), "light.x@b");
@@ -44,6 +52,7 @@ fn the_buttons_of_a_remote_and_the_parts_of_a_lamp_stay_apart() {
 
 #[test]
 fn an_upgrade_takes_no_id_from_a_point() {
+    // An earlier release did not support this light, so the id `light.x` went to the light that was described after it.
     let unsupported =
         json!({"p": "light", "schema": "template", "cmd_t": "new", "cmd_on_tpl": "1", "cmd_off_tpl": "0"});
     let components = json!({"x": unsupported, "y": {"p": "switch", "cmd_t": "first", "uniq_id": "1"}});
@@ -54,6 +63,7 @@ fn an_upgrade_takes_no_id_from_a_point() {
     ];
     let saved = saved.map(|(path, config)| (format!("homeassistant/{path}/config"), super::bytes(&config)));
     let mut home = Home { saved: saved.into(), ..Home::default() };
+
     for _ in 0..2 {
         home = home.restart();
         let commands = ["light.x", "light.x@d", "switch.y", "switch.y@d"].map(|id| home.set(id, true));
@@ -71,6 +81,7 @@ fn a_mac_address_groups_devices_of_all_families() {
     }
     home.send("tasmota/discovery/02AA00000001/config", tasmota::config(&json!({"rl": [1]})));
     home.send(shelly::ANSWER, json!({"src": "shelly1-02aa00000001", "result": {"switch:0": {"output": true}}}));
+
     let groups =
         ["sensor.t", "sensor.h", "switch.1", "switch.0"].map(|id| home.point(id).description.group.clone().unwrap());
     assert!(groups.iter().all(|group| group.id == "mac:02aa00000001"));
@@ -86,6 +97,7 @@ fn points_say_what_they_are_for() {
     home.add("switch", json!({"cmd_t": "c", "ent_cat": "diagnostic"}));
     home.send("tasmota/discovery/t/config", tasmota::config(&json!({})));
     home.send("tasmota/discovery/t/sensors", json!({"sn": {"ENERGY": {"Total": 1, "Today": 1}}}));
+
     for (point, traits) in [
         ("sensor.x", json!({"component": "sensor", "class": "gas", "category": "diagnostic", "counter": "net"})),
         ("light.x.brightness", json!({"component": "light", "class": "brightness", "category": "config"})),
@@ -106,15 +118,19 @@ fn the_owner_chooses_the_type_of_a_read_only_point() {
         let types = types.iter().map(|&(point, kind)| (("d".to_owned(), point.to_owned()), kind)).collect();
         home.act(|devices, changes| devices.set_types(types, changes));
     };
+
     let mut home = Home::with("sensor", json!({"stat_t": "s"}));
     home.send("s", "142");
     choose(&mut home, &[("sensor.x", Kind::Number), ("text.x", Kind::Number)]);
     assert_eq!(home.value("sensor.x"), 142);
+
     home.add("sensor", json!({"stat_t": "s", "name": "Later"}));
     home.add("text", json!({"stat_t": "s", "cmd_t": "c"}));
     assert_eq!([home.after("s", "7", "sensor.x"), home.value("text.x")], [json!(7), json!("7")]);
+
     choose(&mut home, &[]);
     assert_eq!(home.value("sensor.x"), "7");
+
     home.add("sensor", json!({"stat_t": "s", "unit_of_meas": " "}));
     home.send("s", "idle");
     assert!(home.reason(&topic("sensor")).contains("set its type to text"));

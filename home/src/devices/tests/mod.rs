@@ -1,4 +1,7 @@
-//! Tests of the translation, through the interface of [`Devices`].
+//! Tests the translation between MQTT messages and points, through the interface of [`Devices`]. A *point* is one value
+//! of a device, and a *description* is the message in which a device announces its points.
+//!
+//! This file has the fixture `Home`, which the submodules share.
 
 mod bridges;
 mod colors;
@@ -19,50 +22,56 @@ use serde_json::{Value as Json, json};
 use super::{Change, Devices, Encoded, Handle, Publish};
 use crate::model::point::{Description, Kind, TEXT_MAX, Value};
 
-/// A point as the user of [`Devices`] sees it.
+/// The state of a point, as a caller of [`Devices`] learns it from the changes.
 struct Seen {
     description: Description,
     value: Option<Value>,
     available: bool,
-    /// The values of the fresh reports.
+    /// The values of all fresh reports so far. A report is fresh if it is not a replay of an earlier message.
     fresh: Vec<Option<Value>>,
 }
 
-/// Follows the changes, and checks that each is one that may occur.
+/// Acts as the caller of `Devices`. It applies each change to its own copy of the points, and asserts that the change
+/// is valid.
 #[derive(Default)]
 struct Home {
     devices: Devices,
     points: BTreeMap<Handle, Seen>,
+    /// The requests for the state of devices that `Devices` has asked to publish.
     asked: Vec<Publish>,
+    /// The topics and payloads that `Devices` has asked to save for the next start.
     saved: Vec<(String, Vec<u8>)>,
 }
 
+/// Returns a JSON value as an MQTT payload. A JSON string gives its content, without quotes.
 fn bytes(payload: &Json) -> Vec<u8> {
     payload.as_str().map_or_else(|| payload.to_string(), str::to_owned).into_bytes()
 }
 
+/// Returns the Home Assistant discovery topic for the entity `x` of the device `d`. `kind` is, for example, `sensor`.
 fn topic(kind: &str) -> String {
     format!("homeassistant/{kind}/d/x/config")
 }
 
 impl Home {
+    /// Returns a home with one entity, which `add` has described.
     fn with(kind: &str, config: Json) -> Self {
         let mut home = Self::default();
         home.add(kind, config);
         home
     }
 
-    /// Publishes a fresh message. A JSON string stands for its content.
+    /// Delivers a fresh message, and returns the changes that it causes. A JSON string is sent without its quotes.
     fn send(&mut self, topic: &str, payload: impl Into<Json>) -> Vec<Change> {
         self.receive(topic, &bytes(&payload.into()), true)
     }
 
-    /// Describes the component `x` of the device `d`.
+    /// Delivers the description of the entity `x` of the device `d`. Its main point gets the id `KIND.x`.
     fn add(&mut self, kind: &str, config: Json) -> Vec<Change> {
         self.send(&topic(kind), config)
     }
 
-    /// Publishes a message, and returns the value that a point has then.
+    /// Delivers a message, and returns the value that `point` has afterwards.
     fn after(&mut self, topic: &str, payload: impl Into<Json>, point: &str) -> Json {
         self.send(topic, payload);
         self.value(point)
@@ -75,6 +84,7 @@ impl Home {
         changes
     }
 
+    /// Applies changes to the copy of the points and the saved messages, and asserts that each change is valid.
     fn follow(&mut self, changes: &[Change]) {
         for (index, change) in changes.iter().enumerate() {
             match change.clone() {
@@ -82,7 +92,9 @@ impl Home {
                     assert!(matches!(changes[index + 1], Change::Available(next, _) if next == handle));
                     self.describe(handle, *description);
                 }
+
                 Change::Removed(handle) => assert!(self.points.remove(&handle).is_some()),
+
                 Change::Report { point, value, fresh } => {
                     let seen = self.points.get_mut(&point).unwrap();
                     match (seen.description.kind, &value) {
@@ -92,9 +104,11 @@ impl Home {
                         (Kind::Event, Some(Value::Bool(true))) => assert!(fresh),
                         unfit => panic!("{unfit:?}"),
                     }
+
                     seen.fresh.extend(fresh.then(|| value.clone()));
                     seen.value = value;
                 }
+
                 Change::Available(handle, available) => self.points.get_mut(&handle).unwrap().available = available,
                 Change::Refused { .. } => {}
                 Change::Ask(request) => self.asked.push(request),
@@ -107,6 +121,7 @@ impl Home {
         }
     }
 
+    /// Adds or updates a point, and asserts that its description is within the limits.
     fn describe(&mut self, handle: Handle, description: Description) {
         let Description { device, device_name, point, name, unit, options, min, max, .. } = &description;
         for text in [device, point, name].into_iter().chain(device_name).chain(unit).chain(options) {
@@ -114,6 +129,7 @@ impl Home {
         }
         assert!(!device.is_empty() && min <= max, "{description:?}");
         assert!(handle.0 < super::limits::POINTS);
+
         if let Some(seen) = self.points.get_mut(&handle) {
             assert_eq!((&seen.description.device, &seen.description.point), (device, point));
             seen.description = description;
@@ -122,15 +138,19 @@ impl Home {
         }
     }
 
-    /// Returns a new start with the saved messages.
+    /// Returns a new home that has replayed the saved messages, as after a restart of the module.
     fn restart(&self) -> Self {
         let mut home = Self::default();
         home.devices.set_prefixes(self.devices.prefixes.clone());
         home.devices.begin_restore(&self.saved);
+
+        // Topics that begin with `#` record which entity owns a contested point id. The replay does not save them
+        // again.
         home.saved.extend(self.saved.iter().filter(|(topic, _)| topic.starts_with('#')).cloned());
         for (topic, payload) in &self.saved {
             home.receive(topic, payload, false);
         }
+
         let changes = home.devices.end_restore();
         home.follow(&changes);
         home
@@ -144,6 +164,7 @@ impl Home {
         ids
     }
 
+    /// Returns the handle of the point with this id, on any device.
     fn handle(&self, point: &str) -> Handle {
         let found = self.points.iter().find(|(_, seen)| seen.description.point == point);
         *found.unwrap_or_else(|| panic!("no {point} in {:?}; {:?}", self.ids(), self.devices.skipped())).0
@@ -157,13 +178,13 @@ impl Home {
         json!(self.point(point).value)
     }
 
-    /// Returns the messages that set a point, as `TOPIC PAYLOAD`.
+    /// Returns the MQTT messages that would set a point to `value`, each as `TOPIC PAYLOAD`.
     fn set(&self, point: &str, value: impl Into<Json>) -> Vec<String> {
         let encoded = self.encode(point, value).unwrap();
         encoded.messages.iter().map(|message| format!("{} {}", message.topic, message.payload)).collect()
     }
 
-    /// Returns whether the present value of a point would confirm a command.
+    /// Returns whether the present value of a point would confirm a command that sets it to `value`.
     fn confirms(&self, point: &str, value: impl Into<Json>) -> bool {
         let encoded = self.encode(point, value).unwrap();
         self.point(point).value.as_ref().is_some_and(|value| encoded.is_reached_by(value))
@@ -173,6 +194,7 @@ impl Home {
         self.devices.encode(self.handle(point), &serde_json::from_value(value.into()).unwrap())
     }
 
+    /// Calls a method of `Devices`, and applies the changes that it produces.
     fn act<T>(&mut self, action: impl FnOnce(&mut Devices, &mut Vec<Change>) -> T) {
         let mut changes = Vec::new();
         action(&mut self.devices, &mut changes);
@@ -183,10 +205,12 @@ impl Home {
         json!(self.point(point).description.traits)
     }
 
+    /// Returns why `topic` is listed as skipped, or an empty string if it is not.
     fn reason(&self, topic: &str) -> String {
         self.devices.skipped().into_iter().find(|(skipped, _)| skipped == topic).unwrap_or_default().1
     }
 
+    /// Returns how often the limit with this name was exceeded.
     fn exceeded(&self, limit: &str) -> u64 {
         self.devices.exceeded().into_iter().find(|(name, _)| *name == limit).unwrap().1
     }

@@ -1,4 +1,5 @@
-//! Tests the scripts that decide whether a member of Hadoop is healthy, and whether it may stop.
+//! Tests the scripts of the Hadoop stacks that decide whether a member is healthy (`check.sh`), and whether it may stop
+//! (`safe.sh`). Each expected result is the script's exit code, followed by its output.
 
 use std::fs;
 use std::net::TcpStream;
@@ -8,16 +9,21 @@ use serde_json::json;
 use super::Hadoop;
 use super::pages::NODE_PATH;
 
-/// The port for data of the service's datanode, which shares its address with the namenode.
+/// The data port of the service's datanode. It is 10 above the default, because the datanode shares its address with
+/// the namenode.
 const OWN_PORT: u32 = 9876;
 
+/// The namenode's message for the safe mode that follows its start, and that ends by itself.
 const STARTING: &str = "Safe mode is ON. The reported blocks 34 has reached the threshold 0.9990 of total blocks 34. \
     In safe mode extension. Safe mode will be turned off automatically in 25 seconds.";
+
+/// The namenode's message for a safe mode that a person has turned on.
 const MANUAL: &str = "Safe mode is ON. It was turned on manually.";
 
 #[test]
 fn a_datanode_is_healthy_only_while_the_namenode_responds() {
     let hadoop = Hadoop::up();
+
     let check = |changes| {
         hadoop.pages.set_connection(&changes);
         hadoop.check("datanode")
@@ -27,7 +33,8 @@ fn a_datanode_is_healthy_only_while_the_namenode_responds() {
     assert_eq!(check(json!({ "LastHeartbeatResponseTime": "31" })), "1 no contact with the namenode for 31 s");
     assert_eq!(check(json!({ "ActorState": "CONNECTING" })), "1 not registered with the namenode");
 
-    // Older releases have only the age of the last attempt.
+    // Older Hadoop releases report only the age of the last attempt, not of the last response. The script then asks the
+    // namenode. The port in the last case merely begins with the same digits, and must not match.
     for (port, silence, verdict) in [
         (OWN_PORT, 2, "0 datanode"),
         (OWN_PORT, 400, "1 no contact with the namenode for 400 s"),
@@ -49,7 +56,7 @@ fn a_datanode_stops_only_if_the_others_live_and_no_block_depends_on_it() {
     let hadoop = Hadoop::up();
     let pages = &hadoop.pages;
 
-    // The service has one datanode. These files say that it has grown.
+    // The service has one datanode. This next configuration pretends that it has grown to several.
     let grown = hadoop.cluster.path("grown");
     fs::create_dir(&grown).unwrap();
     hadoop.cluster.0.0.write("grown/env", "DATANODES=several\n");
@@ -58,24 +65,25 @@ fn a_datanode_stops_only_if_the_others_live_and_no_block_depends_on_it() {
     assert!(safe().starts_with("1 files have been written with one replica"));
     pages.set("FSNamesystem", "BlocksTotal", 0);
 
-    // Nothing can listen at the port of a client.
+    // While a client socket occupies a port, nothing can listen there. That port stands in for a dead datanode.
     let client = TcpStream::connect(("127.0.0.1", pages.port)).unwrap();
     client.shutdown(std::net::Shutdown::Write).unwrap();
     let closed = client.local_addr().unwrap().port();
     let dead = format!("127.0.0.1:{closed}");
 
+    // The script allows another datanode 6 s of silence, which is two heartbeats.
     for (other, verdict) in [
         (json!({ "lastContact": 6 }), "0".to_owned()),
         (json!({ "lastContact": 7 }), "1 the datanode 127.0.0.1:9886 has been silent for 7 s".to_owned()),
         (json!({ "infoAddr": dead }), format!("1 no response from the datanode at 127.0.0.1 port {closed}")),
         (json!({ "infoAddr": dead, "lastContact": 45, "adminState": "Decommissioned" }), "0".to_owned()),
     ] {
-        // Its own silence is a reason to restart it.
+        // The datanode's own silence must not prevent its stop, because it is a reason to restart it.
         pages.set_live_nodes(&[(OWN_PORT, json!({ "lastContact": 20 })), (9886, other)]);
         assert_eq!(safe(), verdict);
     }
 
-    // A MapReduce job wants ten replicas of two files.
+    // Under-replicated blocks alone are no danger, because MapReduce asks for ten replicas of a job's files.
     pages.set("FSNamesystem", "UnderReplicatedBlocks", 2);
     assert_eq!(safe(), "0");
 
@@ -96,6 +104,7 @@ fn a_datanode_stops_only_if_the_others_live_and_no_block_depends_on_it() {
 #[test]
 fn an_operation_that_starts_the_namenode_waits_for_the_end_of_its_safe_mode() {
     let hadoop = Hadoop::up();
+    // Returns whether the check of `role` fails during `operation` because of safe mode.
     let waits = |role, operation| {
         let verdict = hadoop.script(role, "check", &[("HEARSAY_OPERATION", operation)]);
         assert!(verdict.starts_with('0') || verdict.contains("still in safe mode"), "{verdict}");
@@ -129,10 +138,12 @@ fn yarn_keeps_its_applications_and_a_node_manager_depends_on_the_resource_manage
         assert!(site.contains(&format!("<name>yarn.resourcemanager.{property}")), "{site}");
     }
 
-    // With any code but 124, a change would stop the member without asking whether it runs containers.
+    // The failures below must have exit code 124 (no response in time). With any other code, a change would stop the
+    // member without asking whether it runs containers.
     assert_eq!(hadoop.check("nodemanager"), "0 nodemanager");
     hadoop.pages.set_node_state("LOST");
     assert_eq!(hadoop.check("nodemanager"), "124 the resource manager lists it as LOST");
+
     hadoop.pages.set_document(NODE_PATH, None);
     let verdict = hadoop.check("nodemanager");
     assert!(verdict.starts_with("124 not known to be registered: HTTP 404"), "{verdict}");

@@ -1,5 +1,5 @@
-//! The stacks hdfs and yarn. Hadoop itself does not run: a script stands in for its programs, and the test serves their
-//! pages.
+//! Tests the built-in stacks `hdfs` and `yarn`. Hadoop itself does not run: a script stands in for its programs, and
+//! the test serves their web pages.
 
 mod health;
 mod pages;
@@ -14,7 +14,9 @@ use super::Cluster;
 use crate::jobs::Demo;
 use crate::support::Ended;
 
-/// Treats layouts and pid files as Hadoop does. A daemon notes its arguments and variables in the folder `$AT`.
+/// The stand-in for the programs `hadoop`, `hdfs` and `yarn`. It treats pid files and storage layouts (the versions of
+/// the namenode's format on disk) as Hadoop does. Each daemon records its arguments and its environment in the folder
+/// `$AT`.
 const PROGRAM: &str = r#"#!/bin/bash
 storage=${HADOOP_OPTS#*storage=} && name=${storage%% -D*}/name && pid=$HADOOP_PID_DIR/$1.pid
 ! kill -0 "$(cat "$pid")" 2>/dev/null || { echo "$1 is running"; exit 1; }
@@ -36,13 +38,14 @@ echo "$LAYOUT $*" >>"$AT/$1.starts"
 exec bash -c 'while sleep 0.2; do :; done' java $HADOOP_OPTS
 "#;
 
+/// A demo of two hosts that runs the stand-in for Hadoop.
 struct Hadoop {
     cluster: Cluster,
     pages: Pages,
 }
 
 impl Hadoop {
-    /// Adds the service `fs` with layout -66.
+    /// Starts the demo, and adds an HDFS service named `fs` whose package has storage layout -66.
     fn up() -> Self {
         let this = Self { cluster: Cluster(Demo::up("2")), pages: Pages::serve() };
         this.program("bin/java", "#!/bin/sh\n");
@@ -52,20 +55,24 @@ impl Hadoop {
         this
     }
 
+    /// Adds a YARN service that uses the service `fs`.
     fn add_yarn(&self) {
         self.add("yarn", &["--stack", "yarn", "--use", "fs"], ["http_port", "node_http_port"]);
     }
 
-    /// Both members get the test's port: that of the second is 10 above its setting.
+    /// Adds a service whose two members both seem to serve their web pages at the test's port. `ports` names the two
+    /// settings for that. The second member shares its address with the first, so the stack adds 10 to its setting.
     fn add(&self, name: &str, flags: &[&str], ports: [&str; 2]) {
         let first = format!("{}={}", ports[0], self.pages.port);
         let second = format!("{}={}", ports[1], self.pages.port - 10);
+
         let (package, env) = (self.package(-66), self.cluster.path("env"));
         let add = ["add", name, "--on", "all", "--package", &package, "--env-file", &env];
         let all = [&add, flags, &["--set", &first, "--set", &second]].concat();
         self.cluster.ends(&all, 0, &format!("add {name} SUCCESSFUL"));
     }
 
+    /// Writes an executable file below the test's folder.
     fn program(&self, name: &str, text: &str) {
         let path = self.cluster.0.0.path(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -73,17 +80,19 @@ impl Hadoop {
         fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
     }
 
+    /// Packs a stand-in Hadoop release with this storage layout, and returns the path of the archive.
     fn package(&self, layout: i32) -> String {
         for name in ["hadoop", "hdfs", "yarn"] {
             self.program(&format!("hadoop/bin/{name}"), &PROGRAM.replace("$LAYOUT", &layout.to_string()));
         }
+
         let archive = self.cluster.path(&format!("hadoop{layout}.tar"));
         let packed = Command::new("tar").args(["-cf", &archive, "-C", &self.cluster.path(""), "hadoop"]).status();
         assert!(packed.unwrap().success());
         archive
     }
 
-    /// Returns a variable with which a daemon has started.
+    /// Waits until a daemon has started, and returns the value of one of its environment variables.
     fn variable(&self, daemon: &str, name: &str) -> String {
         let find = || {
             let all = self.cluster.read(&format!("{daemon}.env"));
@@ -93,15 +102,18 @@ impl Hadoop {
         find().unwrap()
     }
 
+    /// Waits until the namenode has recorded exactly these starts. Each entry has the layout and the arguments.
     fn expect_starts(&self, starts: &[&str]) {
         test_support::until("the starts", || self.cluster.read("namenode.starts") == starts.join("\n"));
     }
 
+    /// Runs the health check of a member, and returns the result in the same form as `script`.
     fn check(&self, role: &str) -> String {
         self.script(role, "check", &[])
     }
 
-    /// Runs a script of a member that has started. Returns its exit code and its output.
+    /// Runs a stack script of a member that has started. Returns the exit code, a space and the output, such as `0
+    /// active`.
     fn script(&self, role: &str, name: &str, variables: &[(&str, &str)]) -> String {
         let mut command = Command::new("bash");
         command.arg(format!("{}/{role}/{name}.sh", self.variable(role, "HEARSAY_STACK")));
@@ -119,20 +131,24 @@ fn the_storage_is_converted_only_on_request_and_never_in_a_change_that_could_rol
     hadoop.pages.set_live_nodes(&[(9876, serde_json::json!({}))]);
     let (cluster, new) = (&hadoop.cluster, hadoop.package(-67));
     let name = PathBuf::from(hadoop.variable("namenode", "HEARSAY_STORAGE")).join("name");
+
     let refused = |arguments: &[&str], reason: &str| {
         let ended = cluster.ends(arguments, 1, &format!("{} fs FAILED", arguments[0]));
         assert!(ended.out.contains(reason), "{ended:?}");
     };
     let succeeds = |arguments: &[&str]| cluster.ends(arguments, 0, &format!("{} fs SUCCESSFUL", arguments[0]));
+
     let remedy = "`hearsay service stop fs`, then `set` with the package and upgrade_layout=-67, then `start`";
     refused(&["set", "fs", "--package", &new], remedy);
     refused(&["set", "fs", "--package", &new, "upgrade_layout=-67", "--force"], remedy);
-    // A change would restart a namenode that has crashed.
+
+    // A change would restart a namenode that has crashed, so it must be refused in that state too.
     let pid = fs::read_to_string(hadoop.variable("namenode", "HADOOP_PID_DIR") + "/namenode.pid").unwrap();
     cluster.0.0.write("namenode.pid", &pid);
     cluster.kill("namenode");
     test_support::until("the crash", || !super::runs(pid.trim()));
     refused(&["set", "fs", "--package", &new, "upgrade_layout=-67", "--force"], remedy);
+
     succeeds(&["stop", "fs"]);
     refused(&["set", "fs", "--package", &new, "upgrade_layout=-68"], remedy);
     succeeds(&["set", "fs", "--package", &new, "upgrade_layout=-67"]);
@@ -141,10 +157,13 @@ fn the_storage_is_converted_only_on_request_and_never_in_a_change_that_could_rol
     succeeds(&["start", "fs"]);
     hadoop.expect_starts(&["-66 namenode", "-67 namenode -upgrade"]);
     assert_eq!(hadoop.check("namenode"), "0 active, upgrade not finalized");
+
     succeeds(&["restart", "fs"]);
     refused(&["revert", "fs", "1"], "too old for the namenode's storage (layout -66, not -67)");
     let newer = hadoop.package(-68);
     refused(&["set", "fs", "--package", &newer], "-finalizeUpgrade");
+
+    // Finalising an upgrade removes this folder.
     fs::remove_dir_all(name.join("previous")).unwrap();
     assert_eq!(hadoop.check("namenode"), "0 active");
     succeeds(&["stop", "fs"]);
@@ -157,11 +176,13 @@ fn the_storage_is_converted_only_on_request_and_never_in_a_change_that_could_rol
 fn all_daemons_and_containers_get_opened_packages_in_a_way_that_java_8_ignores() {
     let hadoop = Hadoop::up();
     hadoop.add_yarn();
+
     for daemon in ["namenode", "datanode", "resourcemanager", "nodemanager"] {
         let options = hadoop.variable(daemon, "JDK_JAVA_OPTIONS");
         assert!(options.split(' ').any(|it| it == "--add-opens=java.base/java.lang=ALL-UNNAMED"), "{options}");
         assert!(!hadoop.variable(daemon, "HADOOP_OPTS").contains("--add-opens"));
     }
+
     let site = fs::read_to_string(hadoop.variable("nodemanager", "HADOOP_CONF_DIR") + "/yarn-site.xml").unwrap();
     assert!(site.lines().any(|line| line.contains("env-whitelist") && line.contains(",JDK_JAVA_OPTIONS<")), "{site}");
 }

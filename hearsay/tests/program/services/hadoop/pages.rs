@@ -1,4 +1,5 @@
-//! A stand-in for the web pages of Hadoop's daemons. The files in `responses/` were recorded from Hadoop 3.5.0.
+//! A stand-in for the web pages of Hadoop's daemons, which the scripts of the stacks `hdfs` and `yarn` query. The files
+//! in `responses/` were recorded from Hadoop 3.5.0.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -14,10 +15,10 @@ const LIVE_NODES: &str = include_str!("responses/namenode-live-nodes.json");
 const NODE_MANAGER_INFO: &str = include_str!("responses/nodemanager-info.json");
 const RESOURCE_MANAGER_NODE: &str = include_str!("responses/resourcemanager-node.json");
 
-/// The resource manager's page about the recorded node manager.
+/// The path of the resource manager's page about the recorded node manager.
 pub(super) const NODE_PATH: &str = "/ws/v1/cluster/nodes/10.91.0.2:8041";
 
-/// One port with the pages of all daemons.
+/// An HTTP server that serves the pages of all daemons on one port.
 pub(super) struct Pages {
     pub(super) port: u16,
     content: Arc<Mutex<Content>>,
@@ -25,14 +26,15 @@ pub(super) struct Pages {
 
 #[derive(Default)]
 struct Content {
-    /// The attributes of JMX, by the last part of their bean's name.
+    /// The JMX attributes of each bean, by the last part of the bean's name.
     beans: BTreeMap<String, BTreeMap<String, Value>>,
-    /// Other pages, by path.
+    /// The pages outside JMX, by path.
     documents: BTreeMap<String, String>,
 }
 
 impl Pages {
-    /// Serves a healthy cluster. It lists no datanodes, since the recorded ones have addresses of another network.
+    /// Starts serving the pages of a healthy cluster. The namenode lists no datanodes, since the recorded ones have
+    /// addresses in another network.
     pub(super) fn serve() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let pages = Self { port: listener.local_addr().unwrap().port(), content: Arc::default() };
@@ -63,15 +65,18 @@ impl Pages {
         pages
     }
 
+    /// Sets an attribute of a JMX bean.
     pub(super) fn set(&self, bean: &str, attribute: &str, value: impl Into<Value>) {
         let mut content = self.content.lock().unwrap();
         content.beans.entry(bean.to_owned()).or_default().insert(attribute.to_owned(), value.into());
     }
 
+    /// Removes an attribute from a JMX bean.
     pub(super) fn remove(&self, bean: &str, attribute: &str) {
         self.content.lock().unwrap().beans.get_mut(bean).unwrap().remove(attribute);
     }
 
+    /// Sets the page at `path`, or removes it for `None`.
     pub(super) fn set_document(&self, path: &str, document: Option<&str>) {
         let documents = &mut self.content.lock().unwrap().documents;
         match document {
@@ -85,7 +90,8 @@ impl Pages {
         self.set_document(NODE_PATH, Some(&RESOURCE_MANAGER_NODE.replace("RUNNING", state)));
     }
 
-    /// Changes details of the datanode's connection to the namenode. A null removes one.
+    /// Serves the recorded connection between datanode and namenode, with the fields in `changes` replaced. A null
+    /// removes a field.
     pub(super) fn set_connection(&self, changes: &Value) {
         let mut connection = nested_json(DATANODE_ACTORS, "BPServiceActorInfo")[0].take();
         change(&mut connection, changes);
@@ -93,7 +99,8 @@ impl Pages {
         self.set("DataNodeInfo", "BPServiceActorInfo", json!([connection]).to_string());
     }
 
-    /// Lists datanodes on loopback, each with its port for data and the details that differ from a recorded one.
+    /// Makes the namenode list these datanodes on loopback. Each entry has a data port, and the fields in which the
+    /// node differs from the recorded one.
     pub(super) fn set_live_nodes(&self, nodes: &[(u32, Value)]) {
         let recorded = nested_json(LIVE_NODES, "LiveNodes")["10.91.0.2:9866"].take();
 
@@ -110,7 +117,7 @@ impl Pages {
 }
 
 impl Content {
-    /// Returns the status and the body for the head of a request.
+    /// Returns the status and the body of the response, given the request line and the header lines.
     fn respond(&self, head: &[String]) -> (&'static str, String) {
         if !head.iter().any(|line| line.starts_with("Host: ")) {
             return ("400 No Host", String::new());
@@ -134,15 +141,17 @@ impl Content {
     }
 }
 
+/// Returns the first bean of a recorded JMX response.
 fn recorded_bean(response: &str) -> Value {
     serde_json::from_str::<Value>(response).unwrap()["beans"][0].take()
 }
 
-/// JMX has lists and maps as JSON within a string.
+/// Parses an attribute of a recorded bean. JMX encodes lists and maps as JSON within a string.
 fn nested_json(response: &str, attribute: &str) -> Value {
     serde_json::from_str(recorded_bean(response)[attribute].as_str().unwrap()).unwrap()
 }
 
+/// Copies the fields of `changes` into `object`, and removes the fields that are null.
 fn change(object: &mut Value, changes: &Value) {
     let object = object.as_object_mut().unwrap();
 
