@@ -1,4 +1,5 @@
-//! A sender and a provider's cursor, over a line that loses, repeats and reorders messages.
+//! Tests the protocol of the *uplink*, the connection from a household's module to its provider: the delivery of
+//! readings over a line that loses, repeats and reorders messages, the decoding of messages, and the format of tokens.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,7 @@ use super::{Down, Live, Readings, Stored, decode, encode};
 use crate::model::point::Value;
 use crate::model::settings::Settings;
 
-/// A module with this many readings.
+/// A fake module that has this many readings. The time of each reading equals its number.
 struct Module(i64);
 
 impl Source for Module {
@@ -42,13 +43,16 @@ impl Source for Module {
     }
 }
 
+/// A fake provider, which stores the times of readings.
 #[derive(Clone, Default)]
 struct Provider {
     times: BTreeSet<i64>,
+    /// The journal (the id of the module's numbering) and the number of the last stored reading.
     cursor: Option<(String, i64)>,
 }
 
 impl Provider {
+    /// Stores a batch unless it follows a gap, and returns the response.
     fn take(&mut self, batch: &Readings) -> Down {
         let stored = batch.response(self.cursor.as_ref());
         if stored.last > batch.after {
@@ -65,6 +69,9 @@ fn no_reading_is_lost_by_faults_restarts_and_restores() {
         let mut random = Xoshiro256PlusPlus::seed_from_u64(seed);
         let (mut module, mut provider, mut backup) = (Module(0), Provider::default(), Provider::default());
         let (mut sender, mut ups, mut downs) = (Sender::new("b".into(), "1".into(), 0), Vec::new(), Vec::new());
+
+        // Faults occur in the first 200 s: the provider is backed up or restored, and the module restarts or
+        // reconnects. The remaining time lets the sender catch up.
         for now in (0..400_000).step_by(500) {
             let is_faulty = now < 200_000;
             match random.random_range(0..40) {
@@ -75,6 +82,8 @@ fn no_reading_is_lost_by_faults_restarts_and_restores() {
                 4..10 if is_faulty => module.0 += random.random_range(0..30),
                 _ => {}
             }
+
+            // Returns one delay for each copy of a message that arrives: none for a loss, and two for a repeat.
             let mut delays = || -> Vec<i64> {
                 if is_faulty {
                     (0..random.random_range(0..3)).map(|_| random.random_range(0..8000)).collect()
@@ -82,6 +91,7 @@ fn no_reading_is_lost_by_faults_restarts_and_restores() {
                     vec![0]
                 }
             };
+
             for up in sender.poll(&mut module, now) {
                 let Up::Readings(batch) = up else { continue };
                 ups.extend(delays().into_iter().map(|delay| (now + delay, batch.clone())));
@@ -92,6 +102,7 @@ fn no_reading_is_lost_by_faults_restarts_and_restores() {
             }
             downs.extract_if(.., |(due, _)| *due <= now).for_each(|(_, down)| sender.receive(&down, now));
         }
+
         assert_eq!((provider.times, sender.position()), ((1..=module.0).collect(), module.0), "seed {seed}");
     }
 }
@@ -103,7 +114,9 @@ fn a_batch_without_a_response_is_stuck_after_half_a_minute() {
         sender.poll(&mut module, now);
         sender.is_stuck()
     });
+
     assert_eq!(stuck, Some(30_000));
+
     let stored = Stored { journal: "1".into(), after: 0, last: 1 };
     sender.receive(&Down { stored: Some(stored), ..Down::default() }, 30_000);
     assert!(!sender.is_stuck());
@@ -114,15 +127,19 @@ fn damaged_and_deep_messages_are_errors() {
     let live = Live { boot: "b".into(), values: vec![("d".into(), "p".into(), None, None, true)], ..Live::default() };
     let bytes = encode(&live);
     assert_eq!(decode(&bytes), Ok(live));
+
     assert!((0..bytes.len()).all(|length| decode::<Live>(&bytes[..length]).is_err()));
+    // In MessagePack, this is a map whose field `x` holds 100,000 nested arrays.
     assert!(decode::<Live>(&[&b"\x81\xa1x"[..], &[0x91; 100_000]].concat()).is_err());
 }
 
 #[test]
 fn a_token_of_version_1_is_read_as_people_paste_it() {
     let stored = "home1_hKRob21loWGocGFzc3dvcmShcKd1cGxpbmtzka5tcXR0czovL2g6ODg4M6tjZXJ0aWZpY2F0ZcQCAQI";
+    // A byte order mark, quotes, and a line break with the quote marker of an email.
     let wrapped = format!("\u{feff}\"{}\r\n> {}\"\r\n", &stored[..30], &stored[30..]);
     let token: Token = wrapped.parse().unwrap();
+
     assert_eq!((&*token.home, &*token.password, &*token.urls()[0].to_string()), ("a", "p", "mqtts://h:8883"));
     assert_eq!((token.certificate.as_deref(), &*token.to_string()), (Some(&[1, 2][..]), stored));
     assert!(stored[..stored.len() - 4].parse::<Token>().is_err());

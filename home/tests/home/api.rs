@@ -1,4 +1,5 @@
-//! Bad requests, limits, and the routes that need no key.
+//! Tests the REST API of a module, the smart home's process in one household: bad requests, limits, the routes that
+//! need no key, and the agreement between the routes and their OpenAPI description.
 
 use std::collections::BTreeSet;
 
@@ -23,6 +24,7 @@ fn bad_commands_name_their_field() {
     let api = &module.api;
     devices.describe("oven", "number.heat", json!({ "cmd_t": "oven/heat/set", "min": 50, "max": 250 }));
     devices.describe("oven", "select.mode", json!({ "cmd_t": "oven/mode/set", "options": ["bake", "grill"] }));
+
     let on = switch("lamp", true);
     let oven = |point: &str, value: Value| json!({ "device": "oven", "point": point, "value": value });
     let wrong = [
@@ -42,6 +44,7 @@ fn bad_commands_name_their_field() {
         ("expires_at", with(&on, "expires_at", json!("soon"))),
         ("expires", with(&on, "expires", json!(1))),
     ];
+
     for (field, command) in wrong {
         api.refuses(field, "PUT", "/api/commands/c1", &command);
     }
@@ -59,6 +62,7 @@ fn bad_commands_name_their_field() {
     api.expect(201, "PUT", "/api/commands/c1", &oven("number.heat", json!(250)));
     let command =
         api.expect(201, "PUT", &format!("/api/commands/{}", "a".repeat(64)), &oven("select.mode", json!("bake")));
+    // The default deadline is 10 s ahead.
     assert_eq!(command["expires_at"], command["at"].as_i64().unwrap() + 10_000);
     assert_eq!(devices.commands(2), ["oven/heat/set 250", "oven/mode/set bake"]);
 }
@@ -68,7 +72,9 @@ fn bad_settings_name_their_field() {
     let (module, _devices) = house();
     let api = &module.api;
     let before = api.everything();
+
     for field in ["name", "room"] {
+        // 256 bytes, one more than a text may have.
         api.refuses(field, "PATCH", "/api/devices/lamp", &json!({ field: "ä".repeat(128) }));
         api.refuses(field, "PATCH", "/api/devices/lamp", &json!({ field: 5 }));
     }
@@ -100,10 +106,12 @@ fn bad_settings_name_their_field() {
         ("then.value", rule(&when, &with(&then, "value", json!(3)))),
         ("then.point", rule(&when, &with(&point, "value", json!(3)))),
     ];
+
     for (field, rule) in rules {
         api.refuses(field, "PUT", "/api/rules/r", &rule);
     }
     api.refuses("name", "PUT", "/api/rules/Night%20light", &rule(&when, &then));
+
     assert_eq!(api.everything(), before);
 }
 
@@ -111,6 +119,7 @@ fn bad_settings_name_their_field() {
 fn large_bodies_and_settings_are_refused() {
     let (module, _devices) = house();
     let api = &module.api;
+
     let padded = |bytes: usize| format!("{{}}{}", " ".repeat(bytes - 2));
     assert_eq!(api.text("PATCH", "/api/devices/lamp", &padded(1 << 20)).0, 200);
     assert_eq!(api.text("PATCH", "/api/devices/lamp", &padded((1 << 20) + 1)).0, 413);
@@ -121,11 +130,13 @@ fn large_bodies_and_settings_are_refused() {
     api.create_key(&key("a"));
     api.create_key(&key("b"));
     api.expect(413, "POST", "/api/keys", &key("c"));
+
     assert_eq!(column(&api.get("/api/keys"), "name"), json!(["a", "b", "owner"]));
     api.expect(204, "DELETE", "/api/keys/a", &Value::Null);
     api.create_key(&key("c"));
 }
 
+/// Returns how often the module has counted a limit as exceeded.
 fn exceeded(api: &Api, limit: &str) -> f64 {
     api.metric(&format!("hearsay_home_limit_exceeded_total{{limit=\"{limit}\"}}"))
 }
@@ -134,11 +145,14 @@ fn exceeded(api: &Api, limit: &str) -> f64 {
 fn at_most_100_commands_are_open() {
     let (module, mut devices) = house();
     let api = &module.api;
+
     for n in 0..100 {
         assert_eq!(switch_on(api, &format!("c{n}"), "lamp")["state"], "sent");
     }
+
     api.expect(429, "PUT", "/api/commands/more", &switch("lamp", false));
     assert_eq!(exceeded(api, "open_commands"), 1.0);
+    // Repeating an open command is still allowed.
     api.expect(200, "PUT", "/api/commands/c0", &switch("lamp", true));
     assert_eq!(api.status("GET", "/api/commands/more"), 404);
     assert_eq!(devices.commands(100), ["lamp/power/set ON"; 100]);
@@ -146,7 +160,9 @@ fn at_most_100_commands_are_open() {
     devices.0.publish("lamp/power", "ON");
     api.await_state("c99", "confirmed");
     api.expect(201, "PUT", "/api/commands/more", &switch("lamp", false));
+
     let listed = column(&api.get("/api/commands"), "id");
+    // The list has only the latest 100 commands, but `c0` can still be read by its id.
     let latest: Value = ["more".to_owned()].into_iter().chain((1..100).rev().map(|n| format!("c{n}"))).collect();
     assert_eq!(listed, latest);
     assert_eq!(api.command("c0")["state"], "confirmed");
@@ -156,19 +172,23 @@ fn at_most_100_commands_are_open() {
 fn at_most_32_streams_are_open() {
     let (module, _devices) = house();
     let api = &module.api;
+
     let mut streams: Vec<_> = (0..32).map(|_| api.stream().unwrap()).collect();
     assert_eq!(api.stream().err(), Some(429));
     assert_eq!(exceeded(api, "streams"), 1.0);
+
     api.expect(200, "PATCH", "/api/devices/lamp", &json!({ "room": "Hall" }));
     for stream in &mut streams {
         stream.through(&json!({ "device": { "room": "Hall" } }));
     }
+
     streams.pop();
     until_seen("room for a stream", || api.stream().err(), Option::is_none);
 }
 
 const METHODS: [&str; 5] = ["DELETE", "GET", "PATCH", "POST", "PUT"];
 
+/// Every route of a module with its methods. `*` stands for a path parameter.
 const ROUTES: [(&str, &[&str]); 29] = [
     ("/api/asyncapi.json", &["GET"]),
     ("/api/commands", &["GET"]),
@@ -219,9 +239,10 @@ fn openapi_lists_exactly_the_routes_that_respond() {
     let (api, stranger) = (&module.api, module.api.with_key(None));
     let document = stranger.get("/api/openapi.json");
     assert!(document["openapi"].as_str().unwrap().starts_with("3."));
+
     let mut listed = BTreeSet::new();
     let paths = document["paths"].as_object().unwrap();
-    // Only a provider has these.
+    // Only a provider has the routes for the operator.
     for (path, operations) in paths.iter().filter(|(_, operations)| !operations.to_string().contains(r#"["operator"]"#))
     {
         let path = Vec::from_iter(path.split('/').map(|it| if it.starts_with('{') { "*" } else { it })).join("/");
@@ -233,14 +254,17 @@ fn openapi_lists_exactly_the_routes_that_respond() {
             listed.insert((path.clone(), method));
         }
     }
+
     let pairs = |(path, methods): (&str, &[&'static str])| -> Vec<_> {
         methods.iter().map(|&method| (path.to_owned(), method)).collect()
     };
     assert_eq!(listed, ROUTES.into_iter().flat_map(pairs).collect());
 
+    // This route does not exist at a module, so its response shows how an unknown route differs from an unknown object.
     let unknown = api.expect(404, "GET", "/api/homes", &Value::Null);
     for (path, methods) in ROUTES {
         for method in METHODS {
+            // The stream never ends, so its body cannot be read like the others.
             if (method, path) == ("GET", "/api/stream") {
                 assert!(api.stream().is_ok());
                 continue;
@@ -250,9 +274,11 @@ fn openapi_lists_exactly_the_routes_that_respond() {
             assert!(responds == methods.contains(&method) && status < 500, "{method} {path}: {status} {body}");
         }
     }
+
     check_references(&document, &document);
 }
 
+/// Asserts recursively that each `$ref` within `part` points to something in `document`.
 fn check_references(document: &Value, part: &Value) {
     if let Some(reference) = part["$ref"].as_str() {
         assert!(document.pointer(&reference[1..]).is_some(), "{reference} is not defined");
@@ -268,18 +294,23 @@ fn health_metrics_and_the_page_need_no_key_and_name_no_device() {
     let (module, mut devices) = house();
     let stranger = module.api.with_key(None);
     let messages = stranger.metric("hearsay_home_messages_total");
+
     devices.levels("meter", [1, 1, 2]);
     devices.0.publish("unrelated", "");
     let names = ["messages_total", "readings_total", "points"];
+    // Four messages were published. The repeated level makes no reading, and the points are the lamp's and the meter's.
     becomes(&json!([messages + 4.0, 2, 2]), || {
         json!(names.map(|name| stranger.metric(&format!("hearsay_home_{name}"))))
     });
+
     for path in ["/health", "/metrics"] {
         let (status, text) = stranger.text("GET", path, "");
         assert!(status == 200 && !text.contains("lamp"), "{path}: {status} {text}");
     }
+
     let (status, page) = stranger.text("GET", "/", "");
     assert!(status == 200 && page.contains("<title>") && !page.contains(module.api.key.as_ref().unwrap()), "{page}");
+
     let session = json!({ "name": "owner", "role": "owner", "connected": true, "writable": true });
     assert_fits(&module.api.get("/api/session"), &session);
 }

@@ -1,4 +1,5 @@
-//! Extended rules, scenes and notifications, at a module and through a provider.
+//! Tests rules with timers and further conditions, scenes and notifications. They run at a *module*, the smart home's
+//! process in one household, and through a *provider*, the service that gives many homes remote access.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
@@ -13,7 +14,7 @@ use crate::support::process::{program, run};
 use crate::support::provider::Provider;
 use crate::support::{assert_fits, becomes, column};
 
-/// An HTTP server that responds only when told to.
+/// An HTTP server for notifications, which responds only when the test calls `take`.
 struct Receiver(TcpListener);
 
 impl Receiver {
@@ -27,25 +28,29 @@ impl Receiver {
         format!("http://{}{path}", self.0.local_addr().unwrap())
     }
 
-    /// Returns the head and the body of the next request.
+    /// Waits for the next request, and responds with `status`. Returns the head and the body of the request.
     fn take(&self, status: u16) -> (String, Value) {
         let (stream, _) = until_seen("a notification", || self.0.accept(), Result::is_ok).unwrap();
         stream.set_nonblocking(false).unwrap();
         let mut reader = BufReader::new(&stream);
+
         let head: Vec<_> = reader.by_ref().lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
         let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap();
         let body = serde_json::from_reader(reader.take(length)).unwrap();
+
         let response = format!("HTTP/1.1 {status} X\r\nretry-after: 600\r\ncontent-length: 0\r\n\r\n");
         (&stream).write_all(response.as_bytes()).unwrap();
         (head.join("\n"), body)
     }
 }
 
+/// Returns the rule condition that the meter is above 5.
 fn high() -> Value {
     json!({ "device": "meter", "point": LEVEL, "above": 5 })
 }
 
-/// Uses each kind of setting, and removes it again.
+/// Uses each kind of setting (place, channel, scene and rule) through `api`, checks who may access it, and then removes
+/// the rule, the scene and the channel.
 fn automate(api: &Api, module: &Module, devices: &mut Devices) {
     let receiver = Receiver::start();
     devices.levels("meter", [9]);
@@ -53,31 +58,39 @@ fn automate(api: &Api, module: &Module, devices: &mut Devices) {
     assert_eq!(place, json!({ "zone": "Asia/Kathmandu" }));
     api.expect(201, "PUT", "/api/channels/phone", &json!({ "webhook": receiver.url("/hook?a=1"), "token": "t0" }));
     api.expect(201, "PUT", "/api/scenes/bright", &json!({ "set": [switch("lamp", true)] }));
+
     let (mut when, text) = (high(), "Voll \"ü\"\r\nX: 1");
     when["for"] = json!(1000);
     let then = json!([{ "scene": "bright" }, { "notify": text }]);
     let rule = json!({ "name": "full", "when": when, "if": [{ "after": "00:00" }], "then": then, "keep": true });
     assert_eq!(api.expect(201, "PUT", "/api/rules/full", &rule), rule);
+
     assert_eq!(devices.commands(1), ["lamp/power/set ON"]);
     devices.0.publish("lamp/power", "ON");
     assert_eq!(module.api.get("/api/rules"), json!([rule]));
+
     let (head, body) = receiver.take(204);
     assert!(head.starts_with("POST /hook?a=1 ") && head.contains("authorization: Bearer t0"), "{head}");
     assert_fits(&body, &json!({ "kind": "message", "rule": "full", "title": "The meter", "text": text, "value": 9 }));
+
     becomes(&json!({ "full": { "state": "done", "runs": [{ "result": "done" }] } }), || api.get("/api/status/rules"));
     assert_eq!(api.status("GET", "/api/status/rules/other"), 404);
+
     api.expect(202, "POST", "/api/status/channels/phone/test", &Value::Null);
     assert_eq!(receiver.take(200).1["kind"], "test");
 
     let member = api.create_key(&json!({ "name": "member", "role": "member" }));
     let guest = api.create_key(&json!({ "name": "guest", "role": "guest", "devices": ["lamp"] }));
+    // The second request repeats the run's id, and so switches nothing.
     for status in [201, 200] {
         let run = member.expect(status, "PUT", "/api/scenes/bright/runs/r", &json!({}));
         assert_fits(&run, &json!({ "commands": [{ "by": "member" }], "failed": [] }));
     }
     assert_eq!(devices.commands(2), ["lamp/power/set ON"; 2]);
+
     api.expect(201, "PUT", "/api/scenes/other", &json!({ "set": [switch("lamp", true)] }));
     api.expect(201, "PUT", "/api/scenes/other/runs/r", &json!({}));
+
     for (path, status) in [
         ("channels", 403),
         ("status/channels", 403),
@@ -89,6 +102,8 @@ fn automate(api: &Api, module: &Module, devices: &mut Devices) {
         assert_eq!([&member, &guest].map(|it| it.status("GET", &format!("/api/{path}"))), [status, 403], "{path}");
     }
     guest.expect(403, "PUT", "/api/scenes/bright/runs/g", &json!({}));
+
+    // The rule needs the place, the scene and the channel, so none of them can be removed before it.
     api.expect(409, "PUT", "/api/place", &json!({}));
     for path in ["/api/scenes/bright", "/api/channels/phone"] {
         assert_eq!(
@@ -96,6 +111,7 @@ fn automate(api: &Api, module: &Module, devices: &mut Devices) {
             [403, 403, 409]
         );
     }
+
     for path in ["/api/rules/full", "/api/scenes/bright", "/api/channels/phone"] {
         assert_eq!([(); 2].map(|()| api.status("DELETE", path)), [204, 404]);
     }
@@ -114,9 +130,11 @@ fn an_automation_works_through_a_provider_and_stays_in_its_home() {
     let (mut home, neighbour) = (provider.join("a"), provider.join("b"));
     let (api, other) = (provider.api(&home.module), provider.api(&neighbour.module));
     other.expect(201, "PUT", "/api/scenes/bright", &json!({ "set": [switch("b-lamp", false)] }));
+
     home.devices.lamp("lamp");
     home.devices.meter("meter");
     api.await_point("meter", LEVEL, &json!({ "available": true }));
+
     automate(&api, &home.module, &mut home.devices);
     assert_eq!(column(&other.get("/api/scenes"), "set"), json!([[switch("b-lamp", false)]]));
     assert_eq!([other.get("/api/commands"), other.get("/api/place")], [json!([]), json!({})]);
@@ -129,19 +147,24 @@ fn a_notification_and_a_timer_survive_a_kill() {
     module.api.expect(201, "PUT", "/api/channels/phone", &json!({ "ntfy": url }));
     let when = json!({ "device": "meter", "point": LEVEL, "above": 5, "for": 3_600_000 });
     module.api.expect(201, "PUT", "/api/rules/r", &json!({ "when": when, "then": switch("lamp", true) }));
+
     devices.levels("meter", [9]);
     devices.describe("sink", "binary_sensor.leak", json!({ "dev_cla": "moisture" }));
     devices.0.publish("sink/leak", "ON");
     assert_eq!(module.api.point("sink", "binary_sensor.leak")["alert"], "alarm");
+
     let first = receiver.take(401);
     let error = "the server responded with the status 401: check the token";
     becomes(&json!({ "phone": { "queued": 1, "error": error } }), || module.api.get("/api/status/channels"));
+
     let next = |module: &Module| module.api.get("/api/status/rules/r")["next"].as_i64().unwrap();
     let before = next(&module);
     module.kill();
     module.resume();
     assert!((next(&module) - before).abs() < 500);
+
     assert_eq!(receiver.take(200), first);
+    // The Base64 text is `me:p@ss`.
     assert!(first.0.starts_with("POST /ntfy/ ") && first.0.contains("Basic bWU6cEBzcw=="), "{}", first.0);
     assert_fits(&first.1, &json!({ "topic": "secret-topic", "message": "Leak: The sink", "priority": 5 }));
     becomes(&json!({ "phone": { "queued": 0 } }), || module.api.get("/api/status/channels"));
@@ -152,12 +175,16 @@ fn a_notification_and_a_timer_survive_a_kill() {
 fn the_client_waits_for_a_slow_device() {
     let (module, mut devices) = house();
     module.api.expect(200, "PATCH", "/api/devices/lamp", &json!({ "confirm_within": 120_000 }));
+
     let mut set = module.client(&["set", "lamp", POWER, "on", "--id", "slow", "--expires-in", "3s"]);
     let client = std::thread::spawn(move || run(&mut set).success());
     devices.commands(1);
+
     let command = module.api.command("slow");
     let at = command["at"].as_i64().unwrap();
     assert_eq!(command["confirm_by"], at + 120_000);
+
+    // Without `confirm_within`, the client would give up after the deadline of 3 s and a grace of 5 s.
     until_seen("the end of the client's usual wait", || module.api.now(), |&now| now > at + 8500);
     devices.0.publish("lamp/power", "ON");
     assert!(client.join().unwrap().contains("confirmed"));
@@ -169,11 +196,13 @@ fn a_wrong_setting_is_refused_with_its_field() {
     let (api, on) = (&module.api, switch("lamp", true));
     devices.button("bell");
     devices.describe("bell", "button.ring", json!({ "cmd_t": "bell/ring/set" }));
+
     let (press, toggle) = (
         json!({ "device": "bell", "point": PRESS, "is": true }),
         json!({ "device": "lamp", "point": POWER, "toggle": true }),
     );
     let ring = json!({ "device": "bell", "point": "button.ring", "value": "press" });
+
     for (path, field, body) in [
         ("rules/r", "keep", json!({ "when": press, "then": on, "keep": true })),
         ("rules/r", "keep", json!({ "when": high(), "then": toggle, "keep": true })),
@@ -198,6 +227,7 @@ fn a_wrong_setting_is_refused_with_its_field() {
     ] {
         api.refuses(field, "PUT", &format!("/api/{path}"), &body);
     }
+
     for (field, change) in [
         ("confirm_within", json!({ "confirm_within": 30 })),
         ("points", json!({ "points": { "other": { "name": "Other" } } })),
@@ -205,6 +235,7 @@ fn a_wrong_setting_is_refused_with_its_field() {
     ] {
         api.refuses(field, "PATCH", "/api/devices/lamp", &change);
     }
+
     assert_eq!(api.get("/api/rules"), json!([]));
 }
 
@@ -216,12 +247,15 @@ fn the_owner_gives_a_point_another_name_type_and_unit_and_takes_them_back() {
     home.devices.describe("meter", LEVEL, json!({ "name": "Level" }));
     home.devices.levels("meter", [142]);
     let own = api.await_point("meter", LEVEL, &json!({ "type": "text", "value": "142" }));
+
     let custom = json!({ "name": "Tank", "type": "number", "unit": "L" });
     api.expect(200, "PATCH", "/api/devices/meter", &json!({ "points": { LEVEL: custom } }));
     assert_eq!(api.await_point("meter", LEVEL, &custom)["custom"], custom);
+
     api.expect(201, "PUT", "/api/rules/r", &json!({ "when": high(), "then": switch("a-lamp", true) }));
     home.module.restart();
     assert_eq!(home.module.api.await_point("meter", LEVEL, &custom)["value"], 142);
+
     let cleared = json!({ "points": { LEVEL: { "name": null, "type": null, "unit": null } } });
     api.expect(200, "PATCH", "/api/devices/meter", &cleared);
     assert_eq!(api.await_point("meter", LEVEL, &own), own);
@@ -233,6 +267,7 @@ fn another_discovery_prefix_is_listed_until_it_is_named() {
     let (mut module, mut devices) = house();
     devices.0.retain("my/ha/sensor/box/level/config", r#"{"stat_t": "box/level", "unit_of_meas": "L"}"#);
     assert!(module.api.get("/api/skipped")[0]["reason"].as_str().unwrap().contains("--discovery-prefix my/ha"));
+
     module.flags = vec!["--discovery-prefix=my/ha/".to_owned()];
     module.restart();
     Devices::connect(&module).levels("box", [3]);
@@ -245,13 +280,16 @@ fn stored_settings_goals_timers_and_queues_open_whole() {
     let dump = include_str!("../samples/automations-3.sql").replace("RECEIVER", &receiver.url("/"));
     let database = rusqlite::Connection::open(folder.path().join("home.db")).unwrap();
     database.execute_batch(&dump).unwrap();
+
     let extended = || database.query_row("SELECT json ->> 'extended' FROM settings", [], |row| row.get::<_, String>(0));
     let (stored, module) = (extended().unwrap(), Module::open(folder, &[]));
     assert_eq!(extended().unwrap(), stored, "the settings, written again with a new key");
+
     assert_eq!([LEVEL, "sensor.level@ch2"].map(|id| module.api.point("board", id)["value"].take()), ["1", "2"]);
     let alarm = receiver.take(200).1;
     assert!(alarm["times"] == 1 && dump.contains(alarm["id"].as_str().unwrap()), "{alarm}");
     assert_eq!(module.api.get("/api/status/rules/timer")["runs"][0]["result"], "missed");
+
     let mut devices = Devices::connect(&module);
     devices.0.publish("heater/online", "online");
     assert_eq!(devices.commands(1), ["heater/power/set ON"]);
@@ -268,12 +306,15 @@ fn a_restored_rule_reaches_its_goal_again() {
         "/api/rules/r",
         &json!({ "when": high(), "then": switch("lamp", false), "keep": true }),
     );
+
     devices.levels("meter", [9]);
     devices.commands(1);
     devices.0.publish("lamp/power", "OFF");
+
     for (verb, data) in [("backup", module.data()), ("restore", folder.path())] {
         run(program().arg(verb).arg(module.file("copy")).arg("--data").arg(data)).success();
     }
+
     let restored = Module::open(folder, &[]);
     let mut devices = Devices::connect(&restored);
     devices.levels("meter", [9]);

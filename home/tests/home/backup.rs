@@ -1,4 +1,5 @@
-//! `backup` and `restore`.
+//! Tests the commands `hearsay-home backup` and `restore` on the data folder of a module, the smart home's process in
+//! one household. `shelf` is the folder that holds a test's backups.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -36,6 +37,7 @@ fn a_backup_under_load_restores_the_home() {
     let rule = json!({ "when": { "device": "meter", "point": LEVEL, "below": 0 }, "then": switch("lamp", false) });
     api.expect(201, "PUT", "/api/rules/empty", &rule);
     let member = api.create_key(&json!({ "name": "mia", "role": "member" }));
+
     let (shelf, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let file = shelf.path().join("it's a backup");
 
@@ -44,6 +46,7 @@ fn a_backup_under_load_restores_the_home() {
     backup(&file, module.data()).success();
     counter.advance(5);
     counter.finish();
+
     assert_eq!(files(shelf.path()), ["it's a backup"]);
     restore(&file, target.path()).success();
     for secret in [file, target.path().join("owner-key"), target.path().join("home.db")] {
@@ -53,15 +56,19 @@ fn a_backup_under_load_restores_the_home() {
     let restored = Module::open(target, &[]);
     assert_eq!((&restored.api.key, restored.mqtt_password()), (&api.key, module.mqtt_password()));
     assert_eq!(fs::read(restored.file("certificate.pem")).ok(), fs::read(module.file("certificate.pem")).ok());
+
     let copied = restored.api.with_key(member.key.as_deref()).readings("meter", LEVEL);
     assert!(items(&copied).len() >= before.try_into().unwrap(), "{before} were acknowledged, but it has {copied}");
     assert!(items(&api.readings("meter", LEVEL)).starts_with(items(&copied)));
+
     let [copy, original] = [&restored.api, api].map(|api| {
         let mut everything = api.everything();
+        // The meter kept counting after the backup, so its points are left out of the comparison.
         everything["devices"][1]["points"] = Value::Null;
         everything
     });
     assert_eq!(copy, original);
+
     let mut devices = Devices::connect(&restored);
     devices.levels("meter", [-1]);
     assert_eq!(devices.commands(1), ["lamp/power/set OFF"]);
@@ -72,9 +79,11 @@ fn backup_and_restore_overwrite_nothing() {
     let (mut module, mut devices) = house();
     let shelf = tempfile::tempdir().unwrap();
     let (file, taken) = (shelf.path().join("backup"), shelf.path().join("taken"));
+
     fs::write(&taken, "mine").unwrap();
     backup(&taken, module.data()).failure(1, "taken");
     assert_eq!(fs::read_to_string(&taken).unwrap(), "mine");
+
     backup(&file, &shelf.path().join("absent")).failure(1, "absent");
     assert_eq!(files(shelf.path()), ["taken"]);
 
@@ -90,6 +99,7 @@ fn backup_and_restore_overwrite_nothing() {
     backup(&later, module.data()).success();
     restore(&later, target.path()).success();
     assert_eq!(Module::open(target, &[]).api.history("meter", LEVEL), json!([1]));
+
     module.resume();
     assert_eq!(module.api.history("meter", LEVEL), json!([1]));
 }
@@ -99,11 +109,13 @@ fn restore_keeps_the_secrets_that_it_replaces() {
     let (module, shelf, target) = (Module::start(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (file, path) = (shelf.path().join("backup"), |name: &str| target.path().join(name));
     backup(&file, module.data()).success();
+
     for password in ["newer", "newest"] {
         fs::write(path("mqtt-password"), password).unwrap();
         restore(&file, target.path()).success();
         fs::remove_file(path("home.db")).unwrap();
     }
+
     let read = |end| fs::read_to_string(path(&format!("mqtt-password{end}"))).unwrap().trim().to_owned();
     assert_eq!([".replaced-1", ".replaced-2", ""].map(read), ["newer", "newest", &module.mqtt_password()]);
     assert!(!path("owner-key.replaced-1").exists());
@@ -116,16 +128,19 @@ fn restore_refuses_a_file_that_is_no_backup() {
     let path = |name: &str| shelf.path().join(name);
     backup(&path("good"), module.data()).success();
     let good = fs::read(path("good")).unwrap();
+
     fs::write(path("empty"), "").unwrap();
     fs::write(path("text"), "milk, eggs\n".repeat(100)).unwrap();
     fs::write(path("half"), &good[..good.len() / 2]).unwrap();
     Connection::open(path("foreign")).unwrap().execute_batch("CREATE TABLE t (a); PRAGMA user_version = 1").unwrap();
+
     let target = path("new/home");
     for name in ["absent", "empty", "text", "half", "foreign"] {
         restore(&path(name), &target).failure(1, name);
         assert!(!target.join("home.db").exists() && !target.join("owner-key").exists(), "{name} left files");
     }
     assert!(!path("absent").exists());
+
     restore(&path("good"), &target).success();
     assert_eq!(fs::read(path("good")).unwrap(), good, "restoring changes the backup");
 }
@@ -137,12 +152,15 @@ fn a_database_of_a_newer_version_is_refused_and_left_alone() {
     let file = shelf.path().join("backup");
     backup(&file, module.data()).success();
     module.stop();
+
+    // Sets the schema version of a database, and returns the former one.
     let set_version = |file: &Path, version: i64| {
         let database = Connection::open(file).unwrap();
         let old: i64 = database.pragma_query_value(None, "user_version", |row| row.get(0)).unwrap();
         database.pragma_update(None, "user_version", version).unwrap();
         old
     };
+
     set_version(&file, 1000);
     restore(&file, target.path()).failure(1, "newer");
     assert!(!target.path().join("home.db").exists());
@@ -150,6 +168,7 @@ fn a_database_of_a_newer_version_is_refused_and_left_alone() {
     let version = set_version(&module.file("home.db"), 1000);
     run(&mut module_command(module.data(), &[])).failure(1, "newer");
     assert_eq!(set_version(&module.file("home.db"), version), 1000);
+
     module.resume();
     assert_eq!(items(&module.api.devices()).len(), 2);
 }

@@ -1,4 +1,5 @@
-//! The embedded broker, and `--broker` with that of a second module as the existing one.
+//! Tests the MQTT broker that is embedded in a module (the smart home's process in one household), and the flag
+//! `--broker` for an existing broker. The embedded broker of a second module plays the existing one.
 
 use std::net::SocketAddr;
 
@@ -13,6 +14,7 @@ use crate::support::mqtt::Mqtt;
 use crate::support::relay::{Relay, Route};
 use crate::support::{assert_fits, becomes};
 
+/// Waits until the module reports that it is, or is not, connected to its broker.
 fn await_connected(module: &Module, connected: bool) {
     becomes(&json!({ "connected": connected }), || module.api.get("/api/devices"));
 }
@@ -24,6 +26,7 @@ fn a_module_works_through_an_existing_broker() {
     let mut watcher = broker.connect();
     watcher.subscribe("homeassistant/status", QoS::AtMostOnce);
     let announced = watcher.drain().len();
+
     let module = Module::with(&["--broker", &broker.broker_url(broker.address("mqtt"))]);
     assert_eq!(module.url("mqtt"), broker.url("mqtt"));
     until_seen(
@@ -31,15 +34,18 @@ fn a_module_works_through_an_existing_broker() {
         || watcher.messages(),
         |all| all.iter().filter(|one| one.payload == "online").count() > announced,
     );
+    // A retained message sets the value, but no time of report.
     module.api.await_point("meter", LEVEL, &json!({ "value": 3, "at": null }));
 
     devices.0.retain("meter/level", "4");
     becomes(&json!([4]), || module.api.history("meter", LEVEL));
+
     module.api.await_point("lamp", POWER, &json!({ "available": true }));
     switch_on(&module.api, "c1", "lamp");
     assert_eq!(devices.commands(1), ["lamp/power/set ON"]);
     devices.0.publish("lamp/power", "ON");
     module.api.await_state("c1", "confirmed");
+
     assert_eq!(Devices::connect(&broker).commands(0), [""; 0], "a command is not retained");
     assert!(!module.log().contains(&broker.mqtt_password()));
 }
@@ -50,6 +56,7 @@ fn commands_are_refused_while_the_broker_is_lost() {
     let route = Route::To(broker.address("mqtt").to_owned());
     let relay = Relay::start(route.clone());
     let module = Module::with(&["--broker", &broker.broker_url(&relay.address)]);
+
     module.api.await_point("meter", LEVEL, &json!({}));
     module.api.await_point("lamp", POWER, &json!({ "available": true }));
     devices.levels("meter", [1]);
@@ -70,16 +77,19 @@ fn commands_are_refused_while_the_broker_is_lost() {
     module.api.expect(201, "PUT", "/api/commands/back", &switch("lamp", false));
     assert_eq!(devices.commands(1), ["lamp/power/set OFF"]);
     devices.levels("meter", [3]);
+    // The level 2 arrived as a retained message, which makes no reading.
     becomes(&json!([1, 3]), || module.api.history("meter", LEVEL));
 }
 
 #[test]
 fn a_device_that_vanishes_while_the_broker_restarts_becomes_unavailable() {
+    // Two brokers with the same password play one broker before and after a restart that loses its retained messages.
     let (before, after) = (Module::start(), tempfile::tempdir().unwrap());
     std::fs::copy(before.file("mqtt-password"), after.path().join("mqtt-password")).unwrap();
     let after = Module::open(after, &[]);
     let relay = Relay::start(Route::To(before.address("mqtt").to_owned()));
     let module = Module::with(&["--broker", &before.broker_url(&relay.address)]);
+
     let await_meter = |id, available: bool| module.api.await_point(id, LEVEL, &json!({ "available": available }));
     let mut devices = Devices::connect(&before);
     devices.meter("plain");
@@ -92,9 +102,11 @@ fn a_device_that_vanishes_while_the_broker_restarts_becomes_unavailable() {
     let mut devices = Devices::connect(&after);
     devices.0.retain("early/status", "online");
     relay.switch(Route::To(after.address("mqtt").to_owned()));
+
     for (id, available) in [("late", false), ("quiet", false), ("early", true), ("plain", true)] {
         await_meter(id, available);
     }
+
     devices.0.retain("late/status", "online");
     await_meter("late", true);
     devices.levels("quiet", [1]);
@@ -123,8 +135,11 @@ fn two_devices_with_one_client_id_are_reported() {
         client.publish("ready", "");
         client
     };
+
+    // A device that reconnects from the same address is no cause for a warning.
     let _returning = [connect([127, 0, 0, 1]), connect([127, 0, 0, 1])];
     assert!(!module.log().contains("client id"), "{}", module.log());
+
     let _other = connect([127, 0, 0, 2]);
     let warning = format!("127.0.0.2 took the MQTT client id {:?} from 127.0.0.1", login.client_id);
     until_seen(&warning, || module.log(), |log| log.contains(&warning));

@@ -1,4 +1,5 @@
-//! Plays the files in `tests/cases`, whose README describes the steps.
+//! Runs the JSON files in `tests/cases`. Each file plays the MQTT messages of a device to a new module (the smart
+//! home's process in one household), and states the expected results. The README in that folder describes the steps.
 
 use std::collections::{BTreeSet, HashSet};
 use std::fs;
@@ -16,9 +17,10 @@ use crate::support::{column, fits, items};
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cases");
 
-/// Time after a step with `sends` in which a surplus command is sure to be noticed.
+/// The time for which a case keeps watching for surplus commands after a step with `sends`.
 const WATCH: Duration = Duration::from_secs(1);
 
+// Defines a test for each named case, and the list `CASES` of their names.
 macro_rules! cases {
     ($($name:ident)*) => {
         const CASES: &[&str] = &[$(stringify!($name)),*];
@@ -58,9 +60,10 @@ fn file_name(case: &str) -> String {
     format!("{}.json", case.replace('_', "-"))
 }
 
+/// The method that carries out one kind of step.
 type Action = fn(&mut Player, &Value);
 
-/// The required and the optional fields of each step.
+/// The required fields, the optional fields and the action of each kind of step.
 const STEPS: &[(&[&str], &[&str], Action)] = &[
     (&["publish", "payload"], &["retain", "times", "pad_to", "sends"], Player::publish),
     (&["command", "device", "point", "value", "status"], &["expires_in", "sends"], Player::command),
@@ -79,6 +82,7 @@ const STEPS: &[(&[&str], &[&str], Action)] = &[
     (&["log_lines_max"], &[], Player::log_lines_max),
 ];
 
+/// Returns the action for a step, or `None` if its fields match no kind of step.
 fn action(step: &Value) -> Option<Action> {
     let fields = step.as_object()?;
     let found = STEPS.iter().find(|(required, optional, _)| {
@@ -93,6 +97,7 @@ fn play(case: &str) {
     let case: Value = serde_json::from_str(&file).unwrap();
     let fields: BTreeSet<&str> = case.as_object().unwrap().keys().map(String::as_str).collect();
     assert_eq!(fields, ["about", "source", "steps"].into());
+
     let mut player = Player::start();
     for (index, step) in items(&case["steps"]).iter().enumerate() {
         println!("step {}: {:.200}", index + 1, step.to_string());
@@ -101,18 +106,21 @@ fn play(case: &str) {
             player.sends(sends);
         }
     }
+
     player.finish_watching();
 }
 
-/// A module, and one client that plays all devices and sees all messages.
+/// Runs a case. It has a module, and one MQTT client that plays all devices and sees all messages.
 struct Player {
     module: Module,
+    /// The external broker, if `HOME_TEST_MOSQUITTO` asks for one.
     mosquitto: Option<Mosquitto>,
     client: Mqtt,
     /// Topics and payloads that came from the case, not from the module.
     published: HashSet<(String, String)>,
     /// Commands that the client should have seen since it connected.
     expected: Vec<Value>,
+    /// The time until which surplus commands must still be watched for.
     watch_until: Instant,
 }
 
@@ -123,11 +131,13 @@ impl Player {
             Some(mosquitto) => Module::with(&["--broker", &format!("mqtt://{}", mosquitto.address)]),
             None => Module::start(),
         };
+
         let mut client = match &mosquitto {
             Some(mosquitto) => Mqtt::connect(&mosquitto.address, Mqtt::anonymous()).unwrap(),
             None => module.connect(),
         };
         client.subscribe("#", QoS::AtMostOnce);
+
         let (published, expected) = Default::default();
         let player = Self { module, mosquitto, client, published, expected, watch_until: Instant::now() };
         player.await_connection();
@@ -138,7 +148,7 @@ impl Player {
         until_seen("a connection", || self.module.api.get("/api/session"), |session| session["connected"] == true);
     }
 
-    /// Connects a further client. One with an id asks the broker to keep its session.
+    /// Connects a further client. With an `id`, the client asks the broker to keep its session.
     fn connect(&self, id: Option<&str>) -> Mqtt {
         let mut connect = if self.mosquitto.is_some() { Mqtt::anonymous() } else { self.module.login() };
         if let Some(id) = id {
@@ -150,6 +160,7 @@ impl Player {
     fn publish(&mut self, step: &Value) {
         let retain = flag(step, "retain");
         let payload = step["payload"].as_str().map_or_else(|| step["payload"].to_string(), str::to_owned);
+
         for n in 0..step.get("times").map_or(1, count) {
             let fill = |text: &str| match step.get("times") {
                 Some(_) => text.replace("$N", &n.to_string()),
@@ -168,6 +179,7 @@ impl Player {
         if let Some(seconds) = step.get("expires_in") {
             body["expires_at"] = json!(api.now() + (seconds.as_f64().unwrap() * 1000.0) as i64);
         }
+
         let status = count(&step["status"]).try_into().unwrap();
         api.expect(status, "PUT", &format!("/api/commands/{}", text(step, "command")), &body);
     }
@@ -182,6 +194,7 @@ impl Player {
         assert!(flag(step, "restart"));
         self.finish_watching();
         let before = column(&self.module.api.get("/api/commands"), "id");
+
         self.module.restart();
         self.await_connection();
         if self.mosquitto.is_none() {
@@ -189,7 +202,9 @@ impl Player {
             self.client.subscribe("#", QoS::AtMostOnce);
             self.expected.clear();
         }
-        // A client of the embedded broker misses what the module publishes before it is back.
+
+        // With the embedded broker, the client misses what the module publishes before the client has reconnected. So
+        // the module's own list of commands is checked too.
         if let Some(sends) = step.get("sends") {
             sleep(WATCH);
             let after = self.module.api.get("/api/commands");
@@ -202,12 +217,14 @@ impl Player {
         sleep(Duration::from_secs_f64(step["wait"].as_f64().unwrap()));
     }
 
+    /// Subscribes to a topic with a persistent session, and disconnects.
     fn away(&mut self, step: &Value) {
         let mut client = self.connect(Some(text(step, "away")));
         client.subscribe(text(step, "away"), QoS::AtLeastOnce);
         client.disconnect();
     }
 
+    /// Resumes the session of `away`, and checks the messages that the client receives.
     fn back(&mut self, step: &Value) {
         let mut client = self.connect(Some(text(step, "back")));
         client.subscribe(text(step, "back"), QoS::AtLeastOnce);
@@ -223,6 +240,7 @@ impl Player {
         check(step, &step["history"], || self.module.api.history(text(step, "device"), text(step, "point")));
     }
 
+    /// Checks the state of a command.
     fn outcome(&mut self, step: &Value) {
         check(step, &json!({ "state": step["state"] }), || self.module.api.command(text(step, "outcome")));
     }
@@ -236,6 +254,7 @@ impl Player {
         within(timeout(step), "a skipped topic", || self.module.api.get("/api/devices")["skipped"].take(), listed);
     }
 
+    /// Checks that the module has published a request for a device's state.
     fn asked(&mut self, step: &Value) {
         let asked = |all: &Vec<Message>| all.iter().any(|message| is(message, &step["asked"], &step["payload"]));
         within(timeout(step), "a request for state", || self.module_messages(), asked);
@@ -253,7 +272,8 @@ impl Player {
         assert!(self.module.log().lines().count() <= count(&step["log_lines_max"]), "the log is too long");
     }
 
-    /// Waits for the commands of a step. A surplus one fails a later check, since each compares all commands so far.
+    /// Waits for the commands of a step. A surplus command that arrives later fails a later check, because each check
+    /// compares all commands so far.
     fn sends(&mut self, sends: &Value) {
         self.watch_until = Instant::now() + WATCH;
         self.expected.extend_from_slice(items(sends));
@@ -262,6 +282,7 @@ impl Player {
         assert!(are(&commands, &self.expected), "expected {what}, got {commands:?}");
     }
 
+    /// Waits out the time for surplus commands, and then checks all commands once more.
     fn finish_watching(&mut self) {
         sleep(self.watch_until.saturating_duration_since(Instant::now()));
         self.client.drain();
@@ -269,6 +290,8 @@ impl Player {
         assert!(are(&commands, &self.expected), "expected the commands {}, got {commands:?}", json!(self.expected));
     }
 
+    /// Returns the messages that the module has published, without the case's own messages and the markers of
+    /// `Mqtt::drain`.
     fn module_messages(&self) -> Vec<Message> {
         let mut messages = self.client.messages();
         messages.retain(|Message { topic, payload }| {
@@ -282,12 +305,16 @@ impl Player {
     }
 }
 
+/// Returns whether a message is a request for state, to Home Assistant's devices, a Tasmota or a Shelly, and so not a
+/// command.
 fn asks_for_state(message: &Message) -> bool {
     is(message, &json!("homeassistant/status"), &json!("online"))
         || (message.topic.ends_with("/STATE") && message.payload.is_empty())
         || message.payload.contains(r#""method":"Shelly.Get"#)
 }
 
+/// Returns whether a message has this topic and payload. A string must match exactly, and other JSON may have further
+/// fields.
 fn is(message: &Message, topic: &Value, payload: &Value) -> bool {
     *topic == message.topic
         && match payload {
@@ -301,6 +328,7 @@ fn are(messages: &[Message], expected: &[Value]) -> bool {
     messages.len() == expected.len() && messages.iter().zip(expected).all(|(sent, pair)| is(sent, &pair[0], &pair[1]))
 }
 
+/// Polls `observe` until its result matches `expected`. With `at_once`, the first result must match.
 fn check(step: &Value, expected: &Value, observe: impl FnMut() -> Value) {
     within(timeout(step), &expected.to_string(), observe, |seen| fits(seen, expected));
 }

@@ -1,4 +1,7 @@
-//! The command-line client, and the simulated devices.
+//! Tests the smart home's command-line client, and the simulated devices of `--demo`.
+//!
+//! The client calls a *direct* address first, and a *reserve* address if that gives no result. A `Relay` is a TCP proxy
+//! with which a test breaks either path.
 
 use std::io::{Read as _, Write as _};
 use std::process::Command;
@@ -14,6 +17,7 @@ use crate::support::process::{Outcome, Process, program, run};
 use crate::support::relay::{Relay, Route};
 use crate::support::{assert_fits, becomes, column, items};
 
+/// The arguments that switch the lamp on, with a deadline that suffices on a slow machine.
 const SET: [&str; 6] = ["set", "lamp", POWER, "true", "--expires-in", "50s"];
 
 #[track_caller]
@@ -21,7 +25,7 @@ fn json_of(outcome: Outcome) -> Value {
     serde_json::from_str(&outcome.success()).unwrap()
 }
 
-/// Runs a client while the lamp obeys its `nth` command.
+/// Runs a client, and makes the lamp report that it is on once its `nth` command has arrived.
 #[track_caller]
 fn obeyed(command: &mut Command, devices: &mut Devices, nth: usize) -> Outcome {
     let process = Process::start(command);
@@ -36,6 +40,7 @@ fn devices_and_history_are_printed_as_text_or_json() {
     module.api.expect(200, "PATCH", "/api/devices/meter", &json!({ "room": "Cellar" }));
     devices.levels("meter", [4711, 4713]);
     let readings = module.api.readings("meter", LEVEL);
+    // A query of history ends at the present, and must include the second reading.
     until_seen("a later time", || module.api.now(), |&now| Some(now) > readings[1][0].as_i64());
     let ask = |arguments: &[&str]| run(&mut module.client(arguments));
 
@@ -48,6 +53,7 @@ fn devices_and_history_are_printed_as_text_or_json() {
     let text = ask(&["history", "meter", LEVEL]).success();
     assert!(text.contains("4711") && text.contains("4713"), "{text}");
     assert_eq!(json_of(ask(&["history", "meter", LEVEL, "--json"]))["readings"], readings);
+
     let buckets =
         json_of(ask(&["history", "meter", LEVEL, "--since", "1h", "--step", "1000years", "--json"]))["buckets"].take();
     assert_fits(&json!([1, 2, 3].map(|index| column(&buckets, index))), &json!([[4711], [4712], [4713]]));
@@ -74,6 +80,7 @@ fn set_succeeds_only_if_the_device_confirms() {
     assert_eq!(ignored.code, Some(1));
     // A slow machine may let the command expire on its way.
     assert!(command["state"] == "unconfirmed" || command["state"] == "expired", "{command}");
+
     run(&mut module.client(&["set", "absent", POWER, "true"])).failure(1, "absent");
     run(&mut module.client(&["set", "meter", LEVEL, "1"])).failure(1, LEVEL);
     assert_eq!(items(&module.api.get("/api/commands")).len(), 2);
@@ -84,6 +91,7 @@ fn set_reads_a_value_by_the_type_of_its_point() {
     let (module, mut devices) = house();
     devices.describe("fridge", "number.cold", json!({ "cmd_t": "fridge/cold/set", "min": -30, "max": 8, "step": 0.5 }));
     devices.describe("fridge", "select.level", json!({ "cmd_t": "fridge/level/set", "options": ["1", "true"] }));
+
     for (nth, (point, value)) in
         [("number.cold", "-18.5"), ("select.level", "1"), ("select.level", "true")].into_iter().enumerate()
     {
@@ -132,9 +140,11 @@ fn a_command_whose_direct_path_breaks_after_sending_switches_once() {
     let direct = Relay::start(Route::To(module.address("grpc").to_owned()));
     let mut command = client(&module.api, &format!("http://{}", direct.address), &SET);
     let process = Process::start(command.args(["--reserve", module.url("grpc")]));
+
     devices.commands(1);
     direct.switch(Route::Close);
     devices.0.publish("lamp/power", "ON");
+
     process.finish().success();
     assert_eq!(devices.commands(1), ["lamp/power/set ON"]);
     assert_eq!(column(&module.api.get("/api/commands"), "state"), json!(["confirmed"]));
@@ -146,11 +156,14 @@ fn a_slow_device_is_asked_on_both_paths_and_switches_once() {
     let [direct, reserve] = [(); 2].map(|()| Relay::start(Route::To(module.address("grpc").to_owned())));
     let mut command = client(&module.api, &format!("http://{}", direct.address), &SET);
     let process = Process::start(command.args(["--reserve", &format!("http://{}", reserve.address)]));
+
     devices.commands(1);
     until_seen("a call on the reserve path", || reserve.is_used(), |&used| used);
-    // Only the reserve can now deliver the result.
+
+    // After this, only the reserve path can deliver the result.
     direct.switch(Route::Hang);
     devices.0.publish("lamp/power", "ON");
+
     process.finish().success();
     assert_eq!(devices.commands(1), ["lamp/power/set ON"]);
     assert_eq!(column(&module.api.get("/api/commands"), "state"), json!(["confirmed"]));
@@ -163,15 +176,19 @@ fn tls_needs_a_trusted_certificate() {
     let module =
         Module::with(&["--certificate", certificate.to_str().unwrap(), "--certificate-key", key.to_str().unwrap()]);
     assert!(module.url("http").starts_with("https://") && module.url("grpc").starts_with("https://"));
+
     let devices = || module.client(&["devices", "--json"]);
     assert_eq!(json_of(run(devices().arg("--trust").arg(&certificate)))["devices"], json!([]));
     run(&mut devices()).failure(1, "--trust");
     run(devices().arg("--trust").arg(module.file("certificate.pem"))).failure(1, "cannot trust");
     run(devices().arg("--trust").arg(module.file("owner-key"))).failure(1, "PEM");
+
     run(&mut client(&module.api, &format!("http://{}", module.address("grpc")), &["devices"]))
         .failure(1, "cannot reach");
+
     let (mut socket, mut response) = (connect(&module.api.address), Vec::new());
     socket.write_all(&module.api.request("GET", "/api/devices").to_bytes()).unwrap();
+    // The server may reset the connection, which is a refusal too.
     let _ = socket.read_to_end(&mut response);
     assert!(!String::from_utf8_lossy(&response).contains("\"devices\""), "REST responds without TLS");
 }
@@ -189,8 +206,10 @@ fn a_closed_pipe_ends_the_output_quietly() {
 #[test]
 fn control_characters_from_devices_do_not_reach_the_terminal() {
     let (module, mut devices) = house();
+    // Appends escape sequences and other control characters, and a line break that would forge a line of output.
     let odd = |word: &str| format!("{word}\u{1b}[2J\u{7}\r\u{9b}1m\u{7f}\nforged");
     let device = json!({ "ids": odd("id"), "name": odd("device"), "sa": odd("room") });
+
     devices.describe("odd", "sensor.note", json!({ "name": odd("point"), "dev": device }));
     devices.describe("odd", LEVEL, json!({ "unit_of_meas": odd("unit"), "dev": device }));
     devices.describe(
@@ -200,6 +219,7 @@ fn control_characters_from_devices_do_not_reach_the_terminal() {
     );
     devices.0.publish("odd/note", &odd("note"));
     devices.levels("odd", [1]);
+
     let listed = module.api.devices();
     let id = items(&listed).iter().find(|device| device["points"]["sensor.note"].is_object()).unwrap()["id"]
         .as_str()
@@ -209,6 +229,7 @@ fn control_characters_from_devices_do_not_reach_the_terminal() {
         (&["history", id, "sensor.note"], "note"),
         (&["set", id, "select.mode", "other"], "option"),
     ];
+
     for (arguments, word) in requests {
         let print = || {
             let outcome = run(&mut module.client(arguments));
@@ -218,6 +239,7 @@ fn control_characters_from_devices_do_not_reach_the_terminal() {
         assert!(!text.contains(|next: char| next.is_control() && !"\t\n".contains(next)), "{text:?}");
         assert!(!text.contains("\nforged"), "{text:?}");
     }
+
     assert!(!module.log().contains(|next: char| next.is_control() && next != '\n'), "{:?}", module.log());
 }
 
@@ -225,6 +247,7 @@ fn control_characters_from_devices_do_not_reach_the_terminal() {
 fn the_demo_has_devices_that_obey() {
     let module = Module::with(&["--demo"]);
     let api = &module.api;
+    // Returns the device, the point and the value of each available switch.
     let switches = || -> Vec<(String, String, bool)> {
         let mut switches = Vec::new();
         for device in items(&api.devices()) {
@@ -239,13 +262,16 @@ fn the_demo_has_devices_that_obey() {
         }
         switches
     };
+
     for (device, point, on) in until_seen("four switches", switches, |switches| switches.len() >= 4) {
         let wanted = (!on).to_string();
+        // The demo's pump deliberately ignores commands.
         if device == "demo-pump" {
             let mut ignored = module.client(&["set", &device, &point, &wanted, "--expires-in", "1s"]);
             assert_eq!((run(&mut ignored).code, &api.point(&device, &point)["value"]), (Some(1), &json!(on)));
             continue;
         }
+
         run(&mut module.client(&["set", &device, &point, &wanted, "--expires-in", "25s"])).success();
         assert_eq!(api.point(&device, &point)["value"], !on, "{device} {point}");
         becomes(&json!(!on), || items(&api.history(&device, &point)).last().cloned().unwrap_or_default());
@@ -259,6 +285,7 @@ async fn a_rest_request_at_the_port_of_grpc_fails() {
     let endpoint = tonic::transport::Endpoint::from_shared(module.url("grpc").to_owned()).unwrap();
     let mut channel = endpoint.connect().await.unwrap();
     std::future::poll_fn(|context| channel.poll_ready(context)).await.unwrap();
+
     let request = axum::http::Request::delete("/api/keys/guest").body(tonic::body::Body::empty()).unwrap();
     assert_eq!(channel.call(request).await.unwrap().status(), 415);
 }

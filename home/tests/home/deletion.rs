@@ -1,4 +1,8 @@
-//! After 204 nothing of a home remains. `home/check.sh deletion` has the engines.
+//! Tests that nothing of a home remains at the provider once its deletion has responded with 204, and that a deletion
+//! which cannot finish responds with 503.
+//!
+//! These tests use SQLite. `home/check.sh deletion` covers the external databases and caches. A `Relay` with
+//! `Route::Close` plays a server that is unreachable.
 
 use rusqlite::Connection;
 use serde_json::{Value, json};
@@ -11,7 +15,7 @@ use crate::support::relay::{Relay, Route};
 
 const HOME: &str = "/api/homes/smithers";
 
-/// Returns a provider with two readings of a home whose module is gone.
+/// Returns a provider with the home `smithers`, which has two readings and a command. The home's module is stopped.
 fn used() -> Provider {
     let provider = Provider::start();
     let mut home = provider.join("smithers");
@@ -30,12 +34,14 @@ fn count(database: &Connection, table: &str) -> i64 {
     database.query_row(&format!("SELECT count(*) FROM home_{table}"), [], |row| row.get(0)).unwrap()
 }
 
+/// Asserts that deleting the home responds with 503, and that the explanation contains `words`.
 #[track_caller]
 fn is_unfinished(provider: &Provider, words: &str) {
     let problem = provider.operator.expect(503, "DELETE", HOME, &Value::Null);
     assert!(problem.to_string().contains(words), "{problem}");
 }
 
+/// Asserts that deleting the home with this query string succeeds, and removes its name from the provider's files.
 #[track_caller]
 fn finishes(provider: &Provider, query: &str) {
     assert!(provider.has_on_disk("smithers"));
@@ -54,7 +60,9 @@ fn a_reader_of_the_deleted_rows_leaves_it_unfinished() {
     let reader = database(&provider);
     reader.execute_batch("BEGIN").unwrap();
     assert_eq!(count(&reader, "homes"), 1);
+
     is_unfinished(&provider, "still reads");
+
     drop(reader);
     provider.restart(&[]);
     finishes(&provider, "");
@@ -66,6 +74,7 @@ fn an_unreachable_cache_leaves_it_unfinished() {
     provider.restart(&[&format!("--cache=redis://{}", closed.address)]);
     is_unfinished(&provider, "Valkey");
     is_unfinished(&provider, "Valkey");
+
     provider.restart(&[]);
     finishes(&provider, "");
 }
@@ -73,9 +82,11 @@ fn an_unreachable_cache_leaves_it_unfinished() {
 #[test]
 fn hidden_readings_are_pruned_and_a_store_that_never_responded_does_not_count() {
     let (mut provider, closed) = (used(), Relay::start(Route::Close));
+    // With another store for the region `default`, the readings in the provider's own database are hidden.
     provider.restart(&[&format!("--series=default=http://{}/home", closed.address), "--keep=1s"]);
     provider.await_log("hides the readings in the database");
     until_seen("no readings", || count(&database(&provider), "readings"), |&count| count == 0);
+
     provider.restart(&[]);
     finishes(&provider, "");
 }
@@ -83,14 +94,18 @@ fn hidden_readings_are_pruned_and_a_store_that_never_responded_does_not_count() 
 #[test]
 fn former_stores_and_caches_leave_it_unfinished_until_they_are_retired() {
     let mut provider = used();
+    // These rows record stores and caches that the provider has used before. The store of `eu` does not matter, because
+    // the home is not in that region.
     let places = "INSERT INTO home_secrets VALUES ('place/series:default:01', 'db:5432/old'),
         ('place/series:eu:02', 'db:5432/eu'), ('place/cache:renamed:03', 'valkey:6379/0')";
     database(&provider).execute_batch(places).unwrap();
     provider.restart(&[]);
+
     provider.await_log("the former --series default at db:5432/old");
     is_unfinished(&provider, "?retire=series:default:01");
     assert_eq!(provider.operator.status("DELETE", &format!("{HOME}?retire=series:default:01")), 503);
     is_unfinished(&provider, "the former --cache at valkey:6379/0");
+
     finishes(&provider, "?retire=cache:renamed:03");
 }
 
@@ -100,9 +115,12 @@ fn a_slip_neither_deletes_a_home_nor_passes_a_part_off_as_the_whole() {
     for query in ["device=smithers-meter", "dry_run=true"] {
         assert_eq!(provider.operator.status("DELETE", &format!("{HOME}?{query}")), 400);
     }
+
+    // Part of the history may be in this former store, so an export or a move would be incomplete.
     let place = "INSERT INTO home_secrets VALUES ('place/series:default:01', 'db:5432/old')";
     database(&provider).execute_batch(place).unwrap();
     provider.restart(&[&format!("--series=eu=http://{}/home", closed.address)]);
+
     let export = |query| provider.operator.text("GET", &format!("{HOME}/export{query}"), "").0;
     assert_eq!(["", "?partial=true"].map(export), [409, 200]);
     provider.operator.expect(409, "POST", &format!("{HOME}/move"), &json!({ "region": "eu" }));
@@ -111,10 +129,13 @@ fn a_slip_neither_deletes_a_home_nor_passes_a_part_off_as_the_whole() {
 #[test]
 fn a_large_file_is_rewritten_on_request() {
     let provider = used();
+    // 34 MB is above the 32 MiB up to which a deletion rewrites the file by itself. The deleted row leaves the name in
+    // unused space.
     let fragment = "PRAGMA secure_delete = OFF; CREATE TABLE large AS SELECT zeroblob(34000000);
         CREATE TABLE small (name); INSERT INTO small VALUES ('a fragment of smithers'), ('stays');
         DELETE FROM small WHERE rowid = 1";
     database(&provider).execute_batch(fragment).unwrap();
+
     assert_eq!([0; 2].map(|_| provider.operator.status("DELETE", HOME)), [204, 404]);
     provider.await_log("may keep fragments of smithers");
     finishes(&provider, "?rewrite=true");
@@ -128,6 +149,8 @@ fn a_start_sweeps_what_earlier_deletions_left() {
         INSERT INTO home_readings (series, at, flag) VALUES (50, 1, 1), (60, 1, 1), (70, 1, 1)";
     database(&provider).execute_batch(orphans).unwrap();
     provider.restart(&[]);
+
+    // Only the rows of `smithers` remain.
     becomes(&json!([2, 1, 1]), || json!(["readings", "series", "cursors"].map(|it| count(&database(&provider), it))));
     until_seen("no name", || provider.has_on_disk("gone."), |found| !found);
 }

@@ -1,4 +1,5 @@
-//! Data and states after the end of the module, or of a device.
+//! Tests which data and states survive when a module (the smart home's process in one household) is killed or stopped,
+//! or when a device loses its connection.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -26,18 +27,22 @@ fn kills_under_load_lose_no_acknowledged_reading() {
     for (meter, _) in meters {
         devices.meter(meter);
     }
+
     let mut random = Xoshiro256PlusPlus::seed_from_u64(1);
     let mut stored = [0; 4];
+
     for round in 1..=rounds {
         let start = |(&(meter, qos), stored): (&(&str, QoS), i64)| Counter::start(&module, meter, qos, stored + 1);
         let counters: Vec<Counter> = meters.iter().zip(stored).map(start).collect();
         for counter in &counters {
             counter.advance(5);
         }
+
         sleep(Duration::from_micros(random.random_range(0..150_000)));
         module.kill();
         let acknowledged: Vec<i64> = counters.into_iter().map(Counter::finish).collect();
         module.resume();
+
         for (((meter, _), acknowledged), stored) in meters.into_iter().zip(acknowledged).zip(&mut stored) {
             let history = module.api.history(meter, LEVEL);
             *stored = items(&history).len().try_into().unwrap();
@@ -58,10 +63,12 @@ fn readings_with_qos_0_are_saved_unasked_and_at_a_stop() {
     until_seen("a commit", || module.api.metric("hearsay_home_readings_total"), |&readings| readings == 1.0);
     module.kill();
     module.resume();
+
     let mut client = module.connect();
     assert!(client.offer("meter/level", "2", QoS::AtMostOnce, false));
     module.api.await_point("meter", LEVEL, &json!({ "value": 2 }));
     module.restart();
+
     assert_eq!(module.api.history("meter", LEVEL), json!([1, 2]));
 }
 
@@ -71,9 +78,11 @@ fn a_command_that_is_open_at_a_kill_is_never_published_again() {
     let (broker, mut devices) = house();
     let mut module = Module::with(&["--broker", &broker.broker_url(broker.address("mqtt"))]);
     module.api.await_point("lamp", POWER, &json!({ "available": true }));
+
     let command = switch_on(&module.api, "open", "lamp");
     assert_eq!(command["state"], "sent");
     devices.commands(1);
+
     module.kill();
     module.resume();
     assert_fits(&module.api.command("open"), &json!({ "state": "unconfirmed", "at": command["at"], "by": "owner" }));
@@ -81,6 +90,7 @@ fn a_command_that_is_open_at_a_kill_is_never_published_again() {
     let repeat = module.api.expect(200, "PUT", "/api/commands/open", &switch("lamp", true));
     assert!(repeat["state"] == "unconfirmed" && repeat["reason"].is_string(), "{repeat}");
     module.api.expect(409, "PUT", "/api/commands/open", &switch("lamp", false));
+
     module.api.await_point("lamp", POWER, &json!({ "available": true }));
     devices.0.publish("lamp/power", "ON");
     module.api.await_point("lamp", POWER, &json!({ "value": true }));
@@ -100,6 +110,7 @@ fn settings_values_and_commands_survive_a_kill() {
     switch_on(&api, "done", "lamp");
     devices.0.publish("lamp/power", "ON");
     api.await_state("done", "confirmed");
+
     api.expect(200, "PATCH", "/api/devices/lamp", &json!({ "name": "Läslampa", "room": "Study" }));
     let rule = json!({ "when": { "device": "meter", "point": LEVEL, "above": 5 }, "then": switch("lamp", false) });
     api.expect(201, "PUT", "/api/rules/full", &rule);
@@ -108,19 +119,23 @@ fn settings_values_and_commands_survive_a_kill() {
     let guest = api.create_key(&json!({ "name": "gus", "role": "guest", "devices": ["lamp"] }));
     let revoked = api.create_key(&json!({ "name": "mia", "role": "member" }));
     api.expect(204, "DELETE", "/api/keys/mia", &Value::Null);
+
     let before = api.everything();
     switch_on(&api, "open", "lamp");
 
     module.kill();
     module.resume();
+
     let mut after = module.api.everything();
     assert_fits(&after["commands"].as_array_mut().unwrap().remove(0), &json!({ "id": "open", "state": "unconfirmed" }));
     assert_eq!((after, &module.api.key), (before, &api.key));
     assert_eq!(column(&module.api.with_key(guest.key.as_deref()).devices(), "name"), json!(["Läslampa"]));
     assert_eq!(module.api.with_key(revoked.key.as_deref()).status("GET", "/api/devices"), 401);
+
     let mut reader = module.connect();
     reader.subscribe("notes/#", QoS::AtMostOnce);
     assert_eq!(reader.drain().iter().map(|message| &message.topic).collect::<Vec<_>>(), ["notes/kept"]);
+
     let mut devices = Devices::connect(&module);
     devices.levels("meter", [6]);
     assert_eq!(devices.commands(1), ["lamp/power/set OFF"]);
@@ -130,6 +145,7 @@ fn settings_values_and_commands_survive_a_kill() {
 fn a_will_makes_its_device_unavailable() {
     let (mut module, mut devices) = house();
     devices.describe("pump", POWER, json!({ "cmd_t": "pump/power/set", "avty_t": "pump/status" }));
+    // Connects the pump with an MQTT will, which the broker publishes when the connection is dropped.
     let arrive = |module: &Module| {
         let last_will = Some(LastWill::new("pump/status", "offline", QoS::AtLeastOnce, true));
         let mut pump = Mqtt::connect(module.address("mqtt"), Connect { last_will, ..module.login() }).unwrap();
@@ -138,8 +154,10 @@ fn a_will_makes_its_device_unavailable() {
         module.api.await_point("pump", POWER, &json!({ "available": true, "value": true }));
         pump
     };
+
     drop(arrive(&module));
     module.api.await_point("pump", POWER, &json!({ "available": false, "value": true }));
+
     let command = switch_on(&module.api, "c1", "pump");
     assert!(command["state"] == "refused" && command["reason"].is_string(), "{command}");
     assert_eq!(devices.commands(0), [""; 0]);
@@ -154,9 +172,11 @@ fn a_will_makes_its_device_unavailable() {
 fn a_second_module_on_the_same_folder_is_refused() {
     let (module, mut devices) = house();
     switch_on(&module.api, "open", "lamp");
+
     let second = run(&mut module_command(module.data(), &[]));
     second.failure(1, module.data().to_str().unwrap());
     assert_eq!(second.stdout, "");
+
     assert_eq!(module.api.command("open")["state"], "sent");
     devices.levels("meter", [1]);
     assert_eq!(module.api.history("meter", LEVEL), json!([1]));

@@ -1,4 +1,6 @@
-//! A provider's health, readiness and draining. `checks/provider/health.py` has the engines.
+//! Tests the health and readiness routes of a provider, and its *draining*, the orderly stop after SIGTERM.
+//!
+//! These tests use SQLite. `checks/provider/health.py` covers the external databases, cache and message bus.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -14,6 +16,7 @@ use crate::support::module::address;
 use crate::support::provider::Provider;
 use crate::support::relay::{Relay, Route};
 
+/// Returns the statuses of `/health`, `/ready` and `/metrics`.
 fn statuses(api: &Api) -> [u16; 3] {
     ["/health", "/ready", "/metrics"].map(|path| api.text("GET", path, "").0)
 }
@@ -24,8 +27,10 @@ fn a_database_that_only_reads_fails_health_but_not_readiness() {
     let database = Connection::open(provider.folder.path().join("provider.db")).unwrap();
     let refuse = "CREATE TRIGGER refuse BEFORE INSERT ON home_secrets BEGIN SELECT raise(FAIL, 'read-only'); END";
     database.execute_batch(refuse).unwrap();
+
     assert_eq!(statuses(&provider.operator), [503, 200, 200]);
     assert!(provider.operator.text("GET", "/health", "").1.contains("the database (SQLite)"));
+
     database.execute_batch("DROP TRIGGER refuse").unwrap();
     until_seen("health", || statuses(&provider.operator), |&seen| seen == [200; 3]);
 }
@@ -44,10 +49,12 @@ fn it_serves_during_the_drain_delay_until_a_second_signal() {
     let mut provider = Provider::with_flags(&["--drain-delay=1h"]);
     let mut home = provider.join("a");
     let api = provider.api(&home.module);
+
     provider.process.signal(Signal::TERM);
     until_seen("draining", || statuses(&api), |&seen| seen == [503, 503, 200]);
     switch_on(&api, "c1", "a-lamp");
     assert_eq!(home.devices.commands(1).len(), 1);
+
     assert!(provider.process.end(Signal::INT).success());
 }
 
@@ -56,17 +63,22 @@ fn it_ends_streams_and_finishes_requests_before_it_exits() {
     let mut provider = Provider::start();
     let mut home = provider.join("a");
     let api = provider.api(&home.module);
+
+    // Holding back the last byte keeps this request open while the provider drains.
     let request = api.request("PUT", "/api/commands/c1").body(switch("a-lamp", true).to_string()).to_bytes();
     let ((start, end), mut socket) = (request.split_at(request.len() - 1), connect(&api.address));
     socket.write_all(start).unwrap();
     let stream = api.stream().unwrap();
+
     provider.process.signal(Signal::TERM);
     stream.rest();
     until_seen("a closed port", || TcpStream::connect(&api.address).is_err(), |&is_closed| is_closed);
+
     socket.write_all(end).unwrap();
     let mut response = String::new();
     socket.read_to_string(&mut response).unwrap();
     assert!(response.contains(" 201 "), "{response}");
+
     assert!(provider.process.wait().success());
     assert_eq!(home.devices.commands(1).len(), 1);
     assert!(!provider.process.stderr().contains("did not finish"));
@@ -77,12 +89,15 @@ fn commands_between_two_connections_arrive_once_and_in_order() {
     let provider = Provider::start();
     let mut home = provider.join("a");
     let api = provider.api(&home.module);
+
     provider.relay.switch(Route::Close);
     switch_on(&api, "c1", "a-lamp");
     api.expect(201, "PUT", "/api/commands/c2", &switch("a-lamp", false));
+
     provider.reconnect();
     let sent = home.devices.commands(2);
     assert!(sent[0].ends_with("ON") && sent[1].ends_with("OFF"), "{sent:?}");
+
     provider.reconnect();
     switch_on(&api, "c3", "a-lamp");
     api.await_state("c3", "sent");

@@ -1,4 +1,5 @@
-//! Readings, their pages and buckets, and their deletion.
+//! Tests the history of a module, the smart home's process in one household: which readings it stores, how it returns
+//! them in pages and in *buckets* (`[start, minimum, mean, maximum]`), and when it deletes them.
 
 use rumqttc::QoS;
 use rusqlite::Connection;
@@ -13,9 +14,11 @@ use crate::support::{assert_fits, becomes, column, items};
 const MINUTE: i64 = 60_000;
 const HOUR: i64 = 60 * MINUTE;
 
-/// Restarts the module with other times for its readings, in the order of their arrival.
+/// Restarts the module after replacing the times of all its readings with `times`, which follow the order of their
+/// arrival.
 fn backdate(module: &mut Module, times: &[i64]) {
     module.stop();
+
     let database = Connection::open(module.file("home.db")).unwrap();
     let mut select = database.prepare("SELECT n FROM readings ORDER BY n").unwrap();
     let numbers: Vec<i64> = select.query_map([], |row| row.get(0)).unwrap().map(Result::unwrap).collect();
@@ -23,6 +26,7 @@ fn backdate(module: &mut Module, times: &[i64]) {
     for (n, at) in numbers.into_iter().zip(times) {
         database.execute("UPDATE readings SET at = ? WHERE n = ?", (at, n)).unwrap();
     }
+
     drop(select);
     database.close().unwrap();
     module.resume();
@@ -40,6 +44,7 @@ fn only_changes_are_stored() {
     for mode in ["idle", "idle", "1", "Spülen"] {
         devices.0.publish("meter/mode", mode);
     }
+
     assert_eq!(module.api.history("meter", LEVEL), json!([1, 2, -1, 0.25]));
     assert_eq!(module.api.history("lamp", POWER), json!([true, false]));
     assert_eq!(module.api.history("meter", "sensor.mode"), json!(["idle", "1", "Spülen"]));
@@ -52,7 +57,9 @@ fn more_than_5000_readings_come_in_pages() {
     for level in 1..=5003 {
         assert!(devices.0.offer("meter/level", &level.to_string(), QoS::AtMostOnce, false));
     }
+    // This report uses QoS 1, so its acknowledgement shows that the earlier ones have been handled.
     devices.levels("meter", [5004]);
+
     let all = module.api.readings("meter", LEVEL);
     assert_eq!(column(&all, 1), (1..=5004).collect::<Value>());
     let times: Vec<i64> = items(&all).iter().map(|reading| reading[0].as_i64().unwrap()).collect();
@@ -63,6 +70,8 @@ fn more_than_5000_readings_come_in_pages() {
     let first = page(0);
     assert_eq!(items(&first["readings"]), &items(&all)[..5000]);
     assert_eq!(page(first["next"].as_i64().unwrap()), json!({ "readings": items(&all)[5000..], "next": null }));
+
+    // Exactly 5000 readings remain from here, which must not announce a further page.
     let full = page(times[4]);
     assert_eq!((items(&full["readings"]).len(), &full["next"]), (5000, &Value::Null));
 
@@ -78,9 +87,12 @@ fn ranges_and_buckets_include_their_start_and_exclude_their_end() {
     for state in ["ON", "OFF", "ON"] {
         devices.0.publish("lamp/power", state);
     }
+
     let start = module.api.now() - 5 * HOUR;
+    // The first six times are those of the meter, and the last three those of the lamp.
     let offsets = [-20 * HOUR, 0, 1, HOUR - 1, HOUR, 3 * HOUR + 5, 0, 1, 2 * HOUR];
     backdate(&mut module, &offsets.map(|offset| start + offset));
+
     let get = |device, point, parameters: &str| module.api.get(&history_path(device, point, parameters));
     let levels = |parameters: &str| column(&get("meter", LEVEL, parameters)["readings"], 1);
 
@@ -88,6 +100,7 @@ fn ranges_and_buckets_include_their_start_and_exclude_their_end() {
     assert_eq!(levels("&from=0"), json!([99, 1, 2, 6, 10, -4]));
     assert_eq!(levels(&format!("&from={}&to={}", start + 1, start + HOUR)), json!([2, 6]));
     assert_eq!(levels("&from=0&to=1"), json!([]));
+
     let hourly = format!("&from={start}&to={}&step={HOUR}", start + 4 * HOUR);
     let buckets = json!([[start, 1, 3, 6], [start + HOUR, 10, 10, 10], [start + 3 * HOUR, -4, -4, -4]]);
     assert_fits(&get("meter", LEVEL, &hourly)["buckets"], &buckets);
@@ -101,6 +114,7 @@ fn bad_ranges_name_their_parameter() {
     let (module, mut devices) = house();
     devices.levels("meter", [1]);
     let api = &module.api;
+
     let wrong = [
         ("from", "&from=yesterday"),
         ("to", "&to=1.5"),
@@ -108,16 +122,19 @@ fn bad_ranges_name_their_parameter() {
         ("step", "&step=0"),
         ("step", "&step=-1000"),
         ("step", "&step=1h"),
+        // One bucket more than the limit of 5000.
         ("step", "&from=0&to=5001&step=1"),
     ];
     for (field, parameters) in wrong {
         api.refuses(field, "GET", &history_path("meter", LEVEL, parameters), &Value::Null);
     }
+
     api.refuses("point", "GET", "/api/history?device=meter", &Value::Null);
     api.refuses("device", "GET", "/api/history?point=p", &Value::Null);
     assert_eq!(api.get(&history_path("meter", LEVEL, "&from=0&to=5000&step=1"))["buckets"], json!([]));
     assert_eq!(api.status("GET", &history_path("meter", "sensor.absent", "")), 404);
     assert_eq!(api.status("GET", &history_path("absent", LEVEL, "")), 404);
+
     let (min, max) = (i64::MIN, i64::MAX);
     let extremes = [
         format!("&to={min}"),
@@ -127,6 +144,7 @@ fn bad_ranges_name_their_parameter() {
         format!("&from={min}&to={max}&step={max}"),
         format!("&step={max}"),
     ];
+
     for parameters in extremes {
         let status = api.status("GET", &history_path("meter", LEVEL, &parameters));
         assert!(status == 200 || status == 400, "{parameters}: {status}");
@@ -141,9 +159,11 @@ fn readings_older_than_keep_are_deleted() {
     let now = module.api.now();
     backdate(&mut module, &[now - 50 * HOUR, now - 49 * HOUR, now - 47 * HOUR]);
     assert_eq!(module.api.history("meter", LEVEL), json!([1, 2, 3]));
+
     module.flags = vec!["--keep".into(), "2d".into()];
     module.restart();
     becomes(&json!([3]), || module.api.history("meter", LEVEL));
+
     Devices::connect(&module).levels("meter", [4]);
     assert_eq!(module.api.history("meter", LEVEL), json!([3, 4]));
 }
@@ -152,9 +172,12 @@ fn readings_older_than_keep_are_deleted() {
 fn a_clock_that_jumps_ahead_costs_a_day_of_readings_at_first() {
     let (mut module, mut devices) = house();
     devices.levels("meter", [1, 2, 3, 4]);
+    // Readings that are 1000 days old look as if the clock had jumped ahead. At most a day of them is deleted each
+    // hour.
     let oldest = module.api.now() - 1000 * 24 * HOUR;
     backdate(&mut module, &[oldest, oldest + 23 * HOUR, oldest + 26 * HOUR, oldest + 100 * HOUR]);
     becomes(&json!([3, 4]), || module.api.history("meter", LEVEL));
+
     Devices::connect(&module).levels("meter", [5]);
     assert_eq!(module.api.history("meter", LEVEL), json!([3, 4, 5]));
 }

@@ -1,4 +1,8 @@
-//! The operator's command and the routes for history. `checks/provider/homes.py` has the other engines.
+//! Tests `hearsay-home homes`, with which the operator of a provider manages its homes, and the routes that export,
+//! resend, move and delete a home's history.
+//!
+//! These tests use SQLite. `checks/provider/homes.py` covers the other databases. A `Relay` with `Route::Close` plays a
+//! server that is unreachable.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -13,14 +17,17 @@ use crate::support::provider::{Household, Provider};
 use crate::support::relay::{Relay, Route};
 use crate::support::{assert_fits, becomes, column, items};
 
+/// Runs `hearsay-home homes` on the provider's data folder. `arguments` are split at white space.
 fn homes(provider: &Provider, arguments: &str) -> Outcome {
     run(program().arg("homes").args(arguments.split_whitespace()).arg("--data=.").current_dir(&provider.folder))
 }
 
+/// Runs `hearsay-home homes --json`, and returns its parsed output.
 fn list(provider: &Provider, arguments: &str) -> Value {
     homes(provider, &format!("--json {arguments}")).success().parse().unwrap()
 }
 
+/// Runs SQL directly on the provider's database.
 fn edit(provider: &Provider, sql: &str) {
     Connection::open(provider.folder.path().join("provider.db")).unwrap().execute_batch(sql).unwrap();
 }
@@ -42,16 +49,20 @@ fn the_command_adds_lists_suspends_and_deletes() {
     homes(&provider, "add a").failure(1, "a home has this name");
     homes(&provider, "token a/../b").failure(2, "use 1 to 64");
     homes(&provider, "--key=wrong").failure(1, "status 401");
+
     let sizes = json!([{ "name": "b", "size": { "readings": 3 } }, { "name": "a", "size": { "readings": 0 } }]);
     becomes(&sizes, || list(&provider, "list --sort size"));
+
     for (verb, state) in [("suspend", "suspended"), ("resume", "offline")] {
         homes(&provider, &format!("{verb} a")).success();
         assert!(homes(&provider, "").success().contains(&format!("\na     default  {state}")));
     }
+
     homes(&provider, "delete b").failure(2, "--yes");
     homes(&provider, "delete b --yes --device=").failure(1, "name the id");
     homes(&provider, "delete b --yes").success();
     assert_eq!(column(&list(&provider, ""), "name"), json!(["a"]));
+    // The stored size of the home's history is gone too.
     assert!(!provider.has_on_disk("size/b."));
 }
 
@@ -70,8 +81,10 @@ fn an_export_has_everything_but_secrets() {
     let channel = json!({ "ntfy": format!("http://{}/secret", closed.address), "token": "secret" });
     api.expect(201, "PUT", "/api/channels/phone", &channel);
     switch_on(&api, "c1", "b-lamp");
+
     homes(&provider, "export b b.jsonl").success();
     homes(&provider, "export b b.jsonl").failure(1, "the file exists");
+
     let text = fs::read_to_string(provider.folder.path().join("b.jsonl")).unwrap();
     let expected = json!([
         { "type": "home", "version": 1, "name": "b" },
@@ -91,9 +104,13 @@ fn a_truncated_export_leaves_no_file() {
     let url = format!("--url=http://{}", server.local_addr().unwrap());
     let command =
         Process::start(program().args(["homes", "export", "a", "file", "--key=k", &url]).current_dir(&folder));
+
     let (mut socket, _) = server.accept().unwrap();
+    // Skips the head of the request.
     BufReader::new(&socket).lines().find(|line| line.as_ref().unwrap().is_empty());
+    // The response is complete for HTTP, but lacks the export's final record.
     socket.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\n{}\n").unwrap();
+
     command.finish().failure(1, "incomplete");
     assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
 }
@@ -106,20 +123,24 @@ fn a_resync_brings_back_what_was_deleted_and_counts_it_once() {
     home.devices.levels("other", [7]);
     api.await_point("other", LEVEL, &json!({ "value": 7 }));
     becomes(&json!([7]), || api.history("other", LEVEL));
+
     homes(&provider, "delete b --device b-meter --yes").success();
     homes(&provider, "delete b --device b-meter --yes").failure(1, "status 404");
     home.devices.levels("b-meter", [8, 16]);
     becomes(&json!([8, 16]), || api.history("b-meter", LEVEL));
     assert_fits(&api.history("other", LEVEL), &json!([7]));
+
     for loss in ["UPDATE home_homes SET catalog = '{}'", "DELETE FROM home_readings WHERE number = 2"] {
         edit(&provider, loss);
         homes(&provider, "resync b").success();
         becomes(&json!([1, 2, 4, 8, 16]), || api.history("b-meter", LEVEL));
         api.await_point("b-meter", LEVEL, &json!({ "value": 16 }));
     }
+
     home.devices.levels("b-meter", [32]);
     becomes(&json!([1, 2, 4, 8, 16, 32]), || api.history("b-meter", LEVEL));
     let periods = &api.get(&format!("/api/consumption?device=b-meter&point={LEVEL}"))["periods"];
+    // The meter has advanced from 1 to 32.
     assert_eq!(items(periods).iter().filter_map(|it| it["amount"].as_f64()).sum::<f64>(), 31.0);
 }
 
@@ -127,12 +148,15 @@ fn a_resync_brings_back_what_was_deleted_and_counts_it_once() {
 fn a_home_leaves_a_retired_region_only_on_request() {
     let ((mut provider, _home), closed) = (used(), Relay::start(Route::Close));
     provider.restart(&[&format!("--series=eu=http://{}/home", closed.address)]);
+
     homes(&provider, "move b eu").failure(1, "InfluxDB");
     homes(&provider, "move b moon").failure(1, "use one of");
     assert_fits(&list(&provider, ""), &json!([{ "region": "default", "moving_to": null }]));
+
     homes(&provider, "add c --region eu").success();
     homes(&provider, "add d --region eu").success();
     provider.restart(&[]);
+
     homes(&provider, "move c default").failure(1, "--without-history");
     homes(&provider, "move c default --without-history").success();
     homes(&provider, "delete c --yes").failure(1, "--retire region:eu");
@@ -146,15 +170,19 @@ fn restore_takes_postgres_only_from_its_flag() {
     let url = format!("postgres://u:secret@{}/d", closed.address);
     let call =
         |arguments: &[&str]| run(program().args(arguments).current_dir(&folder).env("HEARSAY_HOME_DATABASE", &url));
+
     call(&["backup", "provider", "--data", provider.folder.path().to_str().unwrap()]).success();
     call(&["backup", "module", "--data", home.module.data().to_str().unwrap()]).success();
+
     call(&["restore", "module", "--database", &url]).failure(1, "a module's backup");
     call(&["restore", "provider", "--database="]).failure(2, "invalid --database");
     let refused = call(&["restore", "provider", "--database"]);
     refused.failure(1, "PostgreSQL");
     assert!(!refused.stderr.contains("secret"));
+
     call(&["restore", "provider"]).success();
     assert!(folder.path().join("hearsay-home/provider.db").exists());
+
     let newer = "INSERT INTO home_versions VALUES ('later', 1)";
     Connection::open(folder.path().join("provider")).unwrap().execute_batch(newer).unwrap();
     call(&["restore", "provider", "--database"]).failure(1, "use a newer");

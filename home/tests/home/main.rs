@@ -1,4 +1,5 @@
-//! Black-box tests of `hearsay-home`: each runs the program on loopback, and plays its devices and users.
+//! Black-box tests of the smart home's program, `hearsay-home`. Each test runs the program on loopback, and plays its
+//! devices and users. The helpers are in `support`.
 
 mod api;
 mod automation;

@@ -1,4 +1,5 @@
-//! The embedded broker does what it grants to a client of MQTT 5, or refuses it.
+//! Tests that the smart home's embedded MQTT broker either honours a feature of MQTT 5 or tells the client that it is
+//! not supported.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};
@@ -17,16 +18,19 @@ use crate::support::house::{LEVEL, house};
 use crate::support::module::Module;
 use crate::support::mqtt::Mqtt;
 
+/// A minimal blocking client of MQTT 5.
 struct Client {
     socket: TcpStream,
     input: BytesMut,
 }
 
 impl Client {
-    /// Asks for a lasting session. Returns what the broker grants.
+    /// Connects and asks for a session that lasts an hour. Returns the client, and the properties that the broker
+    /// grants.
     fn connect(module: &Module, will: Option<LastWill>) -> (Self, ConnAckProperties) {
         let mut client = Self { socket: TcpStream::connect(module.address("mqtt")).unwrap(), input: BytesMut::new() };
         client.socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+
         let properties = Some(ConnectProperties { session_expiry_interval: Some(3600), ..ConnectProperties::new() });
         let connect =
             Connect { keep_alive: 600, client_id: Mqtt::anonymous().client_id, clean_start: true, properties };
@@ -36,6 +40,7 @@ impl Client {
         }
     }
 
+    /// Sends a packet, and returns the next packet from the broker.
     fn ask(&mut self, packet: &Packet) -> Option<Packet> {
         let mut bytes = BytesMut::new();
         packet.write(&mut bytes, None).unwrap();
@@ -43,7 +48,7 @@ impl Client {
         self.read()
     }
 
-    /// Returns nothing once the broker has closed the connection.
+    /// Returns the next packet, or `None` once the broker has closed the connection.
     fn read(&mut self) -> Option<Packet> {
         loop {
             let mut more = match Packet::read(&mut self.input, None) {
@@ -58,6 +63,7 @@ impl Client {
         }
     }
 
+    /// Publishes a retained message with the payload `7`, and returns the broker's reply.
     fn retain(&mut self, topic: &str, properties: Option<PublishProperties>) -> Option<Packet> {
         self.ask(&Packet::Publish(Publish {
             pkid: 1,
@@ -75,7 +81,7 @@ impl Client {
     }
 }
 
-/// Returns the first retained note.
+/// Returns the first retained message under `notes/`.
 pub(crate) fn note(module: &Module) -> Publish {
     let (mut client, _) = Client::connect(module, None);
     client.subscribe("notes/#");
@@ -95,11 +101,13 @@ fn a_retained_message_keeps_its_properties_until_it_is_replaced() {
         content_type: Some("text/plain".to_owned()),
         ..PublishProperties::default()
     };
+
     for sent in [Some(sent), None] {
         Client::connect(&module, None).0.retain("notes/a", sent.clone()).unwrap();
         for _ in 0..2 {
             let mut got = note(&module).properties;
             if let Some(got) = &mut got {
+                // The interval counts down, so it is checked separately and reset for the comparison.
                 assert!(matches!(got.message_expiry_interval.replace(9000), Some(8000..=9000)));
             }
             assert_eq!(got, sent);
@@ -116,6 +124,7 @@ fn a_retained_message_expires_but_not_its_replacement() {
     for (topic, message_expiry_interval) in [("notes/b", Some(1)), ("notes/b", None), ("notes/a", Some(1))] {
         client.retain(topic, Some(PublishProperties { message_expiry_interval, ..Default::default() })).unwrap();
     }
+
     until_seen("only the lasting note", || note(&module).topic, |topic| topic == "notes/b");
     module.restart();
     assert_eq!(note(&module).topic, "notes/b");
@@ -125,6 +134,7 @@ fn a_retained_message_expires_but_not_its_replacement() {
 fn shared_subscriptions_and_topic_aliases_are_refused() {
     let (module, mut devices) = house();
     assert!(!devices.0.may_subscribe("$share/group/x", rumqttc::QoS::AtMostOnce));
+
     for topic in ["meter/level", ""] {
         let (mut client, granted) = Client::connect(&module, None);
         assert_eq!((granted.shared_subscription_available, granted.topic_alias_max.unwrap_or(0)), (Some(0), 0));
@@ -138,6 +148,7 @@ fn shared_subscriptions_and_topic_aliases_are_refused() {
 fn only_a_normal_disconnection_discards_a_will_and_its_delay_ends_with_the_session() {
     let (module, mut devices) = house();
     devices.0.subscribe("meter/level", rumqttc::QoS::AtMostOnce);
+
     let delayed = LastWillProperties {
         delay_interval: Some(3600),
         payload_format_indicator: None,
@@ -147,17 +158,22 @@ fn only_a_normal_disconnection_discards_a_will_and_its_delay_ends_with_the_sessi
         correlation_data: None,
         user_properties: Vec::new(),
     };
+    // DISCONNECT packets with the reason codes 0 (normal) and 4 (with will), and no packet at all.
     let (normal, with_will, cut) = (&[0xe0, 1, 0][..], &[0xe0, 1, 4][..], &[][..]);
+
     for (level, goodbye, expected) in
         [("1", normal, json!([])), ("2", with_will, json!([2])), ("3", cut, json!([2, 3]))]
     {
         let will = LastWill::new("meter/level", level, QoS::AtMostOnce, true, Some(delayed.clone()));
         let (mut client, granted) = Client::connect(&module, Some(will));
+        // The broker grants a session of only one second, which cuts the will's delay of an hour short.
         assert_eq!(granted.session_expiry_interval, Some(1));
+
         client.socket.write_all(goodbye).unwrap();
         client.socket.shutdown(Shutdown::Write).unwrap();
         assert_eq!(client.read(), None);
         becomes(&expected, || module.api.history("meter", LEVEL));
     }
+
     becomes(&json!(["2", "3"]), || devices.0.messages().into_iter().map(|message| message.payload).collect());
 }

@@ -1,4 +1,9 @@
-//! A provider in one process, with real modules. `home/check.sh roles` has the engines.
+//! Tests a *provider*, the service that gives many homes remote access and keeps a copy of their history. Each home
+//! runs a real *module*, whose connection to the provider (the uplink) passes through a relay that a test can cut or
+//! hold.
+//!
+//! The provider is a single process with SQLite. `home/check.sh roles` covers separate processes with external
+//! databases.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +20,8 @@ use crate::support::provider::{Household, Provider};
 use crate::support::relay::{Relay, Route};
 use crate::support::{assert_fits, becomes, column};
 
-/// Waits until the provider has the same readings and buckets of `a-meter` as the module.
+/// Asserts that the module has `count` readings of `a-meter`, and waits until the provider has the same readings and
+/// buckets.
 #[track_caller]
 fn await_history(provider: &Provider, home: &Household, count: usize) {
     let (api, expected) = (provider.api(&home.module), home.module.api.readings("a-meter", LEVEL));
@@ -49,6 +55,7 @@ fn two_homes_neither_see_nor_command_each_other() {
     grpc(&["set", "b-lamp", POWER, "off"]).failure(1, "no device");
     grpc(&["history", "b-meter", LEVEL]).failure(1, "no device");
 
+    // The test now logs in to the provider's broker with the password of the home `a`.
     a.module.stop();
     let log_in = |id: &str, user: &str| {
         let mut connect = Connect::new(id);
@@ -58,17 +65,21 @@ fn two_homes_neither_see_nor_command_each_other() {
     assert_eq!(log_in("b", "b").err(), Some(ConnectReturnCode::BadUserNamePassword));
     assert_eq!(log_in("b", "a").err(), Some(ConnectReturnCode::BadClientId));
     let mut mqtt = log_in("a", "a").unwrap();
+
     for filter in ["#", "hearsay/+/down", "hearsay/b/down", "hearsay/a/down"] {
         assert_eq!(mqtt.may_subscribe(filter, QoS::AtMostOnce), filter == "hearsay/a/down", "{filter}");
     }
+
     mqtt.publish("hearsay/a/live", "not MessagePack");
     until_seen("an error", || mqtt.messages(), |all| all.iter().any(|it| it.payload.contains("cannot use a message")));
+
     let (replaced, mut mqtt) = (mqtt, log_in("a", "a").unwrap());
     until_seen(
         "a notice",
         || replaced.messages(),
         |all| all.iter().any(|it| it.payload.contains("a copy of the module")),
     );
+
     assert!(!mqtt.offer("hearsay/b/down", "x", QoS::AtLeastOnce, false));
     assert_eq!(b.devices.commands(1), ["b-lamp/power/set ON"]);
 }
@@ -80,9 +91,11 @@ fn settings_change_at_the_provider_and_a_revoked_key_ends_its_streams() {
     let (api, direct) = (provider.api(&home.module), home.module.api.clone());
     direct.expect(409, "PATCH", "/api/devices/a-lamp", &json!({ "room": "Hall" }));
     api.expect(409, "DELETE", "/api/devices/a-lamp", &Value::Null);
+
     api.expect(200, "PATCH", "/api/devices/a-lamp", &json!({ "room": "Hall" }));
     let rule = json!({ "when": { "device": "a-meter", "point": LEVEL, "above": 5 }, "then": switch("a-lamp", true) });
     api.expect(201, "PUT", "/api/rules/full", &rule);
+
     let guest = api.create_key(&json!({ "name": "visitor", "role": "guest", "devices": ["a-lamp"] }));
     let at_home = direct.with_key(guest.key.as_deref());
     until_seen("the key at the module", || at_home.status("GET", "/api/devices"), |&status| status == 200);
@@ -93,12 +106,13 @@ fn settings_change_at_the_provider_and_a_revoked_key_ends_its_streams() {
     let mut owners = api.stream().unwrap();
     home.devices.levels("a-meter", [6]);
     owners.through(&json!({ "command": { "by": "rule:full" } }));
+
     api.expect(204, "DELETE", "/api/keys/visitor", &Value::Null);
     let revoked = Instant::now();
     for stream in streams {
         assert!(!json!(stream.rest()).to_string().contains("a-meter"));
     }
-    // The bound is for a machine that runs other tests. Keys are checked every second.
+    // Keys are checked every second. The generous bound allows for a machine that runs other tests.
     assert!(revoked.elapsed() < Duration::from_secs(10));
     assert_eq!(guest.status("GET", "/api/devices"), 401);
 }
@@ -112,15 +126,20 @@ fn a_revoked_key_stays_revoked_when_the_settings_of_the_other_side_win() {
         let key = api.create_key(&json!({ "name": "tenant", "role": "member" })).key;
         let status = |server: &Api| server.with_key(key.as_deref()).status("GET", "/api/session");
         until_seen("the key at the module", || status(&home.module.api), |&status| status == 200);
+
+        // Without `--provider`, the module is cut off and accepts edits of its own.
         let flags = std::mem::take(&mut home.module.flags);
         home.module.restart();
         let (first, second) = if is_revoked_at_home { (&home.module.api, &api) } else { (&api, &home.module.api) };
         first.expect(204, "DELETE", "/api/keys/tenant", &Value::Null);
         let (revoked_at, room) = (first.now(), json!({ "room": is_revoked_at_home.to_string() }));
+        // The side with the later edit wins, and that must be the side that still has the key.
         until_seen("a later time", || second.now(), |&now| now > revoked_at + 1);
         second.expect(200, "PATCH", "/api/devices/a-lamp", &room);
+
         home.module.flags = flags;
         home.module.restart();
+
         for server in [&home.module.api, &api] {
             becomes(&room, || server.get("/api/devices/a-lamp"));
             until_seen("a refusal", || status(server), |&status| status == 401);
@@ -134,6 +153,7 @@ fn histories_are_equal_after_a_cut_uplink_and_after_a_restore() {
     let mut home = provider.join("a");
     home.devices.levels("a-meter", 0..5);
     await_history(&provider, &home, 5);
+
     let (shelf, restored) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let file = shelf.path().join("backup");
     run(program().arg("backup").arg(&file).arg("--data").arg(provider.folder.path())).success();
@@ -146,6 +166,7 @@ fn histories_are_equal_after_a_cut_uplink_and_after_a_restore() {
     home.devices.levels("a-meter", 100..200);
     provider.reconnect();
     await_history(&provider, &home, 200);
+
     provider.api(&home.module).expect(200, "PATCH", "/api/devices/a-lamp", &json!({ "name": "Late" }));
     becomes(&json!({ "name": "Late" }), || home.module.api.get("/api/devices/a-lamp"));
 
@@ -163,17 +184,20 @@ fn a_restored_module_adds_to_its_history_and_gets_the_later_settings() {
     let mut home = provider.join("a");
     let (api, shelf, restored) =
         (provider.api(&home.module), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+
     home.devices.levels("a-meter", [1, 2]);
     let file = shelf.path().join("backup");
     run(program().arg("backup").arg(&file).arg("--data").arg(home.module.data())).success();
     home.devices.levels("a-meter", [3, 4, 5]);
     await_history(&provider, &home, 5);
+
     api.expect(200, "PATCH", "/api/devices/a-lamp", &json!({ "name": "Late" }));
     home.module.kill();
 
     run(program().arg("restore").arg(&file).arg("--data").arg(restored.path())).success();
     let module = Module::open(restored, &Vec::from_iter(home.module.flags.iter().map(String::as_str)));
     Devices::connect(&module).levels("a-meter", [6]);
+
     becomes(&json!([1, 2, 3, 4, 5, 6]), || api.history("a-meter", LEVEL));
     becomes(&json!({ "name": "Late" }), || module.api.get("/api/devices/a-lamp"));
 }
@@ -195,6 +219,7 @@ fn an_engine_that_closes_its_connections_is_named() {
         ["--cache=redis://{}", "--series=eu=http://{}/home"].map(|it| it.replace("{}", &closed.address));
     let provider = Provider::with(tempfile::tempdir().unwrap(), &[&cache, &series]);
     provider.operator.expect(201, "POST", "/api/homes", &json!({ "name": "a", "region": "eu" }));
+
     for (method, path, part) in [("GET", "/health", "Valkey"), ("DELETE", "/api/homes/a", "region eu (InfluxDB)")] {
         let (status, body) = provider.operator.text(method, path, "");
         assert!(status == 503 && body.contains(part), "{path}: {status}: {body}");
@@ -207,6 +232,8 @@ fn a_command_on_both_paths_switches_once() {
     let provider = Provider::start();
     let mut home = provider.join("a");
     let api = provider.api(&home.module);
+
+    // The provider's commands are held back, so the same ids reach the module directly first.
     provider.relay.hold(|| {
         assert_eq!(switch_on(&api, "both", "a-lamp")["state"], "accepted");
         switch_on(&home.module.api, "both", "a-lamp");
@@ -215,6 +242,7 @@ fn a_command_on_both_paths_switches_once() {
         api.expect(201, "PUT", "/api/commands/clash", &off);
         switch_on(&home.module.api, "clash", "a-lamp");
     });
+
     api.await_state("clash", "refused");
     assert_eq!(home.devices.commands(2), ["a-lamp/power/set ON"; 2]);
     home.devices.0.publish("a-lamp/power", "ON");
@@ -234,12 +262,14 @@ fn a_command_that_is_held_past_its_expiry_never_switches() {
     let provider = Provider::start();
     let mut home = provider.join("a");
     let api = provider.api(&home.module);
+
     provider.relay.hold(|| {
         let mut command = switch("a-lamp", false);
         command["expires_at"] = json!(api.now() + 500);
         api.expect(201, "PUT", "/api/commands/late", &command);
         api.await_state("late", "unknown");
     });
+
     api.await_state("late", "expired");
     switch_on(&api, "next", "a-lamp");
     assert_eq!(home.devices.commands(1), ["a-lamp/power/set ON"]);
@@ -251,13 +281,17 @@ fn a_deleted_home_leaves_nothing_to_the_next_one_with_its_name() {
     let mut old = provider.join("a");
     old.devices.levels("a-meter", [1]);
     await_history(&provider, &old, 1);
+
     provider.operator.expect(409, "POST", "/api/homes", &json!({ "name": "a" }));
     provider.operator.refuses("region", "POST", "/api/homes", &json!({ "name": "b", "region": "moon" }));
+
     provider.operator.expect(204, "DELETE", "/api/homes/a", &Value::Null);
     assert_eq!(provider.api(&old.module).status("GET", "/api/devices"), 401);
     until_seen("the loss in the log", || old.module.log(), |log| log.contains("lost the provider"));
+
     let database = rusqlite::Connection::open(provider.folder.path().join("provider.db")).unwrap();
     assert_eq!(database.query_row("SELECT count(*) FROM home_readings", [], |row| row.get::<_, i64>(0)).unwrap(), 0);
+
     let new = provider.join("a");
     assert_eq!(provider.api(&new.module).history("a-meter", LEVEL), json!([]));
 }
@@ -268,10 +302,12 @@ fn a_new_token_voids_the_old_one_and_keeps_the_history() {
     let mut home = provider.join("a");
     home.devices.levels("a-meter", [1]);
     await_history(&provider, &home, 1);
+
     let renewed = provider.operator.expect(201, "POST", "/api/homes/a/token", &Value::Null);
     until_seen("the refusal in the log", || home.module.log(), |log| log.contains("token may have been replaced"));
     home.devices.levels("a-meter", [2]);
     assert_eq!(provider.api(&home.module).history("a-meter", LEVEL), json!([1]));
+
     home.module.flags[1] = renewed["token"].as_str().unwrap().to_owned();
     home.module.restart();
     await_history(&provider, &home, 2);
@@ -284,10 +320,12 @@ fn a_token_serves_one_module_and_a_new_token_its_successor() {
     let api = provider.api(&home.module);
     api.create_key(&json!({ "name": "ours", "role": "member" }));
     let keys = becomes(&api.get("/api/keys"), || home.module.api.get("/api/keys"));
+
     let mut stranger = Module::start();
     stranger.api.create_key(&json!({ "name": "theirs", "role": "member" }));
     stranger.flags = home.module.flags.clone();
     stranger.restart();
+
     until_seen("the refusal in the log", || stranger.log(), |log| log.contains("Another module has used this token"));
     assert_eq!((api.get("/api/keys"), home.module.api.get("/api/keys")), (keys.clone(), keys.clone()));
     assert_eq!(column(&stranger.api.get("/api/keys"), "name"), json!(["owner", "theirs"]));
@@ -296,6 +334,7 @@ fn a_token_serves_one_module_and_a_new_token_its_successor() {
     home.module.kill();
     let renewed = provider.operator.expect(201, "POST", "/api/homes/a/token", &Value::Null);
     let successor = Module::with(&["--provider", renewed["token"].as_str().unwrap()]);
+
     becomes(&keys, || successor.api.get("/api/keys"));
     becomes(&keys, || provider.api(&successor).send("GET", "/api/keys", &Value::Null).1);
 }
@@ -318,14 +357,19 @@ fn a_provider_without_its_broker_is_not_healthy() {
 fn a_start_on_the_wrong_database_is_refused_and_does_not_block_a_restore() {
     let mut provider = Provider::start();
     provider.operator.expect(201, "POST", "/api/homes", &json!({ "name": "a" }));
+
     let (used, shelf) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let file = shelf.path().join("backup");
     run(program().arg("backup").arg(&file).arg("--data").arg(provider.folder.path())).success();
+    // A certificate shows that this folder has been used, so its database should not be empty.
     std::fs::copy(provider.folder.path().join("certificate.pem"), used.path().join("certificate.pem")).unwrap();
+
     let start = |flags: &[&str]| run(program().arg("provider").arg("--data").arg(used.path()).args(flags));
     start(&[]).failure(1, "the database is empty");
+
     run(program().arg("restore").arg(&file).arg("--data").arg(used.path())).success();
     start(&[&format!("--database=postgres://u@{}/d", provider.relay.address)]).failure(1, "would ignore the homes");
+
     provider.replace(used);
     assert_eq!(column(&provider.operator.get("/api/homes"), "name"), json!(["a"]));
 }
@@ -336,6 +380,7 @@ fn load_finds_its_readings_and_deletes_its_homes() {
     let mut load = program();
     load.args(["load", provider.url("http"), "--homes=3", "--points=5", "--rate=60", "--seconds=1", "--json"]);
     let outcome = run(load.env("HEARSAY_HOME_KEY", provider.operator.key.as_ref().unwrap()));
+
     let report: Value = serde_json::from_str(&outcome.success()).unwrap();
     assert!(report["readings"].as_i64() >= Some(60) && report["commands"].as_i64() > Some(0), "{report}");
     assert_fits(&report, &json!({ "verified": report["readings"], "missing": 0, "commands_lost": 0 }));

@@ -1,4 +1,5 @@
-//! Names, rooms and the removal of devices, and the stream that shows them.
+//! Tests the list of devices at a module, the smart home's process in one household: their names and rooms, their
+//! removal, and the event stream that reports their changes.
 
 use serde_json::{Value, json};
 
@@ -9,11 +10,13 @@ use crate::support::{assert_fits, column};
 #[test]
 fn a_name_and_a_room_are_set_and_cleared_separately() {
     let (module, _devices) = house();
+    // Applies a change, and checks the name and the room that result.
     let patch = |change: Value, name: &str, room: Option<&str>| {
         let device = module.api.expect(200, "PATCH", "/api/devices/lamp", &change);
         assert_fits(&device, &json!({ "id": "lamp", "name": name, "room": room }));
         assert_eq!(module.api.get("/api/devices/lamp"), device);
     };
+
     patch(json!({}), "The lamp", None);
     patch(json!({ "room": "Küche" }), "The lamp", Some("Küche"));
     patch(json!({ "name": "<b>'Top' \"light\"" }), "<b>'Top' \"light\"", Some("Küche"));
@@ -29,9 +32,12 @@ fn a_chosen_name_outlives_the_description() {
     let (module, mut devices) = house();
     module.api.expect(200, "PATCH", "/api/devices/meter", &json!({ "name": "Cistern", "room": "Yard" }));
     devices.levels("meter", [4]);
+
+    // An empty retained message withdraws the description.
     devices.0.retain("homeassistant/sensor/meter/level/config", "");
     assert_eq!(module.api.status("GET", "/api/devices/meter"), 404);
     assert_eq!(module.api.history("meter", LEVEL), json!([4]));
+
     devices.meter("meter");
     assert_fits(&module.api.get("/api/devices/meter"), &json!({ "name": "Cistern", "room": "Yard" }));
 }
@@ -40,13 +46,16 @@ fn a_chosen_name_outlives_the_description() {
 fn a_deleted_device_stays_away_until_it_describes_itself_again() {
     let (mut module, mut devices) = house();
     devices.0.publish("lamp/power", "ON");
+
     module.api.expect(204, "DELETE", "/api/devices/lamp", &Value::Null);
     module.api.expect(404, "DELETE", "/api/devices/lamp", &Value::Null);
     module.api.expect(404, "PUT", "/api/commands/c1", &switch("lamp", true));
     devices.0.publish("lamp/power", "OFF");
+
     module.restart();
     assert_eq!(column(&module.api.devices(), "id"), json!(["meter"]));
     assert_eq!(module.api.history("lamp", POWER), json!([true]));
+
     Devices::connect(&module).lamp("lamp");
     assert_eq!(column(&module.api.devices(), "id"), json!(["lamp", "meter"]));
 }
@@ -56,12 +65,15 @@ fn ids_from_devices_may_be_any_text() {
     let (module, mut devices) = house();
     let id = "a/b c?d#e%2F&f+ü'\"";
     devices.describe("odd", POWER, json!({ "cmd_t": "odd/power/set", "dev": { "ids": id } }));
+
     let path = format!("/api/devices/{}", encode(id));
     assert_eq!(module.api.expect(200, "PATCH", &path, &json!({ "room": "Hall" }))["id"], id);
+
     switch_on(&module.api, "c1", id);
     assert_eq!(devices.commands(1), ["odd/power/set ON"]);
     devices.0.publish("odd/power", "ON");
     assert_eq!(module.api.history(id, POWER), json!([true]));
+
     module.api.expect(204, "DELETE", &path, &Value::Null);
 }
 
@@ -72,12 +84,14 @@ fn a_point_has_the_time_of_its_last_report_and_expires() {
     let fields =
         json!({ "name": "Level", "type": "number", "unit": "L", "writable": false, "value": null, "at": null });
     assert_fits(&api.point("meter", LEVEL), &fields);
+
     devices.describe("gauge", LEVEL, json!({ "unit_of_meas": "L", "exp_aft": 1 }));
     let mut stream = api.stream().unwrap();
     let before = api.now();
     devices.levels("gauge", [8]);
     let at = api.point("gauge", LEVEL)["at"].as_i64().unwrap();
     assert!((before..=api.now()).contains(&at), "{at} is not the time of the report");
+
     stream.through(&json!({ "device": { "id": "gauge", "points": { LEVEL: { "value": 8, "available": false } } } }));
     assert!(api.now() >= at + 1000, "the point expired early");
 }
@@ -87,6 +101,7 @@ fn the_stream_has_all_devices_and_then_each_change() {
     let (mut module, mut devices) = house();
     let api = &module.api;
     let mut stream = api.stream().unwrap();
+    // An empty object matches any event, so this takes the first two.
     let first = [stream.through(&json!({})), stream.through(&json!({}))].concat();
     assert_eq!(column(&json!(first), "device"), api.devices());
 
@@ -94,15 +109,18 @@ fn the_stream_has_all_devices_and_then_each_change() {
     stream.through(&json!({ "device": { "id": "lamp", "room": "Hall" } }));
     devices.levels("meter", 1..=20);
     stream.through(&json!({ "device": { "id": "meter", "points": { LEVEL: { "value": 20 } } } }));
+
     switch_on(api, "c1", "lamp");
     stream.through(&json!({ "command": { "id": "c1", "state": "sent", "by": "owner" } }));
     devices.0.publish("lamp/power", "ON");
     stream.through(&json!({ "command": { "id": "c1", "state": "confirmed" } }));
+
     devices.lamp("new");
     stream.through(&json!({ "device": { "id": "new" } }));
     api.expect(204, "DELETE", "/api/devices/meter", &Value::Null);
     let removed = stream.through(&json!({ "device": { "id": "meter" } })).pop().unwrap();
     assert_eq!(removed["device"]["points"], json!({}));
+
     // An open stream does not keep the module from stopping.
     module.stop();
     stream.rest();

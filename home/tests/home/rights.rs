@@ -1,4 +1,5 @@
-//! Keys, roles and the password of the broker.
+//! Tests access control at a module, the smart home's process in one household: API keys, their roles (owner, member
+//! and guest), and the password of the embedded MQTT broker.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -13,10 +14,12 @@ use crate::support::mqtt::Mqtt;
 use crate::support::process::run;
 use crate::support::{assert_fits, becomes, column};
 
+/// Creates the member's key `mia`, and returns a client that holds it.
 fn member(owner: &Api) -> Api {
     owner.create_key(&json!({ "name": "mia", "role": "member" }))
 }
 
+/// Creates the guest's key `gus`, which is limited to the lamp, and returns a client that holds it.
 fn guest(owner: &Api) -> Api {
     owner.create_key(&json!({ "name": "gus", "role": "guest", "devices": ["lamp"] }))
 }
@@ -28,6 +31,7 @@ fn each_route_admits_its_roles() {
     devices.lamp("safe");
     owner.await_point("safe", POWER, &json!({}));
     let (guest, member) = (guest(owner), member(owner));
+
     let rule = json!({ "when": { "device": "meter", "point": LEVEL, "above": 5 }, "then": switch("lamp", true) });
     let (history, none) = (history_path("lamp", POWER, ""), Value::Null);
     // The statuses for a guest, a member and the owner, who ask in this order.
@@ -57,6 +61,8 @@ fn each_route_admits_its_roles() {
         ("DELETE", "/api/keys/k", &none, [403, 403, 404]),
         ("DELETE", "/api/devices/lamp", &none, [403, 403, 204]),
     ];
+
+    // The owner's key without its first character.
     let cut = &owner.key.as_ref().unwrap()[1..];
     let strangers = [None, Some(""), Some(cut)].map(|key| owner.with_key(key));
     for (method, path, body, statuses) in routes {
@@ -67,6 +73,7 @@ fn each_route_admits_its_roles() {
             holder.expect(status, method, path, body);
         }
     }
+
     assert_eq!(strangers.map(|stranger| stranger.stream().err()), [Some(401); 3]);
     assert_eq!([&guest, &member, owner].map(|holder| holder.stream().err()), [None; 3]);
     assert_eq!(devices.commands(2), ["lamp/power/set ON", "safe/power/set ON"]);
@@ -79,7 +86,9 @@ fn a_guest_learns_nothing_of_other_devices() {
     let (module, mut devices) = house();
     let (owner, guest) = (&module.api, guest(&module.api));
     let mut stream = guest.stream().unwrap();
+
     devices.lamp("safe");
+    // A fan without a command topic is skipped, which gives the owner an entry that the guest must not see.
     devices.describe("safe", "fan.vent", json!({}));
     becomes(&json!([{}]), || owner.get("/api/devices")["skipped"].take());
     switch_on(owner, "hidden", "safe");
@@ -92,6 +101,7 @@ fn a_guest_learns_nothing_of_other_devices() {
         let ask = |id| guest.text(method, &format!("/api/devices/{id}"), "{}").1.replace(id, "ID");
         assert_eq!(ask("safe"), ask("absent"), "{method} tells a hidden device from an absent one");
     }
+
     let conflict = guest.expect(409, "PUT", "/api/commands/hidden", &switch("lamp", true));
     assert!(!conflict.to_string().contains("safe"), "{conflict}");
 
@@ -102,6 +112,7 @@ fn a_guest_learns_nothing_of_other_devices() {
     events.extend(stream.through(&json!({ "device": { "points": { POWER: { "value": true } } } })));
     owner.expect(204, "DELETE", "/api/keys/gus", &Value::Null);
     events.extend(stream.rest());
+
     for event in events {
         assert!(event["device"]["id"] == "lamp" || event["command"]["device"] == "lamp", "{event}");
     }
@@ -113,7 +124,8 @@ fn revoked_and_expired_keys_end_their_streams() {
     let owner = &module.api;
     let revoked = member(owner);
     let (mut kept, revoked_stream) = (owner.stream().unwrap(), revoked.stream().unwrap());
-    // A slow machine may let the key expire before its stream is open. It then gets more time.
+
+    // On a slow machine the key may expire before its stream is open, so each further attempt doubles its lifetime.
     let (expiring, expires_at, expiring_stream) = (0..6)
         .find_map(|attempt| {
             let expires_at = owner.now() + (700 << attempt);
@@ -122,6 +134,7 @@ fn revoked_and_expired_keys_end_their_streams() {
             holder.stream().ok().map(|stream| (holder, expires_at, stream))
         })
         .expect("a key works until it expires");
+
     owner.expect(204, "DELETE", "/api/keys/mia", &Value::Null);
     assert_eq!(revoked.status("GET", "/api/devices"), 401);
     revoked_stream.rest();
@@ -142,15 +155,18 @@ fn keys_are_listed_and_stored_without_their_secrets() {
     let expires_at = owner.now() + 3_600_000;
     let key = json!({ "name": "visitor", "role": "guest", "devices": ["lamp"], "expires_at": expires_at });
     let secret = owner.create_key(&key).key.unwrap();
+
     assert_eq!(owner.get("/api/keys"), json!([{ "name": "owner", "role": "owner" }, key]));
     owner.expect(409, "POST", "/api/keys", &json!({ "name": "visitor", "role": "member" }));
     owner.expect(409, "POST", "/api/keys", &json!({ "name": "owner", "role": "member" }));
     owner.expect(409, "DELETE", "/api/keys/owner", &Value::Null);
+
     for entry in fs::read_dir(module.data()).unwrap().map(Result::unwrap) {
         let content = fs::read(entry.path()).unwrap();
         assert!(!String::from_utf8_lossy(&content).contains(&secret), "{entry:?} has the key");
     }
     assert!(!module.log().contains(&secret) && !module.log().contains(&module.mqtt_password()));
+
     for file in ["owner-key", "mqtt-password", "home.db"] {
         assert_eq!(fs::metadata(module.file(file)).unwrap().permissions().mode() & 0o777, 0o600, "{file}");
     }
@@ -168,11 +184,13 @@ fn grpc_checks_the_same_rights() {
     for arguments in [&["devices"][..], &["set", "lamp", POWER, "true"], &["history", "lamp", POWER]] {
         ask(&stranger, arguments).failure(1, "key");
     }
+
     let listed = ask(&guest, &["devices"]).success();
     assert!(listed.contains("lamp") && !listed.contains("safe") && !listed.contains("meter"), "{listed}");
     assert!(ask(&member, &["devices"]).success().contains("safe"));
     ask(&guest, &["history", "lamp", POWER]).failure(1, "member");
     ask(&member, &["history", "lamp", POWER]).success();
+
     let [hidden, absent] = ["safe", "absent"].map(|id| {
         let outcome = ask(&guest, &["set", id, POWER, "true"]);
         (outcome.code, outcome.stderr.replace(id, "ID"))
@@ -180,12 +198,15 @@ fn grpc_checks_the_same_rights() {
     assert_eq!((hidden.0, &hidden.1), (Some(1), &absent.1));
     assert_eq!(owner.get("/api/commands"), json!([]));
 
+    // The lamp never confirms, so the client's exit code does not matter.
     ask(&guest, &["set", "lamp", POWER, "true", "--expires-in", "500ms"]);
     assert_fits(&owner.get("/api/commands"), &json!([{ "device": "lamp", "by": "gus" }]));
+
     owner.expect(204, "DELETE", "/api/keys/mia", &Value::Null);
     ask(&member, &["devices"]).failure(1, "key");
 }
 
+/// Connects to the embedded broker with a user and a password, or without a login.
 fn log_in(module: &Module, login: Option<(&str, &str)>) -> Result<(), ConnectReturnCode> {
     let mut connect = Mqtt::anonymous();
     if let Some((user, password)) = login {
@@ -200,10 +221,12 @@ fn the_broker_admits_only_its_user_with_its_password() {
     let (password, key) = (module.mqtt_password(), module.api.key.as_deref().unwrap());
     let logins =
         [("devices", ""), ("devices", &password[1..]), ("devices", key), ("other", &password), ("", &password)];
+
     for login in logins.map(Some).into_iter().chain([None]) {
         let refusal = log_in(&module, login).expect_err("a refusal");
         assert!(matches!(refusal, ConnectReturnCode::BadUserNamePassword | ConnectReturnCode::NotAuthorized));
     }
+
     assert_eq!(log_in(&module, Some(("devices", &password))), Ok(()));
     assert_eq!(module.api.with_key(Some(&password)).status("GET", "/api/devices"), 401);
 }

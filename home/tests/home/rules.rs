@@ -1,4 +1,7 @@
-//! Rules. The embedded broker acknowledges a report after its commands are saved, so none can be pending.
+//! Tests simple automation rules at a running module, the smart home's process in one household.
+//!
+//! The embedded broker acknowledges a report only after the commands that it causes are saved. So when a test has
+//! published a report, no command can still be pending.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -10,9 +13,10 @@ use crate::support::house::{Devices, LEVEL, POWER, PRESS, house, switch};
 use crate::support::http::Api;
 use crate::support::{assert_fits, items};
 
-/// A little more than the least time between two runs of a rule.
+/// A little more than the minimum time of one second between two runs of a rule.
 const PAUSE: Duration = Duration::from_millis(1050);
 
+/// Creates a rule.
 fn put(api: &Api, name: &str, when: &Value, then: &Value) {
     api.expect(201, "PUT", &format!("/api/rules/{name}"), &json!({ "when": when, "then": then }));
 }
@@ -32,10 +36,13 @@ fn a_rule_runs_when_its_condition_becomes_true() {
     put(api, "high", &json!({ "device": "meter", "point": LEVEL, "above": 20 }), &switch("lamp", true));
     put(api, "low", &json!({ "device": "meter", "point": LEVEL, "below": 10 }), &switch("lamp", false));
     put(api, "exact", &json!({ "device": "meter", "point": LEVEL, "is": 12 }), &switch("lamp", false));
+
+    // Reports levels, and returns how often each rule has run so far.
     let mut report = |levels: &[i32]| {
         devices.levels("meter", levels.iter().copied());
         ["high", "low", "exact"].map(|rule| runs(api, rule).len())
     };
+
     assert_eq!(report(&[20, 10]), [0, 0, 0], "the limits themselves are neither above nor below");
     assert_eq!(report(&[21]), [1, 0, 0]);
     sleep(PAUSE);
@@ -54,6 +61,7 @@ fn a_rule_runs_at_most_once_a_second() {
     devices.levels("meter", [0]);
     put(api, "ring", &json!({ "device": "bell", "point": PRESS, "is": true }), &switch("lamp", true));
     put(api, "flap", &json!({ "device": "meter", "point": LEVEL, "above": 0 }), &switch("lamp", false));
+
     let (start, mut presses) = (api.now(), 0);
     while runs(api, "ring").len() < 2 || runs(api, "flap").len() < 2 {
         assert!(api.now() < start + 30_000, "the rules do not run again");
@@ -62,11 +70,13 @@ fn a_rule_runs_at_most_once_a_second() {
         presses += 1;
         sleep(Duration::from_millis(50));
     }
+
     for rule in ["ring", "flap"] {
         let times = runs(api, rule);
-        // The pause is measured on another clock than these times, and both are rounded.
+        // The module measures the pause on another clock than these times, and both are rounded, so allow 10 ms less.
         assert!(times.is_sorted_by(|later, earlier| later - earlier >= 990), "{rule} ran at {times:?}");
     }
+
     assert_eq!(items(&api.history("bell", PRESS)).len(), presses, "each press is a reading all the same");
     until_seen(
         "the name of a rule",
@@ -80,10 +90,13 @@ fn a_replay_runs_no_rule_and_makes_no_reading() {
     let (mut module, mut devices) = house();
     devices.levels("meter", [0]);
     put(&module.api, "high", &json!({ "device": "meter", "point": LEVEL, "above": 5 }), &switch("lamp", true));
+
+    // A point that is described anew gets the retained level as a replay, which is not a fresh report.
     devices.0.retain("homeassistant/sensor/meter/level/config", "");
     devices.0.retain("meter/level", "9");
     devices.meter("meter");
     assert_eq!(module.api.point("meter", LEVEL)["value"], 9);
+
     module.restart();
     assert_eq!(module.api.point("meter", LEVEL)["value"], 9);
     assert_eq!(module.api.history("meter", LEVEL), json!([0]));
@@ -101,9 +114,11 @@ fn rules_are_listed_replaced_and_deleted() {
     let api = &module.api;
     devices.lamp("hall");
     devices.0.publish("hall/power", "OFF");
+
     let when = json!({ "device": "hall", "point": POWER, "is": true });
     put(api, "follow", &when, &switch("lamp", false));
     put(api, "gone", &when, &switch("lamp", false));
+
     let rule = json!({ "name": "follow", "when": when, "then": switch("lamp", true) });
     assert_eq!(api.expect(200, "PUT", "/api/rules/follow", &json!({ "when": when, "then": rule["then"] })), rule);
     api.expect(204, "DELETE", "/api/rules/gone", &Value::Null);

@@ -1,5 +1,9 @@
-//! Module and provider open a stored sample of each version of their databases, and offer what releases offered.
-//! The samples in `tests/samples/` have the same home.
+//! Tests compatibility with earlier versions. A module (one household's process) and a provider (the service for many
+//! homes) must open a stored sample of each version of their databases, and the program must still offer the commands
+//! and flags of earlier releases.
+//!
+//! The samples in `tests/samples/` describe the same home. `a4a1164` in the names of tests is the commit of release
+//! 0.1.2.
 
 #[path = "../../../released/answers.rs"]
 mod answers;
@@ -26,7 +30,8 @@ use crate::support::process::{program, run};
 use crate::support::provider::Provider;
 use crate::support::{assert_fits, column, items};
 
-/// Creates a backup from a sample. Returns what its module showed, with the times of both moved to the present.
+/// Creates the database `file` from the SQL dump of a sample. Returns what the sample's module showed in its API. The
+/// times in both are shifted to the present.
 fn load(name: &str, file: &Path) -> Value {
     let read = |file: &str| fs::read_to_string(format!("{}/tests/samples/{file}", env!("CARGO_MANIFEST_DIR"))).unwrap();
     let last = serde_json::from_str::<Value>(&read("version-1.json")).unwrap()["now"].as_i64().unwrap();
@@ -37,6 +42,7 @@ fn load(name: &str, file: &Path) -> Value {
     serde_json::from_str(&shift.apply(&read("version-1.json"))).unwrap()
 }
 
+/// Asserts that `api` has the readings that the sample's module showed, and that the guest's key sees only the lamp.
 fn assert_history_and_guest(api: &Api, shown: &Value) {
     for series in items(&shown["history"]) {
         let readings = api.readings(series["device"].as_str().unwrap(), series["point"].as_str().unwrap());
@@ -45,7 +51,7 @@ fn assert_history_and_guest(api: &Api, shown: &Value) {
     assert_eq!(column(&api.with_key(shown["guest-key"].as_str()).devices(), "id"), json!(["lamp"]));
 }
 
-/// Returns a folder that is restored from a sample, and what its module showed.
+/// Restores a sample into a new data folder. Returns the folder, and what the sample's module showed.
 fn restore(name: &str) -> (TempDir, Value) {
     let (shelf, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let file = shelf.path().join("backup");
@@ -54,6 +60,8 @@ fn restore(name: &str) -> (TempDir, Value) {
     (folder, shown)
 }
 
+/// Asserts that a module has the sample's secrets, settings, history and retained message, and that its rule still
+/// runs.
 fn assert_whole(module: &Module, shown: &Value) {
     let api = &module.api;
     assert_eq!(json!([api.key, module.mqtt_password()]), json!([shown["owner-key"], shown["mqtt-password"]]));
@@ -64,6 +72,7 @@ fn assert_whole(module: &Module, shown: &Value) {
     devices.levels("meter", [-1]);
     assert_eq!(devices.commands(1), ["lamp/power/set OFF"], "the rule runs");
     assert_eq!(api.history("meter", LEVEL), json!([3, 2.5, -1]));
+
     let mut client = module.connect();
     client.subscribe("notes/#", QoS::AtMostOnce);
     let retained: Vec<_> = client.drain().into_iter().map(|message| message.payload).collect();
@@ -82,10 +91,12 @@ fn a_backup_of_each_version_restores_whole() {
 fn a_backup_of_a_provider_of_version_1_restores_whole() {
     let (folder, shown) = restore("provider-1");
     let provider = Provider::open(folder);
+
     assert_fits(
         &provider.operator.get("/api/homes"),
         &json!([{ "name": "sample", "region": "default", "connected": false }]),
     );
+
     let api = provider.operator.with_key(shown["owner-key"].as_str());
     assert_history_and_guest(&api, &shown);
     assert_eq!(api.command("confirmed")["state"], "confirmed");
@@ -94,12 +105,15 @@ fn a_backup_of_a_provider_of_version_1_restores_whole() {
 
 #[test]
 fn a_suspended_home_in_an_unfinished_move_opens_whole() {
-    // Its times stay, since rows of summaries belong to their days.
+    // The times of this sample are not shifted, because each row of summaries belongs to a calendar day.
     let (folder, dump) = (tempfile::tempdir().unwrap(), include_str!("../samples/provider-activity-1.sql"));
     Connection::open(folder.path().join("provider.db")).unwrap().execute_batch(dump).unwrap();
     let provider = Provider::with(folder, &["--keep=100y"]);
+
     let home = json!({ "suspended": true, "version": "0.1.0", "moving_to": "eu", "size": { "readings": 4 } });
     assert_fits(&provider.operator.get("/api/homes"), &json!([home]));
+
+    // A move to the present region cancels the unfinished move.
     run(program().args(["homes", "move", "sample", "default", "--data"]).arg(provider.folder.path())).success();
     let (_, export) = provider.operator.text("GET", "/api/homes/sample/export", "");
     assert_fits(&export.lines().last().unwrap().parse().unwrap(), &json!({ "readings": 4, "hours": 2, "commands": 1 }));
@@ -112,6 +126,7 @@ fn stored_summaries_and_properties_restore_whole() {
     let (folder, shown) = restore("provider-summaries-1");
     let provider = Provider::with(folder, &flags);
     assert_history_and_guest(&provider.api(&module), &shown);
+
     // The readings were 100, 102 and 101.5 in the last hour of 2024, and 104, 2 and 5 in the next.
     let (start, range) = (1_735_686_000_000_i64, "&from=1735686000000&to=1735693200000");
     for api in [&module.api, &provider.api(&module)] {
@@ -120,6 +135,7 @@ fn stored_summaries_and_properties_restore_whole() {
         let consumption = api.get(&format!("/api/consumption?device=former&point={LEVEL}&zone=UTC{range}"));
         assert_eq!(column(&consumption["periods"], "amount"), json!([1.5, 7.5]));
     }
+
     let kept = crate::mqtt5::note(&module).properties.unwrap();
     let texts = json!([kept.content_type, kept.response_topic, kept.user_properties, kept.correlation_data.as_deref()]);
     assert_eq!(texts, json!(["text/plain", "answers", [["a", "b"]], [0, 255]]));
@@ -131,14 +147,16 @@ fn a_data_folder_of_version_1_opens_whole() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("home.db");
     let shown = load("version-1", &file);
+    // The sample is a backup, which holds the secrets in this table. A data folder has them as files.
     Connection::open(file).unwrap().execute_batch("DROP TABLE files").unwrap();
     for secret in ["owner-key", "mqtt-password"] {
         fs::write(folder.path().join(secret), format!("{}\n", shown[secret].as_str().unwrap())).unwrap();
     }
+
     assert_whole(&Module::open(folder, &[]), &shown);
 }
 
-/// Checks the stored responses of a release for each of its users.
+/// Asserts that the API still gives the responses that a release gave. `stored` has them by user and path.
 fn assert_responses(api: &Api, stored: &Value) {
     for (user, responses) in stored.as_object().unwrap() {
         let api = api.with_key(Some(&format!("sample-{user}-key-1")));
@@ -154,6 +172,7 @@ fn the_module_of_a4a1164_opens_whole() {
     let stored = RELEASE_0_1_2.load("home/database.sql", &folder.path().join("home.db"));
     fs::write(folder.path().join("owner-key"), "sample-owner-key-1\n").unwrap();
     let mut module = Module::open(folder, &[]);
+
     assert_responses(&module.api, &stored);
     module.restart();
     assert_responses(&module.api, &stored);

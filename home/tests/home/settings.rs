@@ -1,4 +1,5 @@
-//! The choice between a module's and a provider's settings, and the recovery of the replaced ones.
+//! Tests which settings win when a *module* (one household's process) and its *provider* (the service for remote
+//! access) have different copies, and how the replaced settings are recovered. The copy that was edited last wins.
 
 use std::{fs, mem};
 
@@ -13,7 +14,7 @@ use crate::support::{becomes, column};
 
 const REPLACED: &str = "/api/settings/replaced";
 
-/// Sets a room, a rule and a member's key. Returns that key.
+/// Sets a room, a rule and a member's key. Returns the secret of that key.
 fn furnish(api: &Api) -> Option<String> {
     api.expect(200, "PATCH", "/api/devices/a-lamp", &json!({ "room": "Hall" }));
     let rule = json!({ "when": { "device": "a-meter", "point": LEVEL, "above": 5 }, "then": switch("a-lamp", true) });
@@ -30,7 +31,7 @@ fn await_both(provider: &Provider, module: &Module, rules: &[&str], keys: &[&str
     }
 }
 
-/// Starts a stopped module with a new token of the home `a`.
+/// Starts a stopped module with a new token of the home `a`, so that it takes the place of the home's former module.
 fn succeed(provider: &Provider, module: &mut Module) {
     let renewed = provider.operator.expect(201, "POST", "/api/homes/a/token", &Value::Null);
     module.flags = vec!["--provider".to_owned(), renewed["token"].as_str().unwrap().to_owned()];
@@ -42,15 +43,17 @@ fn a_replacement_that_has_run_alone_gets_the_settings_of_its_home() {
     let provider = Provider::start();
     let home = provider.join("a");
     furnish(&provider.api(&home.module));
+
     for is_dated in [false, true] {
         let mut module = Module::start();
         let now = module.api.now();
         module.stop();
         if is_dated {
-            // As a4a1164 leaves them.
+            // Release 0.1.2 dates the settings even if nobody has edited them.
             let database = rusqlite::Connection::open(module.file("home.db")).unwrap();
             database.execute("UPDATE settings SET json = json_set(json, '$.version', ?1)", [now]).unwrap();
         }
+
         succeed(&provider, &mut module);
         await_both(&provider, &module, &["full"], &["mia", "owner"]);
         assert_eq!([provider.api(&module).get(REPLACED), module.api.get(REPLACED)], [json!([]), json!([])]);
@@ -61,16 +64,19 @@ fn a_replacement_that_has_run_alone_gets_the_settings_of_its_home() {
 fn a_new_owner_key_reaches_the_provider_and_is_no_edit() {
     let provider = Provider::start();
     let mut module = provider.join("a").module;
+
     for (rules, keys) in [(&[][..], &["owner"][..]), (&["full"], &["mia", "owner"])] {
         let (former, flags) = (provider.api(&module), mem::take(&mut module.flags));
         module.stop();
         if !rules.is_empty() {
             furnish(&former);
         }
+
         fs::remove_file(module.file("owner-key")).unwrap();
         module.resume();
         module.flags = flags;
         module.restart();
+
         await_both(&provider, &module, rules, keys);
         assert_eq!(former.status("GET", "/api/session"), 401);
     }
@@ -81,10 +87,12 @@ fn the_provider_logs_and_recovers_what_an_edited_replacement_displaces() {
     let mut provider = Provider::start();
     let home = provider.join("a");
     let member = furnish(&provider.api(&home.module));
+
     let mut module = Module::start();
     module.api.create_key(&json!({ "name": "fitter", "role": "member" }));
     module.stop();
     succeed(&provider, &mut module);
+
     await_both(&provider, &module, &[], &["fitter", "owner"]);
     provider.await_log("the home a (names and rooms: 1, rules: 1, keys: 1)");
 
@@ -93,12 +101,16 @@ fn the_provider_logs_and_recovers_what_an_edited_replacement_displaces() {
     let lost = api.get(REPLACED)[0].clone();
     api.expect(204, "POST", REPLACED, &lost);
     await_both(&provider, &module, &["full"], &["fitter", "mia", "owner"]);
+
     for server in [&api, &module.api] {
         assert_eq!(["GET", "POST"].map(|method| server.with_key(member.as_deref()).status(method, REPLACED)), [403; 2]);
     }
+
+    // A key that was revoked since must not return with the recovered settings.
     api.expect(204, "DELETE", "/api/keys/mia", &Value::Null);
     api.expect(204, "POST", REPLACED, &lost);
     await_both(&provider, &module, &["full"], &["fitter", "owner"]);
+
     provider.operator.expect(204, "DELETE", "/api/homes/a", &Value::Null);
     assert!(!provider.has_on_disk("a-lamp"));
 }
@@ -107,12 +119,16 @@ fn the_provider_logs_and_recovers_what_an_edited_replacement_displaces() {
 fn a_module_logs_and_keeps_the_edits_that_the_provider_displaces() {
     let provider = Provider::start();
     let mut module = provider.join("a").module;
+    // Without its flags, the module runs without the provider and accepts edits of its own.
     let (api, flags) = (provider.api(&module), mem::take(&mut module.flags));
+
     module.restart();
     furnish(&module.api);
+
     let edited = module.api.now();
     until_seen("a later time", || api.now(), |&now| now > edited + 3);
     api.create_key(&json!({ "name": "late", "role": "member" }));
+
     module.flags = flags;
     module.restart();
     await_both(&provider, &module, &[], &["late", "owner"]);
@@ -121,6 +137,7 @@ fn a_module_logs_and_keeps_the_edits_that_the_provider_displaces() {
     api.expect(204, "POST", REPLACED, &module.api.get(REPLACED)[0]);
     await_both(&provider, &module, &["full"], &["late", "mia", "owner"]);
     assert_eq!(api.get("/api/devices/a-lamp")["room"], "Hall");
+
     api.expect(204, "DELETE", "/api/rules/full", &Value::Null);
     await_both(&provider, &module, &[], &["late", "mia", "owner"]);
     assert!(!module.file("settings.replaced-2").exists(), "an ordinary edit leaves a copy");

@@ -1,4 +1,5 @@
-//! Quotas, the reserve and a suspension hold readings back, and lose none. The operator sees why.
+//! Tests the limits with which a provider shares its resources among homes. Quotas, the disk reserve and a suspension
+//! hold readings back at the home without losing any, and the operator's list of homes says why.
 
 use serde_json::{Value, json};
 use test_support::until_seen;
@@ -7,7 +8,7 @@ use crate::support::house::{LEVEL, switch_on};
 use crate::support::provider::Provider;
 use crate::support::{assert_fits, becomes, items};
 
-/// Returns the first home once the list explains why it is held.
+/// Waits until the list of homes explains with `words` why the first home's readings are held back. Returns that entry.
 #[track_caller]
 fn held(provider: &Provider, words: &str) -> Value {
     until_seen(words, || provider.operator.get("/api/homes")[0].take(), |home| home["held"].to_string().contains(words))
@@ -17,9 +18,11 @@ fn held(provider: &Provider, words: &str) -> Value {
 fn a_rate_slows_only_its_home() {
     let mut provider = Provider::with_flags(&["--quota-rate=1"]);
     let [mut noisy, mut quiet] = ["a", "b"].map(|name| provider.join(name));
+
     noisy.devices.levels("a-meter", 1..=300);
     quiet.devices.levels("b-meter", [7]);
     becomes(&json!([7]), || provider.api(&quiet.module).history("b-meter", LEVEL));
+
     let home = held(&provider, "--quota-rate");
     assert_fits(&home, &json!({ "connected": true, "suspended": false, "version": env!("CARGO_PKG_VERSION") }));
     let is_busy = |homes: &Value| homes[0]["backlog"].as_i64() > Some(100) && homes[0]["rate"].as_f64() > Some(0.0);
@@ -27,6 +30,7 @@ fn a_rate_slows_only_its_home() {
     assert!(homes[1]["held"].is_null() && homes[1]["last_contact"].is_i64(), "{homes}");
     assert!((1..200).contains(&items(&provider.api(&noisy.module).history("a-meter", LEVEL)).len()));
     assert!(noisy.module.log().contains("--quota-rate"));
+
     provider.restart(&["--quota-rate=50"]);
     becomes(&(1..=300).collect(), || provider.api(&noisy.module).history("a-meter", LEVEL));
 }
@@ -37,25 +41,31 @@ fn points_beyond_the_quota_wait() {
     let mut home = provider.join("a");
     home.devices.levels("a-meter", [1]);
     becomes(&json!([1]), || provider.api(&home.module).history("a-meter", LEVEL));
+
     home.devices.meter("second");
     home.devices.levels("second", [2]);
     held(&provider, "--quota-points");
     assert_eq!(provider.api(&home.module).history("second", LEVEL), json!([]));
+
     provider.restart(&["--quota-points=2"]);
     becomes(&json!([2]), || provider.api(&home.module).history("second", LEVEL));
 }
 
 #[test]
 fn the_reserve_stops_readings_but_neither_commands_nor_revocations() {
+    // The reserve is in MB, so this is more than any disk has.
     let mut provider = Provider::with_flags(&["--disk-reserve=4000000000"]);
     let mut home = provider.join("a");
     let api = provider.api(&home.module);
+
     home.devices.levels("a-meter", [1, 2]);
     held(&provider, "--disk-reserve");
+
     let member = api.create_key(&json!({ "name": "m", "role": "member" }));
     switch_on(&member, "c1", "a-lamp");
     assert_eq!([api.status("DELETE", "/api/keys/m"), member.status("GET", "/api/session")], [204, 401]);
     assert_eq!((api.history("a-meter", LEVEL), api.status("GET", "/health")), (json!([]), 200));
+
     provider.restart(&[]);
     becomes(&json!([1, 2]), || provider.api(&home.module).history("a-meter", LEVEL));
 }
@@ -65,9 +75,11 @@ fn excess_streams_are_refused_until_one_ends() {
     let provider = Provider::with_flags(&["--max-streams=1"]);
     let homes = ["a", "b"].map(|name| provider.join(name));
     let [first, second] = homes.each_ref().map(|home| provider.api(&home.module));
+
     let stream = first.stream().unwrap();
     assert_eq!((second.stream().err(), second.status("GET", "/health")), (Some(429), 200));
     provider.await_log("--max-streams");
+
     drop(stream);
     until_seen("room", || second.stream().err(), Option::is_none);
 }
@@ -77,17 +89,22 @@ fn a_suspension_can_be_repeated_and_undone_and_ends_with_its_home() {
     let provider = Provider::start();
     let mut home = provider.join("smithers");
     let api = provider.api(&home.module);
+    // Only a provider serves the operator's page.
     assert_eq!([&api, &home.module.api].map(|server| server.text("GET", "/operator", "").0), [200, 404]);
+
     let twice = |verb| [0; 2].map(|_| provider.operator.status("POST", &format!("/api/homes/smithers/{verb}")));
     let stream = api.stream().unwrap();
     assert_eq!(twice("suspend"), [204; 2]);
     stream.rest();
+
     home.devices.levels("smithers-meter", [1, 2]);
     assert_eq!(held(&provider, "suspended")["suspended"], true);
     assert_eq!([api.status("GET", "/api/devices"), api.status("POST", "/api/homes/smithers/resume")], [403; 2]);
     switch_on(&home.module.api, "c1", "smithers-lamp");
+
     assert_eq!(twice("resume"), [204; 2]);
     becomes(&json!([1, 2]), || api.history("smithers-meter", LEVEL));
+
     twice("suspend");
     assert_eq!(provider.operator.status("DELETE", "/api/homes/smithers"), 204);
     assert_eq!(twice("suspend"), [404; 2]);

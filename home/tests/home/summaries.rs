@@ -1,4 +1,8 @@
-//! Hourly summaries and consumption at module and provider, compared with plain computations from the readings.
+//! Tests the hourly summaries of readings, and the charts and consumption that are computed from them, at a *module*
+//! (one household's process) and at its *provider*.
+//!
+//! The results are compared with those of the `plain_` functions, which compute them directly from the readings.
+//! A *bucket* is one step of a chart, as `[start, minimum, mean, maximum]`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -27,11 +31,14 @@ const END: i64 = START + 4 * DAY;
 const ZONES: [&str; 4] = ["UTC", "America/St_Johns", "America/Havana", "Asia/Kathmandu"];
 
 const KEEP_ALL: [&str; 1] = ["--keep=100y"];
+/// The flags that delete readings almost at once, but keep their summaries.
 const KEEP_SUMMARIES: [&str; 2] = ["--keep=1s", "--keep-summaries=100y"];
 
+/// Pairs of a time in Unix milliseconds and a value, in the order of their arrival.
 type Readings = Vec<(i64, f64)>;
 
-/// Returns a counter with resets, jitter, negative values, gaps and steps of the clock. Its sums are exact.
+/// Returns the readings of a counter with resets, jitter, negative values, gaps and steps of the clock. The values are
+/// multiples of 1/8, so that their sums are exact in floating point.
 fn counter(seed: u64) -> Readings {
     let mut random = Xoshiro256PlusPlus::seed_from_u64(seed);
     let (mut readings, mut taken, mut at, mut level) = (Vec::new(), BTreeSet::new(), START, 500.0);
@@ -39,6 +46,7 @@ fn counter(seed: u64) -> Readings {
         if taken.insert(at) {
             readings.push((at, if random.random_ratio(1, 200) && at % 2 == 1 { -1.0 } else { level }));
         }
+
         let pause = random.random_range(1..2 * MINUTE);
         (at, level) = match random.random_range(0..1500) {
             0..10 => (at + pause, 0.75),
@@ -51,6 +59,7 @@ fn counter(seed: u64) -> Readings {
     readings
 }
 
+/// Stops the module, changes its database in one transaction, and starts it again.
 fn edit(module: &mut Module, change: impl FnOnce(&Connection)) {
     module.stop();
     let database = Connection::open(module.file("home.db")).unwrap();
@@ -64,12 +73,14 @@ fn edit(module: &mut Module, change: impl FnOnce(&Connection)) {
 /// Restarts a module with further readings of a meter, which are in no summary yet.
 fn insert(module: &mut Module, meter: &str, readings: &[(i64, f64)]) {
     edit(module, |database| {
+        // 9 is an id that no other point of these tests has.
         database.execute("INSERT OR IGNORE INTO points (id, device, point) VALUES (9, ?, ?)", [meter, LEVEL]).unwrap();
         let mut insert = database.prepare("INSERT INTO readings (point, at, value) VALUES (9, ?, ?)").unwrap();
         readings.iter().for_each(|&reading| assert_eq!(insert.execute(reading), Ok(1)));
     });
 }
 
+/// Replaces the `--keep` and `--keep-summaries` flags for the module's next start.
 fn set_flags(module: &mut Module, flags: &[&str]) {
     module.flags.retain(|flag| !flag.starts_with("--keep"));
     module.flags.extend(flags.iter().map(|&flag| flag.to_owned()));
@@ -79,10 +90,12 @@ fn count(database: &Path, table: &str) -> i64 {
     Connection::open(database).unwrap().query_row(&format!("SELECT count(*) FROM {table}"), [], |it| it.get(0)).unwrap()
 }
 
+/// Returns the path of a meter's consumption, with further parameters such as `&by=month`.
 fn path(meter: &str, parameters: &str) -> String {
     format!("/api/consumption?device={meter}&point={LEVEL}{parameters}")
 }
 
+/// Returns a meter's consumption over the default range, the last 31 days.
 fn total(api: &Api, meter: &str) -> f64 {
     items(&api.get(&path(meter, ""))["periods"]).iter().filter_map(|period| period["amount"].as_f64()).sum()
 }
@@ -96,6 +109,7 @@ fn plain_buckets(readings: &Readings, (from, to, step): (i64, i64, i64)) -> Valu
     for &(at, number) in readings.iter().filter(|(at, _)| (from..to).contains(at)) {
         groups.entry(at - (at - from) % step).or_default().push(number);
     }
+
     let bucket = |(start, mut numbers): (i64, Vec<f64>)| {
         numbers.sort_by(f64::total_cmp);
         json!([start, numbers[0], numbers.iter().sum::<f64>() / numbers.len() as f64, numbers.last()])
@@ -103,6 +117,8 @@ fn plain_buckets(readings: &Readings, (from, to, step): (i64, i64, i64)) -> Valu
     groups.into_iter().map(bucket).collect()
 }
 
+/// Returns the consumption in each period of `zone`, by its date in `format`. A negative value is ignored, and a fall
+/// of over 10 % is a reset to 0.
 fn plain_consumption(readings: &Readings, zone: &str, format: &str) -> BTreeMap<String, f64> {
     let (mut amounts, mut previous) = (BTreeMap::new(), None);
     for &(at, level) in readings {
@@ -117,7 +133,7 @@ fn plain_consumption(readings: &Readings, zone: &str, format: &str) -> BTreeMap<
     amounts
 }
 
-/// Checks what needs no readings.
+/// Checks the results that summaries alone can supply, even after the readings have been deleted.
 fn assert_summaries(api: &Api, meter: &str, readings: &Readings) {
     for zone in ZONES {
         for (by, format) in [("day", "%Y-%m-%d"), ("month", "%Y-%m")] {
@@ -127,14 +143,18 @@ fn assert_summaries(api: &Api, meter: &str, readings: &Readings) {
             assert_eq!(amounts, plain_consumption(readings, zone, format), "{zone}");
         }
     }
+
     for query in [(START, END, HOUR), (START + 5 * HOUR, END - HOUR, 7 * HOUR), (START - 7, END + 7, 9 * DAY + 1)] {
         assert_eq!(buckets(api, meter, query), plain_buckets(readings, query), "{query:?}");
     }
+
+    // These buckets cut through hours, which summaries cannot split, so only their start times are compared.
     let unaligned = (START - 20 * MINUTE, END - HOUR, DAY + 1);
     assert_eq!(column(&buckets(api, meter, unaligned), 0), column(&plain_buckets(readings, unaligned), 0));
 }
 
-/// Checks that any buckets from a time on are those of the readings.
+/// Checks that buckets of any step and alignment from the time `from` onwards match the readings, which must still be
+/// stored.
 fn assert_buckets(api: &Api, meter: &str, readings: &Readings, from: i64) {
     for step in [10 * MINUTE, HOUR, HOUR + 1, 150 * MINUTE, DAY] {
         for query in [(from, END, step), (from + 1_234_567, END - 7_654_321, step), (from, from + MINUTE, step)] {
@@ -150,17 +170,20 @@ fn summaries_agree_with_seeded_readings_and_outlive_them() {
         assert!(!readings.is_sorted_by_key(|(at, _)| at), "the clock steps back");
         set_flags(&mut module, &KEEP_ALL);
         readings.chunks(3000).for_each(|part| insert(&mut module, "meter", part));
-        // Each start deletes a day of these readings.
+
+        // Each start deletes the oldest day of these readings.
         set_flags(&mut module, &["--keep=90d", "--keep-summaries=100y"]);
         while let Some(oldest) = module.api.readings("meter", LEVEL)[0][0].as_i64() {
             assert_summaries(&module.api, "meter", &readings);
             if oldest < END - 3 * HOUR {
                 assert_buckets(&module.api, "meter", &readings, oldest);
             }
+
             module.restart();
             let day = history_path("meter", LEVEL, &format!("&from=0&to={}", oldest + DAY));
             becomes(&json!({ "readings": [] }), || module.api.get(&day));
         }
+
         assert_summaries(&module.api, "meter", &readings);
     }
 }
@@ -171,9 +194,11 @@ fn a_provider_has_the_same_summaries_after_repeats_and_erases_them_with_their_ho
     let (mut module, database) = (provider.join("a").module, provider.folder.path().join("provider.db"));
     let await_upload =
         |it: &Module| until_seen("the upload", || it.api.metric("hearsay_home_uplink_backlog"), |&n| n == 0.0);
+
     set_flags(&mut module, &KEEP_ALL);
     insert(&mut module, "a-meter", &readings);
     await_upload(&module);
+
     assert_summaries(&provider.api(&module), "a-meter", &readings);
     assert_buckets(&provider.api(&module), "a-meter", &readings, START);
 
@@ -181,7 +206,8 @@ fn a_provider_has_the_same_summaries_after_repeats_and_erases_them_with_their_ho
     until_seen("no readings", || count(&database, "home_readings"), |&count| count == 0);
     assert_summaries(&provider.api(&module), "a-meter", &readings);
 
-    // A restored module sends everything again: first what has been pruned, then what exists.
+    // Without its journal, the module acts as if restored from a backup, and sends everything again. In the first round
+    // the provider has deleted these readings, and in the second it has them.
     provider.restart(&KEEP_ALL);
     for _ in 0..2 {
         edit(&mut module, |database| database.execute_batch("DELETE FROM journal").unwrap());
@@ -189,6 +215,7 @@ fn a_provider_has_the_same_summaries_after_repeats_and_erases_them_with_their_ho
         assert_eq!(count(&database, "home_readings"), readings.len() as i64);
         assert_summaries(&provider.api(&module), "a-meter", &readings);
     }
+
     assert_eq!(provider.operator.status("DELETE", "/api/homes/a"), 204);
     assert_eq!(["home_summaries", "home_progress"].map(|table| count(&database, table)), [0, 0]);
 }
@@ -199,6 +226,7 @@ fn many_old_readings_are_summarised_before_they_are_deleted() {
     let readings: Readings = (0..120_000).map(|n| (START + n * 700, n as f64)).collect();
     set_flags(&mut module, &KEEP_SUMMARIES);
     insert(&mut module, "meter", &readings);
+
     let (day, query) = (path("meter", &format!("&from={START}&to={}", START + 1)), (START, END, HOUR));
     let expected = plain_buckets(&readings, query);
     let observe = || {
@@ -207,6 +235,7 @@ fn many_old_readings_are_summarised_before_they_are_deleted() {
         assert_eq!(buckets(&module.api, "meter", query), expected);
         left
     };
+
     until_seen("a deletion", observe, |&left| left < 110_000);
 }
 
@@ -214,14 +243,18 @@ fn many_old_readings_are_summarised_before_they_are_deleted() {
 fn an_explicit_keep_deletes_summaries_too() {
     let mut provider = Provider::with(tempfile::tempdir().unwrap(), &KEEP_SUMMARIES);
     let (mut home, database) = (provider.join("a"), provider.folder.path().join("provider.db"));
+
     home.devices.levels("a-meter", [10, 12, 3]);
+    // From 10 to 12, and then 3 after a reset.
     until_seen("the consumption", || total(&provider.api(&home.module), "a-meter"), |&total| total == 5.0);
+
     set_flags(&mut home.module, &KEEP_SUMMARIES);
     home.module.restart();
     for api in [&home.module.api, &provider.api(&home.module)] {
         becomes(&json!([]), || api.history("a-meter", LEVEL));
         assert_eq!(total(api, "a-meter"), 5.0);
     }
+
     set_flags(&mut home.module, &["--keep=1s"]);
     home.module.restart();
     provider.restart(&["--keep=1s"]);
@@ -240,8 +273,10 @@ fn with_an_explicit_keep_buckets_have_exactly_the_remaining_readings() {
     let all: Readings = (0..600).map(|n| (now - 10 * HOUR + n * MINUTE, n as f64)).collect();
     set_flags(&mut module, &["--keep=5h"]);
     insert(&mut module, "meter", &all);
+
     let left: Readings = serde_json::from_value(module.api.readings("meter", LEVEL)).unwrap();
     assert!((200..=300).contains(&left.len()));
+
     let query = (now / HOUR * HOUR - DAY, now, HOUR);
     assert_eq!(buckets(&module.api, "meter", query), plain_buckets(&left, query));
 }
@@ -253,9 +288,12 @@ fn the_kind_of_counter_decides_what_a_fall_means() {
     module.restart();
     let mut devices = Devices::connect(&module);
     devices.levels("meter", [110, 40, 45]);
+    // 8 up to 108, 2 because the return from 0 is no reset, 40 after a reset, and 5 more.
     assert_eq!(total(&module.api, "meter"), 55.0);
+
     devices.describe("meter", LEVEL, json!({ "unit_of_meas": "kWh", "dev_cla": "energy", "stat_cla": "total" }));
     module.api.await_point("meter", LEVEL, &json!({ "counter": "net" }));
+    // A net counter has no resets, so it has gone from 100 to 45.
     assert_eq!(total(&module.api, "meter"), -55.0);
 }
 
@@ -265,17 +303,22 @@ fn periods_are_whole_and_bad_queries_name_their_parameter() {
     let home = provider.join("a");
     let remote = provider.api(&home.module);
     let guest = remote.create_key(&json!({ "name": "guest", "role": "guest", "devices": ["a-meter"] }));
+
     for api in [&home.module.api, &remote] {
         let get = |parameters: &str| api.get(&path("a-meter", parameters));
         assert_eq!(column(&get("")["periods"], "amount"), json!(vec![Value::Null; 31]));
         assert_fits(&get("&by=month"), &json!({ "zone": "UTC", "periods": vec![json!({}); 12] }));
+
+        // Daylight saving ends in Havana on this day, which has 25 hours.
         let (noon, midnight) = (START + 60 * HOUR, START + 52 * HOUR);
         let long = json!({ "date": "2025-11-02", "from": midnight, "to": midnight + 25 * HOUR });
         let shown = get(&format!("&zone=america/havana&from={noon}&to={}", noon + 1));
         assert_fits(&shown, &json!({ "zone": "America/Havana", "periods": [long] }));
+        // The two edges are the start of 1970 and the start of the year 9999.
         for edge in ["&to=0", "&to=253370764800000&zone=Pacific/Kiritimati"] {
             assert_eq!(items(&get(edge)["periods"]).len(), 31);
         }
+
         for (field, parameters) in [
             ("by", "&by=week"),
             ("zone", "&zone=Mars"),
@@ -285,8 +328,10 @@ fn periods_are_whole_and_bad_queries_name_their_parameter() {
         ] {
             api.refuses(field, "GET", &path("a-meter", parameters), &Value::Null);
         }
+
         api.refuses("point", "GET", &format!("/api/consumption?device=a-lamp&point={POWER}"), &Value::Null);
         assert_eq!(api.status("GET", &path("absent", "")), 404);
+
         let status = || api.with_key(guest.key.as_deref()).status("GET", &path("a-meter", ""));
         until_seen("a guest's refusal", status, |&status| status == 403);
     }
@@ -306,20 +351,24 @@ fn a_retyped_meter_counts_in_the_zone_of_its_home() {
     let provider = Provider::start();
     let mut home = provider.join("a");
     let (local, remote) = (&home.module.api, &provider.api(&home.module));
+
     home.devices.describe("gas", LEVEL, json!({}));
     remote.await_point("gas", LEVEL, &json!({ "type": "text" }));
+
     remote.expect(200, "PUT", "/api/place", &json!({ "zone": "Asia/Kolkata" }));
     remote.expect(200, "PATCH", "/api/devices/gas", &json!({ "points": { LEVEL: { "type": "number" } } }));
     local.await_point("gas", LEVEL, &json!({ "type": "number" }));
+
     home.devices.levels("gas", [140, 142, 1]);
     for api in [local, remote] {
         api.await_point("gas", LEVEL, &json!({ "value": 1 }));
+        // From 140 to 142, and then 1 after a reset.
         until_seen("the consumption", || total(api, "gas"), |&total| total == 3.0);
         assert_eq!(api.get(&path("gas", ""))["zone"], "Asia/Kolkata");
     }
 }
 
-/// Waits until module and provider have these numbers of readings and of days with summaries.
+/// Waits until both the module and the provider have `rows[0]` readings and `rows[1]` days with summaries.
 #[track_caller]
 fn await_rows(module: &Module, provider: &Provider, rows: [i64; 2]) {
     for (file, prefix) in [(module.file("home.db"), ""), (provider.folder.path().join("provider.db"), "home_")] {
@@ -327,7 +376,7 @@ fn await_rows(module: &Module, provider: &Provider, rows: [i64; 2]) {
     }
 }
 
-/// Returns a provider and a module that both have some readings of `meter`.
+/// Returns a provider and a module that both have these readings of `meter`.
 fn joined_with(readings: &[(i64, f64)]) -> (Provider, Module) {
     let provider = Provider::with(tempfile::tempdir().unwrap(), &KEEP_ALL);
     let mut module = provider.join("a").module;
@@ -354,18 +403,23 @@ fn history_that_is_dated_far_ahead_expires_too() {
 
 #[test]
 fn damaged_summaries_are_set_aside_and_stop_no_deletion() {
-    // The late reading makes the provider summarise at once.
+    // The third reading is out of order, which makes the provider summarise at once.
     let readings = vec![(START, 1.0), (START + 2, 2.0), (START + 1, 3.0), (START + HOUR, 4.0)];
+    // Each pair has the damage for the module's database, and then the damage for the provider's.
     for damages in [["summaries SET hours = 'x'"; 2], ["progress SET json = '{'", "progress SET progress = '{'"]] {
         let (mut provider, mut module) = joined_with(&readings[..3]);
         await_rows(&module, &provider, [3, 1]);
+
         let database = Connection::open(provider.folder.path().join("provider.db")).unwrap();
         database.execute_batch(&format!("UPDATE home_{}", damages[1])).unwrap();
         edit(&mut module, |database| database.execute_batch(&format!("UPDATE {}", damages[0])).unwrap());
+
         insert(&mut module, "meter", &readings[3..]);
         await_rows(&module, &provider, [4, 1]);
+
         restart_both(&mut module, &mut provider, &KEEP_SUMMARIES);
         await_rows(&module, &provider, [0, 1]);
+
         assert_eq!(count(&provider.folder.path().join("provider.db"), "home_secrets WHERE name LIKE 'damaged/%'"), 1);
         assert!(module.file("summary.replaced-1").exists());
         for api in [&module.api, &provider.api(&module)] {

@@ -1,4 +1,5 @@
-//! A provider does not trust its modules: seeded mutations of their messages. `HOME_TEST_SEEDS` sets the count.
+//! Tests that a provider does not trust its *modules*, the processes in the households. A fake module sends it seeded
+//! mutations of valid messages. `HOME_TEST_SEEDS` sets the number of seeds.
 
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus as Random;
@@ -13,8 +14,11 @@ use crate::support::module::address;
 use crate::support::mqtt::Mqtt;
 use crate::support::provider::Provider;
 
+/// The number of mutated messages of each kind for one seed.
 const ROUNDS: i64 = 10;
 
+/// Returns a valid live message with the sequence number `n`. It has a point, its value, a command, and settings in
+/// which `key` is the owner's key.
 fn live(key: &str, n: i64) -> Value {
     let point = json!({ "device": "d", "point": "p", "name": "P", "type": "number", "writable": true, "reports": true,
         "min": 0, "max": 9, "step": 1, "unit": "W", "options": ["x"] });
@@ -29,6 +33,7 @@ fn live(key: &str, n: i64) -> Value {
         "commands": [command], "settings": settings })
 }
 
+/// Returns a valid batch with two readings.
 fn readings(n: i64) -> Value {
     json!({ "journal": "1", "after": 0, "last": n + 1, "readings": [["d", "p", 2 * n, 1.5], ["d", "p", 2 * n + 1, 2]] })
 }
@@ -40,6 +45,7 @@ fn mutate(part: &mut Value, random: &mut Random) {
     let others = [Value::Null, json!(false), json!(0.5), json!("x"), json!([]), json!({})];
     let (choice, index) = (random.random_range(0..6), random.random_range(0..1 << 16));
     let is_replaced = random.random_range(0..12) == 0;
+
     match part {
         Value::Array(items) if !is_replaced && !items.is_empty() => {
             let index = index % items.len();
@@ -55,6 +61,7 @@ fn mutate(part: &mut Value, random: &mut Random) {
     }
 }
 
+/// Returns a message as MessagePack with one or two mutations, and sometimes a random byte.
 fn damaged(mut message: Value, random: &mut Random) -> Vec<u8> {
     (0..random.random_range(1..3)).for_each(|_| mutate(&mut message, random));
     let mut bytes = rmp_serde::to_vec(&message).unwrap();
@@ -65,7 +72,7 @@ fn damaged(mut message: Value, random: &mut Random) -> Vec<u8> {
     bytes
 }
 
-/// Returns whether the provider took a message.
+/// Sends a message, and waits for the response. Returns whether the provider accepted the message.
 fn exchange(mqtt: &mut Mqtt, topic: &str, payload: Vec<u8>) -> bool {
     mqtt.publish_bytes(topic, payload);
     let is_response = |text: &String| ["seen", "stored", "error"].iter().any(|field| text.contains(field));
@@ -80,9 +87,11 @@ fn damaged_messages_get_a_response_and_break_no_route() {
     let seeds = std::env::var("HOME_TEST_SEEDS").map_or(10, |count| count.parse().unwrap());
     let provider = Provider::start();
     let (mut neighbour, mut taken) = (provider.join("a"), 0);
+
     let history = |query| history_path("d", "p", query);
     let paths = ["/api/devices", "/api/commands", "/api/rules", "/api/keys", "/api/session"].map(str::to_owned);
     let paths = [&paths[..], &[history("&from=0"), history("&from=0&to=5000&step=1000")]].concat();
+
     for seed in 0..seeds {
         let (mut random, name, key) = (Random::seed_from_u64(seed), format!("h{seed}"), format!("key-of-{seed:032}"));
         let created = provider.operator.expect(201, "POST", "/api/homes", &json!({ "name": name }));
@@ -91,8 +100,10 @@ fn damaged_messages_get_a_response_and_break_no_route() {
         let mut mqtt = Mqtt::connect(address(provider.url("mqtt")), connect).unwrap();
         mqtt.subscribe(&format!("hearsay/{name}/down"), QoS::AtMostOnce);
         let (api, topic) = (provider.operator.with_key(Some(&key)), |kind| format!("hearsay/{name}/{kind}"));
+
         assert!(exchange(&mut mqtt, &topic("live"), rmp_serde::to_vec(&live(&key, 0)).unwrap()));
         paths.iter().for_each(|path| drop(api.get(path)));
+
         for n in 1..=ROUNDS {
             taken += u64::from(exchange(&mut mqtt, &topic("live"), damaged(live(&key, n), &mut random)));
             taken += u64::from(exchange(&mut mqtt, &topic("readings"), damaged(readings(n), &mut random)));
@@ -104,8 +115,11 @@ fn damaged_messages_get_a_response_and_break_no_route() {
             let (status, body) = api.send("PUT", &format!("/api/commands/own{n}"), &order);
             assert!(status < 500 || body["title"] == "module not connected", "seed {seed}, round {n}: {body}");
         }
+
         assert_eq!(provider.operator.status("DELETE", &format!("/api/homes/{name}")), 204);
     }
+
+    // Each seed sends 20 mutated messages. Some must be accepted and some refused, or the mutations test little.
     assert!((seeds..19 * seeds).contains(&taken), "{taken} messages were taken");
     neighbour.devices.levels("a-meter", [7]);
     becomes(&json!([7]), || provider.api(&neighbour.module).history("a-meter", LEVEL));

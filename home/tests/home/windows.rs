@@ -1,4 +1,5 @@
-//! Certificates, keys and secrets with a byte order mark and CRLF, in each place that takes one.
+//! Tests that the smart home accepts certificates, keys and secrets that were saved on Windows, with a byte order mark
+//! and CRLF line ends, wherever it reads one. "Such" in the names of the tests refers to this format.
 
 use std::fs;
 use std::io::{self, Read as _, Write as _};
@@ -24,9 +25,10 @@ struct Issued {
     identity: Identity,
 }
 
-/// A service that takes one connection.
+/// A fake TLS server that accepts one connection.
 struct Service {
     address: String,
+    /// The result of its TLS handshake.
     handshake: mpsc::Receiver<io::Result<()>>,
 }
 
@@ -43,11 +45,13 @@ impl Issued {
         self.folder.path().join(name).to_str().unwrap().to_owned()
     }
 
-    /// Plays a service up to the end of its handshake of TLS. `begin` is the part of its protocol before that.
+    /// Starts a fake server that stops after its TLS handshake. `begin` plays the part of its protocol that comes
+    /// before TLS.
     fn serve(&self, begin: impl FnOnce(&mut TcpStream) -> io::Result<()> + Send + 'static) -> Service {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (address, (report, handshake)) = (listener.local_addr().unwrap().to_string(), mpsc::channel());
         let mut tls = ServerConnection::new(Arc::clone(self.identity.certificate.acceptor().config())).unwrap();
+
         std::thread::spawn(move || {
             let (mut socket, _) = listener.accept().unwrap();
             report.send(begin(&mut socket).and_then(|()| tls.complete_io(&mut socket).map(drop)))
@@ -77,12 +81,15 @@ fn a_module_presents_such_a_certificate_and_its_client_trusts_it() {
 fn a_module_opens_such_secrets() {
     let mut module = Module::start();
     module.stop();
+
     let certificate = fs::read(module.file("certificate.pem")).unwrap();
     let saved_again = |name| as_windows(&fs::read_to_string(module.file(name)).unwrap());
     fs::write(module.file("identity.pem"), saved_again("identity.pem")).unwrap();
     let login = module.login();
+    // The password is also saved as UTF-16.
     let password: Vec<u8> = saved_again("mqtt-password").encode_utf16().flat_map(u16::to_le_bytes).collect();
     fs::write(module.file("mqtt-password"), password).unwrap();
+
     module.resume();
     assert_eq!(fs::read(module.file("certificate.pem")).unwrap(), certificate);
     assert!(Mqtt::connect(module.address("mqtt"), login).is_ok());
@@ -97,19 +104,23 @@ fn a_broker_is_trusted_by_such_a_certificate() {
     broker.assert_trusted_by(&Process::start(module.env("SSL_CERT_FILE", issued.file("certificate.pem"))));
 }
 
-/// A provider connects to Valkey and InfluxDB only when it has a database, but reads their authorities first.
+/// A provider connects to Valkey and InfluxDB only once it has a database, but it reads their CA certificates before
+/// that. So those two need no fake server here.
 #[test]
 fn the_engines_of_a_provider_are_trusted_by_such_a_certificate() {
     let issued = Issued::new();
     let ca = issued.file("certificate.pem");
+
     let nats = issued.serve(|socket| socket.write_all(b"INFO {\"tls_required\":true}\r\n"));
-    // The provider ends when its database does, so that one answers last.
+    // The provider exits when its database fails, so the fake database responds last.
     let (release, released) = mpsc::channel();
     let postgres = issued.serve(move |socket| {
+        // PostgreSQL's SSLRequest has 8 bytes, and `S` accepts it.
         socket.read_exact(&mut [0; 8])?;
         released.recv().map_err(io::Error::other)?;
         socket.write_all(b"S")
     });
+
     let mut provider = program();
     provider.args(["provider", "--data", &issued.file("data")]).args([
         format!("--nats=tls://{}?ca={ca}", nats.address),
@@ -117,6 +128,7 @@ fn the_engines_of_a_provider_are_trusted_by_such_a_certificate() {
         format!("--cache=rediss://127.0.0.1:1?ca={ca}"),
         format!("--series=default=https://127.0.0.1:1/name?ca={ca}"),
     ]);
+
     let provider = Process::start(&mut provider);
     nats.assert_trusted_by(&provider);
     release.send(()).unwrap();

@@ -1,9 +1,16 @@
-//! Values and commands of each kind of component.
+//! Tests how each kind of component in Home Assistant's MQTT discovery (sensor, light, cover and so on) reads values
+//! and encodes commands.
+//!
+//! `Home::with(KIND, config)` describes one component, whose main point (a value that can be read or set) is `KIND.x`.
+//! The keys of `config` are Home Assistant's abbreviations, such as `stat_t` for `state_topic` and `cmd_t` for
+//! `command_topic`. `after` publishes a message and returns a point's value. `set` returns the messages of a command,
+//! each as `TOPIC PAYLOAD`.
 
 use serde_json::{Value as Json, json};
 
 use super::{Home, Kind, Value};
 
+/// Returns the minimum, maximum and step of a point.
 fn range(home: &Home, point: &str) -> [f64; 3] {
     let description = &home.point(point).description;
     [description.min, description.max, description.step].map(Option::unwrap)
@@ -26,6 +33,7 @@ fn a_unit_or_a_numeric_class_makes_a_sensor_a_number() {
 fn a_sensor_ignores_nonsense_and_becomes_unknown_on_failure() {
     let mut home = Home::with("sensor", json!({"stat_t": "s", "unit_of_meas": "W", "exp_aft": "90"}));
     assert_eq!(home.point("sensor.x").description.expire_after, Some(90_000));
+
     for unknown in ["None", "nan", "NaN", "-inf", "1e999"] {
         assert_eq!(home.after("s", " 1.50\n", "sensor.x"), 1.5);
         assert_eq!(home.after("s", "warm", "sensor.x"), 1.5);
@@ -58,9 +66,11 @@ fn a_switch_may_report_other_words_than_it_takes() {
     let config = json!({"stat_t": "s", "cmd_t": "c", "pl_on": "go", "stat_on": "running",
         "cmd_tpl": "{\"do\": \"{{ value }}\"}"});
     let mut home = Home::with("switch", config);
+
     assert_eq!(home.after("s", "go", "switch.x"), Json::Null);
     assert_eq!(home.after("s", "running", "switch.x"), true);
     assert_eq!(home.set("switch.x", true), [r#"c {"do": "go"}"#]);
+
     assert!(home.point("switch.x").description.reports);
     assert!(!Home::with("switch", json!({"cmd_t": "c"})).point("switch.x").description.reports);
 }
@@ -72,19 +82,24 @@ fn a_lock_keeps_its_value_while_it_moves() {
     assert_eq!(home.after("s", "UNLOCKING", "lock.x"), true);
     assert_eq!(home.after("s", "JAMMED", "lock.x"), Json::Null);
     assert_eq!(home.after("s", "UNLOCKED", "lock.x"), false);
+
     assert_eq!([home.set("lock.x", true), home.set("lock.x", false)], [["c LOCK"], ["c U"]]);
 }
 
 #[test]
 fn a_cover_scales_its_position() {
+    // The scale is inverted: the device reports 0 for open and 200 for closed.
     let mut config = json!({"cmd_t": "c", "pl_stop": null, "pl_cls": "DOWN", "pos_t": "p", "set_pos_t": "go",
         "pos_open": 0, "pos_clsd": "200"});
     let mut home = Home::with("cover", config.clone());
+
     assert_eq!(home.point("cover.x").description.options, ["open", "close"]);
     assert_eq!(home.set("cover.x", "close"), ["c DOWN"]);
+
     assert_eq!(home.after("p", "50", "cover.x.position"), 75);
     assert_eq!(home.after("p", json!({"position": 999, "tilt_position": 1}), "cover.x.position"), 0);
     assert_eq!(home.set("cover.x.position", 10), ["go 180"]);
+
     config["set_pos_tpl"] = json!("{{ position }} {{ value }} {{ position_closed }}");
     config["pos_tpl"] = json!("{{ position_closed - value | int }}");
     home.add("cover", config);
@@ -98,13 +113,17 @@ fn a_plain_light_is_turned_on_with_its_brightness_in_the_given_order() {
         json!({"cmd_t": "c", "stat_t": "s", "stat_val_tpl": "{{ value_json.on }}", "on_cmd_type": order,
             "bri_cmd_t": "b", "bri_stat_t": "s", "bri_val_tpl": "{{ value_json.level }}", "bri_scl": 10})
     };
+
     assert_eq!(Home::with("light", config("last")).set("light.x.brightness", 50), ["b 5", "c ON"]);
     assert_eq!(Home::with("light", config("first")).set("light.x.brightness", 1), ["c ON", "b 1"]);
+
     let mut home = Home::with("light", config("brightness"));
     assert_eq!(home.set("light.x", true), ["b 10"]);
     assert_eq!(home.after("s", json!({"on": "ON", "level": 3}), "light.x.brightness"), 30);
     assert_eq!(home.after("s", json!({"on": "OFF", "level": 0}), "light.x"), false);
     assert_eq!([home.set("light.x", true), home.set("light.x", false)], [["b 3"], ["c OFF"]]);
+
+    // The device has only ten levels, so a report of 50 % must confirm a command for 47 %.
     let encoded = home.devices.encode(home.handle("light.x.brightness"), &Value::Number(47.0)).unwrap();
     assert_eq!(encoded.expected, Value::Number(50.0));
 }
@@ -114,14 +133,19 @@ fn a_json_light_confirms_every_level_that_it_is_sent() {
     let config = json!({"schema": "json", "cmd_t": "c", "stat_t": "s", "sup_clrm": ["color_temp", "xy"],
         "clr_temp_k": true, "min_k": 2500, "max_k": 6500});
     let mut home = Home::with("light", config);
+
+    // The point is in mireds: 6500 K is 153, and 2500 K is 400.
     assert_eq!(range(&home, "light.x.color_temp"), [153.0, 400.0, 1.0]);
     assert_eq!(home.set("light.x.color_temp", 250), [r#"c {"state":"ON","color_temp":4000}"#]);
+
     for (point, levels) in [("light.x.brightness", 1..=100), ("light.x.color_temp", 153..=400)] {
         for level in levels {
             let sent = home.set(point, level).remove(0);
+            // `sent` starts with the topic and a space. Its payload is sent back as the light's state.
             assert_eq!(home.after("s", &sent[2..], point), level);
         }
     }
+
     assert_eq!(Home::with("light", json!({"schema": "json", "cmd_t": "c", "sup_clrm": ["onoff"]})).points.len(), 1);
 }
 
@@ -130,10 +154,13 @@ fn a_thermostat_has_defaults_and_only_the_points_that_it_has_topics_for() {
     let config = json!({"temp_cmd_t": "c", "temp_cmd_tpl": "{{ (value * 10) | int }}", "curr_temp_t": "s",
         "val_tpl": "{{ value_json.t }}", "temp_unit": "F"});
     let mut home = Home::with("climate", config);
+
     assert_eq!(home.ids(), ["d/climate.x.current", "d/climate.x.target"]);
+    // The default range is 7 to 35 °C, here in °F.
     assert_eq!(range(&home, "climate.x.target"), [44.6, 95.0, 1.0]);
     assert_eq!(home.set("climate.x.target", 68.5), ["c 685"]);
     assert_eq!(home.after("s", json!({"t": 66}), "climate.x.current"), 66);
+
     let home = Home::with("climate", json!({"mode_cmd_t": "m"}));
     assert_eq!(home.set("climate.x", "fan_only"), ["m fan_only"]);
 }
@@ -141,8 +168,10 @@ fn a_thermostat_has_defaults_and_only_the_points_that_it_has_topics_for() {
 #[test]
 fn a_number_stays_within_its_range() {
     let mut home = Home::with("number", json!({"cmd_t": "c", "stat_t": "s", "step": "0.5", "pl_rst": "-"}));
+
     assert_eq!(range(&home, "number.x"), [0.0, 100.0, 0.5]);
     assert_eq!([home.set("number.x", 7.0), home.set("number.x", 7.5)], [["c 7"], ["c 7.5"]]);
+
     assert_eq!(home.after("s", "7", "number.x"), 7);
     assert_eq!(home.after("s", "101", "number.x"), 7);
     assert_eq!(home.after("s", "-", "number.x"), Json::Null);
@@ -150,8 +179,10 @@ fn a_number_stays_within_its_range() {
 
 #[test]
 fn a_select_takes_its_options_even_if_they_are_cut() {
+    // Texts are limited to 255 bytes, and each `é` takes two.
     let (long, cut) = ("é".repeat(200), "é".repeat(127));
     let mut home = Home::with("select", json!({"cmd_t": "c", "stat_t": "s", "ops": ["none", 2, long]}));
+
     assert_eq!(home.after("s", "none", "select.x"), "none");
     assert_eq!(home.after("s", "other", "select.x"), "none");
     assert_eq!(home.after("s", &*long, "select.x"), cut);
@@ -166,10 +197,13 @@ fn a_trigger_fires_on_each_fresh_match() {
     let config = json!({"t": "t", "val_tpl": "{{ value_json.key }}", "pl": 2,
         "type": "button_long_press", "stype": "button_2"});
     home.add("device_automation", config);
+
+    // Neither the message before the description nor this replay (`false` means not fresh) may fire the trigger.
     home.receive("t", br#"{"key": 2}"#, false);
     for key in [2, 1, 2] {
         home.send("t", json!({"key": key}));
     }
+
     let seen = home.point("device_automation.x");
     assert_eq!((seen.fresh.len(), &*seen.description.name), (2, "Button 2 long press"));
 }
@@ -185,9 +219,11 @@ fn a_failing_command_template_sends_nothing() {
 fn a_sensor_is_listed_as_skipped_while_its_reports_are_not_numbers() {
     let mut home = Home::with("sensor", json!({"stat_t": "t", "unit_of_meas": "W"}));
     home.send("t", "7");
+
     assert_eq!(home.after("t", "21,5", "sensor.x"), 7);
     let reason = "The last report of sensor.x was ignored: \"21,5\" is not a number such as 21.5.";
     assert_eq!(home.devices.skipped(), [(super::topic("sensor"), reason.to_owned())]);
+
     for report in ["nan", "", "8"] {
         home.send("t", report);
         assert_eq!(home.devices.skipped(), []);
@@ -204,6 +240,7 @@ fn an_empty_field_clears_a_text_and_a_missing_one_does_not() {
         }
         assert_eq!(home.after("s", json!({"e": ""}), "sensor.x"), "", "{read}");
     }
+
     for config in [json!({"stat_t": "s"}), json!({"stat_t": "s", "val_tpl": "{{ value | trim }}"})] {
         let mut home = Home::with("sensor", config);
         assert_eq!(["E4", ""].map(|text| home.after("s", text, "sensor.x")), ["E4", ""]);
@@ -241,9 +278,11 @@ fn neither_a_repeat_nor_a_new_description_takes_a_placeholder() {
             "avty_t": "s", "avty_tpl": "{{ 'online' if value_json.t is defined else 'offline' }}"})
     };
     let mut home = Home::with("sensor", config(0));
+
     for payload in [json!({"t": 21}), json!({}), json!({})] {
         assert_eq!(home.after("s", payload, "sensor.x"), 21);
     }
+
     home.add("sensor", config(1));
     assert_eq!((home.value("sensor.x"), home.point("sensor.x").available), (json!(21), false));
 }
@@ -262,12 +301,16 @@ fn a_fan_has_steps() {
     let config = json!({"cmd_t": "c", "pct_cmd_t": "p", "pct_stat_t": "s", "spd_rng_max": 3, "osc_cmd_t": "o",
         "dir_cmd_t": "d", "pr_modes": ["eco"], "pr_mode_cmd_t": "m"});
     let mut home = Home::with("fan", config);
+
     assert_eq!(
         [0, 33, 50, 100].map(|percent| home.set("fan.x.percentage", percent)),
         [["p 0"], ["p 1"], ["p 2"], ["p 3"]]
     );
+
+    // Step 2 of 3 is 66 %. Step 4 is out of range, so the value stays.
     assert_eq!(["2", "4"].map(|step| home.after("s", step, "fan.x.percentage")), [66, 66]);
     assert!(home.confirms("fan.x.percentage", 50) && !home.confirms("fan.x.percentage", 33));
+
     assert_eq!([home.set("fan.x", true), home.set("fan.x.oscillation", true)], [["c ON"], ["o oscillate_on"]]);
     assert_eq!([home.set("fan.x.preset", "eco"), home.set("fan.x.direction", "reverse")], [["m eco"], ["d reverse"]]);
 }
@@ -279,7 +322,9 @@ fn a_valve_is_open_or_has_a_position() {
         ["open", "closing", r#"{"state":"closed"}"#].map(|state| home.after("s", state, "valve.x")),
         [true, true, false]
     );
+
     assert_eq!([home.set("valve.x", false), home.set("valve.x.stop", "stop")], [["c CLOSE"], ["c HALT"]]);
+
     home.add("valve", json!({"stat_t": "s", "cmd_t": "c", "pos": true, "pos_open": 200}));
     assert_eq!(
         ["50", r#"{"position":20}"#, "opening"].map(|state| home.after("s", state, "valve.x.position")),
@@ -295,6 +340,7 @@ fn a_text_has_bounds_and_a_password_no_value() {
     assert_eq!(home.set("text.x", "abc"), ["c abc"]);
     assert!(home.encode("text.x", "abcd").is_err() && home.encode("text.x", "1a").is_err());
     assert_eq!(home.after("s", "ab", "text.x"), "ab");
+
     let mut home = Home::with("text", json!({"stat_t": "s", "cmd_t": "c", "mode": "password"}));
     assert_eq!(home.after("s", "secret", "text.x"), json!(null));
 }
@@ -317,8 +363,11 @@ fn scenes_sirens_slats_and_air_conditioners_take_commands() {
 fn an_update_compares_its_versions_once_per_message() {
     let mut home = Home::with("update", json!({"stat_t": "s", "l_ver_t": "l", "cmd_t": "c"}));
     assert_eq!(home.after("s", "1.9.0", "update.x"), json!(null));
+
     let latest = ["1.10.0", "1.9.0", "1.8.2", "1.9.0-beta", "nightly"];
     assert_eq!(latest.map(|version| home.after("l", version, "update.x")), [true, false, false, false, true]);
+
+    // One change each for the installed version, the latest version and the result of their comparison.
     assert_eq!(home.send("s", json!({"installed_version": "2", "latest_version": "2"})).len(), 3);
     assert_eq!([home.value("update.x"), home.value("update.x.latest_version")], [json!(false), json!("2")]);
     assert!(home.points.values().all(|seen| !seen.description.writable));
@@ -330,8 +379,10 @@ fn an_event_has_a_point_for_each_type() {
     let config = |key| json!({"stat_t": "s", "evt_typ": ["a", "b"], "val_tpl": template(key)});
     let mut home = Home::with("event", config("left"));
     home.send("homeassistant/event/d/y/config", config("right"));
+
     for fresh in [true, false, true] {
         home.receive("s", br#"{"left":"a","right":"b"}"#, fresh);
     }
+
     assert_eq!(["x.a", "x.b", "y.a", "y.b"].map(|id| home.point(&format!("event.{id}")).fresh.len()), [2, 0, 0, 2]);
 }

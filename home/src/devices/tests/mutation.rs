@@ -1,4 +1,5 @@
-//! Seeded mutations of descriptions and states. `Home` checks each change that they cause.
+//! Fuzzes the translation of MQTT messages with seeded mutations of device descriptions and state reports. The test
+//! harness `Home` asserts that every change which they cause is valid.
 
 use rand::{RngExt, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus as Rng;
@@ -6,6 +7,8 @@ use serde_json::{Value as Json, json};
 
 use super::{Home, Kind, Value, bytes, shelly, tasmota, topic};
 
+/// Returns the topics and payloads that are mutated: descriptions and reports of Home Assistant's discovery, Tasmota
+/// and Shelly.
 fn corpus() -> Vec<(String, Json)> {
     let options = json!({"~": "s", "stat_t": "~", "cmd_t": "~/set", "t": "+", "dev": {"ids": ["d"], "name": "D"},
         "avty": [{"t": "s"}, {"t": "up"}],
@@ -19,9 +22,11 @@ fn corpus() -> Vec<(String, Json)> {
     let templated = json!({"schema": "template", "stat_t": "s", "cmd_t": "c", "cmd_on_tpl": "{{ red }}",
         "cmd_off_tpl": "0", "r_tpl": "{{ value_json.a }}", "g_tpl": "1", "b_tpl": "2", "fx_list": ["a"]});
     let dated = "{{ (strptime('1.2.2026', '%d.%m.%Y') - timedelta(days=value_json.a)).strftime('%F %T') }}";
+
     let kinds = "sensor binary_sensor switch lock light cover climate number select button device_automation";
     let mut corpus: Vec<_> = kinds.split(' ').map(|kind| (topic(kind), options.clone())).collect();
     corpus.extend("event fan valve text scene update siren".split(' ').map(|kind| (topic(kind), further.clone())));
+
     let components = json!({"x": {"p": "sensor", "name": "X"}, "y": {"p": "light", "schema": "json", "cmd_t": "c"}});
     let parts = json!({"cct:0": {"output": true, "brightness": 5, "ct": 3000}, "input:0": {"state": null},
         "cover:0": {"state": "open", "current_pos": 9}, "rgb:0": {"rgb": [1, 2, 3]}});
@@ -57,12 +62,14 @@ fn corpus() -> Vec<(String, Json)> {
         (shelly::ANSWER, json!({"id": 2, "src": "s", "error": {"code": 1, "message": "m"}})),
     ];
     corpus.extend(others.map(|(topic, payload)| (topic.to_owned(), payload)));
+
     corpus
 }
 
-/// Replaces one part of a value by something odd, or changes a character of it.
+/// Replaces one random part of a JSON value with an odd value, or inserts a special character into one of its strings.
 fn mutate(json: &mut Json, rng: &mut Rng) {
     let pick = rng.random_range(0..1000);
+
     match json {
         Json::Object(object) if pick % 10 > 0 && !object.is_empty() => {
             let index = rng.random_range(0..object.len());
@@ -98,6 +105,8 @@ fn mutated_messages_keep_the_invariants() {
             payload.push(rng.random());
         }
         home.receive(&topic, &payload, rng.random());
+
+        // Every 20th round, encode a command for each writable point.
         for (&handle, seen) in home.points.iter().filter(|(_, seen)| seen.description.writable && round % 20 == 0) {
             let point = &seen.description;
             let color = (point.kind == Kind::Text).then(|| "#80ff00".to_owned());
@@ -108,12 +117,17 @@ fn mutated_messages_keep_the_invariants() {
                 commands += 1;
             }
         }
+
         if round % 200 == 0 {
+            // 500 bytes is `limits::REASON_BYTES`.
             assert!(home.devices.skipped().iter().all(|(_, reason)| reason.len() <= 500));
             assert_eq!(home.restart().ids(), home.ids());
         }
     }
+
+    // Guards against a run in which so few points are writable that the check of commands means little.
     assert!(commands > test_support::size(500, 1000), "{commands}");
+
     while let Some(device) = home.points.values().next().map(|seen| seen.description.device.clone()) {
         let mut changes = Vec::new();
         assert!(!home.devices.forget(&device, &mut changes).is_empty());

@@ -1,4 +1,7 @@
-//! Ignored input is listed until it is corrected.
+//! Tests that input which the smart home ignores appears in the list of skipped topics until the device corrects it.
+//!
+//! `Home::reason` returns the explanation that the list gives for a topic. The keys in descriptions are Home
+//! Assistant's abbreviations, such as `stat_t` for `state_topic`.
 
 use serde_json::json;
 
@@ -21,8 +24,10 @@ fn an_ignored_report_is_listed_until_a_good_one() {
     ] {
         (config["stat_t"], config["cmd_t"]) = (json!("s"), json!("c"));
         let mut home = Home::with(kind, config);
+
         home.send("s", bad);
         assert!(home.reason(&topic(kind)).contains(reason), "{reason}: {:?}", home.devices.skipped());
+
         home.send("s", good);
         assert_eq!(home.devices.skipped(), []);
     }
@@ -32,6 +37,8 @@ fn an_ignored_report_is_listed_until_a_good_one() {
 fn a_template_that_has_worked_may_fail_for_a_while() {
     let mut home = Home::with("sensor", json!({"stat_t": "s", "val_tpl": "{{ value_json.a + 1 }}"}));
     home.send("s", json!({"a": 1}));
+
+    // The template is listed only after ten failures in a row.
     for _ in 0..10 {
         assert_eq!(home.devices.skipped(), []);
         home.send("s", "{}");
@@ -42,16 +49,20 @@ fn a_template_that_has_worked_may_fail_for_a_while() {
 #[test]
 fn another_prefix_is_listed_or_used() {
     let (mut home, other, config) = (Home::default(), "my/ha/sensor/d/x/config", json!({"stat_t": "s"}));
+
     home.send("my/light/hall/config", json!({"level": 3}));
     home.send(other, config.clone());
     assert!(home.reason(other).ends_with("--discovery-prefix my/ha"));
     home.send(other, "");
     assert_eq!(home.devices.skipped(), []);
+
     home.devices.set_prefixes(vec!["my/ha".to_owned()]);
     home.send(other, config.clone());
     home.add("binary_sensor", config.clone());
     assert_eq!(home.restart().ids(), ["d/binary_sensor.x", "d/sensor.x"]);
     assert_eq!(home.devices.requests()[0].topic, "my/ha/status");
+
+    // One topic more than the list accepts.
     for n in 0..=limits::NOTICES {
         home.send(&format!("third/sensor/{n}/config"), config.clone());
     }
@@ -62,20 +73,25 @@ fn another_prefix_is_listed_or_used() {
 fn the_troubles_of_tasmotas_are_listed() {
     let mut home = Home::default();
     let [first, second, sensors] = ["a/config", "b/config", "a/sensors"].map(|end| format!("tasmota/discovery/{end}"));
+
+    // Both devices have the same Tasmota `Topic` (the key `t`), until the second gets its own.
     home.send(&first, tasmota::config(&json!({"rl": [1]})));
     home.send(&second, tasmota::config(&json!({"rl": [1]})));
     assert!(home.reason(&first).contains("Tasmota b has the same") && home.reason(&second).contains("Tasmota a"));
+
     home.send(&second, tasmota::config(&json!({"rl": [1], "t": "own"})));
     home.send(&sensors, json!({"sn": {}}));
     home.send("tele/strip/SENSOR", json!({"Meter": {"Power": 1}}));
     assert!(home.reason(&sensors).contains("Meter reports"));
     home.send(&sensors, json!({"sn": {"Meter": {"Power": 1}}}));
+
     home.send("tele/own/SENSOR", json!({"ZbReceived": {"0x1234": {"Power": 1}}}));
     assert!(home.reason("tele/own/SENSOR").contains("ZbReceived"));
     for receiver in ["RfReceived", "IrReceived"] {
         home.send(&format!("tele/{receiver}/RESULT"), json!({receiver: {"Data": "A1B2C3"}}));
         assert!(home.reason(&format!("tele/{receiver}/RESULT")).contains(receiver));
     }
+
     home.send(&second, "");
     assert_eq!(home.devices.skipped(), []);
 }
@@ -85,8 +101,10 @@ fn messages_for_others_on_a_shared_topic_are_not_listed() {
     let mut home = Home::with("binary_sensor", json!({"stat_t": "s", "pl_on": "A1", "off_dly": 5}));
     home.add("event", json!({"stat_t": "s", "evt_typ": ["a"], "val_tpl": "{{ value_json.events.0 | to_json }}"}));
     home.add("sensor", json!({"stat_t": "s", "val_tpl": "{{ value_json.a }}"}));
+
     home.send("s", json!({"b": 1}));
     home.send("tasmota/discovery/a/config", tasmota::config(&json!({"so": {"4": 1}})));
     assert_eq!(home.after("stat/strip/POWER", json!({"POWER": "ON"}), "switch.1"), true);
+
     assert_eq!(home.devices.skipped(), []);
 }

@@ -1,4 +1,10 @@
-//! Tasmota's discovery.
+//! Tests the discovery of devices with the Tasmota firmware, which describe themselves in a `config` and a `sensors`
+//! message.
+//!
+//! The short keys are Tasmota's own. `rl` lists the relays (1 is a switch, 2 a light, 3 half of a shutter), `lt_st` is
+//! the number of a light's channels, `so` holds the `SetOption` flags by number, `t` is the setting `Topic`, and `ft`
+//! is `FullTopic`, the pattern of all topics. `after` publishes a message and returns a point's value. `set` returns
+//! the messages of a command, each as `TOPIC PAYLOAD`.
 
 use serde_json::{Value as Json, json};
 
@@ -7,7 +13,7 @@ use super::{Home, Publish};
 const CONFIG: &str = "tasmota/discovery/02BB00000001/config";
 const SENSORS: &str = "tasmota/discovery/02BB00000001/sensors";
 
-/// Returns a description, with some fields replaced.
+/// Returns the `config` message of a power strip with one relay, with the fields in `changes` added or replaced.
 pub(super) fn config(changes: &Json) -> Json {
     let mut config = json!({"dn": "Strip", "fn": ["Strip", "Fan", null], "hn": "host", "t": "strip",
         "ft": "%prefix%/%topic%/", "tp": ["cmnd", "stat", "tele"], "onln": "Online", "ofln": "Offline",
@@ -16,6 +22,7 @@ pub(super) fn config(changes: &Json) -> Json {
     config
 }
 
+/// Returns a home that has discovered the device of `config(changes)`.
 fn home(changes: &Json) -> Home {
     let mut home = Home::default();
     home.send(CONFIG, config(changes));
@@ -26,6 +33,7 @@ fn home(changes: &Json) -> Home {
 fn topics_and_words_are_the_devices_own() {
     let mut home = home(&json!({"ft": "%hostname%/%id%/%topic%/%prefix%", "tp": ["do", "did", "is"],
         "state": ["AUS", "AN"], "onln": "da"}));
+
     assert_eq!(home.set("switch.1", true), ["host/02BB00000001/strip/do/Power1 AN"]);
     assert_eq!(home.after("host/02BB00000001/strip/did/POWER", "AN", "switch.1"), true);
     home.send("host/02BB00000001/strip/is/LWT", "da");
@@ -37,9 +45,11 @@ fn each_relay_reads_its_own_key() {
     let mut home = home(&json!({"rl": [1, 1, 2, 3, 3], "lt_st": 1}));
     let points = ["switch.1", "switch.2", "light.3", "light.3.brightness"];
     assert_eq!(points.map(|id| home.point(id).description.name.clone()), ["Switch 1", "Fan", "Light 3", "Brightness"]);
+
     home.send("tele/strip/STATE", json!({"POWER1": "ON", "POWER2": "OFF", "POWER3": "ON", "Dimmer": 8}));
     home.send("stat/strip/STATUS11", json!({"StatusSTS": {"POWER3": "OFF"}}));
     assert_eq!(json!(points.map(|id| home.value(id))), json!([true, false, false, 8]));
+
     assert_eq!(home.set("switch.2", true), ["cmnd/strip/Power2 ON"]);
 }
 
@@ -54,8 +64,11 @@ fn results_may_come_on_the_topic_of_their_command() {
 
 #[test]
 fn separate_lights_have_separate_dimmers() {
+    // With `SetOption68`, each channel is a light of its own.
     let channels = home(&json!({"rl": [2, 2], "lt_st": 2, "so": {"68": 1}}));
     assert_eq!(channels.set("light.2.brightness", 5), ["cmnd/strip/Channel2 5"]);
+
+    // With `lk` 0, colour and white are two separate lights.
     let split = home(&json!({"rl": [1, 2, 2], "lt_st": 5, "lk": 0}));
     assert_eq!(split.set("light.3.brightness", 5), ["cmnd/strip/Dimmer2 5"]);
 }
@@ -64,12 +77,15 @@ fn separate_lights_have_separate_dimmers() {
 fn a_device_is_asked_once_when_it_is_online_whichever_message_is_first() {
     let request = [Publish { topic: "cmnd/strip/STATE".to_owned(), payload: String::new() }];
     let mut home = Home::default();
+
     home.receive("tele/strip/LWT", b"Online", false);
     home.send(CONFIG, config(&json!({"rl": [1, 1]})));
     assert_eq!(std::mem::take(&mut home.asked), request);
+
     home.send("tele/strip/LWT", "Offline");
     home.send("tele/strip/LWT", "Online");
     assert_eq!(home.asked, request);
+
     assert_eq!(home.restart().devices.requests(), request);
 }
 
@@ -85,8 +101,10 @@ fn sensors_are_nested_and_have_units() {
     let mut home = Home::default();
     let sample = json!({"Time": "x", "TempUnit": "F", "DS18B20-1": {"Id": "0A", "Temperature": 70.5},
         "ENERGY": {"Power": [3, 4], "Factor": 0.5}, "ANALOG": {"CTEnergy1": {"Current": 2}}, "SDS": {"PM2.5": 9}});
+
     home.send(SENSORS, json!({"sn": sample}));
     assert!(home.points.is_empty() && home.reason(SENSORS).contains("config"));
+
     home.send(CONFIG, config(&json!({"rl": [0]})));
     assert_eq!(home.restart().points.len(), 6);
     for (id, name, unit, value) in [
@@ -100,6 +118,7 @@ fn sensors_are_nested_and_have_units() {
         assert_eq!((&*seen.description.name, seen.description.unit.as_deref()), (name, unit));
         assert_eq!((json!(seen.value).as_f64(), seen.fresh.len()), (Some(value), 0));
     }
+
     let power = "sensor.ENERGY.Power.0";
     assert_eq!(home.after("stat/strip/STATUS10", json!({"StatusSNS": {"ENERGY": {"Power": [7]}}}), power), 7);
     assert_eq!(home.send(SENSORS, json!({"sn": sample})), []);
@@ -110,10 +129,13 @@ fn sensors_are_nested_and_have_units() {
 fn sensors_follow_the_config_and_are_forgotten_with_it() {
     let mut home = home(&json!({}));
     home.send(SENSORS, json!({"sn": {"A": {"B": 1}}}));
+
     home.send(CONFIG, config(&json!({"t": "new"})));
     assert_eq!(home.after("tele/new/SENSOR", json!({"A": {"B": 2}}), "sensor.A.B"), 2);
+
     home.send(CONFIG, "");
     assert!(home.points.is_empty());
+
     home.send(CONFIG, config(&json!({})));
     let mut changes = Vec::new();
     assert_eq!(home.devices.forget("02BB00000001", &mut changes), [CONFIG, SENSORS]);
@@ -146,16 +168,19 @@ fn a_meter_may_report_fewer_phases_than_it_announced() {
 
 #[test]
 fn a_level_turns_the_light_on_even_if_the_device_would_not() {
+    // With `SetOption20`, a new level does not turn the light on.
     let home = home(&json!({"rl": [2], "lt_st": 1, "so": {"20": 1}}));
     assert_eq!(home.set("light.1.brightness", 5), ["cmnd/strip/Dimmer 5", "cmnd/strip/Power1 ON"]);
 }
 
 #[test]
 fn lights_with_two_whites_have_a_colour_temperature() {
+    // `SetOption82` narrows the range to 200 to 380 mireds.
     let mut bulb = home(&json!({"rl": [2], "lt_st": 5, "so": {"82": 1}}));
     assert_eq!(bulb.after("stat/strip/RESULT", json!({"POWER": "ON", "CT": 320}), "light.1.color_temp"), 320);
     assert_eq!(bulb.set("light.1.color_temp", 250), ["cmnd/strip/CT 250"]);
     assert_eq!(bulb.point("light.1.color_temp").description.max, Some(380.0));
+
     for (changes, expected) in [
         (json!({"rl": [2], "lt_st": 2}), vec!["light.1.color_temp"]),
         (json!({"rl": [2], "lt_st": 4}), vec![]),
@@ -163,6 +188,7 @@ fn lights_with_two_whites_have_a_colour_temperature() {
         (json!({"rl": [2, 2], "lt_st": 2, "so": {"68": 1}}), vec![]),
     ] {
         let ids = home(&changes).ids();
+        // The first 13 bytes of an id are the MAC address and a slash.
         let found: Vec<_> = ids.iter().filter(|id| id.ends_with("temp")).map(|id| &id[13..]).collect();
         assert_eq!(found, expected, "{changes}");
     }
@@ -170,10 +196,13 @@ fn lights_with_two_whites_have_a_colour_temperature() {
 
 #[test]
 fn two_relays_make_a_shutter_which_may_be_inverted() {
+    // `sho` holds the options of each shutter. Their lowest bit inverts the position.
     let mut home = home(&json!({"rl": [3, 3, 3, 3], "sho": [0, 5]}));
     assert_eq!((home.points.len(), home.devices.skipped()), (4, vec![]));
+
     assert_eq!(home.after(SENSORS, json!({"sn": {"Shutter1": {"Position": 12}}}), "cover.1.position"), 12);
     assert_eq!(home.after("stat/strip/RESULT", json!({"Shutter2": {"Position": 30}}), "cover.2.position"), 70);
+
     assert_eq!(home.set("cover.1.position", 0), ["cmnd/strip/ShutterPosition1 0"]);
     assert_eq!(home.set("cover.2.position", 10), ["cmnd/strip/ShutterPosition2 90"]);
     assert_eq!(home.set("cover.1", "open"), ["cmnd/strip/ShutterOpen1 "]);
@@ -182,8 +211,10 @@ fn two_relays_make_a_shutter_which_may_be_inverted() {
 
 #[test]
 fn a_detached_switch_has_a_state_or_an_event() {
+    // `swc` holds the `SwitchMode` of each switch: 1 has a state, 0 toggles, 13 sends pulses, and -1 gives no point.
     let mut home = home(&json!({"rl": [0], "swc": [1, 0, 13, -1], "swn": ["Gate", null, null, null]}));
     assert_eq!(home.points.len(), 3);
+
     assert_eq!(home.after(SENSORS, json!({"sn": {"Gate": "OFF", "Switch3": "ON"}}), "input.1"), false);
     assert_eq!(home.after("stat/strip/RESULT", json!({"Gate": {"Action": "ON"}}), "input.1"), true);
     assert_eq!(home.after("stat/strip/RESULT", json!({"Switch2": {"Action": "TOGGLE"}}), "input.2.toggle"), true);
@@ -192,7 +223,9 @@ fn a_detached_switch_has_a_state_or_an_event() {
 
 #[test]
 fn a_detached_button_has_an_event_for_each_kind_of_press() {
+    // Without `SetOption73` a button is not detached, so the only point is the relay.
     assert_eq!(home(&json!({"btn": [1]})).points.len(), 1);
+
     let mut home = home(&json!({"btn": [0, 1], "so": {"73": 1}, "state": ["AUS", "AN", "UM", "LANG"]}));
     home.send("stat/strip/RESULT", json!({"Button2": {"Action": "LANG"}}));
     assert_eq!(["button.2.hold", "button.2.single"].map(|id| home.point(id).fresh.len()), [1, 0]);
@@ -207,6 +240,7 @@ fn a_probe_that_vanishes_from_the_reports_is_unavailable_until_it_returns() {
     home.send("tele/strip/LWT", "Online");
 
     for rest in [json!({"DS18B20-1": {"Temperature": 4}}), json!({"DS18B20-1": {"Temperature": 4}, "DS18B20-2": {}})] {
+        // A sensor becomes unavailable when it is missing from three successive reports.
         for _ in 0..3 {
             assert!(home.point(second).available);
             home.send("tele/strip/SENSOR", rest.clone());

@@ -1,21 +1,26 @@
-//! Templates give what they give in Home Assistant.
+//! Tests that the Jinja templates in device descriptions give the same results as in Home Assistant.
 
 use serde_json::{Value as Json, json};
 
 use super::{Home, topic};
 
-/// Returns what a text sensor reports: nothing, null, or the output of its template.
+/// Runs a text sensor's template on a fixed JSON message. Returns the template's output, JSON null if the value becomes
+/// unknown, or `None` if the sensor reports nothing.
 fn report(template: &str) -> Option<Json> {
     let mut home = Home::with("sensor", json!({"stat_t": "s", "val_tpl": template}));
     assert_eq!(home.devices.skipped(), [], "{template}");
+
+    // 2026-07-01 10:00:00.4 UTC.
     home.devices.set_time(1_782_900_000_400);
     home.devices.set_zone(jiff::tz::TimeZone::get("Europe/Berlin").ok());
+
     let state =
         json!({"f": 21.456, "i": 5, "n": null, "t": true, "s": "Ab,c", "d": "12", "l": [1, 2], "o": {"k": "v"}});
     home.send("s", state);
     home.point("sensor.x").fresh.first().map(|value| json!(value))
 }
 
+/// Evaluates one expression with `report`. `@` is short for `value_json`.
 fn expression(expression: &str) -> Option<Json> {
     report(&format!("{{{{ {} }}}}", expression.replace('@', "value_json")))
 }
@@ -78,9 +83,11 @@ fn a_missing_field_changes_nothing_unless_the_template_handles_it() {
     for source in sources {
         assert_eq!(expression(source), None, "{source}");
     }
+
     for source in ["@.n", "@.get('x')", "@.x | default(None)", "'nan' | float"] {
         assert_eq!(expression(source), Some(Json::Null), "{source}");
     }
+
     assert_eq!(expression("'on' if @.x is defined else 'off'"), Some(json!("off")));
 }
 
@@ -138,6 +145,7 @@ fn dates_are_in_the_zone_of_the_home() {
     ] {
         assert_eq!(expression(source), Some(json!(expected)), "{source}");
     }
+
     for source in ["now() - timedelta(seconds=@.x)", "as_timestamp(now()) - @.x", "@.x | timestamp_local", "now() + 1"]
     {
         assert_eq!(expression(source), None, "{source}");
@@ -150,5 +158,6 @@ fn a_loop_can_collect_pairs() {
         {% if not v %}{% continue %}{% endif %}{% set n.all = n.all + [(k, v)] %}{% endfor %}\
         {{ dict.from_keys(n.all | reject('eq', ('c', 3))) | to_json }}";
     assert_eq!(report(template), Some(json!(r#"{"a":1}"#)));
+    // A value is copied when it is stored in a namespace, so this makes no cycle.
     assert_eq!(report("{% set n = namespace(a=1) %}{% set n.a = n %}{{ n.a.a }}"), Some(json!("1")));
 }

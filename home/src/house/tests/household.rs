@@ -1,4 +1,7 @@
-//! A house in virtual time, with plugs that respond and a receiver of notifications.
+//! A test harness that runs a `House`, the smart home's logic without IO, in virtual time. It simulates the database,
+//! plugs that respond to commands, and a receiver of notifications.
+//!
+//! Times are in milliseconds, and *ticks* are the monotonic clock, which starts at 0.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +18,7 @@ pub(super) const MINUTE: i64 = 60_000;
 pub(super) const HOUR: i64 = 60 * MINUTE;
 pub(super) const PLUGS: [&str; 5] = ["heater", "lamp", "porch", "kettle", "pump"];
 
-/// Device and point of each sensor. It reports on a topic with the device's name.
+/// The device id and the component kind of each sensor. A sensor reports on the topic that equals its device id.
 const SENSORS: [(&str, &str); 5] = [
     ("temperature", "sensor"),
     ("illuminance", "sensor"),
@@ -24,43 +27,54 @@ const SENSORS: [(&str, &str); 5] = [
     ("moisture", "binary_sensor"),
 ];
 
+/// A simulated smart plug.
 #[derive(Default)]
 pub(super) struct Plug {
     pub(super) is_on: bool,
+    /// Whether the plug is offline.
     pub(super) is_away: bool,
-    /// It ignores commands.
+    /// Whether the plug ignores commands, although it is online.
     pub(super) is_deaf: bool,
-    /// Milliseconds until it reports.
+    /// The time from a command to the plug's report of its new state.
     pub(super) delay: i64,
 }
 
+/// A house with its simulated surroundings.
 pub(super) struct Household {
     pub(super) house: House,
     pub(super) now: Now,
+    /// The saved state from which a restart builds the house.
     pub(super) disk: Saved,
     pub(super) plugs: BTreeMap<&'static str, Plug>,
-    /// Ticks, topic and payload of the reports that are on their way.
+    /// The reports that are on their way to the house, each with its arrival time in ticks, its topic and its payload.
     reports: Vec<(i64, String, String)>,
+    /// The commands in the database, by id.
     pub(super) commands: BTreeMap<String, Command>,
-    /// Time, device and payload.
+    /// The time, device and payload of each published command.
     pub(super) published: Vec<(Now, String, String)>,
+    /// The HTTP status with which the receiver of notifications responds. A 429 asks for a pause of 5 minutes.
     pub(super) receiver_status: u16,
+    /// The delivered notifications, each with its time in ticks.
     pub(super) notified: Vec<(i64, Notification)>,
-    /// Longest time between two calls of the house.
+    /// The longest step by which `run` advances the time between two calls to the house.
     pub(super) tick: i64,
     /// Makes the process crash at its next command: before the commit (0), after it (1), or after publishing (2).
     pub(super) crash: Option<u8>,
+    /// The number of starts so far.
     pub(super) boots: u64,
 }
 
+/// Parses a timestamp into Unix milliseconds.
 pub(super) fn at(text: &str) -> i64 {
     text.parse::<jiff::Timestamp>().unwrap().as_millisecond()
 }
 
+/// Returns the JSON of an action or a command that switches a plug.
 pub(super) fn set(plug: &str, value: bool) -> Json {
     json!({"device": plug, "point": "switch.p", "value": value})
 }
 
+/// Returns the JSON of a rule's condition on a sensor or plug. `fields` holds the comparison, such as `{"below": 19}`.
 pub(super) fn test(device: &str, mut fields: Json) -> Json {
     let kind = SENSORS.iter().find(|(name, _)| *name == device).map_or("switch", |(_, kind)| kind);
     (fields["device"], fields["point"]) = (json!(device), json!(format!("{kind}.p")));
@@ -72,12 +86,14 @@ fn word(is_on: bool) -> &'static str {
 }
 
 impl Household {
-    /// Starts on a Friday at midnight in Berlin.
+    /// Returns a household with the plugs, the sensors, a dimmer and the notification channel `phone`. Its clock starts
+    /// on Friday, 1 January 2027, at midnight in Berlin.
     pub(super) fn new() -> Self {
         let mut disk = Saved::default();
         let place = json!({"zone": "Europe/Berlin", "latitude": 52.52, "longitude": 13.4});
         let extended = json!({"place": place, "channels": {"phone": {"webhook": "http://127.0.0.1/"}}});
         disk.settings.extended = serde_json::from_value(extended).unwrap();
+
         let plugs = PLUGS.map(|id| (id, "switch", json!({"avty_t": format!("{id}/online")})));
         let sensors = SENSORS.map(|(id, kind)| (id, kind, json!({"dev_cla": id, "unit_of_meas": "%"})));
         let light = ("dimmer", "light", json!({"schema": "json", "brightness": true, "brightness_scale": 100}));
@@ -86,6 +102,7 @@ impl Household {
             (json["stat_t"], json["cmd_t"]) = (json!(id), json!(format!("{id}/set")));
             disk.descriptions.push((format!("homeassistant/{kind}/{id}/p/config"), json.to_string().into()));
         }
+
         let mut home = Self {
             house: House::default(),
             now: Now { wall: at("2027-01-01T00:00+01"), ticks: 0 },
@@ -104,9 +121,12 @@ impl Household {
         home
     }
 
+    /// Restarts the house from its saved state after `downtime`. Reports on their way are lost, and each plug announces
+    /// itself again.
     pub(super) fn restart(&mut self, downtime: i64) {
         (self.boots, self.now) = (self.boots + 1, self.now.after(downtime));
         self.reports.clear();
+
         self.house = House::new(self.disk.clone(), self.boots, self.now);
         self.house.advance(self.now);
         self.house.set_connected(true);
@@ -117,9 +137,12 @@ impl Household {
         self.plugs.get_mut(id).unwrap()
     }
 
+    /// Takes a plug offline or brings it online, and drops its pending reports. A plug that comes online reports its
+    /// state.
     pub(super) fn set_away(&mut self, id: &str, is_away: bool) {
         self.plug(id).is_away = is_away;
         self.reports.retain(|(_, topic, _)| topic != id);
+
         let is_on = self.plug(id).is_on;
         self.report(&format!("{id}/online"), if is_away { "offline" } else { "online" });
         if !is_away {
@@ -127,27 +150,32 @@ impl Household {
         }
     }
 
+    /// Switches a plug as a person does with its button.
     pub(super) fn press(&mut self, id: &str, is_on: bool) {
         self.plug(id).is_on = is_on;
         self.report(id, word(is_on));
     }
 
+    /// Delivers a fresh MQTT message to the house, and commits.
     pub(super) fn report(&mut self, topic: &str, payload: &str) {
         self.house.receive(topic, payload.as_bytes(), true, self.now);
         self.commit();
     }
 
+    /// Requests a command as the owner, and commits.
     pub(super) fn order(&mut self, order: Json) {
         let id = self.commands.len().to_string();
         self.house.order(&id, serde_json::from_value(order).unwrap(), &owner(), None, self.now).unwrap();
         self.commit();
     }
 
+    /// Adds or replaces a rule.
     pub(super) fn rule(&mut self, name: &str, rule: Json) {
         self.disk.settings.put_rule(name, serde_json::from_value(rule).unwrap(), &self.house).unwrap();
         self.install();
     }
 
+    /// Passes the settings on the disk to the house, and commits.
     pub(super) fn install(&mut self) {
         self.house.set_settings(self.disk.settings.clone(), self.now);
         self.commit();
@@ -157,7 +185,7 @@ impl Household {
         self.house.inquire(&Inquiry::Rule { name: rule.to_owned() }, self.now).unwrap()
     }
 
-    /// Returns the state of a rule, and the results of its runs.
+    /// Returns the state of a rule and the results of its runs, newest first, as `STATE: RESULT RESULT …`.
     pub(super) fn results(&mut self, rule: &str) -> String {
         let status = self.status(rule);
         let results = status["runs"].as_array().unwrap().iter().map(|run| run["result"].as_str().unwrap());
@@ -177,6 +205,7 @@ impl Household {
         self.notified.drain(..).map(|(ticks, it)| format!("{} {}", ticks / 1000, it.text)).collect()
     }
 
+    /// Advances the time, and stops at each deadline of the house and each arrival of a report.
     pub(super) fn run(&mut self, milliseconds: i64) {
         let end = self.now.ticks + milliseconds;
         while self.now.ticks < end {
@@ -186,6 +215,7 @@ impl Household {
             self.house.advance(self.now);
             self.house.expire_points(self.now);
             self.commit();
+
             while let Some(index) = self.reports.iter().position(|it| it.0 <= self.now.ticks) {
                 let (_, topic, payload) = self.reports.remove(index);
                 self.report(&topic, &payload);
@@ -193,6 +223,7 @@ impl Household {
         }
     }
 
+    /// Copies the house's unsaved changes to the disk.
     fn write(&mut self) {
         let unsaved = self.house.unsaved();
         self.commands.extend(unsaved.commands.iter().map(|command| (command.id.clone(), command.clone())));
@@ -206,12 +237,15 @@ impl Household {
         }
     }
 
+    /// Saves the house's changes, publishes its commands and delivers its notifications, unless `crash` interrupts
+    /// that.
     pub(super) fn commit(&mut self) {
         let crash = self.crash.take_if(|_| !self.house.pending().commands.is_empty());
         if crash != Some(0) {
             self.write();
             self.house.saved(self.now);
         }
+
         for outgoing in self.house.take_outbox().into_iter().filter(|_| crash != Some(1)) {
             let (id, payload) = (outgoing.message.topic.trim_end_matches("/set"), outgoing.message.payload);
             if let Some(plug) = self.plugs.get_mut(id).filter(|plug| !plug.is_away && !plug.is_deaf) {
@@ -220,9 +254,11 @@ impl Household {
             }
             self.published.push((self.now, id.to_owned(), payload));
         }
+
         if crash.is_some() {
             return self.restart(2000);
         }
+
         for delivery in self.house.channels.poll(self.now) {
             let result = match self.receiver_status {
                 200 => Ok(()),

@@ -1,4 +1,8 @@
-//! A house in virtual time, with a disk that fails, a process that crashes and a clock that steps.
+//! Tests `House`, the part of the smart home that decides about readings, commands and rules without doing any IO.
+//!
+//! The tests run in virtual time, with a disk that fails, a process that crashes and a wall clock that steps. Times are
+//! in milliseconds, and *ticks* are the monotonic clock. A report is *fresh* if the device has just sent it, and
+//! a *replay* otherwise, like a retained MQTT message.
 
 mod household;
 mod notifications;
@@ -21,15 +25,19 @@ use crate::model::settings::{Key, Role};
 
 const START: Now = Now { wall: 1_800_000_000_000, ticks: 0 };
 
-/// A house with a model of its driver and database.
+/// A house, with a simulation of the thread that drives it and of its database.
 struct World {
     house: House,
     now: Now,
+    /// The saved state from which a restart builds the house.
     disk: Saved,
+    /// The commands in the database, by id.
     commands: BTreeMap<String, Command>,
+    /// The wall-clock time and value of each stored reading.
     readings: Vec<(i64, Value)>,
+    /// The number of starts so far.
     boots: u64,
-    /// Ticks and payload of each published command.
+    /// The time in ticks and the payload of each published command.
     published: Vec<(i64, String)>,
 }
 
@@ -48,6 +56,7 @@ impl World {
             json["dev"] = json!({"ids": "d"});
             (format!("homeassistant/{path}/config"), json.to_string().into())
         });
+
         let disk = Saved { descriptions: descriptions.into(), ..Saved::default() };
         let (commands, readings, published) = Default::default();
         let mut world = Self { house: House::default(), now: START, disk, commands, readings, boots: 0, published };
@@ -55,23 +64,29 @@ impl World {
         world
     }
 
+    /// Replaces the house with a new one that knows only the saved state. Commands that awaited a report become
+    /// unconfirmed.
     fn restart(&mut self) {
         let open = self.commands.values_mut().filter(|command| command.state == State::Sent);
         open.for_each(|command| command.state = State::Unconfirmed);
+
         self.boots += 1;
         self.house = House::new(self.disk.clone(), self.boots, self.now);
         self.house.set_connected(true);
     }
 
+    /// Installs a rule that presses the siren's button on the trigger `when`.
     fn rule(&mut self, when: serde_json::Value) {
         let mut rule = json!({"then": {"device": "d", "point": "button.siren", "value": "press"}});
         rule["when"] = when;
         let rule: Rule = serde_json::from_value(rule).unwrap();
+
         rule.check("r", &self.disk.settings.extended, &self.house).unwrap();
         self.disk.settings.rules.insert("r".to_owned(), rule);
         self.house.set_settings(self.disk.settings.clone(), self.now);
     }
 
+    /// Copies the unsaved commands and points to the disk, without notifying the house.
     fn write(&mut self) {
         let unsaved = self.house.unsaved();
         self.commands.extend(unsaved.commands.iter().map(|command| (command.id.clone(), command.clone())));
@@ -81,7 +96,7 @@ impl World {
         }
     }
 
-    /// Commits, which takes some milliseconds, and publishes.
+    /// Simulates a successful commit that takes `milliseconds`, and publishes the commands that waited for it.
     fn commit(&mut self, milliseconds: i64) {
         self.write();
         self.now = self.now.after(milliseconds);
@@ -93,19 +108,22 @@ impl World {
         self.published.extend(self.house.take_outbox().into_iter().map(|it| (self.now.ticks, it.message.payload)));
     }
 
+    /// Advances the time by `after`, delivers a message, and commits.
     fn receive(&mut self, after: i64, topic: &str, payload: &str, fresh: bool) {
         self.now = self.now.after(after);
         self.house.receive(topic, payload.as_bytes(), fresh, self.now);
         self.commit(0);
     }
 
-    /// Orders the number to be `n`, with `n` as the id.
+    /// Requests a command that sets the number to `n`, with `n` as its id. Returns true if the command is new, and
+    /// false if the request repeats an earlier one.
     fn order(&mut self, n: u32, expires_at: i64) -> Result<bool, Problem> {
         let (device, point, value) = ("d".to_owned(), "number.n".to_owned(), Value::Number(n.into()));
         let (id, order) = (n.to_string(), Order { device, point, value, expires_at: Some(expires_at) });
         self.house.order(&id, order, &owner(), self.commands.get(&id), self.now)
     }
 
+    /// Writes to the disk, and returns the state of the command with the id `n`.
     fn state(&mut self, n: u32) -> State {
         self.write();
         self.commands[&n.to_string()].state
@@ -120,15 +138,19 @@ fn owner() -> Key {
     Key { name: "owner".to_owned(), role: Role::Owner, devices: None, expires_at: None }
 }
 
-/// Runs one seed. Returns the final state of each command.
+/// Runs a seeded mix of commands, commits, failures, restarts and clock steps, and asserts that no command is published
+/// late or twice. Returns the final state of each command.
 fn chaos(seed: u64) -> Vec<State> {
     let (mut world, mut random) = (World::new(), Xoshiro256PlusPlus::seed_from_u64(seed));
-    // The `expires_at` of each command, and the ticks at which it ends in true time.
+    // For each command: its `expires_at` on the wall clock, and its real deadline in ticks, which is known once the
+    // house has accepted it.
     let mut orders: Vec<(i64, i64)> = Vec::new();
+
     for _ in 0..300 {
         let recent = random.random_range(orders.len().saturating_sub(4)..orders.len().max(1));
         match random.random_range(0..16) {
             kind @ 0..6 => {
+                // Half of the requests repeat a recent command.
                 let n = if kind < 3 || orders.is_empty() { orders.len() } else { recent };
                 if n == orders.len() {
                     orders.push((world.now.wall + random.random_range(-100..3000), i64::MIN));
@@ -147,6 +169,7 @@ fn chaos(seed: u64) -> Vec<State> {
                 random.random_bool(0.5).then(|| world.write());
                 world.restart();
             }
+            // The wall clock steps by up to 5 s, or by up to 5000 s.
             11 => world.now.wall += random.random_range(-5000..5000) * [1, 1000][recent % 2],
             12 => world.now = world.now.after(random.random_range(0..1500)),
             13 => world.house.expire_commands(world.now),
@@ -155,12 +178,14 @@ fn chaos(seed: u64) -> Vec<State> {
         }
         world.publish();
     }
+
     world.write();
     for (n, &(_, end)) in orders.iter().enumerate() {
         let times: Vec<_> = world.published.iter().filter(|(_, payload)| *payload == n.to_string()).collect();
         let state = world.commands.get(&n.to_string()).map(|command| command.state);
         assert!(times.len() <= 1, "seed {seed}: {n} was published twice");
         assert!(times.iter().all(|(ticks, _)| *ticks < end), "seed {seed}: {n} was published late");
+
         let is_consistent = match state {
             None | Some(State::Expired | State::Refused) => times.is_empty(),
             Some(State::Confirmed) => !times.is_empty(),
@@ -169,6 +194,7 @@ fn chaos(seed: u64) -> Vec<State> {
         };
         assert!(is_consistent, "seed {seed}: {n} is {state:?}, and was published {} times", times.len());
     }
+
     world.commands.values().map(|command| command.state).collect()
 }
 
@@ -186,8 +212,10 @@ fn a_command_is_published_after_its_commit_and_only_a_fresh_report_confirms_it()
     let mut world = World::new();
     assert_eq!(world.order(7, START.wall + 1000), Ok(true));
     assert_eq!(world.house.take_outbox(), []);
+
     world.commit(4);
     assert_eq!(world.published, [(4, "7".to_owned())]);
+
     world.receive(1, "n", "7", false);
     world.receive(1, "n", "8", true);
     assert_eq!(world.state(7), State::Sent);
@@ -200,6 +228,7 @@ fn a_commit_that_reaches_the_deadline_expires_the_command() {
     for (duration, state, published) in [(999, State::Sent, 1), (1000, State::Expired, 0)] {
         let mut world = World::new();
         world.order(7, START.wall + 1000).unwrap();
+        // Setting the wall clock back by an hour must not extend the deadline.
         world.now.wall -= 3_600_000;
         world.commit(duration);
         assert_eq!((world.state(7), world.published.len()), (state, published));
@@ -212,8 +241,11 @@ fn an_unchanged_value_is_stored_every_15_minutes_and_times_never_collide() {
     for (after, value) in [(0, "1"), (0, "2"), (0, "3"), (10, "3"), (899_991, "3"), (1, "3"), (5, "nan"), (5, "3")] {
         world.receive(after, "t", value, true);
     }
+
     world.now.wall = START.wall - 50;
     world.receive(0, "t", "4", true);
+
+    // Readings within the same millisecond are stored 1 ms apart. 15 minutes are 900,000 ms.
     let expected = [(0, 1.0), (1, 2.0), (2, 3.0), (900_002, 3.0), (900_012, 3.0), (-50, 4.0)];
     assert_eq!(world.readings, expected.map(|(at, number)| (START.wall + at, Value::Number(number))));
 }
@@ -228,6 +260,7 @@ fn a_replay_sets_the_value_only_and_silence_counts_across_restarts() {
 
     world.receive(0, "t", "2", true);
     world.disk.retained.push(("t".to_owned(), "1".into()));
+    // One millisecond before the sensor expires.
     world.now = world.now.after(59_999);
     world.restart();
     let sensor = world.sensor();
@@ -244,6 +277,7 @@ fn a_replay_sets_the_value_only_and_silence_counts_across_restarts() {
 #[test]
 fn a_rule_runs_on_edges_and_events_at_most_once_a_second() {
     let times = |world: &World| world.published.iter().map(|(ticks, _)| *ticks).collect::<Vec<_>>();
+
     let mut world = World::new();
     world.rule(json!({"device": "d", "point": "sensor.t", "above": 5}));
     for (after, value) in [(0, "5"), (1000, "6"), (1000, "7"), (0, "1"), (0, "8"), (0, "1"), (999, "9"), (0, "1")] {
@@ -265,6 +299,7 @@ fn a_rule_whose_trigger_waited_too_long_publishes_nothing() {
     let mut world = World::new();
     world.rule(json!({"device": "d", "point": "sensor.t", "below": 0}));
     world.house.receive("t", b"-1", true, START);
+    // The commit takes the whole lifetime of a command.
     world.commit(10_000);
     world.write();
     assert_eq!(world.commands.values().map(|command| command.state).collect::<Vec<_>>(), [State::Expired]);
@@ -273,6 +308,7 @@ fn a_rule_whose_trigger_waited_too_long_publishes_nothing() {
 
 #[test]
 fn off_delay_counts_from_the_last_report_and_records_nothing_after_a_replay() {
+    // Advances the time. Returns whether motion is on, and the time of its last report since the start.
     let tick = |world: &mut World, after| {
         world.now = world.now.after(after);
         world.house.expire_points(world.now);
@@ -280,6 +316,7 @@ fn off_delay_counts_from_the_last_report_and_records_nothing_after_a_replay() {
         let motion = &world.house.device("d", &owner(), world.now).unwrap().points["binary_sensor.m"];
         (motion.value == Some(Value::Bool(true)), motion.at.map(|at| at - START.wall))
     };
+
     let mut world = World::new();
     world.rule(json!({"device": "d", "point": "binary_sensor.m", "is": false}));
     world.receive(0, "m", "ON", false);

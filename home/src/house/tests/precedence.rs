@@ -1,11 +1,15 @@
-//! Commands from the provider that arrive after later ones. The times are exact.
+//! Tests that a command which is delayed on its way from the provider, the service that gives a home remote access,
+//! does not undo a later command.
+//!
+//! The tests run in virtual time, so their times are exact. `sent` returns the published commands as `SECOND DEVICE
+//! PAYLOAD`.
 
 use serde_json::{Value as Json, json};
 
 use super::household::{Household, set, test};
 use crate::uplink::Remote;
 
-/// Returns a command that the provider takes now.
+/// Returns a command as the provider would accept it now. It reaches the house only when it is passed to `arrive`.
 fn take(home: &Household, id: &str, mut command: Json) -> Remote {
     let fields = json!({
         "id": id,
@@ -19,7 +23,7 @@ fn take(home: &Household, id: &str, mut command: Json) -> Remote {
     serde_json::from_value(command).unwrap()
 }
 
-/// Lets a command arrive. Returns its state, and any reason.
+/// Delivers a command from the provider to the house. Returns its state, followed by the reason if there is one.
 fn arrive(home: &mut Household, remote: Remote) -> String {
     let id = remote.id.clone();
     home.house.order_remote(remote, None, home.now);
@@ -71,6 +75,7 @@ fn commands_from_the_provider_keep_its_order_despite_wrong_estimates() {
     let first = take(&home, "first", set("lamp", true));
     home.run(100);
     let mut second = take(&home, "second", set("lamp", false));
+    // The provider's estimate puts `second` before `first`, but its own clock (`at`) has them in the right order.
     second.issued = Some(home.now.ticks - 500);
 
     assert_eq!(arrive(&mut home, first), "sent");

@@ -1,4 +1,9 @@
-//! Stories of rules. Their times are exact.
+//! Tests the smart home's automation rules in scenarios with absent devices, restarts and clock steps. A rule with
+//! `keep` retries until the device confirms the wanted value, which is called its *goal*.
+//!
+//! The tests run in virtual time, so their times are exact. `sent` and `told` return the commands and the notifications
+//! since their last call, each starting with its second. `test` builds a rule's condition, and `set` an action. A plug
+//! that is *away* is offline, and one that is *deaf* ignores commands.
 
 use serde_json::json;
 
@@ -8,6 +13,8 @@ use crate::model::extended::Tuning;
 
 const NONE: [&str; 0] = [];
 
+/// Returns a household at 20 degrees whose rule `cold` turns the heater on below 19, and whose rule `warm` turns it off
+/// above 21.
 fn thermostat() -> Household {
     let mut home = Household::new();
     home.report("temperature", "20");
@@ -22,14 +29,18 @@ fn a_heater_that_was_away_is_switched_off_when_it_returns() {
     let mut home = thermostat();
     home.report("temperature", "18");
     home.run(MINUTE);
+
     home.set_away("heater", true);
     home.report("temperature", "21.5");
     home.run(90_000);
     assert_eq!(home.results("warm"), "failing: running");
+    // A rule reports a failure when it has not reached its goal for a minute.
     assert_eq!(home.told(), ["120 heater: the device is unavailable"]);
+
     home.restart(10_000);
     home.set_away("heater", false);
     home.run(HOUR);
+    // The restart ends at second 160, and the rule then waits 5 s for a fresh temperature.
     assert_eq!(home.sent(), ["0 heater ON", "165 heater OFF"]);
     assert_eq!(home.results("warm"), "done: done");
     assert_eq!(home.status("cold")["detail"], "temperature is not below 19");
@@ -43,6 +54,8 @@ fn tries_back_off_and_end_with_their_condition() {
     home.run(1_100_000);
     home.report("temperature", "20");
     home.run(HOUR);
+
+    // Each try waits 10 s for a confirmation. The pause after it doubles from 5 s to 5 minutes.
     assert_eq!(home.sent(), [0, 15, 35, 65, 115, 205, 375, 685, 995].map(|second| format!("{second} heater ON")));
     assert_eq!((home.commands.len(), home.told().len()), (9, 1));
     assert_eq!(home.results("cold"), "failing: failed");
@@ -54,12 +67,14 @@ fn a_change_after_the_goal_stands_through_restarts_absence_and_a_repeated_put() 
     home.report("temperature", "18");
     home.run(MINUTE);
     home.press("heater", false);
+
     home.restart(MINUTE);
     home.set_away("heater", true);
     home.set_away("heater", false);
     home.rule("cold", json!(home.disk.settings.extended.rules["cold"]));
     ["nan", "17"].iter().for_each(|value| home.report("temperature", value));
     home.run(MINUTE);
+
     ["20", "17"].iter().for_each(|value| home.report("temperature", value));
     assert_eq!(home.sent(), ["0 heater ON", "180 heater ON"]);
 }
@@ -73,14 +88,18 @@ fn a_change_before_the_goal_stands_too() {
         |home| home.report("dimmer", r#"{"state": "ON", "brightness": 30}"#),
         |home| home.report("dimmer", r#"{"state": "OFF", "brightness": 10}"#),
     ];
+
+    // The change comes either while the first command is open, or in the pause after that command.
     for (change, after) in changes.into_iter().flat_map(|change| [(change, 5000), (change, 12_000)]) {
         let mut home = Household::new();
         home.report("dimmer", r#"{"state": "ON", "brightness": 10}"#);
         home.rule("r", json!({"when": {"days": ["fri", "sat"]}, "then": brightness, "keep": true}));
+
         home.run(after);
         change(&mut home);
         home.restart(DAY);
         home.run(HOUR);
+
         assert_eq!(home.sent().iter().filter(|it| it.contains(":80")).count(), 1);
         assert_eq!(home.results("r"), "idle: overridden");
     }
@@ -92,13 +111,15 @@ fn a_device_that_reports_only_changes_is_no_failure() {
     home.plug("heater").is_deaf = true;
     home.report("temperature", "22");
     home.run(HOUR);
+    // The heater is off already, so the rule stops after three unconfirmed tries.
     assert_eq!((home.sent().len(), home.told().len(), &*home.results("warm")), (3, 0, "done: done"));
 
-    // After an unconfirmed ON, its last report proves nothing.
+    // After an unconfirmed ON, the heater's last report no longer proves that it is off.
     home.report("temperature", "18");
     home.report("temperature", "22");
     home.run(HOUR);
     assert_eq!(home.results("warm"), "failing: running done");
+
     home.plug("heater").is_deaf = false;
     home.press("heater", true);
     assert!(!home.plug("heater").is_on);
@@ -111,19 +132,23 @@ fn the_last_of_several_quick_changes_wins() {
         home.report("temperature", value);
         home.run(20);
     }
+
     home.run(MINUTE);
     assert_eq!(home.sent(), ["0 heater ON", "0 heater OFF", "1 heater ON"]);
 }
 
 #[test]
 fn the_later_of_two_waiting_rules_gets_the_device() {
+    // Rules are stored by name, so try one name before `cold` and one after it.
     for name in ["a", "z"] {
         let mut home = thermostat();
         home.set_away("heater", true);
         home.report("temperature", "18");
         home.rule(name, json!({"when": {"before": "05:00"}, "then": set("heater", false), "keep": true}));
+
         home.set_away("heater", false);
         home.run(HOUR);
+
         assert_eq!(home.sent(), ["0 heater OFF"]);
         assert_eq!(home.status("cold")["detail"], format!("heater: the rule {name} set it otherwise"));
     }
@@ -136,19 +161,24 @@ fn a_slow_device_gets_its_time_to_confirm() {
     let slow = Tuning { confirm_within: Some(45_000), ..Tuning::default() };
     home.disk.settings.extended.devices.insert("heater".to_owned(), slow);
     home.install();
+
     home.report("temperature", "18");
     home.run(MINUTE);
     let commands = home.commands.values().map(|it| (it.state.name(), it.expires_at - it.at));
+    // The longer time to confirm leaves the deadline for publishing at 10 s.
     assert_eq!(Vec::from_iter(commands), [("confirmed", 10_000)]);
+
     home.report("temperature", "22");
     for is_away in [true, false] {
         home.plug("heater").is_on = true;
         home.set_away("heater", is_away);
         home.run(15_000);
     }
+
     assert_eq!(home.sent(), ["0 heater ON", "60 heater OFF", "75 heater OFF"]);
 }
 
+/// Returns a household without motion, whose rule `off` turns the lamp off after five minutes without motion.
 fn motion_light(keep: bool) -> Household {
     let mut home = Household::new();
     let when = test("motion", json!({"is": false, "for": 5 * MINUTE}));
@@ -163,11 +193,14 @@ fn a_duration_restarts_with_its_condition_and_survives_a_clock_step_and_a_restar
         let mut home = motion_light(keep);
         home.run(299_000);
         ["ON", "OFF"].iter().for_each(|value| home.report("motion", value));
+
         home.now.wall += 3 * HOUR;
         home.run(MINUTE);
         home.restart(MINUTE);
         home.report("motion", "OFF");
         home.run(HOUR);
+
+        // The five minutes began again at second 299.
         assert_eq!(home.sent(), ["599 lamp OFF"]);
     }
 }
@@ -176,11 +209,12 @@ fn a_duration_restarts_with_its_condition_and_survives_a_clock_step_and_a_restar
 fn a_duration_that_ends_during_an_outage_is_missed_unless_it_is_kept() {
     for (keep, sent, results) in [(false, &[][..], "failing: missed"), (true, &["3605 lamp OFF"], "done: done")] {
         let mut home = motion_light(keep);
-        // The machine has no clock of its own, so NTP reveals the outage.
+        // The machine has no battery-backed clock, so the outage shows only when NTP corrects the time.
         home.now.wall -= HOUR;
         home.restart(HOUR);
         home.now.wall += HOUR;
         home.run(HOUR);
+
         assert_eq!(home.sent(), sent);
         assert_eq!(home.results("off"), results);
     }
@@ -190,12 +224,16 @@ fn a_duration_that_ends_during_an_outage_is_missed_unless_it_is_kept() {
 fn a_time_runs_once_whatever_the_clock_does_and_a_missed_one_is_reported() {
     let mut home = Household::new();
     home.rule("r", json!({"when": {"at": "00:10"}, "then": set("kettle", true)}));
+
     home.run(11 * MINUTE);
     home.now.wall -= 5 * MINUTE;
     home.run(10 * MINUTE);
     assert_eq!(home.sent(), ["600 kettle ON"]);
+
     home.restart(2 * DAY);
     assert!(home.told()[0].contains("it missed 2027-01-02 00:10 and later times"));
+
+    // The clock jumps to 1970 and back, and then ten years ahead and back.
     for step in [-57 * 365 * DAY, 3650 * DAY] {
         for direction in [1, -1] {
             home.now.wall += direction * step;
@@ -203,6 +241,7 @@ fn a_time_runs_once_whatever_the_clock_does_and_a_missed_one_is_reported() {
         }
     }
     assert_eq!(home.sent(), NONE);
+
     home.tick = HOUR;
     home.run(DAY);
     assert_eq!((home.sent().len(), &*home.results("r")), (1, "waiting: done missed missed done"));
@@ -210,6 +249,7 @@ fn a_time_runs_once_whatever_the_clock_does_and_a_missed_one_is_reported() {
 
 #[test]
 fn a_time_is_missed_as_soon_as_its_command_would_have_expired() {
+    // A command's lifetime is 10 s, and the two steps make the rule about 5 s and 15 s late.
     for (clock_step, commands, is_missed) in [(5_000, 1, false), (15_000, 0, true)] {
         let mut home = Household::new();
         home.rule("r", json!({"when": {"at": "00:10"}, "then": set("kettle", true)}));
@@ -227,10 +267,12 @@ fn a_time_is_missed_as_soon_as_its_command_would_have_expired() {
 fn a_kept_window_begins_again_even_if_it_ended_during_an_outage() {
     let mut home = Household::new();
     home.rule("r", json!({"when": {"after": "sunset", "before": "sunrise"}, "then": set("porch", true), "keep": true}));
+
     for downtime in [HOUR, DAY, 12 * HOUR] {
         home.run(1000);
         home.restart(downtime);
     }
+    // The second restart ends in the next night, and the third at midday.
     assert_eq!(home.sent(), ["0 porch ON", "90002 porch ON"]);
 }
 
@@ -241,11 +283,13 @@ fn further_conditions_explain_a_skip_and_a_toggle_follows_its_open_command() {
     let then = json!([{"device": "lamp", "point": "switch.p", "toggle": true}, set("porch", true)]);
     let only_if = [test("temperature", json!({"below": 10})), json!({"after": "22:00", "before": "06:00"})];
     home.rule("r", json!({"when": test("motion", json!({"is": true})), "if": only_if, "then": then}));
+
     for temperature in ["15", "15", "5", "5"] {
         home.report("temperature", temperature);
         ["OFF", "ON"].iter().for_each(|value| home.report("motion", value));
         home.run(2000);
     }
+
     assert_eq!(home.sent(), ["4 lamp ON", "4 porch ON", "6 lamp OFF", "6 porch ON"]);
     let skip = &home.status("r")["runs"][2];
     assert_eq!((&skip["detail"], &skip["times"]), (&json!("temperature is not below 10"), &json!(2)));
@@ -260,14 +304,18 @@ fn rules_that_trigger_each_other_are_stopped_and_named() {
             let when = test("lamp", json!({"is": is_on}));
             home.rule(name, json!({"when": when, "then": set("lamp", !is_on), "keep": keep}));
         }
+
         (!keep).then(|| home.press("lamp", true));
         home.run(5 * MINUTE);
         home.restart(0);
         home.run(MINUTE);
+
+        // A loop is stopped after at most two rounds of its two rules.
         assert!(home.sent().len() <= 4, "{keep} {delay}");
         let text = "the rules a and b trigger each other, and were stopped: change one";
         assert_eq!([&home.status("a")["detail"], &home.status("b")["detail"]], [text; 2]);
         assert!(home.told().last().unwrap().ends_with(text), "{keep} {delay}");
+
         home.disk.settings.remove_rule("b").unwrap();
         home.install();
         assert_eq!(home.status("a")["state"], "idle");
@@ -282,14 +330,17 @@ fn lamps_that_follow_each_other_and_a_slow_cycle_are_no_loops() {
             let rule = json!({"when": test(one, json!({"is": is_on})), "then": set(other, is_on)});
             home.rule(&format!("{one}-{is_on}"), rule);
         }
+        // With a `for` of 10 s or more, a cycle counts as intended.
         let when = test("pump", json!({"is": is_on, "for": 10_000}));
         home.rule(&format!("pump-{is_on}"), json!({"when": when, "then": set("pump", !is_on), "keep": true}));
     }
+
     for round in 0..100 {
         home.press("lamp", round % 2 == 0);
         home.run(1000);
         assert_eq!(home.plug("porch").is_on, round % 2 == 0);
     }
+
     assert_eq!(home.sent().iter().filter(|it| it.contains("pump")).count(), 9);
     assert_eq!(home.told(), NONE);
 }
@@ -300,6 +351,7 @@ fn a_rule_whose_sensor_is_gone_fails_until_it_is_paused() {
     home.report("homeassistant/binary_sensor/motion/p/config", "");
     home.run(HOUR);
     assert_eq!(home.told(), ["60 it cannot test binary_sensor.p of motion: it does not exist"]);
+
     let mut rule = json!(home.disk.settings.extended.rules["off"]);
     rule["paused"] = json!(true);
     home.rule("off", rule);
@@ -312,9 +364,11 @@ fn an_earlier_command_that_overtakes_the_confirmation_is_undone() {
     home.plug("heater").delay = 6000;
     home.report("temperature", "18");
     home.plug("heater").is_deaf = true;
+
     home.report("temperature", "22");
     home.report("heater", "OFF");
     home.plug("heater").is_deaf = false;
+
     home.run(MINUTE);
     assert_eq!(home.sent(), ["0 heater ON", "0 heater OFF", "6 heater OFF"]);
     assert_eq!(home.results("warm"), "done: done");
@@ -325,12 +379,15 @@ fn a_plug_that_returns_with_another_value_and_a_broken_probe_are_reported() {
     let mut home = thermostat();
     home.report("temperature", "22");
     home.run(MINUTE);
+
     home.plug("heater").is_on = true;
     home.restart(0);
     home.run(2 * MINUTE);
     assert_eq!(home.told(), ["120 heater returned with another value, which stands: set it yourself"]);
+
     home.press("heater", false);
     assert_eq!(home.results("warm"), "done: done");
+
     home.report("temperature", "nan");
     home.run(HOUR);
     assert_eq!((home.sent().len(), home.told()), (1, vec!["240 temperature has no current value".to_owned()]));
@@ -341,6 +398,7 @@ fn a_timer_that_ends_while_its_device_is_away_fails_and_starts_again() {
     let mut home = Household::new();
     home.rule("r", json!({"when": test("pump", json!({"is": true, "for": 15_000})), "then": set("pump", false)}));
     home.press("pump", true);
+
     for is_away in [true, false] {
         home.set_away("pump", is_away);
         home.run(30_000);
@@ -363,6 +421,7 @@ fn a_motion_light_that_sees_its_own_light_lets_a_person_turn_it_off() {
     let mut home = Household::new();
     let (when, dark) = (test("motion", json!({"is": true})), test("illuminance", json!({"below": 20})));
     home.rule("r", json!({"when": when, "if": [dark], "then": set("lamp", true), "keep": true}));
+
     let reports =
         ["motion ON", "illuminance 5", "illuminance 90", "lamp OFF", "illuminance 5", "motion OFF", "motion ON"];
     for (topic, payload) in reports.iter().filter_map(|report| report.split_once(' ')) {

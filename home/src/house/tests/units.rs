@@ -1,4 +1,7 @@
-//! Rules whose sensor is described again in another unit. The times are exact.
+//! Tests that a rule stops when its sensor is described again in another unit, and how it resumes.
+//!
+//! The tests run in virtual time, so their times are exact. `sent` and `told` return the commands and the notifications
+//! since their last call, each starting with its second.
 
 use serde_json::json;
 
@@ -7,6 +10,7 @@ use crate::model::status::Inquiry;
 
 const TOPIC: &str = "homeassistant/sensor/temperature/p/config";
 
+/// Describes the temperature sensor again with this unit, both to the running house and in its saved state.
 fn describe(home: &mut Household, unit: &str) {
     let device = json!({"ids": "temperature", "name": "temperature"});
     let description = json!({"dev": device, "name": "temperature", "stat_t": "temperature", "unit_of_meas": unit});
@@ -16,6 +20,7 @@ fn describe(home: &mut Household, unit: &str) {
     home.report(TOPIC, &description.to_string());
 }
 
+/// Adds or replaces the rule `heat`, which turns the heater on below `limit`.
 fn heat_below(home: &mut Household, limit: u32, is_paused: bool) {
     let when = test("temperature", json!({"below": limit}));
     home.rule("heat", json!({"when": when, "then": set("heater", true), "keep": true, "paused": is_paused}));

@@ -1,4 +1,7 @@
-//! A seeded year with daylight saving, crashes and absent devices. The judge has no calendar in common with the house.
+//! Runs the smart home's rules through a seeded, simulated year with daylight saving, crashes and absent devices.
+//!
+//! The `judge_` functions check the outcome. They compute local time on their own, and share no calendar code with the
+//! house under test. A *goal* is the value that a rule with `keep` tries to set until the device confirms it.
 
 use std::ops::Range;
 
@@ -10,19 +13,23 @@ use test_support::size;
 use super::household::{HOUR, Household, MINUTE, PLUGS, at, set, test};
 use crate::model::DAY;
 
-/// Longer than the longest backoff with its tries, and than the duration of the lamp's rule with them.
+/// The undisturbed time after which every rule must have reached its goal. It covers the longest pause between tries
+/// and the five minutes that the lamp's rule waits, with time for the tries themselves.
 const SETTLE: i64 = 12 * MINUTE;
 
+/// A simulated household, and the facts against which its commands are judged.
 struct Year {
     home: Household,
     random: Xoshiro256PlusPlus,
+    /// The period of summer time, in Unix milliseconds.
     summer: Range<i64>,
     temperature: i32,
     has_motion: bool,
     /// True if a person has switched the heater since its rule reached its goal.
     is_overruled: bool,
-    /// The times in which the kettle's command could not be published.
+    /// The periods of downtime, in which the kettle's command could not be published.
     outages: Vec<Range<i64>>,
+    /// The number of times that a plug was checked against its goal.
     goals: usize,
 }
 
@@ -30,6 +37,7 @@ impl Year {
     fn new(seed: u64) -> Self {
         let mut home = Household::new();
         home.tick = DAY;
+
         for (name, when, plug, is_on) in [
             ("cold", test("temperature", json!({"below": 19})), "heater", true),
             ("warm", test("temperature", json!({"above": 21})), "heater", false),
@@ -42,27 +50,33 @@ impl Year {
         }
         home.rule("early", json!({"when": {"at": "02:30"}, "then": set("kettle", true)}));
         home.rule("work", json!({"when": {"at": "07:00", "days": ["mon", "fri"]}, "then": set("kettle", false)}));
+
         let (random, summer) =
             (Xoshiro256PlusPlus::seed_from_u64(seed), at("2027-03-28T01:00Z")..at("2027-10-31T01:00Z"));
         let (has_motion, is_overruled, outages, goals) = Default::default();
         Self { home, random, summer, temperature: 20, has_motion, is_overruled, outages, goals }
     }
 
+    /// Returns whether it is between 22:00 and 06:00 in Berlin, which is UTC+1 in winter and UTC+2 in summer.
     fn is_night(&self, time: i64) -> bool {
         !(6..22).contains(&((time / HOUR + 1 + i64::from(self.summer.contains(&time))) % 24))
     }
 
+    /// Returns whether the heater should be on, or `None` at a temperature at which neither of its rules applies.
     fn heater_goal(&self) -> Option<bool> {
         (!(19..=21).contains(&self.temperature)).then_some(self.temperature < 19)
     }
 
-    /// A sensor repeats a report that a crash has lost.
+    /// Sends a sensor's report twice, because a crash may lose the first.
     fn report(&mut self, topic: &str, payload: &str) {
         (0..2).for_each(|_| self.home.report(topic, payload));
     }
 
+    /// Causes one random event: a new temperature, a change of motion, a plug that goes offline, ignores commands or
+    /// recovers, a crash, or an outage.
     fn disturb(&mut self) {
         let plug = PLUGS[self.random.random_range(0..3)];
+
         match self.random.random_range(0..12) {
             0..3 => {
                 let before = self.heater_goal();
@@ -85,7 +99,8 @@ impl Year {
         }
     }
 
-    /// Checks that the rules with `keep` have sent only what their conditions ask for.
+    /// Checks that the rules with `keep` have sent only what their conditions ask for, from the published command with
+    /// the index `first` onwards.
     fn judge_commands(&self, first: usize) {
         for (now, plug, payload) in &self.home.published[first..] {
             let wanted = match plug.as_str() {
@@ -98,15 +113,20 @@ impl Year {
         }
     }
 
+    /// Checks that each working plug is in the state that its rules ask for. Sometimes a person then switches the
+    /// heater the other way.
     fn judge_goals(&mut self) {
         let now = self.home.now.wall;
         let heater = self.heater_goal().map(|goal| goal != self.is_overruled);
         let porch = Some(self.is_night(now)).filter(|&it| it == self.is_night(now - SETTLE));
+
         for (id, goal) in [("heater", heater), ("lamp", Some(self.has_motion)), ("porch", porch)] {
             let plug = self.home.plug(id);
             let Some(goal) = goal.filter(|_| !plug.is_away && !plug.is_deaf) else { continue };
+
             assert_eq!(plug.is_on, goal, "{id} at {now}");
             self.goals += 1;
+
             if id == "heater" && !self.is_overruled && self.random.random_bool(0.2) {
                 self.is_overruled = true;
                 self.home.press(id, !goal);
@@ -114,14 +134,18 @@ impl Year {
         }
     }
 
-    /// Checks each time of the kettle on the first days of the year. Returns how many were missed.
+    /// Checks that the kettle got each scheduled command of the first `days` days once and on time, unless an outage or
+    /// a crash prevented it. Returns the number of missed commands.
     fn judge_times(&self, days: i64) -> usize {
         let kettle = self.home.published.iter().filter(|(_, plug, _)| plug == "kettle");
         let (mut sent, mut missed) = (Vec::from_iter(kettle.map(|(now, _, payload)| (now.wall, payload.as_str()))), 0);
+
         for day in 0..days {
+            // The year starts on a Friday, so 0 is Friday and 3 is Monday.
             let work = matches!(day % 7, 0 | 3).then_some((7 * HOUR, "OFF"));
             for (time, payload) in work.into_iter().chain([(150 * MINUTE, "ON")]) {
                 let winter = at("2027-01-01T00:00+01") + day * DAY + time;
+                // A time in the hour that daylight saving skips is due when summer time starts.
                 let due = if self.summer.contains(&(winter - HOUR)) {
                     winter - HOUR
                 } else if self.summer.contains(&winter) {
@@ -129,7 +153,10 @@ impl Year {
                 } else {
                     winter
                 };
+
                 let count = sent.extract_if(.., |it| it.1 == payload && (due..due + 10_000).contains(&it.0)).count();
+                // A command that was saved but never published was lost in a crash. Its deadline is 10 s after it was
+                // due.
                 let is_saved =
                     || self.home.commands.values().any(|it| it.device == "kettle" && it.expires_at == due + 10_000);
                 let is_down = self.outages.iter().any(|it| it.start <= due + 5000 && due + 8000 <= it.end);
@@ -137,6 +164,7 @@ impl Year {
                 missed += 1 - count;
             }
         }
+
         assert_eq!(sent, [], "commands at other times");
         missed
     }
@@ -144,6 +172,7 @@ impl Year {
 
 #[test]
 fn in_a_year_no_command_is_late_or_twice_and_each_goal_is_reached() {
+    // The variable also sets the seeds of much shorter tests, so one year runs for every 200 seeds.
     let seeds = std::env::var("HOME_TEST_SEEDS").map_or(1, |seeds| seeds.parse::<u64>().unwrap().div_ceil(200));
 
     // The small size ends soon after the change to summer time.
@@ -166,6 +195,7 @@ fn in_a_year_no_command_is_late_or_twice_and_each_goal_is_reached() {
         let Year { home, goals, .. } = year;
         let reported = home.notified.iter().filter(|(_, it)| it.text.starts_with("it missed")).count();
         assert!(home.published.len() <= home.commands.len(), "a command was published twice");
+        // The lower bounds guard against a run with too few disturbances to mean anything.
         assert!(home.boots > size(120, 500) && goals > size(480, 2000), "{} starts, {goals} goals", home.boots);
         assert!((1..100).contains(&missed) && reported > 0, "{missed} missed, {reported} reported");
     }

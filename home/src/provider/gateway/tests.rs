@@ -1,4 +1,8 @@
-//! A gateway that finds replicas by gossip, and calls them over TLS. The replicas only say who they are.
+//! Tests how the provider's gateway chooses among the *replicas*, the processes that serve a role such as registry or
+//! commander.
+//!
+//! The gateway finds them by gossip and calls them over TLS. The replicas here are stubs that respond with a fixed
+//! status and the name of their site.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -24,9 +28,10 @@ use crate::http::Http;
 use crate::provider::{Options, Role, cluster};
 use crate::trust::Trust;
 
+/// The timeout for gossip to announce a new replica to the gateway.
 const SOON: Duration = Duration::from_secs(30);
 
-/// A gateway at the site `default`.
+/// A gateway at the site `default`, with the gossip agents of itself and its replicas.
 struct Cluster {
     folder: tempfile::TempDir,
     certificate: Certificate,
@@ -40,26 +45,31 @@ impl Cluster {
         let keyring = folder.path().join("keyring");
         fs::write(&keyring, format!("1 {}\n", "5a".repeat(32))).unwrap();
         fs::set_permissions(&keyring, fs::Permissions::from_mode(0o600)).unwrap();
+
         let (address, (peers, known)) = (SocketAddr::from(([127, 0, 0, 1], 0)), watch::channel(Vec::new()));
         let (agent, events) = cluster::join(address, &[], &keyring, "default", &[Role::Gateway]).await.unwrap();
         tokio::spawn(cluster::follow(agent.clone(), events, peers));
+
         let flags = Options::augment_args(clap::Command::new("provider")).get_matches_from(["provider"]);
         let context = Arc::new(Options::from_arg_matches(&flags).unwrap().context().await);
         let certificate = Identity::generate(Some("localhost")).unwrap().certificate;
         let http = Http::new(Some(Trust::pinned(&certificate.der).connector().unwrap()));
         let (roles, local) = ([Role::Gateway].into(), Router::new());
         let gateway = Gateway { context, roles, local, peers: known, http, turn: Arc::default() };
+
         Self { folder, certificate, gateway, agents: vec![agent] }
     }
 
-    /// Announces a replica, and returns its socket once the gateway knows it.
+    /// Announces a replica by gossip, and returns its TCP listener once the gateway knows the replica.
     async fn announce(&mut self, site: &str, role: Role) -> TcpListener {
         let (seeds, keyring) = ([self.agents[0].address().to_string()], self.folder.path().join("keyring"));
-        // Another test may have the UDP port with the same number.
+
+        // Gossip needs the UDP port with the same number as the TCP port. Another test may hold it, so try several.
         for _ in 0..10 {
             let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let address = socket.local_addr().unwrap();
             let Ok((agent, _)) = cluster::join(address, &seeds, &keyring, site, &[role]).await else { continue };
+
             self.agents.push(agent);
             let known = self.gateway.peers.wait_for(|peers| peers.iter().any(|peer| peer.address == address));
             drop(timeout(SOON, known).await.unwrap().unwrap());
@@ -68,14 +78,17 @@ impl Cluster {
         panic!("no free port")
     }
 
+    /// Starts a replica that answers every request with `status` and the name of its site.
     async fn add(&mut self, site: &'static str, role: Role, status: StatusCode) {
         let (socket, routes) = (self.announce(site, role).await, Router::new().fallback(async move || (status, site)));
         tokio::spawn(listener::serve(socket, Some(watch::channel(self.certificate.clone()).1), routes));
     }
 
+    /// Sends a request through the gateway. Returns the status, and the body or the gateway's own error.
     async fn call(&self, role: Role, method: Method) -> (u16, String) {
         let (protocol, path) = (super::Protocol::Http, "/api/x".to_owned());
         let call = Call { role, protocol, method, path, headers: HeaderMap::new(), body: "".into() };
+
         match self.gateway.send(&call).await {
             Ok(response) => {
                 let (parts, body) = response.into_parts();
@@ -90,12 +103,15 @@ impl Cluster {
 async fn the_own_site_comes_first_and_a_missing_role_is_named() {
     let mut cluster = Cluster::start().await;
     cluster.add("far", Role::Registry, StatusCode::OK).await;
+    // This replica at the gateway's own site refuses connections, because its listener is dropped.
     drop(cluster.announce("default", Role::Registry).await);
     assert_eq!(cluster.call(Role::Registry, Method::POST).await, (200, "far".to_owned()));
+
     cluster.add("default", Role::Registry, StatusCode::OK).await;
     for _ in 0..3 {
         assert_eq!(cluster.call(Role::Registry, Method::GET).await, (200, "default".to_owned()));
     }
+
     let missing = "the telemetry role is not available: no replica is alive".to_owned();
     assert_eq!(cluster.call(Role::Telemetry, Method::GET).await, (503, missing));
 }
@@ -107,6 +123,7 @@ async fn only_a_commander_of_another_site_is_asked_after_a_refusal() {
         cluster.add("default", role, StatusCode::SERVICE_UNAVAILABLE).await;
         cluster.add("far", role, StatusCode::OK).await;
     }
+
     assert_eq!(cluster.call(Role::Commander, Method::PUT).await, (200, "far".to_owned()));
     assert_eq!(cluster.call(Role::Registry, Method::PUT).await, (503, "default".to_owned()));
 }
@@ -116,11 +133,14 @@ async fn a_request_without_a_response_is_repeated_only_if_that_is_harmless() {
     let mut cluster = Cluster::start().await;
     cluster.add("far", Role::Registry, StatusCode::OK).await;
     let (socket, tls) = (cluster.announce("default", Role::Registry).await, cluster.certificate.acceptor());
+
+    // The preferred replica reads the first byte of each request, and closes the connection without a response.
     tokio::spawn(async move {
         while let Ok((stream, _)) = socket.accept().await {
             tls.accept(stream).await.unwrap().read_u8().await.unwrap();
         }
     });
+
     assert_eq!(cluster.call(Role::Registry, Method::PUT).await, (200, "far".to_owned()));
     let (status, detail) = cluster.call(Role::Registry, Method::POST).await;
     assert!(status == 502 && detail.contains("may have been carried out"), "{status}: {detail}");

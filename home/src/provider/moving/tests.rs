@@ -1,4 +1,7 @@
-//! Moves between SQLite files, step by step. The regions `eu` and `alias` share one.
+//! Tests, step by step, how the provider moves a home's history to another *region*, which is a named history store.
+//!
+//! All stores are SQLite files. The region `default` is the provider's own database, and `eu` and `alias` share a
+//! second file.
 
 use std::sync::Arc;
 
@@ -16,11 +19,14 @@ use crate::provider::sql::{Sql, Statement};
 use crate::provider::{Options, deletion};
 use crate::uplink::Readings;
 
-/// More readings and more days than one step copies.
+/// The number of readings, ten for each day. It is more readings, and more days, than one step of a move copies.
 const COUNT: i64 = 6000;
 
+/// The history of the home in one store: its readings, its daily rows of summaries, the progress of summarising, and
+/// the cursor that says how far the module's readings are stored.
 type Content = (Vec<(i64, Value)>, Vec<(i64, String)>, Option<Progress>, Option<Cursor>);
 
+/// A provider with the home `a`, whose readings and summaries start in the region `default`.
 struct Scene {
     context: Context,
     _folder: tempfile::TempDir,
@@ -33,16 +39,20 @@ impl Scene {
         let flags = Options::augment_args(clap::Command::new("provider")).get_matches_from(flags);
         let mut context = Options::from_arg_matches(&flags).unwrap().context().await;
         context.database.prepare().await.unwrap();
+
         for region in ["eu", "alias"] {
             let store = SqlStore::new(&Sql::sqlite(&folder.path().join("eu.db"), region, context.limits.clone()));
             context.shards.insert(region.to_owned(), Shard::start(Arc::new(store), None, &context.database));
         }
+
         let add = "INSERT INTO home_homes VALUES ('a', 'a.1', 'default', 'hash', 0, '', 0, '{}', '{}')";
         context.database.commit(vec![Statement::Schema(add)]).await.unwrap();
         let scene = Self { context, _folder: folder };
+
         for (after, last) in [(0, 1), (1, COUNT)] {
             scene.save(scene.home().await, after, last).await.unwrap();
         }
+
         let pass = Pass { store: "", now: COUNT * DAY, readings: 0, summaries: 0 };
         scene.context.shards["default"].keeper.pass(pass).await.unwrap();
         scene
@@ -52,17 +62,21 @@ impl Scene {
         self.context.database.home("a").await.unwrap().unwrap()
     }
 
+    /// Saves the readings with the numbers `after + 1..=last` in the region that `home` names. Returns the last number
+    /// that the store acknowledges.
     async fn save(&self, home: Home, after: i64, last: i64) -> Result<i64, Problem> {
         let readings = (after..last).map(|n| ("d".to_owned(), "p".to_owned(), n * DAY / 10, Value::Number(n as f64)));
         let batch = Readings { journal: "1".to_owned(), after, last, readings: readings.collect() };
         Ok(self.context.shards[&home.region].save(home, batch).await?.last)
     }
 
+    /// Requests a move to `region`, without running any of its steps.
     async fn request(&self, region: &str, without_history: bool, overwrite: bool) -> Result<(), Problem> {
         let request = Request { region: region.to_owned(), without_history, overwrite, partial: false };
         start(&self.context, &self.home().await, &request).await
     }
 
+    /// Requests a move to `region`, and runs this many of its steps.
     async fn go(&self, region: &str, steps: usize) {
         self.request(region, false, false).await.unwrap();
         for _ in 0..steps {
@@ -80,6 +94,7 @@ impl Scene {
         )
     }
 
+    /// Asserts that the home belongs to `region`, that this region has `content`, and that the other file is empty.
     async fn assert_only_in(&self, region: &str, content: &Content) {
         assert!(self.home().await.region == region && self.content(region).await == *content);
         assert!(self.content(if region == "default" { "eu" } else { "default" }).await == Content::default());
@@ -90,14 +105,18 @@ impl Scene {
 async fn a_history_moves_whole_also_within_a_store_and_back() {
     let scene = Scene::start().await;
     let content = scene.content("default").await;
+
     for region in ["eu", "alias", "default"] {
         let outdated = scene.home().await;
+        // A writer that still has the home's former record is refused both during the move and after it. Nine steps are
+        // enough to finish a move.
         for steps in [0, 9] {
             scene.go(region, steps).await;
             assert_eq!(scene.save(outdated.clone(), COUNT, COUNT + 1).await.unwrap_err().title, "moving");
         }
         scene.assert_only_in(region, &content).await;
     }
+
     assert_eq!(scene.save(scene.home().await, COUNT, COUNT + 1).await, Ok(COUNT + 1));
     assert_eq!(scene.content("default").await.0.len(), content.0.len() + 1);
 }
@@ -106,14 +125,18 @@ async fn a_history_moves_whole_also_within_a_store_and_back() {
 async fn a_half_move_is_cancelled_or_starts_again_after_a_loss() {
     let scene = Scene::start().await;
     let content = scene.content("default").await;
+
     scene.go("eu", 2).await;
     assert_eq!(
         Vec::from_iter(deletion::regions(&scene.context, &scene.home().await).await.unwrap()),
         ["default", "eu"]
     );
     assert_eq!(scene.request("alias", false, false).await.unwrap_err().status, 409);
+
+    // A move to the present region cancels the move under way.
     scene.go("default", 1).await;
     scene.assert_only_in("default", &content).await;
+
     scene.go("eu", 2).await;
     scene.context.shards["eu"].store.erase("a.1").await.unwrap();
     scene.go("eu", 9).await;
@@ -124,10 +147,12 @@ async fn a_half_move_is_cancelled_or_starts_again_after_a_loss() {
 async fn earlier_history_is_replaced_only_on_request() {
     let scene = Scene::start().await;
     let earlier = scene.content("default").await;
+
     scene.request("eu", true, false).await.unwrap();
     scene.save(scene.home().await, 0, 2).await.unwrap();
     assert_eq!(scene.request("default", false, false).await.unwrap_err().title, "history exists");
     assert!(scene.content("default").await == earlier);
+
     scene.request("default", false, true).await.unwrap();
     scene.go("default", 9).await;
     assert_eq!(scene.content("default").await.0.len(), 2);

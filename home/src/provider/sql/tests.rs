@@ -1,4 +1,8 @@
-//! Lanes, cancellation and outcomes, with SQLite and with a stand-in for PostgreSQL.
+//! Tests the provider's interface to SQL databases: its separate connection pools for commands and for history, the
+//! cancellation of abandoned statements, and the outcome of interrupted writes.
+//!
+//! The tests use SQLite and a fake PostgreSQL server. The status 503 means that a write has failed, and 502 that its
+//! outcome is unknown.
 
 use std::sync::Mutex;
 use std::sync::atomic::Ordering;
@@ -15,8 +19,10 @@ use crate::lock;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
+/// A query that runs until it is cancelled.
 const ENDLESS: &str = "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n";
 
+/// Opens a database with the empty table `notes`.
 async fn sqlite() -> (TempDir, Sql) {
     let folder = TempDir::new().unwrap();
     let sql = Sql::sqlite(&folder.path().join("test.db"), "it", Limits::new(&["database"]));
@@ -24,6 +30,7 @@ async fn sqlite() -> (TempDir, Sql) {
     (folder, sql)
 }
 
+/// Returns the statement that inserts a note.
 fn note(text: &str) -> Statement {
     Statement::One("INSERT INTO notes VALUES (?1)", cells![text])
 }
@@ -32,6 +39,7 @@ async fn notes(sql: &Sql) -> Vec<String> {
     sql.read("SELECT text FROM notes ORDER BY rowid", cells![]).await.unwrap().iter().map(|row| row.text(0)).collect()
 }
 
+/// Polls a future once so that its work begins, and returns it unfinished.
 fn start<F: Future>(future: F) -> std::pin::Pin<Box<F>> {
     let mut future = Box::pin(future);
     assert!((&mut future).now_or_never().is_none());
@@ -42,9 +50,12 @@ fn start<F: Future>(future: F) -> std::pin::Pin<Box<F>> {
 async fn charts_leave_room_and_end_when_they_are_abandoned() {
     let (_folder, sql) = sqlite().await;
     let charts = sql.for_history().with_timeout(HOUR);
+    // More long queries than there are connections for them. Commands and short work on history must still get through.
     let running: Vec<_> = (0..12).map(|_| start(charts.read(ENDLESS, cells![]))).collect();
+
     notes(&sql).await;
     notes(&sql.for_history()).await;
+
     drop(running);
     notes(&sql.with_timeout(2 * TIMEOUT)).await;
 }
@@ -54,8 +65,10 @@ async fn a_command_overtakes_history_and_failed_writes_leave_nothing() {
     let (_folder, sql) = sqlite().await;
     let (history, endless) = (sql.for_history(), || vec![note("never"), Statement::One(ENDLESS, cells![])]);
     assert_eq!(sql.with_timeout(Duration::from_millis(20)).write(endless()).await.err().unwrap().status, 503);
+
     let running = start(history.write(endless()));
     let waiting = [(&history, "a"), (&history, "b"), (&sql, "command")].map(|it| start(it.0.write(vec![note(it.1)])));
+
     drop(running);
     join_all(waiting).await;
     assert_eq!(notes(&sql).await, ["command", "a", "b"]);
@@ -68,6 +81,8 @@ async fn the_log_starts_again() {
         let insert = Statement::One("INSERT INTO notes VALUES (zeroblob(1000000))", cells![]);
         sql.for_history().with_timeout(HOUR).write(vec![insert]).await.unwrap();
     }
+
+    // 60 MB were written, so a smaller write-ahead log shows that a checkpoint has reset it.
     assert!(folder.path().join("test.db-wal").metadata().unwrap().len() < 40_000_000);
 }
 
@@ -75,26 +90,31 @@ async fn the_log_starts_again() {
 async fn deletions_share_only_a_rewrite_that_begins_after_them() {
     let (_folder, sql) = sqlite().await;
     let Engine::Sqlite(pool) = &*sql.engine else { unreachable!() };
+
     for round in 1..=2 {
+        // A scrub removes the remains of deleted rows. The endless write holds all ten back, so that they share one.
         let writer = start(sql.write(vec![Statement::One(ENDLESS, cells![])]));
         let scrubs: Vec<_> = (0..10).map(|_| start(sql.scrub(Rewrite::IfSmall))).collect();
         drop(writer);
+
         assert!(join_all(scrubs).await.into_iter().all(Result::unwrap));
         assert_eq!(pool.scrubs.load(Ordering::SeqCst), round);
     }
 }
 
-/// Speaks enough of PostgreSQL's protocol for statements without parameters and results.
+/// A fake server that speaks enough of PostgreSQL's protocol for statements without parameters and results.
 #[derive(Default)]
 struct Fake {
-    /// It does not respond to a query with this text.
+    /// The server never responds to a query that contains this text. An empty text matches every query.
     hangs_at: Mutex<Option<&'static str>>,
-    /// It closes the connection at the next query with this text.
+    /// The server closes the connection at the next query that contains this text.
     closes_at: Mutex<Option<&'static str>>,
+    /// The received queries, and `cancel` for each cancellation.
     log: watch::Sender<Vec<String>>,
 }
 
 impl Fake {
+    /// Starts `N` servers, and returns them with a client whose URL lists them all.
     async fn start<const N: usize>() -> ([Arc<Self>; N], Sql) {
         let (fakes, mut hosts) = (std::array::from_fn(|_| Arc::<Self>::default()), Vec::new());
         for fake in fakes.clone() {
@@ -106,21 +126,26 @@ impl Fake {
                 }
             });
         }
+
         let url = format!("postgres://u@{}/d?sslmode=disable", hosts.join(","));
         (fakes, Sql::postgres(&url, "it", Limits::new(&["database"])).unwrap())
     }
 
     async fn serve(self: Arc<Self>, mut socket: TcpStream) -> std::io::Result<()> {
+        // This code marks a CancelRequest.
         if Self::body(&mut socket).await?.starts_with(&80_877_102_u32.to_be_bytes()) {
             self.log.send_modify(|log| log.push("cancel".to_owned()));
             return Ok(());
         }
+
+        // `R` is the message AuthenticationOk, and `Z` is ReadyForQuery.
         socket.write_all(b"R\0\0\0\x08\0\0\0\0").await?;
         loop {
             socket.write_all(b"Z\0\0\0\x05I").await?;
             socket.read_u8().await?;
             let query = String::from_utf8(Self::body(&mut socket).await?).unwrap();
             self.log.send_modify(|log| log.push(query.clone()));
+
             if lock(&self.closes_at).take_if(|text| query.contains(*text)).is_some() {
                 return Ok(());
             }
@@ -130,6 +155,7 @@ impl Fake {
         }
     }
 
+    /// Reads a message's length, which includes its own four bytes, and returns the rest of the message.
     async fn body(socket: &mut TcpStream) -> std::io::Result<Vec<u8>> {
         let mut body = vec![0; socket.read_u32().await? as usize - 4];
         socket.read_exact(&mut body).await.map(|_| body)
@@ -139,6 +165,7 @@ impl Fake {
         self.log.borrow().iter().filter(|query| query.contains(text)).count()
     }
 
+    /// Waits until `count` entries of the log contain `text`.
     async fn has_seen(&self, text: &str, count: usize) {
         let mut changes = self.log.subscribe();
         while self.count(text) < count {
@@ -147,6 +174,7 @@ impl Fake {
     }
 }
 
+/// Runs `text` as a write, and returns 200 or the status of the error.
 async fn status(sql: Sql, text: &'static str) -> u16 {
     sql.write(vec![Statement::Schema(text)]).await.map_or_else(|problem| problem.status, |_| 200)
 }
@@ -154,10 +182,13 @@ async fn status(sql: Sql, text: &'static str) -> u16 {
 #[tokio::test]
 async fn only_a_write_that_was_not_committed_is_repeated() {
     let ([server], sql) = Fake::start().await;
+
     *lock(&server.closes_at) = Some("first");
     assert_eq!((status(sql.clone(), "first").await, server.count("first")), (200, 2));
+
     *lock(&server.closes_at) = Some("COMMIT");
     assert_eq!((status(sql.clone(), "second").await, server.count("second")), (502, 1));
+
     *lock(&server.hangs_at) = Some("third");
     assert_eq!((status(sql.with_timeout(Duration::from_millis(50)), "third").await, server.count("COMMIT")), (503, 2));
 }
@@ -166,10 +197,14 @@ async fn only_a_write_that_was_not_committed_is_repeated() {
 async fn abandoned_statements_are_cancelled_and_count_until_they_end() {
     let ([server], sql) = Fake::start().await;
     *lock(&server.hangs_at) = Some("locked");
+
+    // Short work on history has two connections, and these statements take both.
     let tasks = [(); 2].map(|()| tokio::spawn(status(sql.for_history(), "locked")));
     server.has_seen("locked", 2).await;
+
     tasks.iter().for_each(tokio::task::JoinHandle::abort);
     server.has_seen("cancel", 2).await;
+
     assert_eq!(status(sql.for_history().with_timeout(Duration::from_millis(100)), "more").await, 503);
     assert_eq!((status(sql, "command").await, server.count("more")), (200, 0));
 }
@@ -177,8 +212,11 @@ async fn abandoned_statements_are_cancelled_and_count_until_they_end() {
 #[tokio::test]
 async fn all_connections_to_a_silent_server_are_left_at_once() {
     let ([first, second], sql) = Fake::start().await;
+
+    // The second server is silent at first, so that the client settles on the first. Then they swap.
     *lock(&second.hangs_at) = Some("");
     assert_eq!(status(sql.clone(), "before").await, 200);
+
     (*lock(&first.hangs_at), *lock(&second.hangs_at)) = (Some(""), None);
     assert_eq!(join_all((0..12).map(|_| status(sql.with_timeout(10 * TIMEOUT), "after"))).await, [200; 12]);
     assert_eq!(second.count("after"), 12);

@@ -1,7 +1,9 @@
-//! The module and the provider of release 0.1.3, which have the same home.
+//! Tests that the stored databases of release 0.1.3 still open with all their content. They come from a module (one
+//! household's process) and from a provider (the service for many homes), and describe the same home.
 //!
-//! Summaries are binary and belong to days of the calendar. So readings keep their times, and [`KEEP_ALL`] keeps them
-//! from expiring. Only commands move to the present, since no flag prolongs their lives.
+//! Summaries are binary and belong to calendar days, so they cannot be shifted in time. The readings therefore keep
+//! their times, and [`KEEP_ALL`] keeps them from expiring. Only commands are shifted to the present, because no flag
+//! extends how long they are kept.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -24,11 +26,12 @@ use crate::support::provider::Provider;
 
 const KEEP_ALL: &str = "--keep=200y";
 
-/// The address in the home's channels.
+/// The address in the stored notification channels, which each test replaces with that of its own receiver.
 const STORED_CHANNEL_ADDRESS: &str = "127.0.215.251:28489";
 
 /// The stored files, as one test uses them.
 struct Sample {
+    /// The shift that moves the sample's commands to the present.
     shift: Shift,
     /// Takes the place of the channels' servers. It never responds, so the queued alarm stays queued.
     receiver: TcpListener,
@@ -73,6 +76,8 @@ fn the_provider_opens_whole_and_exports_what_its_release_did() {
     assert_export_kept(&export, sample.shift);
 }
 
+/// Starts a module on `folder`, and asserts that it gives the stored responses, sends its queued alarm and runs its
+/// rule.
 fn assert_module_whole(sample: &Sample, folder: TempDir) -> Module {
     let module = Module::open(folder, &[KEEP_ALL]);
     assert_responses(&module.api, &sample.responses("home/answers.json"));
@@ -90,7 +95,7 @@ fn assert_module_whole(sample: &Sample, folder: TempDir) -> Module {
     module
 }
 
-/// Checks that an export has each record of the stored one.
+/// Asserts that an export contains each record of the export that the release made.
 fn assert_export_kept(export: &str, shift: Shift) {
     let parse = |line: &str| serde_json::from_str::<Value>(line).unwrap();
     let subject = |record: &Value| format!("{} {} {}", record["type"], record["device"], record["point"]);
@@ -105,7 +110,7 @@ fn assert_export_kept(export: &str, shift: Shift) {
             // This is the time of the export itself.
             "home" => stored["at"] = today["at"].clone(),
             "commands" => stored = move_times(&stored, shift),
-            // The release had not yet summarised all points, and today's provider goes on with that.
+            // The release had not yet summarised all points, and the current provider may have summarised more since.
             "end" => stored["hours"] = today["hours"].as_u64().max(stored["hours"].as_u64()).into(),
             _ => {}
         }
@@ -120,11 +125,13 @@ impl Sample {
         Self { shift: RELEASE_0_1_3.shift_to_present(), receiver }
     }
 
+    /// Reads a stored file, with the address of the channels replaced.
     fn read(&self, file: &str) -> String {
         let address = self.receiver.local_addr().unwrap().to_string();
         RELEASE_0_1_3.read(file).replace(STORED_CHANNEL_ADDRESS, &address)
     }
 
+    /// Creates a database from a stored SQL dump, with the times of its commands shifted to the present.
     fn create_database(&self, dump: &str, database: &Path) {
         let mut moved = String::new();
         for line in self.read(dump).split_inclusive('\n') {
@@ -134,9 +141,11 @@ impl Sample {
                 moved += line;
             }
         }
+
         create_database(&moved, database);
     }
 
+    /// Returns the stored API responses, with the times of the commands shifted to the present.
     fn responses(&self, file: &str) -> Value {
         let mut responses: Value = serde_json::from_str(&self.read(file)).unwrap();
         let commands = &mut responses["owner"]["api/commands"];

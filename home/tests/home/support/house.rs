@@ -1,4 +1,5 @@
-//! Simple devices that describe themselves by Home Assistant's discovery.
+//! Simulates lamps, meters and buttons for the smart home's tests. They announce their *points*, the values that can be
+//! read or set, by Home Assistant's MQTT discovery.
 
 use rumqttc::QoS;
 use serde_json::{Value, json};
@@ -20,15 +21,18 @@ pub(crate) fn switch(lamp: &str, on: bool) -> Value {
     json!({ "device": lamp, "point": POWER, "value": on })
 }
 
-/// Switches a lamp on, with time for its report even on a slow machine. Returns the new command.
+/// Sends a command that switches a lamp on, with a deadline that leaves time for its report even on a slow machine.
+/// Returns the new command.
 #[track_caller]
 pub(crate) fn switch_on(api: &Api, id: &str, lamp: &str) -> Value {
     let mut command = switch(lamp, true);
+    // Just below the longest allowed deadline of 60 s.
     command["expires_at"] = json!(api.now() + 59_000);
     api.expect(201, "PUT", &format!("/api/commands/{id}"), &command)
 }
 
-/// One connection that plays any number of devices. They report only when told to.
+/// One MQTT connection that plays any number of devices. They report only when the test tells them to, and never
+/// respond to a command by themselves.
 pub(crate) struct Devices(pub(crate) Mqtt);
 
 impl Devices {
@@ -65,14 +69,15 @@ impl Devices {
         self.0.retain(&format!("homeassistant/device_automation/{id}/press/config"), &trigger.to_string());
     }
 
-    /// Reports the levels of a meter, each after the acknowledgement of the one before.
+    /// Reports the levels of a meter, and waits for the broker's acknowledgement after each.
     pub(crate) fn levels(&mut self, meter: &str, levels: impl IntoIterator<Item = i32>) {
         for level in levels {
             self.0.publish(&format!("{meter}/level"), &level.to_string());
         }
     }
 
-    /// Waits for at least `count` commands, and returns all that this connection got, as `TOPIC PAYLOAD`.
+    /// Waits for at least `count` commands, and returns all commands that this connection has received, as `TOPIC
+    /// PAYLOAD`.
     #[track_caller]
     pub(crate) fn commands(&mut self, count: usize) -> Vec<String> {
         let received = || self.0.messages().iter().filter(|message| message.topic.ends_with("/set")).count();
@@ -81,7 +86,7 @@ impl Devices {
     }
 }
 
-/// Starts a module that has the devices `lamp` and `meter`.
+/// Starts a module, the smart home's process for one household, with the devices `lamp` and `meter`.
 pub(crate) fn house() -> (Module, Devices) {
     let module = Module::start();
     let mut devices = Devices::connect(&module);

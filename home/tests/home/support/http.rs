@@ -1,4 +1,4 @@
-//! A client of the REST API.
+//! A blocking client of the smart home's REST API for tests. It works with both a module and a provider.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpStream;
@@ -11,7 +11,7 @@ use test_support::http::{Request, connect};
 
 use super::{becomes, column, fits, items};
 
-/// A client with one key, or none.
+/// A client of one server, with one API key or none.
 #[derive(Clone)]
 pub(crate) struct Api {
     pub(crate) address: String,
@@ -39,7 +39,7 @@ impl Api {
         self.with_key(Some(self.expect(201, "POST", "/api/keys", key)["key"].as_str().unwrap()))
     }
 
-    /// Returns a request with the key.
+    /// Returns a request that carries the client's key.
     pub(crate) fn request(&self, method: &str, path: &str) -> Request {
         let request = Request::new(method, path).host(&self.address).headers(&["Content-Type: application/json"]);
         match &self.key {
@@ -55,7 +55,8 @@ impl Api {
         (response.status, response.body)
     }
 
-    /// Sends JSON, or no body for null. A response that is not JSON becomes a string.
+    /// Sends JSON, or no body for null, and returns the status and the body. A response that is not JSON becomes a
+    /// string.
     #[track_caller]
     pub(crate) fn send(&self, method: &str, path: &str, body: &Value) -> (u16, Value) {
         let (status, text) = self.text(method, path, &if body.is_null() { String::new() } else { body.to_string() });
@@ -88,7 +89,7 @@ impl Api {
         assert!(problem["detail"].as_str().is_some_and(|detail| !detail.is_empty()), "{problem}");
     }
 
-    /// Returns the time on the module's clock.
+    /// Returns the time on the server's clock, in Unix milliseconds.
     pub(crate) fn now(&self) -> i64 {
         self.get("/api/session")["now"].as_i64().unwrap()
     }
@@ -103,7 +104,7 @@ impl Api {
         json!({ "devices": self.devices(), "commands": commands, "rules": rules, "keys": keys })
     }
 
-    /// Returns a point, or null.
+    /// Returns a point of a device, or null if the point or the device does not exist.
     pub(crate) fn point(&self, device: &str, point: &str) -> Value {
         let (status, body) = self.send("GET", &format!("/api/devices/{}", encode(device)), &Value::Null);
         assert!(status == 200 || status == 404, "{status}: {body}");
@@ -113,8 +114,9 @@ impl Api {
     /// Returns all readings of a point as `[time, value]`, from as many pages as it takes.
     #[track_caller]
     pub(crate) fn readings(&self, device: &str, point: &str) -> Value {
-        // Readings within one millisecond get the following ones, so the newest may be ahead of the clock.
+        // Readings that arrive within one millisecond are stored 1 ms apart, so the newest may be ahead of the clock.
         let to = self.now() + 60_000;
+
         let (mut readings, mut from) = (Vec::new(), Some(0));
         while let Some(start) = from {
             let page = self.get(&history_path(device, point, &format!("&from={start}&to={to}")));
@@ -147,7 +149,7 @@ impl Api {
         becomes(&json!({ "state": state }), || self.command(command))
     }
 
-    /// Returns a sample of `/metrics`, whose name includes its labels.
+    /// Returns the value of a sample in `/metrics`. `name` includes the sample's labels.
     #[track_caller]
     pub(crate) fn metric(&self, name: &str) -> f64 {
         let (status, text) = self.with_key(None).text("GET", "/metrics", "");
@@ -169,11 +171,12 @@ impl Api {
     }
 }
 
-/// Server-sent events.
+/// An open stream of server-sent events.
 pub(crate) struct Stream(BufReader<TcpStream>);
 
 impl Stream {
-    /// Returns the next event as `{NAME: DATA}`, or nothing at the end of the stream.
+    /// Returns the next event as `{NAME: DATA}`, or `None` at the end of the stream. Panics if the stream is still
+    /// sending lines when `TIMEOUT` has passed since `start`.
     #[track_caller]
     fn event(&mut self, start: Instant) -> Option<Value> {
         let mut name = String::new();
@@ -188,7 +191,7 @@ impl Stream {
         None
     }
 
-    /// Returns the events up to and including the first that fits.
+    /// Returns the events up to and including the first that matches `expected`. An event may have further fields.
     #[track_caller]
     pub(crate) fn through(&mut self, expected: &Value) -> Vec<Value> {
         let (start, mut events) = (Instant::now(), Vec::new());

@@ -1,4 +1,4 @@
-//! Meters that report as fast as the broker acknowledges.
+//! Puts a module under load in tests, with simulated meters that report as fast as its broker acknowledges.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
@@ -9,19 +9,21 @@ use test_support::until_seen;
 
 use super::module::Module;
 
-/// A meter that counts upwards on its own connection, until that ends.
+/// A meter that counts upwards on its own thread and MQTT connection, until it is stopped or the connection ends.
 pub(crate) struct Counter {
+    /// The last level that the broker has acknowledged.
     acknowledged: Arc<AtomicI64>,
     stop: Arc<AtomicBool>,
     thread: JoinHandle<()>,
 }
 
 impl Counter {
-    /// Starts with the level `first`.
+    /// Starts counting at the level `first`.
     pub(crate) fn start(module: &Module, meter: &str, qos: QoS, first: i64) -> Self {
         let (mut client, topic) = (module.connect(), format!("{meter}/level"));
         let (acknowledged, stop) = (Arc::new(AtomicI64::new(first - 1)), Arc::new(AtomicBool::new(false)));
         let (last, stopped) = (Arc::clone(&acknowledged), Arc::clone(&stop));
+
         let thread = thread::spawn(move || {
             while !stopped.load(SeqCst) && client.offer(&topic, &(last.load(SeqCst) + 1).to_string(), qos, false) {
                 last.fetch_add(1, SeqCst);
@@ -37,7 +39,7 @@ impl Counter {
         until_seen("acknowledgements", || self.acknowledged.load(SeqCst), |&last| last >= goal)
     }
 
-    /// Returns the last acknowledged level.
+    /// Stops the counter, and returns the last acknowledged level.
     pub(crate) fn finish(self) -> i64 {
         self.stop.store(true, SeqCst);
         self.thread.join().unwrap();

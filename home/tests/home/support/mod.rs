@@ -1,4 +1,5 @@
-//! The program, and the clients and servers around it.
+//! Helpers for the smart home's black-box tests: they run the program, provide the clients and servers around it, and
+//! compare JSON responses.
 
 pub(crate) mod house;
 pub(crate) mod http;
@@ -13,7 +14,8 @@ pub(crate) mod relay;
 use serde_json::Value;
 use test_support::until_seen;
 
-/// Observes until the result fits the expected one, and returns it.
+/// Polls `observe` until its result matches `expected` in the sense of `fits`, and returns that result. Panics on a
+/// timeout.
 #[track_caller]
 pub(crate) fn becomes(expected: &Value, observe: impl FnMut() -> Value) -> Value {
     until_seen(&expected.to_string(), observe, |seen| fits(seen, expected))
@@ -24,7 +26,8 @@ pub(crate) fn assert_fits(value: &Value, expected: &Value) {
     assert!(fits(value, expected), "expected {expected}, got {value}");
 }
 
-/// Compares a value with the expected one. Objects may have further fields, and numbers are compared as numbers.
+/// Returns whether a value matches the expected one. Objects may have further fields, and numbers are compared by
+/// value, so 13 equals 13.0.
 pub(crate) fn fits(value: &Value, expected: &Value) -> bool {
     match (value, expected) {
         (Value::Object(fields), Value::Object(expected)) => {

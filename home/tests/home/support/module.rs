@@ -1,4 +1,4 @@
-//! A module on loopback.
+//! Runs a *module*, the smart home's process for one household, on loopback for a test.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,14 +13,15 @@ use super::http::{Api, encode};
 use super::mqtt::Mqtt;
 use super::process::{Process, program};
 
-/// A module with its own folder. Each start takes new ports, since another test may have taken the old ones.
+/// A module with its own data folder. Each start takes new ports, since another test may have taken the old ones.
 pub(crate) struct Module {
     process: Process,
     folder: TempDir,
+    /// The log of the runs before the current one.
     earlier_log: String,
-    /// Flags of the next start.
+    /// The flags for the next start.
     pub(crate) flags: Vec<String>,
-    /// The line that it printed when it was ready.
+    /// The line of JSON that the module printed when it was ready, with the URLs of its listeners.
     pub(crate) ready: Value,
     /// A client with the owner's key.
     pub(crate) api: Api,
@@ -69,12 +70,12 @@ impl Module {
         format!("mqtt://devices:{}@{address}", encode(&self.mqtt_password()))
     }
 
-    /// Returns a command of the client, with the owner's key and this module as the direct path.
+    /// Returns a command that runs the command-line client against this module, with the owner's key.
     pub(crate) fn client(&self, arguments: &[&str]) -> Command {
         client(&self.api, self.url("grpc"), arguments)
     }
 
-    /// Returns what all its runs have logged.
+    /// Returns the log of all runs of the module.
     pub(crate) fn log(&self) -> String {
         self.earlier_log.clone() + &self.process.stderr()
     }
@@ -84,7 +85,7 @@ impl Module {
         Mqtt::connect(self.address("mqtt"), self.login()).unwrap()
     }
 
-    /// Returns a request to connect to the embedded broker.
+    /// Returns an MQTT CONNECT packet with the login for the embedded broker.
     pub(crate) fn login(&self) -> rumqttc::Connect {
         let mut connect = Mqtt::anonymous();
         connect.set_login("devices", self.mqtt_password());
@@ -101,7 +102,7 @@ impl Module {
         self.process.end(Signal::KILL);
     }
 
-    /// Starts again after the process has ended.
+    /// Starts the module again after its process has exited.
     pub(crate) fn resume(&mut self) {
         assert!(self.process.has_ended());
         self.earlier_log = self.log();
@@ -125,7 +126,7 @@ pub(crate) fn module_command(data: &Path, flags: &[String]) -> Command {
     command
 }
 
-/// Returns a command of the client with the key of `holder`.
+/// Returns a command that runs the command-line client against the URL `direct`, with the key of `holder`.
 pub(crate) fn client(holder: &Api, direct: &str, arguments: &[&str]) -> Command {
     let mut command = program();
     command.args(arguments).arg(format!("--key={}", holder.key.as_ref().unwrap())).args(["--direct", direct]);
@@ -136,7 +137,8 @@ fn launch(data: &Path, flags: &[String]) -> (Process, Value, Api) {
     start_server(&mut module_command(data, flags), &data.join("owner-key"))
 }
 
-/// Waits until a server is ready. Returns it with its line, and a client with the key in a file.
+/// Starts a module or a provider, and waits until it is ready. Returns the process, the line of JSON that it printed,
+/// and a client with the key from the file `key`.
 pub(crate) fn start_server(command: &mut Command, key: &Path) -> (Process, Value, Api) {
     let mut process = Process::start(command);
     let (_, line) = until_seen(
@@ -144,11 +146,13 @@ pub(crate) fn start_server(command: &mut Command, key: &Path) -> (Process, Value
         || (process.has_ended(), process.stdout()),
         |(ended, line)| *ended || line.ends_with('\n'),
     );
+
     let ready: Value = serde_json::from_str(&line).expect("the server starts and prints one line of JSON");
     let address = address(ready["http"].as_str().unwrap()).to_owned();
     (process, ready, Api { address, key: Some(secret(key)) })
 }
 
+/// Returns the host and port of a URL, which must be on loopback.
 pub(crate) fn address(url: &str) -> &str {
     let address = url.split_once("://").unwrap().1;
     assert!(address.starts_with("127.0.0.1:"), "{url} is not on loopback");

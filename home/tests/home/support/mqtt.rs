@@ -1,4 +1,5 @@
-//! A blocking MQTT client that never reconnects or repeats, so that a test knows what was acknowledged.
+//! A blocking MQTT client for tests. It never reconnects or resends, so that a test knows exactly what the broker has
+//! acknowledged.
 
 use std::io::{self, BufReader, Read, Write as _};
 use std::net::{Shutdown, TcpStream};
@@ -20,13 +21,15 @@ pub(crate) struct Message {
 /// A connection. Dropping it cuts the connection without DISCONNECT, as a power cut does.
 pub(crate) struct Mqtt {
     socket: TcpStream,
+    /// The packets from the broker other than PUBLISH.
     replies: Receiver<Packet>,
+    /// The messages from subscriptions.
     messages: Arc<Mutex<Vec<Message>>>,
     last_id: u16,
 }
 
 impl Mqtt {
-    /// Returns a request to connect with a new client id and no login.
+    /// Returns a CONNECT packet with a new client id and no login.
     pub(crate) fn anonymous() -> Connect {
         static CLIENTS: AtomicU32 = AtomicU32::new(0);
         Connect { keep_alive: 600, ..Connect::new(format!("test-{}", CLIENTS.fetch_add(1, Ordering::Relaxed))) }
@@ -37,9 +40,11 @@ impl Mqtt {
         Self::over(TcpStream::connect(address).unwrap(), connect)
     }
 
+    /// Does the same as `connect`, over a socket that is already open.
     pub(crate) fn over(socket: TcpStream, connect: Connect) -> Result<Self, ConnectReturnCode> {
         socket.set_nodelay(true).unwrap();
         socket.set_write_timeout(Some(TIMEOUT)).unwrap();
+
         let (sender, replies) = mpsc::channel();
         let messages = Arc::new(Mutex::new(Vec::new()));
         let (mut reader, received) = (BufReader::new(socket.try_clone().unwrap()), Arc::clone(&messages));
@@ -53,6 +58,7 @@ impl Mqtt {
                 }
             }
         });
+
         let mut client = Self { socket, replies, messages, last_id: 0 };
         match client.request(&Packet::Connect(connect)) {
             Some(Packet::ConnAck(ack)) if ack.code == ConnectReturnCode::Success => Ok(client),
@@ -67,7 +73,7 @@ impl Mqtt {
         self.socket.write_all(&bytes)
     }
 
-    /// Returns the reply to a packet, or nothing if the connection ends first.
+    /// Sends a packet and returns the reply, or `None` if the connection ends first.
     fn request(&mut self, packet: &Packet) -> Option<Packet> {
         self.write(packet).ok()?;
         match self.replies.recv_timeout(TIMEOUT) {
@@ -76,18 +82,21 @@ impl Mqtt {
         }
     }
 
+    /// Returns the next packet id, which is never 0.
     fn next_id(&mut self) -> u16 {
         self.last_id = self.last_id % u16::MAX + 1;
         self.last_id
     }
 
-    /// Publishes, and returns whether the broker took the message over: by PUBACK or PUBREC, or with QoS 0 unasked.
+    /// Publishes a message, and returns whether the broker acknowledged it with PUBACK or PUBREC. QoS 0 has no
+    /// acknowledgement, so there it returns whether the message could be written.
     pub(crate) fn offer(&mut self, topic: &str, payload: &str, qos: QoS, retain: bool) -> bool {
         let pkid = self.next_id();
         let publish = Packet::Publish(Publish { pkid, retain, ..Publish::new(topic, qos, payload) });
         if qos == QoS::AtMostOnce {
             return self.write(&publish).is_ok();
         }
+
         match (qos, self.request(&publish)) {
             (QoS::AtLeastOnce, Some(Packet::PubAck(ack))) => assert_eq!(ack.pkid, pkid),
             (QoS::ExactlyOnce, Some(Packet::PubRec(ack))) => {
@@ -123,6 +132,7 @@ impl Mqtt {
         assert!(self.may_subscribe(filter, qos), "the subscription to {filter} is refused");
     }
 
+    /// Subscribes, and returns whether the broker granted the subscription with this QoS.
     #[track_caller]
     pub(crate) fn may_subscribe(&mut self, filter: &str, qos: QoS) -> bool {
         let pkid = self.next_id();
@@ -142,19 +152,21 @@ impl Mqtt {
         std::mem::take(&mut self.messages.lock().unwrap())
     }
 
-    /// Returns all messages that the broker has for this client by now: it sends itself a marker, and waits for that.
+    /// Returns all messages so far, including those still on their way from the broker, without removing them. To flush
+    /// the broker, the client sends itself a marker and waits for it.
     #[track_caller]
     pub(crate) fn drain(&mut self) -> Vec<Message> {
         let marker = format!("marker/{}", Self::anonymous().client_id);
         self.subscribe(&marker, QoS::AtMostOnce);
         assert!(self.offer(&marker, "", QoS::AtLeastOnce, false));
+
         let mut messages =
             until_seen("the marker", || self.messages(), |all| all.iter().any(|one| one.topic == marker));
         messages.retain(|message| !message.topic.starts_with("marker/"));
         messages
     }
 
-    /// Leaves in order, and waits until the broker has closed the connection.
+    /// Sends DISCONNECT, and waits until the broker has closed the connection.
     pub(crate) fn disconnect(mut self) {
         self.write(&Packet::Disconnect).unwrap();
         let _ = self.socket.shutdown(Shutdown::Write);

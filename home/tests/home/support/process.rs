@@ -1,4 +1,5 @@
-//! Processes that end with their test.
+//! Runs programs in tests and captures their output. A process is killed when its handle is dropped, so that it does
+//! not outlive its test.
 
 use std::fs;
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -7,7 +8,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::NamedTempFile;
 use test_support::until_seen;
 
-/// Returns a command for the program, without the settings that the environment may have for it.
+/// Returns a command for `hearsay-home`, without any `HEARSAY_` variables of the test's environment.
 pub(crate) fn program() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hearsay-home"));
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("HEARSAY_")) {
@@ -32,14 +33,14 @@ impl Outcome {
         self.stdout
     }
 
-    /// Checks that the program failed with this code and an explanation that has these words.
+    /// Checks that the program failed with this exit code, and that its stderr contains `words`.
     #[track_caller]
     pub(crate) fn failure(&self, code: i32, words: &str) {
         assert!(self.code == Some(code) && self.stderr.contains(words), "expected {code} and {words:?}, got {self:?}");
     }
 }
 
-/// Runs a program to its end.
+/// Runs a program until it exits.
 #[track_caller]
 pub(crate) fn run(command: &mut Command) -> Outcome {
     Process::start(command).finish()
@@ -98,7 +99,7 @@ impl Process {
         kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
-    /// Sends a signal and waits for the end.
+    /// Sends a signal, and waits until the program exits.
     #[track_caller]
     pub(crate) fn end(&mut self, signal: Signal) -> ExitStatus {
         assert!(!self.has_ended(), "the program ended by itself");

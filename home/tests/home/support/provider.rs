@@ -1,4 +1,7 @@
-//! A provider in one process. Modules reach it by TLS through a relay.
+//! Runs a *provider*, the smart home's service for many households, as a single process for a test.
+//!
+//! The *module* of each household connects to it by TLS through a TCP relay, which keeps its port when the provider
+//! restarts and lets a test cut the connections.
 
 use std::fs;
 use std::path::Path;
@@ -18,14 +21,17 @@ pub(crate) struct Provider {
     pub(crate) process: Process,
     pub(crate) folder: TempDir,
     pub(crate) relay: Relay,
+    /// The line of JSON that the provider printed when it was ready, with the URLs of its listeners.
     pub(crate) ready: Value,
+    /// A client with the operator's key.
     pub(crate) operator: Api,
 }
 
-/// A joined module with a lamp and a meter, whose ids start with the home's name.
+/// A module that has joined the provider. It has a lamp and a meter, whose ids start with the home's name.
 pub(crate) struct Household {
     pub(crate) module: Module,
     pub(crate) devices: Devices,
+    /// The password with which the module logs in to the provider's broker.
     pub(crate) password: String,
 }
 
@@ -52,12 +58,12 @@ impl Provider {
         self.ready[protocol].as_str().unwrap()
     }
 
-    /// Cuts all uplinks, and lets new ones through.
+    /// Cuts the connections of all modules, and lets new ones through.
     pub(crate) fn reconnect(&self) {
         self.relay.switch(Route::To(address(self.url("mqtt")).to_owned()));
     }
 
-    /// Kills the process, and starts another on a folder.
+    /// Kills the process, and starts another with this data folder.
     pub(crate) fn replace(&mut self, folder: TempDir) {
         self.process.end(Signal::KILL);
         (self.process, self.ready, self.operator) = launch(folder.path(), &self.relay, &[]);
@@ -75,7 +81,9 @@ impl Provider {
         until_seen(words, || self.process.stderr(), |log| log.contains(words));
     }
 
-    /// Returns whether any file in its folder has a text. Closing a file drops this process's locks of SQLite.
+    /// Returns whether any file in the provider's data folder contains `text`.
+    ///
+    /// This opens and closes the database file, which drops any SQLite locks that the test's own process holds on it.
     pub(crate) fn has_on_disk(&self, text: &str) -> bool {
         let mut files = fs::read_dir(&self.folder).unwrap().map(|entry| fs::read(entry.unwrap().path()).unwrap());
         files.any(|bytes| String::from_utf8_lossy(&bytes).contains(text))
@@ -86,22 +94,27 @@ impl Provider {
         self.operator.with_key(module.api.key.as_deref())
     }
 
+    /// Creates a home and starts its module. Returns once the provider knows the owner's key and the devices.
     pub(crate) fn join(&self, name: &str) -> Household {
         let created = self.operator.expect(201, "POST", "/api/homes", &json!({ "name": name }));
         let module = Module::with(&["--provider", created["token"].as_str().unwrap()]);
+
         let (mut devices, meter, api) = (Devices::connect(&module), format!("{name}-meter"), self.api(&module));
         devices.lamp(&format!("{name}-lamp"));
         devices.meter(&meter);
+
         until_seen("the owner's key", || api.status("GET", "/api/session"), |&status| status == 200);
         api.await_point(&meter, LEVEL, &json!({ "available": true }));
         Household { module, devices, password: created["password"].as_str().unwrap().to_owned() }
     }
 }
 
+/// Starts a provider whose tokens name the relay's address, and points the relay at it.
 fn launch(data: &Path, relay: &Relay, flags: &[&str]) -> (Process, Value, Api) {
     let mut command = program();
     command.arg("provider").arg("--data").arg(data).arg(format!("--uplink=mqtts://{}", relay.address));
     command.args(["--http", "--grpc", "--mqtt"].map(|flag| format!("{flag}=127.0.0.1:0"))).args(flags);
+
     let started = start_server(&mut command, &data.join("operator-key"));
     relay.switch(Route::To(address(started.1["mqtt"].as_str().unwrap()).to_owned()));
     started

@@ -1,4 +1,5 @@
-//! A TCP relay that keeps its port while the server behind it restarts or seems to fail.
+//! A TCP proxy for tests. It keeps its port while the server behind it restarts, and can cut, delay or ignore
+//! connections to simulate a failure.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -8,17 +9,19 @@ use std::thread;
 /// The treatment of a new connection.
 #[derive(Clone)]
 pub(crate) enum Route {
-    /// It is connected to this address.
+    /// The connection is forwarded to this address.
     To(String),
 
-    /// It stays open in silence.
+    /// The connection stays open, but gets no data.
     Hang,
+    /// The connection is closed at once.
     Close,
 }
 
 struct State {
-    /// Nothing once the relay is dropped.
+    /// The current route, or `None` once the relay is dropped.
     route: Option<Route>,
+    /// The sockets of all connections, which `switch` cuts.
     sockets: Vec<TcpStream>,
     /// Data from the server waits while this is locked.
     gate: Arc<Mutex<()>>,
@@ -34,6 +37,7 @@ impl Relay {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let state = Arc::new(Mutex::new(State { route: Some(route), sockets: Vec::new(), gate: Arc::default() }));
+
         let shared = Arc::clone(&state);
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
@@ -49,10 +53,11 @@ impl Relay {
                 }
             }
         });
+
         Self { address, state }
     }
 
-    /// Returns whether it has taken a connection since it started or switched.
+    /// Returns whether the relay has forwarded or held a connection since it started or last switched.
     pub(crate) fn is_used(&self) -> bool {
         !self.state.lock().unwrap().sockets.is_empty()
     }
@@ -64,7 +69,7 @@ impl Relay {
         meanwhile();
     }
 
-    /// Cuts all connections, and treats new ones differently.
+    /// Cuts all connections, and applies `route` to new ones.
     pub(crate) fn switch(&self, route: Route) {
         let mut state = self.state.lock().unwrap();
         state.route = Some(route);
@@ -77,13 +82,15 @@ impl Relay {
 impl Drop for Relay {
     fn drop(&mut self) {
         self.switch(Route::Close);
-        // A connection wakes the thread, which holds the port until it gets the lock and sees the end.
+        // The thread is blocked in `accept`, so a connection must wake it. It keeps the port until it gets the lock and
+        // sees that there is no route.
         let mut state = self.state.lock().unwrap();
         state.route = None;
         let _ = TcpStream::connect(&self.address);
     }
 }
 
+/// Connects a client to `target`, and forwards data in both directions. Returns both sockets.
 fn join(client: TcpStream, target: &str, gate: Arc<Mutex<()>>) -> io::Result<[TcpStream; 2]> {
     let server = TcpStream::connect(target)?;
     forward(&client, &server, Arc::default())?;
@@ -91,12 +98,15 @@ fn join(client: TcpStream, target: &str, gate: Arc<Mutex<()>>) -> io::Result<[Tc
     Ok([client, server])
 }
 
+/// Copies data in one direction on a new thread.
 fn forward(from: &TcpStream, to: &TcpStream, gate: Arc<Mutex<()>>) -> io::Result<()> {
     to.set_nodelay(true)?;
     let (mut from, mut to) = (from.try_clone()?, to.try_clone()?);
+
     thread::spawn(move || {
         let mut buffer = [0; 8192];
         while let Ok(length @ 1..) = from.read(&mut buffer) {
+            // Waits for as long as `Relay::hold` has the gate locked.
             drop(gate.lock());
             if to.write_all(&buffer[..length]).is_err() {
                 break;
